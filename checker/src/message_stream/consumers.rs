@@ -7,7 +7,7 @@ use rustc_hash::FxHashMap;
 
 use super::call::{self, Call, Request, Time};
 use super::log::{Log, Message};
-use super::{Checked, Problem, violation};
+use super::{Anomalies, Problem};
 
 /// Each message is compared with each `subscribe` of its stream, so their number is limited.
 const SUBSCRIBES_MAX: usize = 2_000;
@@ -110,7 +110,8 @@ impl<'a> Consumers<'a> {
         calls: &'a [Call<'a>],
         log: &Log<'a>,
         may_remove: &dyn Fn(&Message<'a>, Time) -> bool,
-    ) -> Checked {
+        found: &mut Anomalies,
+    ) {
         let mut confirmed: FxHashMap<(&str, i64), (Time, &Call)> = FxHashMap::default();
         let mut drained = BTreeMap::new();
         for (end, call) in call::by_end(calls) {
@@ -130,7 +131,7 @@ impl<'a> Consumers<'a> {
                 {
                     let why =
                         format!("{name} delivers sequence {sequence} after confirming its ack");
-                    return violation("redelivery-after-ack", why, &[ack, call]);
+                    found.add("redelivery-after-ack", why, &[ack, call]);
                 }
                 if !consumer
                     .filters
@@ -139,7 +140,7 @@ impl<'a> Consumers<'a> {
                 {
                     let why =
                         format!("{name} delivers {:?}, which it never selected", seen.subject);
-                    return violation("wrong-selection", why, &[call]);
+                    found.add("wrong-selection", why, &[call]);
                 }
             }
             if call.reply.is_drained() {
@@ -154,9 +155,8 @@ impl<'a> Consumers<'a> {
                 let why = format!(
                     "{name} has nothing pending, but sequence {sequence} is unacknowledged"
                 );
-                return violation("skipped-message", why, &[it.sent, it.witness, fetch]);
+                found.add("skipped-message", why, &[it.sent, it.witness, fetch]);
             }
         }
-        Ok(())
     }
 }

@@ -57,7 +57,7 @@ pub struct Violation {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Judgement {
-    /// The first anomaly of each stream. Later ones are usually its consequences.
+    /// For each stream, the first anomaly of each kind.
     pub violations: Vec<Violation>,
     /// Why some stream is undecided.
     pub doubt: Option<String>,
@@ -77,11 +77,30 @@ enum Problem {
 
 type Checked = Result<(), Problem>;
 
+/// An anomaly that ends a check.
 fn violation(anomaly: &'static str, why: String, calls: &[&Call<'_>]) -> Checked {
-    let mut operations: Vec<Operation> = calls.iter().map(|it| it.operation.clone()).collect();
-    operations.sort_by_key(|it| it.invoked);
-    operations.dedup();
-    Err(Problem::Violation(Violation { anomaly, why, operations }))
+    Err(Problem::Violation(Violation::new(anomaly, why, calls)))
+}
+
+impl Violation {
+    fn new(anomaly: &'static str, why: String, calls: &[&Call<'_>]) -> Violation {
+        let mut operations: Vec<Operation> = calls.iter().map(|it| it.operation.clone()).collect();
+        operations.sort_by_key(|it| it.invoked);
+        operations.dedup();
+        Violation { anomaly, why, operations }
+    }
+}
+
+/// The anomalies of one stream after which a check continues: the first of each kind.
+#[derive(Default)]
+struct Anomalies(Vec<Violation>);
+
+impl Anomalies {
+    fn add(&mut self, anomaly: &'static str, why: String, calls: &[&Call<'_>]) {
+        if self.0.iter().all(|it| it.anomaly != anomaly) {
+            self.0.push(Violation::new(anomaly, why, calls));
+        }
+    }
 }
 
 /// Checks a history in which each key is a stream.
@@ -97,32 +116,43 @@ pub fn judge(history: &History, has_settled: &dyn Fn(&Operation) -> bool) -> Jud
             Some(key) => format!("stream {key}: {why}"),
             None => format!("the stream: {why}"),
         };
-        match check(&operations, has_settled, &mut judgement) {
-            Ok(()) => {}
-            Err(Problem::Doubt(why)) => drop(judgement.doubt.get_or_insert(named(why))),
-            Err(Problem::Violation(it)) => {
-                judgement.violations.push(Violation { why: named(it.why), ..it });
+        let mut found = Anomalies::default();
+        let results = match call::parse_all(&operations) {
+            Ok(calls) => {
+                let is_dropped = call::dropping(&operations).is_some();
+                judgement.unscanned += usize::from(!is_dropped && !progress::is_scanned(&calls));
+                match check_safety(&calls, &mut judgement, &mut found) {
+                    doubt @ Err(Problem::Doubt(_)) => vec![doubt],
+                    safety => vec![safety, progress::check(&calls, has_settled)],
+                }
+            }
+            Err(why) => vec![Err(Problem::Doubt(why))],
+        };
+        for problem in results.into_iter().filter_map(Result::err) {
+            match problem {
+                Problem::Doubt(why) => drop(judgement.doubt.get_or_insert(named(why))),
+                Problem::Violation(it) => found.0.push(it),
             }
         }
+        let found = found.0.into_iter().map(|it| Violation { why: named(it.why), ..it });
+        judgement.violations.extend(found);
     }
     judgement
 }
 
-fn check(
-    operations: &[&Operation],
-    has_settled: &dyn Fn(&Operation) -> bool,
-    totals: &mut Judgement,
-) -> Checked {
-    let calls = call::parse_all(operations).map_err(Problem::Doubt)?;
-    let log = Log::of(&calls)?;
+/// An anomaly of the log itself ends the check, because every other rule relies on the log.
+fn check_safety(calls: &[Call<'_>], totals: &mut Judgement, found: &mut Anomalies) -> Checked {
+    let log = Log::of(calls)?;
     totals.messages += log.messages.len();
-    totals.unscanned +=
-        usize::from(call::dropping(operations).is_none() && !progress::is_scanned(&calls));
     log.check_order()?;
-    let consumers = Consumers::of(&calls)?;
-    let retention = Retention::of(&calls, &log, &consumers)?;
-    retention.check_publishes()?;
-    reads::check(&calls, &log, &retention)?;
-    consumers.check(&calls, &log, &|message, time| retention.may_remove(message, time, None))?;
-    progress::check(&calls, has_settled)
+    let consumers = Consumers::of(calls)?;
+    let retention = Retention::of(calls, &log, &consumers)?;
+    retention.check_publishes(found);
+    let lost = reads::check(calls, &log, &retention, found);
+    // A consumer that skips a lost message is not at fault.
+    let may_be_gone = |message: &log::Message<'_>, time| {
+        retention.may_remove(message, time, None) || lost.contains(&message.sequence)
+    };
+    consumers.check(calls, &log, &may_be_gone, found);
+    Ok(())
 }

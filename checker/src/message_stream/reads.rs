@@ -4,16 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rustc_hash::FxHashMap;
 
+use super::Anomalies;
 use super::call::{self, Call, Policy, Request, Source};
 use super::log::{Log, Scope};
 use super::retention::Retention;
-use super::{Checked, violation};
 
+/// Returns the sequence numbers of the messages that the stream itself has lost.
 pub(super) fn check<'a>(
     calls: &'a [Call<'a>],
     log: &Log<'a>,
     retention: &Retention<'a>,
-) -> Checked {
+    found: &mut Anomalies,
+) -> BTreeSet<i64> {
+    let mut lost = BTreeSet::new();
     // A message that one read may lack, all later ones may lack. Forgetting it keeps the time
     // linear in the size of the replies. Scans up to the tip have stricter rules, and their own set.
     let mut retained: FxHashMap<(Scope, bool), BTreeSet<i64>> = FxHashMap::default();
@@ -29,7 +32,8 @@ pub(super) fn check<'a>(
             || scope.is_some_and(|subject| seen.iter().any(|it| it.subject != subject))
         {
             let why = "a read returns messages out of order, or that it did not select".to_owned();
-            return violation("wrong-selection", why, &[call]);
+            found.add("wrong-selection", why, &[call]);
+            continue;
         }
         let to = last.max(seen.last().map(|it| it.sequence));
         let Some((from, to)) = from.zip(to).filter(|(from, to)| from <= to) else { continue };
@@ -51,7 +55,8 @@ pub(super) fn check<'a>(
                 Some(_) if has_older => retention.may_remove_alone(it, end),
                 _ => retention.may_remove(it, end, tip),
             };
-            if !is_explained {
+            if !is_explained && !lost.contains(&sequence) {
+                lost.extend((source != Source::Mirror).then_some(sequence));
                 let anomaly = match (source, retention.config.policy) {
                     (Source::Mirror, _) => "unmirrored-message",
                     (_, Policy::Limits) => "lost-message",
@@ -60,12 +65,14 @@ pub(super) fn check<'a>(
                 };
                 let why =
                     format!("a read up to sequence {to} lacks {sequence}, which nothing removed");
-                return violation(anomaly, why, &[it.sent, it.witness, call]);
+                found.add(anomaly, why, &[it.sent, it.witness, call]);
             }
         }
-        last.map_or(Ok(()), |last| check_removals(call, last, log, retention))?;
+        if let Some(last) = last {
+            check_removals(call, last, log, retention, found);
+        }
     }
-    Ok(())
+    lost
 }
 
 /// Checks that a replica which ends at `last` has applied its removals and limits.
@@ -74,13 +81,15 @@ fn check_removals<'a>(
     last: i64,
     log: &Log<'a>,
     retention: &Retention<'a>,
-) -> Checked {
+    found: &mut Anomalies,
+) {
     let mut counts: BTreeMap<Scope, i64> = BTreeMap::new();
     for seen in &scan.reply.messages {
         let sequence = seen.sequence;
         if let Some(removal) = retention.removal(&log.messages[&sequence], last) {
             let why = format!("a replica has the removed sequence {sequence}, and later writes");
-            return violation("resurrected-message", why, &[removal, scan]);
+            // The message may also exceed a limit, so the count says nothing new.
+            return found.add("resurrected-message", why, &[removal, scan]);
         }
         let config = retention.config;
         for (scope, limit) in
@@ -91,9 +100,8 @@ fn check_removals<'a>(
             if let Some(limit) = limit.filter(|limit| *count > *limit) {
                 let of = scope.map_or_else(String::new, |subject| format!(" of {subject:?}"));
                 let why = format!("a replica has more than {limit} messages{of}");
-                return violation("exceeded-limit", why, &[scan]);
+                return found.add("exceeded-limit", why, &[scan]);
             }
         }
     }
-    Ok(())
 }

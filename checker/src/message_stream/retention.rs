@@ -5,7 +5,7 @@ use rustc_hash::FxHashMap;
 use super::call::{self, Call, Config, Policy, Request, Time};
 use super::consumers::Consumers;
 use super::log::{Log, Message, Scope};
-use super::{Checked, Problem, violation};
+use super::{Anomalies, Problem};
 
 /// A sequence number that grows over time, with the call behind each step.
 #[derive(Default)]
@@ -149,7 +149,7 @@ impl<'a> Retention<'a> {
     }
 
     /// The condition of each stored publish held, and retries were deduplicated.
-    pub fn check_publishes(&self) -> Checked {
+    pub fn check_publishes(&self, found: &mut Anomalies) {
         for it in self.log.messages.values() {
             let (sequence, publish) = (it.sequence, it.publish);
             if let Some(copy) = it.copy.map(|copy| &self.log.messages[&copy]) {
@@ -160,16 +160,12 @@ impl<'a> Retention<'a> {
                     let (value, first, second) = (&publish.value, first.sequence, second.sequence);
                     let why =
                         format!("a retry stored {value} of sequence {first} again, at {second}");
-                    return violation(
-                        "not-deduplicated",
-                        why,
-                        &[it.sent, copy.witness, it.witness],
-                    );
+                    found.add("not-deduplicated", why, &[it.sent, copy.witness, it.witness]);
                 }
             }
             if let Some(after) = publish.after.filter(|after| *after != sequence - 1) {
                 let why = format!("a publish that expected last sequence {after} got {sequence}");
-                return violation("ignored-condition", why, &[it.sent, it.witness]);
+                found.add("ignored-condition", why, &[it.sent, it.witness]);
             }
             let Some(after) = publish.subject_after else { continue };
             let subject = &*publish.subject;
@@ -182,9 +178,8 @@ impl<'a> Retention<'a> {
                 let why = format!(
                     "a publish got sequence {sequence}, although {after} was not the last of {subject:?}"
                 );
-                return violation("ignored-condition", why, &[other.witness, it.sent, it.witness]);
+                found.add("ignored-condition", why, &[other.witness, it.sent, it.witness]);
             }
         }
-        Ok(())
     }
 }

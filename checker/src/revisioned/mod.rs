@@ -41,7 +41,7 @@ use crate::history::{History, Operation};
 use log::Log;
 use order::Deadlines;
 use replay::Replay;
-use request::{Key, Requests};
+use request::{Key, Requests, Watch};
 
 pub use decode::is_characteristic;
 
@@ -67,6 +67,9 @@ pub const OMITTED: &str = "omitted";
 /// The number of recent indeterminate requests that are tried in a gap before all others.
 const WINDOW: usize = 32;
 
+/// The maximum number of replays. Each omits the watches that the earlier ones found faulty.
+const REPLAYS_MAX: usize = 32;
+
 /// The result of [`judge`]. The history is valid if it has no violation, no doubt and was not
 /// stopped by the budget.
 #[derive(Clone, Debug, Default)]
@@ -74,6 +77,9 @@ const WINDOW: usize = 32;
 pub struct Judgement {
     /// The first violation found.
     pub violation: Option<Violation>,
+    /// Further violations, each of another guarantee and at another revision. A violation of the
+    /// store's state ends the check, because later responses and events may be its consequences.
+    pub others: Vec<Violation>,
     /// Why the absence of a violation proves nothing.
     pub doubt: Option<String>,
     /// The part of the budget that ran out.
@@ -220,15 +226,8 @@ pub fn judge(history: &History, budget: &Budget<'_>) -> Judgement {
 fn judge_with_window(history: &History, window: usize, budget: &Budget<'_>) -> Judgement {
     let account = Account::default();
     let mut judgement = Judgement::default();
-    match check(history.operations(), window, &mut judgement, &mut Meter::new(budget, &account)) {
-        Ok(()) => {}
-        Err(Stop::Exhausted(exhausted)) => judgement.exhausted = Some(exhausted),
-        Err(Stop::Violation(mut violation)) => {
-            violation.operations.sort_unstable();
-            violation.operations.dedup();
-            judgement.violation = Some(violation);
-        }
-    }
+    let meter = &mut Meter::new(budget, &account);
+    judgement.exhausted = check(history.operations(), window, &mut judgement, meter).err();
     judgement
 }
 
@@ -237,25 +236,49 @@ fn check(
     window: usize,
     judgement: &mut Judgement,
     meter: &mut Meter<'_>,
-) -> Result<(), Stop> {
-    let Requests { calls, watches } = decode::all(operations, judgement, meter)?;
-    let mut result = check_requests(operations, calls, &watches, window, judgement, meter);
-    if let Err(Stop::Violation(violation)) = &mut result {
+) -> Result<(), Exhausted> {
+    let Requests { calls, mut watches } = decode::all(operations, judgement, meter)?;
+    let mut found = Vec::new();
+    match check_requests(operations, calls, &mut watches, window, judgement, &mut found, meter) {
+        Err(Stop::Violation(violation)) => found.push(violation),
+        Err(Stop::Exhausted(exhausted)) if found.is_empty() => return Err(exhausted),
+        Ok(()) | Err(Stop::Exhausted(_)) => {}
+    }
+    let mut distinct: Vec<Violation> = Vec::new();
+    for mut violation in found {
+        let Violation { guarantee, revision, .. } = violation;
+        if distinct.iter().any(|it| it.guarantee == guarantee || it.revision == revision) {
+            continue;
+        }
         for watch in &watches {
             if violation.operations.contains(&watch.operation) {
-                violation.operations.extend(watch.polls_showing(violation.revision));
+                violation.operations.extend(watch.polls_showing(revision));
             }
         }
+        violation.operations.sort_unstable();
+        violation.operations.dedup();
+        distinct.push(violation);
     }
-    result
+    let mut distinct = distinct.into_iter();
+    (judgement.violation, judgement.others) = (distinct.next(), distinct.collect());
+    Ok(())
 }
 
+/// Moves the watches that `is_faulty` selects to the end, and returns the others in their order.
+fn without(watches: &mut [Watch], is_faulty: impl Fn(&Watch) -> bool) -> &mut [Watch] {
+    watches.sort_by_key(&is_faulty);
+    let count = watches.partition_point(|it| !is_faulty(it));
+    &mut watches[..count]
+}
+
+/// Adds violations to `found`. The violation after which nothing can be checked is returned instead.
 fn check_requests(
     operations: &[Operation],
     calls: Vec<request::Call>,
-    watches: &[request::Watch],
+    mut watches: &mut [Watch],
     window: usize,
     judgement: &mut Judgement,
+    found: &mut Vec<Violation>,
     meter: &mut Meter<'_>,
 ) -> Result<(), Stop> {
     let atomicity = past::check_atomicity(&calls, watches);
@@ -281,29 +304,53 @@ fn check_requests(
             "revisions up to {start}, which precede the history (the store was not empty)"
         ));
     }
-    // This goes first, as the cause of other violations. An unrecorded write could explain it.
-    if is_complete && start == 1 {
-        atomicity?;
-    }
     let polls = watches.iter().filter(|watch| !watch.is_untimed).flat_map(|watch| &watch.polls);
     let watched = polls.filter_map(|poll| {
         Some((operations[poll.operation].completed?.position, poll.reached, poll.operation))
     });
-    order::revisions(&calls, watched.collect())?;
-    order::compactions(&calls, is_complete && start == 1)?;
-    watches.iter().try_for_each(watch::check_stream)?;
-    let log = Log::new(&calls, watches, &deadlines, start, is_complete, meter)?;
-    let result = Replay::new(&log, meter)?.decide(window, meter);
-    if matches!(result, Err(Stop::Violation(_))) && !watches.is_empty() {
-        // A lost write also contradicts the watches. Replay without the watches, so that the lost
-        // write is reported rather than its symptom.
-        let log = Log::new(&calls, &[], &deadlines, start, is_complete, meter);
-        let cause = log.and_then(|log| Replay::new(&log, meter)?.screen(window, meter));
-        if let Err(cause @ Stop::Violation(_)) = cause {
-            return Err(cause);
+    // Atomicity goes first, as the cause of other violations. An unrecorded write could explain it.
+    let is_whole = is_complete && start == 1;
+    let divergence = (atomicity.err().filter(|_| is_whole))
+        .or_else(|| order::revisions(&calls, watched.collect()).err());
+    let has_diverged = divergence.is_some();
+    found.extend(divergence.or_else(|| order::compactions(&calls, is_whole).err()));
+    let mut faulty = BTreeSet::new();
+    for watch in watches.iter() {
+        if let Err(violation) = watch::check_stream(watch) {
+            faulty.insert(watch.operation);
+            found.push(violation);
         }
     }
-    result
+    if has_diverged {
+        return Ok(());
+    }
+    watches = without(watches, |it| faulty.contains(&it.operation));
+    for round in 0..REPLAYS_MAX {
+        let log = Log::new(&calls, watches, &deadlines, start, is_complete, meter)?;
+        let mut replay = Replay::new(&log, meter)?;
+        // Once the verdict is certain, the exponential search is not worth its time.
+        let result = match found.is_empty() {
+            true => replay.decide(window, meter),
+            false => replay.screen(window, meter).map(drop),
+        };
+        let Err(Stop::Violation(violation)) = result else { return result };
+        if round == 0 && !watches.is_empty() {
+            // A lost write also contradicts the watches. Replay without the watches, so that the
+            // lost write is reported rather than its symptom.
+            let log = Log::new(&calls, &[], &deadlines, start, is_complete, meter);
+            let cause = log.and_then(|log| Replay::new(&log, meter)?.screen(window, meter));
+            if let Err(cause @ Stop::Violation(_)) = cause {
+                return Err(cause);
+            }
+        }
+        let is_faulty = |watch: &Watch| violation.observers.contains(&watch.operation);
+        if !watches.iter().any(is_faulty) {
+            return Err(violation.into());
+        }
+        watches = without(watches, is_faulty);
+        found.push(violation);
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -267,6 +267,37 @@ fn each_mistake_of_a_broker_is_found_and_named() {
 }
 
 #[test]
+fn an_anomaly_of_a_stream_hides_no_other_kind() {
+    let anomalies = |bugs: &[(&'static str, Json, &str)]| {
+        let (mut broker, mut history) = (BTreeMap::new(), Recorder::default());
+        for (f, value, bug) in bugs {
+            let operation = Operation { f, key: Some("s".into()), value: value.clone() };
+            let outcome = apply(&mut broker, &operation, bug);
+            history.push(0, &operation, EventKind::Invoke, &operation.value);
+            history.complete(0, &operation, &outcome);
+        }
+        let found = judge(&history.0.finish(), &|_| true).violations;
+        Vec::from_iter(found.iter().map(|it| it.anomaly))
+    };
+    let fetch = || ("fetch", json!({ "consumer": "c", "limit": 9, "drain": true }), "");
+    let ack = |bug| ("ack", json!({ "consumer": "c", "sequences": [1] }), bug);
+    let found = anomalies(&[
+        ("subscribe", json!({ "consumer": "c", "subjects": [] }), ""),
+        ("publish", json!({ "subject": "a", "value": 1, "after": 7 }), "ignored-condition"),
+        ("publish", json!({ "subject": "a", "value": 2 }), "lost-message"),
+        fetch(),
+        ack("redelivery-after-ack"),
+        fetch(),
+        ack(""),
+        fetch(),
+        ("scan", json!({ "node": "n1" }), ""),
+        ("scan", json!({ "node": "n2" }), ""),
+    ]);
+    // The consumer skips the lost message, which is no anomaly of its own.
+    assert_eq!(found, ["ignored-condition", "lost-message", "redelivery-after-ack"]);
+}
+
+#[test]
 fn no_progress_is_undecided_until_the_system_has_settled() {
     let Judgement { violations, doubt, .. } = simulate(1, "lagging-replica", false);
     assert!(violations.is_empty() && doubt.unwrap().contains("time to recover"));

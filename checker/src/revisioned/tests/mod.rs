@@ -79,6 +79,32 @@ fn each_guarantee_is_named() {
 }
 
 #[test]
+fn independent_violations_are_all_reported_and_consequences_are_not() {
+    let puts = [
+        r#"put {"key":"a","value":1} {"revision":2}"#,
+        r#"put {"key":"a","value":2} {"revision":3}"#,
+    ];
+    let regresses =
+        r#"watch {"key":"b","revision":2} {"responses":[{"progress":9},{"progress":1}]}"#;
+    let skips = r#"watch {"key":"a","revision":2} {"responses":[{"progress":2}]}"#;
+    let starts_late = r#"watch {"key":"a","revision":2} {"responses":[{"events":[{"type":"put","key":"a","value":2,"mod_revision":3}]}]}"#;
+    let creates = r#"watch {"key":"a","revision":3} {"responses":[{"events":[{"type":"put","key":"a","value":2,"mod_revision":3,"is_create":true}]}]}"#;
+    let stale = r#"range {"key":"a"} {"revision":3,"kvs":[{"key":"a","value":1}]}"#;
+    let falls = r#"range {"key":"a"} {"revision":2,"kvs":[]}"#;
+    for (lines, expected) in [
+        (&[regresses, skips, creates][..], "watch-bookmarkable watch-reliable watch-is-create"),
+        (&[skips, skips, starts_late], "watch-reliable"),
+        (&[regresses, stale, skips], "watch-bookmarkable linearizable"),
+        (&[falls, regresses, skips], "revision-order watch-bookmarkable"),
+    ] {
+        let judgement = judged(&sequential([&puts, lines].concat()));
+        let all = judgement.violation.iter().chain(&judgement.others);
+        let names = Vec::from_iter(all.map(|it| it.guarantee.name()));
+        assert_eq!(names.join(" "), expected, "{judgement:?}");
+    }
+}
+
+#[test]
 fn the_watch_that_skipped_an_indeterminate_delete_is_cited() {
     let [a, b] = [r#"delete {"key":"a"} null"#, r#"delete {"key":"b"} null"#];
     let correct = r#"watch {"key":"","prefix":true,"revision":4} {"responses":[{"events":[{"type":"delete","key":"a","mod_revision":4}]}]}"#;
