@@ -9,13 +9,14 @@
 pub(super) mod explain;
 pub(super) mod order;
 pub(super) mod scan;
+mod schedule;
 pub(super) mod unread;
 
 use std::rc::Rc;
 
 use super::access_index::{AccessIndex, AccessTable, ListOrder};
 use super::cycles::ShouldStop;
-use super::graph::{Edge, Graph, Kind, Node, edge_filter};
+use super::graph::{Edge, Graph, Kind, Node};
 use super::history::record::{Access, Record, Step};
 use super::levels::anomalies::Occurrence;
 use super::levels::level::{CycleClass, Dependencies};
@@ -95,9 +96,9 @@ impl Versions for Lists<'_> {
     }
 
     /// The order of unread elements matters for snapshot isolation only.
-    fn resolve(&self, graph: &Graph, class: CycleClass, _: ShouldStop<'_>) -> Resolution {
+    fn resolve(&self, graph: &Graph, class: CycleClass, should_stop: ShouldStop<'_>) -> Resolution {
         match class.0 {
-            Dependencies::Snapshots => unread::resolve(self, graph, edge_filter(class), class.1),
+            Dependencies::Snapshots => unread::resolve(self, graph, class, should_stop),
             _ => Resolution::Holds,
         }
     }

@@ -2,16 +2,16 @@
 //!
 //! The order of elements that no read returned is unknown. Most levels accept any order that agrees
 //! with the other edges, but under snapshot isolation the missing ww edges can close a proscribed
-//! cycle. This heuristic of our own first tries completion order, and then an order that respects
-//! reachability between each pair of writers. If either order gives an acyclic graph, the level
-//! holds. If two writers of a key can reach each other, the level is violated. Otherwise it is
-//! undecided.
+//! cycle. The level holds if [`schedule`] finds an order whose graph is acyclic. It is violated if
+//! two writers of a key can reach each other. Otherwise it is undecided.
 //!
 //! Each pair costs O(V + E), within fixed budgets.
 
 use super::order::Lists;
-use crate::transactions::graph::{Edge, EdgeFilter, Graph, Kind, Node, Span, State};
-use crate::transactions::levels::level::Order;
+use super::schedule;
+use crate::transactions::cycles::ShouldStop;
+use crate::transactions::graph::{Edge, EdgeFilter, Graph, Kind, Node, Span, State, edge_filter};
+use crate::transactions::levels::level::{CycleClass, Order};
 use crate::transactions::versions::Resolution;
 
 /// The maximum number of writer pairs.
@@ -23,68 +23,43 @@ const STEPS_MAX: usize = 50_000_000;
 pub(crate) fn resolve(
     lists: &Lists<'_>,
     graph: &Graph,
-    filter: EdgeFilter,
-    order: Order,
+    class: CycleClass,
+    should_stop: ShouldStop<'_>,
 ) -> Resolution {
-    let ended = |node: &Node| {
-        let one = &lists.record.transactions[*node as usize];
-        (one.ended, one.began)
-    };
-    let mut groups: Vec<Vec<Node>> = lists.unread().map(<[Node]>::to_vec).collect();
-    if groups.is_empty() {
+    if lists.unread().next().is_none() {
         return Resolution::Holds;
     }
-    groups.iter_mut().for_each(|group| group.sort_by_key(ended));
-    let holds = |groups: &[Vec<Node>], forced: &[Edge]| {
-        let rows = groups.iter().flat_map(|group| group.windows(2));
-        let edge = |pair: &[Node]| Edge { from: pair[0], to: pair[1], kind: Kind::Ww };
-        let edges: Vec<Edge> = rows.map(edge).chain(forced.iter().copied()).collect();
-        let graph = lists.graph_and(&edges);
-        let sorted = graph.sorted(filter);
-        sorted.is_ok_and(|sorted| {
-            order != Order::RealTime || graph.real_time_inversion(filter, &sorted).is_none()
-        })
+    let suspects = match schedule::find(lists, graph, class, should_stop) {
+        Ok(orders) if is_valid(lists, &orders, class) => return Resolution::Holds,
+        Ok(_) => Vec::new(),
+        Err(reversed) => reversed,
     };
-    if holds(&groups, &[]) {
-        return Resolution::Holds;
-    }
-    let pairs = |group: &Vec<Node>| {
-        let group = group.clone();
-        (0..group.len()).flat_map(move |at| {
-            let (one, others) = (group[at], group[at + 1..].to_vec());
-            others.into_iter().map(move |other| (one, other))
-        })
-    };
-    let open: Vec<(Node, Node)> = groups.iter().flat_map(pairs).take(PAIRS_MAX + 1).collect();
-    if open.len() > PAIRS_MAX {
-        return Resolution::Undecided;
-    }
-    let mut forced: Vec<Edge> = Vec::new();
-    let mut reach = Reach::new(graph, filter, order);
-    for (one, other) in open {
-        let edge = |from, to| Edge { from, to, kind: Kind::Ww };
-        match (reach.leads(one, other), reach.leads(other, one)) {
-            (true, true) => return Resolution::WriteConflict(one, other),
-            (true, false) => forced.push(edge(one, other)),
-            (false, true) => forced.push(edge(other, one)),
-            (false, false) => {}
+    let pairs = lists.unread().flat_map(|writers| {
+        (1..).zip(writers).flat_map(|(at, one)| writers[at..].iter().map(|other| (*one, *other)))
+    });
+    let mut reach = Reach::new(graph, edge_filter(class), class.1);
+    for (one, other) in suspects.into_iter().chain(pairs).take(PAIRS_MAX) {
+        if reach.leads(one, other) && reach.leads(other, one) {
+            return Resolution::WriteConflict(one, other);
         }
         if reach.steps > STEPS_MAX {
-            return Resolution::Undecided;
+            break;
         }
     }
-    // Sort topologically by the forced edges, breaking ties by completion order.
-    for group in &mut groups {
-        let mut rest = std::mem::take(group);
-        while !rest.is_empty() {
-            let is_next = |one: &Node| {
-                !forced.iter().any(|edge| edge.to == *one && rest.contains(&edge.from))
-            };
-            let Some(at) = rest.iter().position(is_next) else { return Resolution::Undecided };
-            group.push(rest.remove(at));
-        }
-    }
-    if holds(&groups, &forced) { Resolution::Holds } else { Resolution::Undecided }
+    Resolution::Undecided
+}
+
+/// Whether the orders cover all unread writers and close no cycle. The verdict rests on this test,
+/// and not on the search.
+fn is_valid(lists: &Lists<'_>, orders: &[Vec<Node>], class: CycleClass) -> bool {
+    let pairs = orders.iter().flat_map(|order| order.windows(2));
+    let edges: Vec<Edge> =
+        pairs.map(|pair| Edge { from: pair[0], to: pair[1], kind: Kind::Ww }).collect();
+    let (graph, filter) = (lists.graph_and(&edges), edge_filter(class));
+    lists.unread().map(<[Node]>::len).eq(orders.iter().map(Vec::len))
+        && graph.sorted(filter).is_ok_and(|sorted| {
+            class.1 != Order::RealTime || graph.real_time_inversion(filter, &sorted).is_none()
+        })
 }
 
 /// Reachability queries by depth-first search.

@@ -5,5 +5,6 @@ mod levels;
 mod lists;
 mod oracle;
 mod registers;
+mod snapshots;
 mod views;
 mod waivers;

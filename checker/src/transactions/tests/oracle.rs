@@ -278,7 +278,11 @@ const LEVELS: [(Level, ExtraOrder, bool); 6] = [
 
 /// Compares the checker with the oracle on `HISTORIES` histories. Returns the numbers of undecided
 /// verdicts and of histories.
-fn compare(keys: Keys, usual: u64) -> (u64, u64) {
+pub(super) fn compare(
+    keys: Keys,
+    usual: u64,
+    history: fn(Keys, &mut Draw) -> Vec<Transaction>,
+) -> (u64, u64) {
     let histories: u64 = std::env::var("HISTORIES").map_or(usual, |text| text.parse().unwrap());
     let (mut held, mut open) = ([0; LEVELS.len()], 0);
     for seed in 1..=histories {
@@ -306,12 +310,12 @@ fn compare(keys: Keys, usual: u64) -> (u64, u64) {
 
 #[test]
 fn lists_agree_with_brute_force() {
-    let (open, histories) = compare(Keys::Lists, 3_000);
+    let (open, histories) = compare(Keys::Lists, 3_000, history);
     assert!(open <= histories / 10_000, "{open}");
 }
 
 #[test]
 fn registers_never_contradict_brute_force() {
-    let (open, histories) = compare(Keys::Registers, 3_000);
+    let (open, histories) = compare(Keys::Registers, 3_000, history);
     assert!(open <= histories / 25, "{open}");
 }
