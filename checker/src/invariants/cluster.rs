@@ -11,6 +11,7 @@ use protocol::NodeId;
 use protocol::trace::{Apply, ChainHash, TraceKind};
 
 use super::configuration::{ConfigHistory, ConfigId, Configuration};
+use super::durable_marks::mark_dropped;
 use super::entry_table::{EntryRef, EntryTable, InternError, Parent};
 use super::facts::Facts;
 use super::gaps::{Gaps, describe_place};
@@ -60,11 +61,18 @@ impl Cluster {
     /// Discards the node's reconstructed state, as after a gap.
     pub fn invalidate(&mut self, node: NodeIndex) {
         self.mark_changes_used(node);
+        self.discard_log(node);
         let state = self.node(node);
-        state.log = None;
         state.leading = None;
         state.hard = None;
         state.applied = None;
+    }
+
+    /// Makes the node's log unknown. Its unsynced entries may then be lost without a trace.
+    fn discard_log(&mut self, node: NodeIndex) {
+        if let Some(log) = self.node(node).log.take() {
+            mark_dropped(&log, self.nodes[node].snapshot, &mut self.table);
+        }
     }
 
     /// Records that the node rejoined with an empty disk, under a new identity.

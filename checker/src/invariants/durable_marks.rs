@@ -43,6 +43,16 @@ pub(super) fn mark_durable(
     fresh
 }
 
+/// Marks the entries after the log's durable prefix and after index `kept` as dropped. Interning
+/// clears the mark of those that the next incarnation recovers.
+pub(super) fn mark_dropped(log: &NodeLog, kept: u64, table: &mut EntryTable) {
+    for before in log.durable_to().max(kept)..log.last() {
+        if let Some(info) = log.at(before + 1).and_then(|entry| table.get_mut(entry)) {
+            info.is_dropped = true;
+        }
+    }
+}
+
 /// The first durable entry of the previous incarnation that is now missing or different.
 pub(super) fn lost(before: &NodeLog, now: &NodeLog) -> Option<EntryRef> {
     let to_idx = before.durable_to();

@@ -52,6 +52,10 @@ pub(super) struct EntryInfo {
     pub durable: u64,
     /// The nodes that persisted it in any term.
     pub stored: u64,
+    /// The nodes whose logs ever held it.
+    pub holders: u64,
+    /// A restart dropped it from a log before it was durable there, and no log has shown it since.
+    pub is_dropped: bool,
     /// Set by `Committed::mark`.
     pub is_committed: bool,
     /// All logs give it the kind `cmd`, so it must reach the state machine.
@@ -141,9 +145,9 @@ impl EntryTable {
         (0..).zip(first.into_iter().chain(more))
     }
 
-    /// The entry of this term at an index, if exactly one is known.
+    /// The entry of this term at an index, if exactly one is known that no crash undid.
     pub fn only_of_term(&self, idx: u64, term: u64) -> Option<EntryRef> {
-        let mut found = self.at(idx).filter(|(_, entry)| entry.term == term);
+        let mut found = self.at(idx).filter(|(_, entry)| entry.term == term && !entry.is_undone());
         let (slot, _) = found.next()?;
         found.next().is_none().then_some(EntryRef { idx, slot })
     }
@@ -208,6 +212,7 @@ impl EntryTable {
         if idx < self.floor {
             return Err(InternError::Evicted);
         }
+        let holder = logged.map_or(0, |place| 1 << place.node());
         let row = self.row_mut(idx);
         let mut mismatch = None;
         let known =
@@ -226,6 +231,8 @@ impl EntryTable {
             let is_new = info.logged.is_none();
             if logged.is_some() {
                 info.logged = info.logged.or(logged);
+                info.holders |= holder;
+                info.is_dropped = false;
                 mismatch = mismatch.or(info.set_parent(parent));
                 if info.config == ConfigId::UNKNOWN {
                     info.config = config;
@@ -238,6 +245,8 @@ impl EntryTable {
             ch,
             durable: 0,
             stored: 0,
+            holders: holder,
+            is_dropped: false,
             is_committed: false,
             is_command: false,
             logged,
@@ -303,6 +312,12 @@ impl Parent {
 }
 
 impl EntryInfo {
+    /// Whether a crash undid the entry: its only holder lost it before it was durable. A trace that
+    /// is read later can show another holder.
+    pub fn is_undone(&self) -> bool {
+        self.is_dropped && self.stored == 0 && self.holders.is_power_of_two()
+    }
+
     /// Records a parent, and reports a conflict with the known one.
     fn set_parent(&mut self, parent: Parent) -> Option<Mismatch> {
         match (self.parent, parent) {

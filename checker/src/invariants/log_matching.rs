@@ -7,24 +7,44 @@
 //! same time. Entries that were only applied are left to State Machine Safety. After a gap or a
 //! contradiction, a node's log is unknown until its next `start`.
 //!
-//! Cost: none beyond the entry table, which detects mismatches when it interns an entry.
+//! Allowed: an entry that no other node held, and that its only holder lost in a crash before it
+//! was durable, never existed. A sole voter can thus become leader before it has persisted the
+//! term, crash, and lead the same term again with different entries. Any trace may show another
+//! holder, so conflicts are judged at the end, or before their eviction.
+//!
+//! Cost: the entry table detects mismatches when it interns an entry. Memory only for conflicts.
 
 mod sightings;
 
-use protocol::trace::TraceEvent;
+use std::collections::BTreeMap;
 
+use super::RECORDS_MAX;
 use super::cluster::{Cluster, Emitted, Update};
 use super::coverage::Coverage;
-use super::entry_table::{EntryRef, Mismatch};
+use super::entry_table::{EntryInfo, EntryRef, Mismatch};
 use super::finding::{Focus, Invariant, Outcome, Violations, Witness, list};
+use super::gaps::Gaps;
 use super::leader_order::ENTRIES_HAVE_NO_LEADER;
-use super::place::Place;
+use super::place::{NodeIndex, Place};
 use super::rule::{AllTraces, ObservedFact, Rule, Traced};
 
 #[derive(Debug, Default)]
 pub(super) struct LogMatching {
     violations: Violations,
+    /// By entry, slot of an earlier entry with the same index and term, and holder of the former.
+    conflicts: BTreeMap<(EntryRef, u16, NodeIndex), Conflict>,
     sightings: sightings::Sightings,
+    gaps: Gaps,
+}
+
+/// The first event that showed one of two conflicting entries in a node's log.
+#[derive(Debug)]
+struct Conflict {
+    place: Place,
+    /// The node's term.
+    term: u64,
+    /// The node had held the other entry before.
+    is_rewrite: bool,
 }
 
 impl Rule for LogMatching {
@@ -37,16 +57,29 @@ impl Rule for LogMatching {
 
     fn after(&mut self, traced: Traced<'_>, update: &Update) {
         let Traced { node, event, cluster } = traced;
+        let (place, term) = (Place::new(node, &event.head), event.head.term);
         for &(entry, mismatch) in &update.mismatches {
-            let place = Place::new(node, &event.head);
-            if is_undone(place, mismatch, cluster) {
-                continue;
+            if let Mismatch::After(_) = mismatch {
+                let make = || violation(place, term, entry, mismatch, cluster);
+                self.violations.offer(entry.idx.saturating_sub(1), place, make);
+            } else if self.conflicts.len() >= RECORDS_MAX {
+                self.gaps.add("too many conflicting entries to keep in memory".to_owned());
+            } else if let Some(own) = cluster.table.get(entry) {
+                let earlier = cluster.table.at(entry.idx).take(entry.slot.into());
+                for (slot, other) in
+                    earlier.filter(|(_, it)| it.term == own.term && it.holders != 0)
+                {
+                    let is_rewrite = other.holders & (1 << node) != 0;
+                    let conflict = Conflict { place, term, is_rewrite };
+                    self.conflicts.entry((entry, slot, node)).or_insert(conflict);
+                }
             }
-            let at = match mismatch {
-                Mismatch::Differs(_) => entry.idx,
-                Mismatch::After(_) => entry.idx.saturating_sub(1),
-            };
-            self.violations.offer(at, place, || violation(place, event, entry, mismatch, cluster));
+        }
+    }
+
+    fn forget_below(&mut self, floor: u64, cluster: &Cluster) {
+        if let Some(last) = floor.checked_sub(1) {
+            self.judge_conflicts(last, cluster);
         }
     }
 
@@ -64,21 +97,27 @@ impl Rule for LogMatching {
         if cluster.has_several_leaders {
             return Outcome::Skipped { why: ENTRIES_HAVE_NO_LEADER.to_string() };
         }
-        self.violations.outcome(gaps)
+        self.judge_conflicts(u64::MAX, cluster);
+        let mut gaps = gaps.clone();
+        gaps.extend(&self.gaps);
+        self.violations.outcome(&gaps)
     }
 }
 
-/// Whether a crash explains the mismatch: a sole voter can become leader before it has persisted
-/// the term, crash, and lead the same term again with different entries.
-fn is_undone(place: Place, mismatch: Mismatch, cluster: &Cluster) -> bool {
-    let Mismatch::Differs(other) = mismatch else { return false };
-    let Some(other) = cluster.table.get(other).filter(|it| it.stored == 0) else { return false };
-    let voters = cluster.configs.in_force(other.config).map(|it| it.all());
-    ["leader", "append"].iter().any(|event| cluster.supply.is_early(event))
-        && other.logged.is_some_and(|logged| {
-            (cluster.names.len() == 1 || voters == Some(1 << logged.node()))
-                && (logged.node, logged.incarnation) != (place.node, place.incarnation)
-        })
+impl LogMatching {
+    /// Judges the conflicts up to index `last`.
+    fn judge_conflicts(&mut self, last: u64, cluster: &Cluster) {
+        let is_undone = |entry| cluster.table.get(entry).is_some_and(EntryInfo::is_undone);
+        while let Some(first) = self.conflicts.first_entry().filter(|it| it.key().0.idx <= last) {
+            let ((entry, slot, _), Conflict { place, term, is_rewrite }) = first.remove_entry();
+            let other = EntryRef { slot, ..entry };
+            // A rewrite contradicts the earlier entry at once, even if a crash undoes it later.
+            if !is_undone(other) && (is_rewrite || !is_undone(entry)) {
+                let make = || violation(place, term, entry, Mismatch::Differs(other), cluster);
+                self.violations.offer(entry.idx, place, make);
+            }
+        }
+    }
 }
 
 fn two_entries(idx: u64, term: u64, holders: &str) -> String {
@@ -87,20 +126,20 @@ fn two_entries(idx: u64, term: u64, holders: &str) -> String {
 
 fn violation(
     place: Place,
-    event: &TraceEvent,
+    node_term: u64,
     entry: EntryRef,
     mismatch: Mismatch,
     cluster: &Cluster,
 ) -> Outcome {
     let names = &cluster.names;
-    let (idx, node) = (entry.idx, &event.head.node);
+    let (idx, node) = (entry.idx, names.name(place.node()));
     let describe = |entry: EntryRef| {
         cluster.table.get(entry).map_or(format!("another entry at index {}", entry.idx), |known| {
             format!("index {} of term {} with chain hash {}", entry.idx, known.term, known.ch)
         })
     };
     let own = format!("its log holds {}", describe(entry));
-    let mut events = vec![Witness::new(names, place, Some(event.head.term), own)];
+    let mut events = vec![Witness::new(names, place, Some(node_term), own)];
     let mut holder = |entry: EntryRef| {
         let logged = cluster.table.get(entry).and_then(|entry| entry.logged)?;
         let what = format!("its log holds {}", describe(entry));
@@ -186,6 +225,49 @@ mod tests {
         assert_eq!(judge(&nodes), Outcome::Valid);
         // Applied, but shown in no log.
         assert_eq!(judge(nodes.apply(1, 1, 77)), Outcome::Valid);
+    }
+
+    /// n1 leads term 1, and appends index 2 without syncing it.
+    fn unsynced() -> Nodes {
+        let mut nodes = Nodes::new(3);
+        nodes.start_all().leader(1, 1).append(1, 1, &[1]).synced(1, 1).append(1, 1, &[1]);
+        nodes
+    }
+
+    /// n1 loses index 2 in a crash, and appends another entry of the same term there.
+    fn reuse(nodes: &mut Nodes, payload: u64) -> &mut Nodes {
+        nodes.lose(1, 2).restart(1).payload(payload).append(1, 1, &[1])
+    }
+
+    #[test]
+    fn an_entry_that_its_only_holder_lost_unsynced_never_existed() {
+        assert_eq!(judge(reuse(&mut unsynced(), 5)), Outcome::Valid);
+        assert_eq!(judge(reuse(reuse(&mut unsynced(), 5), 6).synced(1, 1)), Outcome::Valid);
+        // The second entry is replicated.
+        let mut nodes = unsynced();
+        nodes.append(2, 1, &[1]);
+        assert_eq!(judge(reuse(&mut nodes, 5).append(2, 1, &[1])), Outcome::Valid);
+        // The first entry survives a kill, but not the power loss after it.
+        let mut nodes = unsynced();
+        assert_eq!(judge(reuse(reuse(&mut nodes, 0), 5)), Outcome::Valid);
+    }
+
+    #[test]
+    fn a_lost_entry_that_was_received_or_durable_must_not_be_replaced() {
+        let violates = |nodes: &Nodes| assert!(why(nodes).starts_with("index 2 of term 1 has two"));
+        violates(reuse(unsynced().append(2, 1, &[1, 1]), 5));
+        violates(reuse(unsynced().synced(1, 1), 5));
+        // The receiver loses it too.
+        violates(reuse(unsynced().append(2, 1, &[1, 1]).lose(2, 1).restart(2), 5));
+        // The replacement is lost in turn.
+        violates(reuse(unsynced().append(2, 1, &[1, 1]), 5).lose(1, 2).restart(1));
+        // The first entry never existed, but the second did.
+        let mut nodes = unsynced();
+        violates(reuse(reuse(&mut nodes, 5).synced(1, 1), 6));
+        // The entry is overwritten without a crash, although one follows.
+        violates(unsynced().payload(5).overwrite(1, 1, 2, &[1]).lose(1, 2).restart(1));
+        // The entry is recovered after a kill, and then overwritten.
+        violates(reuse(&mut unsynced(), 0).payload(5).overwrite(1, 1, 2, &[1]));
     }
 
     #[test]

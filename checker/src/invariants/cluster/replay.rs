@@ -4,7 +4,7 @@ use protocol::trace::{Append, Cfg, Leader, Snap, Start, TraceEvent, TraceKind};
 
 use super::Cluster;
 use crate::invariants::configuration::{ConfigId, Configuration, Voters};
-use crate::invariants::durable_marks::{lost, mark_durable, mark_stored};
+use crate::invariants::durable_marks::{lost, mark_dropped, mark_durable, mark_stored};
 use crate::invariants::entry_table::{EntryRef, EntryTable};
 use crate::invariants::gaps::describe_place;
 use crate::invariants::node_log::{Configured, LogContext, NodeLog, ReplayError};
@@ -35,7 +35,7 @@ impl Cluster {
             Err(error) => {
                 self.report_error(place, error);
                 self.replay_failed |= 1 << node;
-                self.nodes[node].log = None;
+                self.discard_log(node);
                 update.is_contradiction = true;
             }
         }
@@ -139,6 +139,9 @@ impl Cluster {
         let node = place.node();
         let state = &mut self.nodes[node];
         let (before, is_first) = (state.log.take(), !state.has_started);
+        if let Some(before) = &before {
+            mark_dropped(before, start.snap_idx, &mut self.table);
+        }
         *state = NodeState {
             has_started: true,
             incarnation: place.incarnation,

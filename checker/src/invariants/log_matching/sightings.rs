@@ -10,19 +10,31 @@ use crate::invariants::finding::{Focus, Outcome, Violations, Witness, list};
 use crate::invariants::place::Place;
 use crate::invariants::rule::ObservedFact;
 
-/// Entries by index, term and hash.
+/// An index, a term and a hash.
+type Key = (u64, u64, ChainHash);
+
 #[derive(Debug, Default)]
-pub(super) struct Sightings(BTreeMap<(u64, u64, ChainHash), Sighting>);
+pub(super) struct Sightings {
+    entries: BTreeMap<Key, Sighting>,
+    /// By entry: the first different one that one of its holders held afterwards.
+    rewrites: BTreeMap<Key, Rewrite>,
+}
 
 #[derive(Clone, Copy, Debug)]
 struct Sighting {
-    place: Place,
-    /// Another node or incarnation held it too, so no crash undid it.
-    has_spread: bool,
+    first: Place,
+    /// The last one that was read. Each node's incarnations are read in order.
+    last: Place,
+    /// The nodes that held it, as a bit set.
+    holders: u64,
 }
 
-fn is_same_process(a: Place, b: Place) -> bool {
-    (a.node, a.incarnation) == (b.node, b.incarnation)
+#[derive(Clone, Copy, Debug)]
+struct Rewrite {
+    place: Place,
+    ch: ChainHash,
+    /// One incarnation held both entries.
+    is_without_crash: bool,
 }
 
 impl Sightings {
@@ -31,36 +43,51 @@ impl Sightings {
         ObservedFact { place, fact, .. }: ObservedFact<'_>,
         coverage: &mut Coverage,
     ) {
+        let holder = 1 << place.node();
         for &Entry(idx, term, _, ch) in fact.ents.iter().filter(|it| it.3 != ChainHash::UNSAID) {
             coverage.add(Clause::SameEntry);
-            let seen =
-                self.0.entry((idx, term, ch)).or_insert(Sighting { place, has_spread: false });
-            seen.has_spread |= !is_same_process(seen.place, place);
-            seen.place = seen.place.min(place);
+            let rivals =
+                self.entries.range((idx, term, ChainHash(0))..=(idx, term, ChainHash(u64::MAX)));
+            for (key, rival) in rivals.filter(|(key, it)| key.2 != ch && it.holders & holder != 0) {
+                let is_without_crash =
+                    (rival.last.node, rival.last.incarnation) == (place.node, place.incarnation);
+                if is_without_crash || !self.rewrites.contains_key(key) {
+                    self.rewrites.insert(*key, Rewrite { place, ch, is_without_crash });
+                }
+            }
+            let new = Sighting { first: place, last: place, holders: 0 };
+            let seen = self.entries.entry((idx, term, ch)).or_insert(new);
+            (seen.first, seen.last) = (seen.first.min(place), place);
+            seen.holders |= holder;
         }
     }
 
     pub fn judge(&self, cluster: &Cluster, violations: &mut Violations) {
-        // A sole voter may crash before it persists its term, and then lead the same term again
-        // with different entries. Entries that such a crash may have undone are not compared across
-        // incarnations.
+        // A crash may have undone an entry that only one node held, and only before a restart.
         let is_early = cluster.supply.is_early("append");
         let is_lasting = |it: &Sighting| {
-            !is_early || it.has_spread || !cluster.facts.has_restarted_since(it.place)
+            !is_early
+                || !it.holders.is_power_of_two()
+                || !cluster.facts.has_restarted_since(it.last)
         };
-        let mut previous: Option<((u64, u64), ChainHash, &Sighting)> = None;
-        for (&(idx, term, ch), seen) in &self.0 {
-            match previous.filter(|it| it.0 == (idx, term)) {
-                Some((_, other_ch, other))
-                    if is_lasting(other) && is_lasting(seen)
-                        || is_same_process(other.place, seen.place) =>
-                {
-                    let holders = [(other.place, other_ch), (seen.place, ch)];
-                    return violations
-                        .offer(idx, seen.place, || violation(idx, term, holders, cluster));
+        let mut offer = |(idx, term, ch): Key, seen: &Sighting, rival: (Place, ChainHash)| {
+            let mut holders = [(seen.first, ch), rival];
+            holders.sort_unstable_by_key(|it| it.1);
+            violations.offer(idx, holders[1].0, || violation(idx, term, holders, cluster));
+        };
+        let mut previous: Option<(Key, Place)> = None;
+        for (&key, seen) in self.entries.iter().filter(|(_, it)| is_lasting(it)) {
+            match previous.replace((key, seen.first)) {
+                Some(((idx, term, ch), place)) if (idx, term) == (key.0, key.1) => {
+                    return offer(key, seen, (place, ch));
                 }
-                Some((.., other)) if is_lasting(other) => {}
-                _ => previous = Some(((idx, term), ch, seen)),
+                _ => {}
+            }
+        }
+        for (key, rewrite) in &self.rewrites {
+            let seen = &self.entries[key];
+            if rewrite.is_without_crash || is_lasting(seen) {
+                return offer(*key, seen, (rewrite.place, rewrite.ch));
             }
         }
     }

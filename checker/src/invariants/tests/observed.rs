@@ -271,7 +271,16 @@ fn a_crash_undoes_early_events() {
         leader-completeness | n1 0 2 commit idx=5; n1 ? 3 leader last=4 | 0 | 1
 
         log-matching | n1 0 2 append ents=[[1,2,'cmd','a']];
-            n1 ? 2 append ents=[[1,2,'cmd','b']] | 0 | 1";
+            n1 ? 2 append ents=[[1,2,'cmd','b']] | 0 | 1
+
+        log-matching | n1 0 2 append ents=[[1,2,'cmd','a']]; ? 2 append ents=[[1,2,'cmd','a']];
+            n1 2 2 append ents=[[1,2,'cmd','b']] | n2 0 | n1 1
+
+        log-matching | n1 0 2 append ents=[[1,2,'cmd','a']]; n2 0 2 append ents=[[1,2,'cmd',?]];
+            n1 1 2 append ents=[[1,2,'cmd','b']]; n1 2 0 start | 'a' | 'b'
+
+        log-matching | n1 0 2 append ents=[[1,2,'cmd','a']];
+            n1 ? 2 append ents=[[1,2,'cmd','b']]; n1 2 0 start | 0 | 1";
     check_table(table, &Supply { early: subset(&EVENTS, u16::MAX), ..partial() });
 }
 
@@ -292,6 +301,30 @@ fn complete_traces_judge_acks_commits_and_replaced_members() {
 
         monotonicity | n1 0 2 start EMPTY; n1 0 2 hard; n1 1 0 start EMPTY fresh=? | false | true";
     check_table(table, &complete());
+}
+
+/// A sole voter, whose configuration is not traced, leads term 2 twice: a power loss drops its vote
+/// and its first entry. `?` is the entry that the learner n2 receives.
+#[test]
+fn a_power_loss_undoes_a_sole_voters_entry_in_any_order_of_traces() {
+    let start = "start first=2 last=1 last_term=1 snap_idx=1 snap_term=1 cfg=['n1']";
+    let leads = |inc, ch| {
+        format!(
+            "n1 {inc} 1 {start}; n1 {inc} 2 leader last=1 last_term=1 granted_by=['n1'];
+             n1 {inc} 2 append src='n1' ents=[[2,2,'cmd','{ch}']]"
+        )
+    };
+    let voter = format!(
+        "n1 0 0 start first=1 last=0 last_term=0; {}; {}; n1 2 2 hard vote='n1';
+         n1 2 2 synced idx=2; n1 2 2 commit src='n1' idx=2",
+        leads(1, "a"),
+        leads(2, "b")
+    );
+    let learner = format!("n2 0 1 {start}; n2 0 2 append src='n1' ents=[[2,2,'cmd',?]]");
+    let supply = Supply { early: ["append".to_owned()].into(), ..complete() };
+    for [first, second] in [[&voter, &learner], [&learner, &voter]] {
+        check_table(&format!("log-matching | {first}; {second} | 'a' | 'b'"), &supply);
+    }
 }
 
 #[test]
