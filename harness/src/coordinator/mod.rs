@@ -50,6 +50,7 @@ use results::scenario::Branch;
 use tracer::SiteWatch;
 use workloads::generator::Generators;
 
+use crate::host::crash_log;
 use crate::host::guardian::ExitStatus;
 use crate::nemesis::heuristics::Heuristic;
 use crate::nemesis::moments::Seen;
@@ -570,10 +571,18 @@ impl Coordinator {
             }
             return;
         }
+        let is_memory_fault = !self.nodes.byzantine.contains(&node)
+            && crash_log::is_memory_fault(status, &log_tail, self.nodes.has_corrupt_files(&node));
         if let Some(fault) = self.nodes.stopped_by_storage(&node, incarnation, out) {
             self.faults.refused(&node, fault, &status.to_string(), now, out);
             if !matches!(self.phase, Phase::Stopping { .. }) {
                 self.nodes.start_if_free(&node, out);
+            }
+            if is_memory_fault {
+                // An ENOSPC in its log is no excuse, because it may be the injected one.
+                let (status, excuse) = (status.to_string(), None);
+                let exit = Note::UnexpectedExit { node, incarnation, status, excuse, log_tail };
+                out.push(Action::Note(exit));
             }
             return;
         }
@@ -596,7 +605,7 @@ impl Coordinator {
         let lost_data = &mut self.faults.restarts.lost_data;
         if excuse.is_none()
             && (self.transient.excuses(&node, incarnation, status, &log_tail)
-                || lost_data.refuses(&node, incarnation, &described, now, out))
+                || !is_memory_fault && lost_data.refuses(&node, incarnation, &described, now, out))
         {
             if !self.is_stopping() {
                 self.nodes.start_if_free(&node, out);

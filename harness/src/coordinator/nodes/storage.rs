@@ -55,6 +55,11 @@ impl Nodes {
         })
     }
 
+    /// Whether a fault has corrupted a node's files.
+    pub fn has_corrupt_files(&self, id: &NodeId) -> bool {
+        self.iter().any(|it| it.id == *id && (it.is_damaged() || it.damaged_by.is_some()))
+    }
+
     /// Records that an active disk fault affected a node.
     pub fn disk_hit(&mut self, hit: &DiskHit, out: &mut Vec<Action>) {
         let Some(node) = self.current(&hit.node, hit.incarnation) else { return };

@@ -3,6 +3,7 @@
 use super::simulator::{MS, RunResult, SimOptions, Simulator};
 use crate::coordinator::event::Ending;
 use crate::coordinator::limits;
+use crate::host::guardian::ExitStatus;
 
 const SECOND: u64 = 1_000 * MS;
 
@@ -134,6 +135,17 @@ fn an_unexpected_exit_is_noted_once() {
         noted += result.auditor.exits.len();
     }
     assert!(noted > 10, "{noted}");
+}
+
+#[test]
+fn a_storage_fault_excuses_no_memory_fault() {
+    use nix::libc::{SIGABRT, SIGBUS, SIGSEGV};
+    for (signal, is_crash) in [(SIGSEGV, true), (SIGBUS, false), (SIGABRT, false)] {
+        let exit_on_damage = Some(ExitStatus::Signal { signal, core: false });
+        let options = SimOptions { exit_on_damage, ..SimOptions::default() };
+        let is_noted = |seed| !Simulator::run(seed, 6, options).auditor.exits.is_empty();
+        assert_eq!((0..20).any(is_noted), is_crash, "signal {signal}");
+    }
 }
 
 #[test]

@@ -45,6 +45,8 @@ pub struct SimOptions {
     pub continue_lost_at: Option<Nanos>,
     /// Node n2 exits by itself.
     pub node_exits_at: Option<Nanos>,
+    /// Nodes end with this status on corrupted files, instead of exit code 1.
+    pub exit_on_damage: Option<ExitStatus>,
     /// Restarted nodes never answer.
     pub never_recovers: bool,
     /// No node ever leads, and the system is of this family.
@@ -473,7 +475,8 @@ impl Simulator {
         if self.damaged.contains(&node) {
             match self.draw().chance(0.5) {
                 true => {
-                    let status = ExitStatus::Code { code: 1 };
+                    let status =
+                        self.options.exit_on_damage.unwrap_or(ExitStatus::Code { code: 1 });
                     let refuse = Due::Die { node: node.clone(), incarnation, status, by_us: false };
                     self.schedule(MS, refuse);
                 }

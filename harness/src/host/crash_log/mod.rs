@@ -1,12 +1,15 @@
 //! Finds the panic message, failed assertion or uncaught exception in a crashed process's log.
 //!
-//! Findings quote the result and take their signatures from it; no verdict depends on it.
+//! Findings quote the result and take their signatures from it. A verdict depends on it only after a
+//! storage fault, where [`is_memory_fault`] separates crashes from deliberate exits.
 
 mod identity;
+mod memory_fault;
 
 use std::collections::BTreeSet;
 
 pub use identity::{LAST_LINE, continues, identify, identify_first, identify_plain};
+pub use memory_fault::is_memory_fault;
 
 /// Lines that an excerpt keeps from the cause onwards, and from the end of the log.
 const CAUSE_LINES: usize = 10;
