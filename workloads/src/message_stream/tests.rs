@@ -298,6 +298,37 @@ fn an_anomaly_of_a_stream_hides_no_other_kind() {
 }
 
 #[test]
+fn the_drain_does_not_repair_a_consumer_that_stopped_redelivering() {
+    for forgets in [false, true] {
+        let settings =
+            &Settings { seed: 1, clients: 1, keys: 1, ops_per_key: 9, unknowns_per_key: 9 };
+        let nodes = &[NodeId::new("n1")];
+        let common = Common { settings, keys: Keys::Text, nodes, has_stale_reads: true };
+        let mut workload = catalogue::begin(&[catalogue::named(NAME).unwrap()], &common);
+        let (mut broker, mut history) = (BTreeMap::new(), Recorder::default());
+        let script = [
+            ("create", json!({})),
+            ("subscribe", json!({ "consumer": "c", "subjects": [] })),
+            ("publish", json!({ "subject": "a", "value": 1 })),
+            ("fetch", json!({ "consumer": "c", "limit": 1 })),
+        ];
+        let mut script = script.into_iter().map(|it| operation("s", it));
+        while let Some(operation) = script.next().or_else(|| workload.last(0)) {
+            if forgets && operation.f == "fence" {
+                let consumers = broker.values_mut().flat_map(|it: &mut Topic| &mut it.consumers);
+                consumers.for_each(|(_, it)| it.pending.clear());
+            }
+            history.push(0, &operation, EventKind::Invoke, &operation.value);
+            let outcome = apply(&mut broker, &operation, "");
+            history.complete(0, &operation, &outcome);
+            workload.completed(0, &operation, &outcome);
+        }
+        let found = judge(&history.0.finish(), &|_| true).violations;
+        assert_eq!(found.first().map(|it| it.anomaly), forgets.then_some("skipped-message"));
+    }
+}
+
+#[test]
 fn no_progress_is_undecided_until_the_system_has_settled() {
     let Judgement { violations, doubt, .. } = simulate(1, "lagging-replica", false);
     assert!(violations.is_empty() && doubt.unwrap().contains("time to recover"));

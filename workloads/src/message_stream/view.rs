@@ -76,8 +76,13 @@ impl StreamView {
                 if request["deduplicate"] == true {
                     self.retries.retain(|it| it != request);
                     self.deduplicated = Some(request.clone());
-                } else {
-                    self.is_fenced |= *f == "fence";
+                } else if *f == "fence" {
+                    self.is_fenced = true;
+                    // The drain acknowledges only what is delivered from now on. An ack of an older
+                    // delivery would hide that the consumer no longer redelivers it.
+                    for it in self.consumers.values_mut() {
+                        (it.held, it.is_drained) = Default::default();
+                    }
                 }
             }
             ("publish", None) if request["deduplicate"] == true => {
