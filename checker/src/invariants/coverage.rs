@@ -38,6 +38,9 @@ clauses! {
     ReadQuorum: ReadSafety, "read", "read quorums";
     ReadIndex: ReadSafety, "read", "read indexes";
     ReadApplied: ReadSafety, "apply", "the applied index at a read";
+    QuorumsOverlap: MembershipSafety, "cfg", "the quorums of consecutive configurations";
+    ChangeOrder: MembershipSafety, "cfg", "the commits that must precede a change";
+    SnapshotConfiguration: MembershipSafety, "start", "configurations older than a snapshot";
 }
 
 /// The clauses that were checked.

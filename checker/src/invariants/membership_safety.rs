@@ -20,6 +20,8 @@
 //! replays them. A change is not checked if the previous configuration is unknown, as after some
 //! snapshots.
 //!
+//! In partial traces, rules 1 to 3 are checked at each `cfg` fact that carries their inputs.
+//!
 //! Cost: O(2^v) per change for v voters. Rule 1 is not checked for more than 16 voters.
 
 use std::collections::BTreeMap;
@@ -27,11 +29,12 @@ use std::collections::BTreeMap;
 use protocol::trace::TraceKind;
 
 use super::cluster::{Cluster, Update};
-use super::configuration::{ConfigId, Configuration, describe_set};
+use super::configuration::{ConfigId, Configuration, Voters, describe_set};
+use super::coverage::{Clause, Coverage};
 use super::finding::{Focus, Invariant, Outcome, Violations, Witness};
 use super::node_log::NodeLog;
-use super::place::Place;
-use super::rule::{AllTraces, Rule, Traced};
+use super::place::{Names, Place};
+use super::rule::{AllTraces, ObservedFact, Rule, Traced};
 
 #[derive(Debug, Default)]
 pub(super) struct MembershipSafety {
@@ -41,6 +44,68 @@ pub(super) struct MembershipSafety {
     at_log_start: BTreeMap<u64, Violations>,
     /// Violations of rules 2 and 3, which need `commit` events.
     order: Violations,
+    /// Whether a fact of a partial trace was checked.
+    has_changes: bool,
+}
+
+/// A change of the configuration, as one node traced it.
+struct Change<'a> {
+    place: Place,
+    term: u64,
+    idx: u64,
+    old: Configuration,
+    new: Configuration,
+    names: &'a Names,
+}
+
+impl Change<'_> {
+    fn violation(&self, why: String) -> Outcome {
+        let Change { place, term, idx, old, new, names } = *self;
+        let what = format!(
+            "changes its configuration at index {idx} to {} (previously {})",
+            new.describe(names),
+            old.describe(names)
+        );
+        let events = vec![Witness::new(names, place, Some(term), what)];
+        Outcome::Violation { why, events, focus: Focus::idx(idx) }
+    }
+
+    /// Rule 1.
+    fn disjoint_quorums(&self) -> Option<Outcome> {
+        let Change { idx, old, new, names, .. } = *self;
+        let (first, second) = old.disjoint_quorums(&new)?;
+        Some(self.violation(format!(
+            "disjoint quorums: at index {idx} the configuration changes from {} to {}, which \
+             allows the quorums [{}] and [{}]",
+            old.describe(names),
+            new.describe(names),
+            describe_set(first, names),
+            describe_set(second & new.all(), names)
+        )))
+    }
+
+    /// Rules 2 and 3, given the indexes of the leader's commit, of the previous change, and of the
+    /// first entry of the term.
+    fn check_order(&self, commit: u64, previous: u64, first_idx: u64, found: &mut Violations) {
+        let Change { place, term, idx, old, new, names } = *self;
+        let name = names.name(place.node());
+        if commit < previous {
+            found.offer(idx, place, || {
+                self.violation(format!(
+                    "{name} changes the configuration at index {idx} before the change at index \
+                     {previous} is committed (its commit index is {commit})"
+                ))
+            });
+        }
+        if is_single(&old, &new) && commit < first_idx {
+            found.offer(idx, place, || {
+                self.violation(format!(
+                    "{name} makes a single-server change at index {idx} before it has committed an \
+                     entry of its term {term} (its commit index is {commit})"
+                ))
+            });
+        }
+    }
 }
 
 impl Rule for MembershipSafety {
@@ -62,61 +127,59 @@ impl Rule for MembershipSafety {
         if old == new {
             return;
         }
-        let place = Place::new(node, &event.head);
-        let (name, names) = (&event.head.node, &cluster.names);
-        let violation = |why: String| {
-            let what = format!(
-                "changes its configuration at index {} to {} (previously {})",
-                cfg.idx,
-                new.describe(names),
-                old.describe(names)
-            );
-            let events = vec![Witness::new(names, place, Some(event.head.term), what)];
-            Outcome::Violation { why, events, focus: Focus::idx(cfg.idx) }
-        };
-        if let Some((first, second)) = old.disjoint_quorums(&new) {
+        let (place, term) = (Place::new(node, &event.head), event.head.term);
+        let change = Change { place, term, idx: cfg.idx, old, new, names: &cluster.names };
+        if let Some(violation) = change.disjoint_quorums() {
             let begins = log.begins_with_changes(cfg.idx, &cluster.table, &cluster.configs);
             let term = log.at(cfg.idx).and_then(|entry| cluster.table.get(entry)).map(|it| it.term);
             let overlap = match term.filter(|_| begins) {
                 Some(term) => self.at_log_start.entry(term).or_default(),
                 None => &mut self.overlap,
             };
-            overlap.offer(cfg.idx, place, || {
-                violation(format!(
-                    "disjoint quorums: at index {} the configuration changes from {} to {}, which \
-                     allows the quorums [{}] and [{}]",
-                    cfg.idx,
-                    old.describe(names),
-                    new.describe(names),
-                    describe_set(first, names),
-                    describe_set(second & new.all(), names)
-                ))
-            });
+            overlap.offer(cfg.idx, place, || violation);
         }
         // Rules 2 and 3 apply only to the leader that made the change.
-        let Some(leading) = state.leading.filter(|it| it.term == event.head.term) else { return };
+        let Some(leading) = state.leading.filter(|it| it.term == term) else { return };
         let Some(first_idx) = leading.first_idx.filter(|first| cfg.idx >= *first) else { return };
         let previous = last_change_of_voters(log, before, &old, cluster);
         // A snapshot covers only committed entries, and needs no `commit` event.
         let commit = state.commit.max(state.snapshot);
-        if commit < previous {
-            self.order.offer(cfg.idx, place, || {
-                violation(format!(
-                    "{name} changes the configuration at index {} before the change at index \
-                     {previous} is committed (its commit index is {commit})",
-                    cfg.idx
-                ))
-            });
+        change.check_order(commit, previous, first_idx, &mut self.order);
+    }
+
+    fn fact(&mut self, observed: ObservedFact<'_>, coverage: &mut Coverage) {
+        let ObservedFact { place, term, fact, cluster } = observed;
+        let ("cfg", Some(idx), Some(new)) = (fact.ev.as_str(), fact.idx, observed.configuration())
+        else {
+            return;
+        };
+        let named = fact.prev_voters.iter().chain(&fact.voters).chain(&fact.voters_old);
+        if fact.prev_voters.is_empty() || cluster.unknown_name(named).is_some() {
+            return;
         }
-        if is_single(&old, &new) && commit < first_idx {
-            self.order.offer(cfg.idx, place, || {
-                violation(format!(
-                    "{name} makes a single-server change at index {} before it has committed an \
-                     entry of its term {} (its commit index is {commit})",
-                    cfg.idx, leading.term
-                ))
-            });
+        let old = Configuration { voters: Voters(cluster.set(&fact.prev_voters)), old: None };
+        if old == new {
+            return;
         }
+        let change = Change { place, term, idx, old, new, names: &cluster.names };
+        self.has_changes = true;
+        coverage.add(Clause::QuorumsOverlap);
+        if let Some(violation) = change.disjoint_quorums() {
+            self.overlap.offer(idx, place, || violation);
+        }
+        if let (Some(commit), Some(first_idx)) = (fact.leader_commit, fact.term_first_idx) {
+            coverage.add(Clause::ChangeOrder);
+            change.check_order(commit, fact.prev_cfg_idx.unwrap_or(0), first_idx, &mut self.order);
+        }
+    }
+
+    fn finish_facts(&mut self, all: AllTraces<'_>, _: &mut Coverage) -> Outcome {
+        if !self.has_changes {
+            let why = "no change was observed together with the voters that it replaces";
+            return Outcome::Skipped { why: why.to_owned() };
+        }
+        let mut gaps = all.gaps.clone();
+        self.overlap.first(&mut gaps).unwrap_or_else(|| self.order.outcome(&gaps))
     }
 
     fn finish(&mut self, all: AllTraces<'_>) -> Outcome {

@@ -242,6 +242,14 @@ fn each_clause_of_unordered_facts_has_its_boundary() {
         commit-safety | n2 0 2 commit idx=?;
             n1 0 3 commit idx=5 entry_term=2 voters=ALL match={'n2':5} | 4 | 5
 
+        membership-safety | n1 0 2 cfg idx=5 prev_voters=ALL voters=['n1'?] | ,'n4' | ,'n2'
+
+        membership-safety | n1 0 2 cfg idx=5 prev_voters=ALL voters=['n1','n2'] term_first_idx=2
+            prev_cfg_idx=4 leader_commit=? | 3 | 4
+
+        membership-safety | n1 0 2 cfg idx=5 prev_voters=ALL voters=['n1','n2'] term_first_idx=2
+            leader_commit=? | 1 | 2
+
         read-safety | n1 0 2 read voters=ALL acks=[?] | 'n1' | 'n2'
 
         read-safety | n1 0 2 commit idx=5; n2 0 3 read idx=? | 4 | 5";
@@ -324,6 +332,17 @@ fn a_power_loss_undoes_a_sole_voters_entry_in_any_order_of_traces() {
     let supply = Supply { early: ["append".to_owned()].into(), ..complete() };
     for [first, second] in [[&voter, &learner], [&learner, &voter]] {
         check_table(&format!("log-matching | {first}; {second} | 'a' | 'b'"), &supply);
+    }
+}
+
+#[test]
+fn membership_safety_is_valid_only_with_a_checked_change() {
+    for (previous, is_valid) in [("ALL", true), ("null", false), ("['n1','n9']", false)] {
+        let events = script(&format!("n1 0 2 cfg idx=5 voters=['n1','n2'] prev_voters={previous}"));
+        let findings = judge(&events, 3, &partial());
+        let found = findings.iter().find(|it| it.invariant.name() == "membership-safety").unwrap();
+        assert_eq!(found.outcome == Outcome::Valid, is_valid, "{found:?}");
+        assert_eq!(matches!(found.outcome, Outcome::Skipped { .. }), !is_valid, "{found:?}");
     }
 }
 

@@ -158,6 +158,19 @@ func TestNoQuorumIsCountedOnceItShrinks(t *testing.T) {
 	c.expect("cfg commit", "ev voters", "cfg [n1 n2 n3]", "cfg [n1 n2]", "commit", "cfg [n1]", "commit")
 }
 
+func TestAChangeNamesItsPredecessorOnlyWithinAnUnbrokenTerm(t *testing.T) {
+	c := newCluster(t, false)
+	add, remove := item{entryAddPeer, []byte(peerID("n3"))}, item{entryRemovePeer, []byte(peerID("n3"))}
+	c.elect()
+	c.broadcast(1, 1, position{1, 1}, remove)
+	c.broadcast(1, 1, position{1, 2}, add)
+	c.broadcast(1, 4, position{1, 4}, remove) // Entry 4 was not seen.
+	c.broadcast(2, 5, position{1, 5}, members("n1"))
+	c.broadcast(2, 5, position{2, 6}, add)
+	c.expect("cfg", "idx prev_voters prev_cfg_idx term_first_idx leader_commit",
+		"1", "2 [n1 n2 n3] 0 1 1", "3 [n1 n2] 2 1 1", "5", "6", "7 [n1] 0 6 5")
+}
+
 func TestAVoteHasTheLogEndAtWhichItWasStored(t *testing.T) {
 	c := newCluster(t, true)
 	c.write("n2", firstBlock, record(1, 1, 0, 0))

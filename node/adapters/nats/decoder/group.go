@@ -48,6 +48,10 @@ type candidacy struct {
 	commit  uint64
 	sent    uint64 // The index of its latest entry.
 	minSize int    // A lower bound on the cluster size in this term; 0 if unknown.
+
+	first   uint64          // The index of the term's first entry; 0 if it was not seen.
+	members map[string]bool // Its own configuration; nil unless its entries of this term determine it.
+	changed uint64          // The index of its latest change of known members.
 }
 
 // replica is a node's part in a group, during one incarnation.
@@ -200,6 +204,13 @@ func (r *replica) lead(ae *appendEntry) error {
 		r.step("leader", ae.term)
 	}
 	if isNew {
+		if ae.prev.term < ae.term {
+			c.first = ae.prev.index + 1
+		}
+		// A leader without routes appends entries that nobody sees.
+		if ae.prev.index > c.sent {
+			c.members = nil
+		}
 		c.sent = ae.prev.index + 1
 		if err := r.configure(c, ae); err != nil {
 			return err
@@ -286,7 +297,9 @@ func (r *replica) configure(c *candidacy, ae *appendEntry) error {
 				c.minSize = state.size
 			}
 		case entryAddPeer, entryRemovePeer:
-			maps.Copy(members, g.members)
+			if maps.Copy(members, c.members); c.members == nil {
+				maps.Copy(members, g.members)
+			}
 		default:
 			if g.name == metaGroup {
 				if found := soleReplica.FindSubmatch(item.data); found != nil && g.decoder.groups[string(found[1])] != nil {
@@ -311,20 +324,36 @@ func (r *replica) configure(c *candidacy, ae *appendEntry) error {
 			known = len(members)
 		}
 		c.minSize = min(c.minSize, state.size, known)
-		r.changeMembers(members, ae)
+		// During bootstrap, a peer state counts peers that it cannot name yet.
+		isExact := c.members != nil
+		if item.kind == entryPeerState {
+			isExact = state.size == len(members)
+		}
+		r.changeMembers(c, members, isExact, ae)
 	}
 	return nil
 }
 
-func (r *replica) changeMembers(members map[string]bool, ae *appendEntry) {
+// changeMembers reports a leader's new configuration. Only changes within a term name their predecessor: a group
+// without a leader may evict peers outside the log, so the first peer state of a term can differ arbitrarily.
+func (r *replica) changeMembers(c *candidacy, members map[string]bool, isExact bool, ae *appendEntry) {
 	g := r.group
 	for node := range g.members {
 		g.shrunk = g.shrunk || !members[node] && g.name != metaGroup
 	}
 	// The meta group's discovery of its servers is no membership change.
 	discovery := g.name == metaGroup && ae.items[0].kind != entryRemovePeer
-	if !discovery && !maps.Equal(members, g.members) {
-		r.emit("cfg", ae.term, Fields{"idx": ae.prev.index + 1, "voters": sortedKeys(members)})
+	fields := Fields{"idx": ae.prev.index + 1, "voters": sortedKeys(members)}
+	isChange := !discovery && isExact && c.members != nil && !maps.Equal(members, c.members)
+	if isChange {
+		fields["prev_voters"], fields["prev_cfg_idx"] = sortedKeys(c.members), c.changed
+		fields["term_first_idx"], fields["leader_commit"] = c.first, ae.commit
+		c.changed = ae.prev.index + 1
 	}
-	g.members = members
+	if isChange || !discovery && !maps.Equal(members, g.members) {
+		r.emit("cfg", ae.term, fields)
+	}
+	if g.members, c.members = members, members; !isExact {
+		c.members = nil
+	}
 }

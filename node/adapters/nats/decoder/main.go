@@ -69,6 +69,7 @@ func (d *decoder) init(record *Record) {
 	notCovered := map[string]string{
 		"commit-safety":        "commits that no append entry announces, and quorums while their size changes",
 		"leader-completeness":  "a group after it was scaled to one replica, as in all invariants",
+		"membership-safety":    "evictions, which bypass the log, and the meta group's discovery of its servers",
 		"state-machine-safety": "how committed entries are applied to streams",
 	}
 	if d.traced {

@@ -47,6 +47,15 @@ pub struct Fact {
     pub voters: Vec<NodeId>,
     #[serde(deserialize_with = "or_null")]
     pub voters_old: Vec<NodeId>,
+    /// Of a leader's `cfg`: the voters that it replaces.
+    #[serde(deserialize_with = "or_null")]
+    pub prev_voters: Vec<NodeId>,
+    /// Of a leader's `cfg`: the index of the change that introduced `prev_voters`.
+    pub prev_cfg_idx: Option<u64>,
+    /// Of a leader's `cfg`: the index of the first entry of its term.
+    pub term_first_idx: Option<u64>,
+    /// Of a leader's `cfg`: its commit index when it created the entry.
+    pub leader_commit: Option<u64>,
     pub mode: Option<String>,
     pub op: Option<String>,
     pub role: Option<String>,
