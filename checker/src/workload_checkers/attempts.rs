@@ -18,6 +18,10 @@ impl Attempts {
         }
     }
 
+    pub fn has(&self, element: &Value) -> bool {
+        self.0.contains_key(element)
+    }
+
     /// The first observation of an element that no earlier add explains, as a violation.
     pub fn unexplained<'a>(
         &self,

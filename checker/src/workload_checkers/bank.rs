@@ -251,12 +251,19 @@ impl Checker for Bank {
         opening.into_iter().chain(early).collect()
     }
 
-    fn finish(self: Box<Self>, _: HasSettled<'_>) -> CheckOutcome {
-        let bad_balance = self.bad_balance.clone().or_else(|| self.unexpected_account());
-        match (self.wrong_total(), bad_balance, self.malformed) {
-            (Some(total @ CheckOutcome::Violated { .. }), ..) | (Some(total), None, _) => total,
-            (_, Some((why, read)), _) => CheckOutcome::Violated { why, operations: vec![read] },
-            (None, None, Some(malformed)) => CheckOutcome::Unknown(malformed),
+    fn finish(self: Box<Self>, _: HasSettled<'_>, found: &mut Vec<CheckOutcome>) -> CheckOutcome {
+        let doubt = match self.wrong_total() {
+            Some(CheckOutcome::Unknown(why)) => Some(why),
+            total => {
+                found.extend(total);
+                self.malformed.clone()
+            }
+        };
+        for (why, read) in self.bad_balance.clone().into_iter().chain(self.unexpected_account()) {
+            found.push(CheckOutcome::Violated { why, operations: vec![read] });
+        }
+        match doubt {
+            Some(why) => CheckOutcome::Unknown(why),
             _ if self.reads == 0 => {
                 CheckOutcome::Unknown("the accounts were never read".to_owned())
             }

@@ -39,7 +39,7 @@ impl Checker for CausalReverse {
         }
     }
 
-    fn finish(self: Box<Self>, _: HasSettled<'_>) -> CheckOutcome {
+    fn finish(self: Box<Self>, _: HasSettled<'_>, _: &mut Vec<CheckOutcome>) -> CheckOutcome {
         let CausalReverse { writes, indices, reads, duplicate } = *self;
         if let Some(value) = duplicate {
             let why = format!("{value} was written twice: causal-reverse requires unique values");

@@ -19,7 +19,7 @@ impl Checker for Echo {
         }
     }
 
-    fn finish(self: Box<Self>, _: HasSettled<'_>) -> CheckOutcome {
+    fn finish(self: Box<Self>, _: HasSettled<'_>, _: &mut Vec<CheckOutcome>) -> CheckOutcome {
         match self.wrong {
             Some(wrong) => CheckOutcome::Violated {
                 why: format!("{} was sent, but the echo differs", wrong.input),

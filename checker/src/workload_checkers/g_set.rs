@@ -55,10 +55,12 @@ impl Checker for GSet {
         self.has_duplicates.then(|| limit.to_owned()).into_iter().collect()
     }
 
-    fn finish(self: Box<Self>, has_settled: HasSettled<'_>) -> CheckOutcome {
-        if let Some(violation) = self.attempts.unexplained(self.observed.iter()) {
-            return violation;
-        }
+    fn finish(
+        self: Box<Self>,
+        has_settled: HasSettled<'_>,
+        found: &mut Vec<CheckOutcome>,
+    ) -> CheckOutcome {
+        found.extend(self.attempts.unexplained(self.observed.iter()));
         if let Some(malformed) = self.malformed {
             return CheckOutcome::Unknown(malformed);
         }

@@ -103,7 +103,7 @@ impl Checker for Lock {
         }
     }
 
-    fn finish(self: Box<Self>, _: HasSettled<'_>) -> CheckOutcome {
+    fn finish(self: Box<Self>, _: HasSettled<'_>, found: &mut Vec<CheckOutcome>) -> CheckOutcome {
         let spurious_refusal = self.spurious_refusal();
         let Lock { mut acquired, released, malformed, .. } = *self;
         if let Some(malformed) = malformed {
@@ -120,6 +120,7 @@ impl Checker for Lock {
         // The holder whose release is invoked last, and the holder of the greatest token.
         let mut longest: Option<(u64, Operation)> = None;
         let mut greatest: Option<Operation> = None;
+        let (mut has_overlap, mut has_disorder) = (false, false);
         for operation in acquired {
             if let Some((until, holder)) = &longest
                 && *until > ended(&operation)
@@ -130,17 +131,24 @@ impl Checker for Lock {
                     token(holder),
                     token(&operation)
                 );
-                return CheckOutcome::Violated { why, operations: vec![holder.clone(), operation] };
+                if !std::mem::replace(&mut has_overlap, true) {
+                    let operations = vec![holder.clone(), operation];
+                    found.push(CheckOutcome::Violated { why, operations });
+                }
+                // Concurrent holders have no order that their tokens could contradict.
+                continue;
             }
             if let Some(before) = &greatest
                 && token(before) >= token(&operation)
+                && !std::mem::replace(&mut has_disorder, true)
             {
                 let why = format!(
                     "fencing tokens do not increase: {} was followed by {}",
                     token(before),
                     token(&operation)
                 );
-                return CheckOutcome::Violated { why, operations: vec![before.clone(), operation] };
+                let operations = vec![before.clone(), operation.clone()];
+                found.push(CheckOutcome::Violated { why, operations });
             }
             let until = released.get(&Value::Int(token(&operation))).copied().unwrap_or(u64::MAX);
             if longest.as_ref().is_none_or(|(longest, _)| *longest < until) {
@@ -150,7 +158,8 @@ impl Checker for Lock {
                 greatest = Some(operation);
             }
         }
-        if let Some(refused) = spurious_refusal {
+        // The intervals of a refusal are looked up by token, so they need distinct tokens.
+        if let Some(refused) = spurious_refusal.filter(|_| !has_overlap && !has_disorder) {
             let why = "an acquire was refused although no client can have held the lock".to_owned();
             return CheckOutcome::Violated { why, operations: vec![refused] };
         }

@@ -110,7 +110,7 @@ impl Checker for LongFork {
         limits.into_iter().filter(|(applies, _)| *applies).map(named).collect()
     }
 
-    fn finish(self: Box<Self>, _: HasSettled<'_>) -> CheckOutcome {
+    fn finish(self: Box<Self>, _: HasSettled<'_>, _: &mut Vec<CheckOutcome>) -> CheckOutcome {
         match (self.duplicate, self.fork) {
             (Some(key), _) => CheckOutcome::Unknown(format!(
                 "{key} was written twice: long-fork requires one write per key"

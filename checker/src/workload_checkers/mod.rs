@@ -220,6 +220,8 @@ pub enum CheckOutcome {
 pub struct Conclusion {
     /// The worst result of any key.
     pub answer: CheckOutcome,
+    /// The further violations, if `answer` is one: for each key, the first of each kind.
+    pub others: Vec<CheckOutcome>,
     /// Parts of the history that were not checked, each as a noun phrase.
     pub not_covered: Vec<String>,
 }
@@ -249,8 +251,13 @@ trait Checker: Send {
         Vec::new()
     }
 
-    /// The result, after the last operation.
-    fn finish(self: Box<Self>, has_settled: HasSettled<'_>) -> CheckOutcome;
+    /// The result, after the last operation. A violation that does not end the check is added to
+    /// `found` instead, and overrides the result.
+    fn finish(
+        self: Box<Self>,
+        has_settled: HasSettled<'_>,
+        found: &mut Vec<CheckOutcome>,
+    ) -> CheckOutcome;
 }
 
 /// Runs a workload checker on a stream of events. Each key is checked independently.
@@ -349,10 +356,18 @@ impl WorkloadChecker {
         let limits: BTreeSet<String> =
             self.keys.values().flat_map(|checker| checker.not_covered()).collect();
         let not_covered = limits.into_iter().take(LISTED_MAX).collect();
-        Conclusion { answer: self.worst(has_settled), not_covered }
+        let mut others = Vec::new();
+        let rest = self.check_keys(has_settled, &mut others);
+        let answer = if others.is_empty() { rest } else { others.remove(0) };
+        Conclusion { answer, others, not_covered }
     }
 
-    fn worst(self, has_settled: HasSettled<'_>) -> CheckOutcome {
+    /// Collects the violations of all keys, and returns the worst of the other results.
+    fn check_keys(
+        self,
+        has_settled: HasSettled<'_>,
+        violations: &mut Vec<CheckOutcome>,
+    ) -> CheckOutcome {
         if let (Some((line, f)), Some(names)) = (&self.foreign, self.kind.operations()) {
             // A foreign operation may have changed the state in any way.
             let names = names.join(", ");
@@ -368,15 +383,18 @@ impl WorkloadChecker {
         let mut holds = None;
         for (key, checker) in keys {
             let key = key.map_or_else(String::new, |key| format!("key {key}: "));
-            match checker.finish(has_settled) {
-                CheckOutcome::Violated { why, operations } => {
-                    return CheckOutcome::Violated { why: format!("{key}{why}"), operations };
-                }
-                CheckOutcome::Unknown(why) => {
-                    unknown.get_or_insert(format!("{key}{why}"));
-                }
-                CheckOutcome::Holds(summary) => {
-                    holds.get_or_insert(summary);
+            let mut found = Vec::new();
+            let last = checker.finish(has_settled, &mut found);
+            for outcome in found.into_iter().chain([last]) {
+                match outcome {
+                    CheckOutcome::Violated { why, operations } => {
+                        violations.push(CheckOutcome::Violated {
+                            why: format!("{key}{why}"),
+                            operations,
+                        });
+                    }
+                    CheckOutcome::Unknown(why) => _ = unknown.get_or_insert(format!("{key}{why}")),
+                    CheckOutcome::Holds(summary) => _ = holds.get_or_insert(summary),
                 }
             }
         }

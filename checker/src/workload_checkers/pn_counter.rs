@@ -122,7 +122,11 @@ impl Checker for PnCounter {
         }
     }
 
-    fn finish(mut self: Box<Self>, has_settled: HasSettled<'_>) -> CheckOutcome {
+    fn finish(
+        mut self: Box<Self>,
+        has_settled: HasSettled<'_>,
+        _: &mut Vec<CheckOutcome>,
+    ) -> CheckOutcome {
         if let Some(malformed) = self.malformed {
             return CheckOutcome::Unknown(malformed);
         }

@@ -85,15 +85,13 @@ impl Checker for SetFull {
         late.into_iter().chain(stale).collect()
     }
 
-    fn finish(self: Box<Self>, _: HasSettled<'_>) -> CheckOutcome {
-        if let Some((value, read)) = self.duplicate {
+    fn finish(self: Box<Self>, _: HasSettled<'_>, found: &mut Vec<CheckOutcome>) -> CheckOutcome {
+        if let Some((value, read)) = self.duplicate.clone() {
             let why = format!("duplicate element: a read returned {value} twice");
-            return CheckOutcome::Violated { why, operations: vec![read] };
+            found.push(CheckOutcome::Violated { why, operations: vec![read] });
         }
         let observed = self.known.iter().map(|(value, (_, first))| (value, first));
-        if let Some(violation) = self.attempts.unexplained(observed) {
-            return violation;
-        }
+        found.extend(self.attempts.unexplained(observed));
         if let Some(malformed) = self.malformed {
             return CheckOutcome::Unknown(malformed);
         }
@@ -101,7 +99,10 @@ impl Checker for SetFull {
             return CheckOutcome::Unknown("the set was never read".to_owned());
         };
         let mut lost = self.missing(last);
-        lost.retain(|(_, (since, _))| *since < last.invoked.position);
+        // An element that was never added is unexpected, and its absence is no loss.
+        lost.retain(|(value, (since, _))| {
+            *since < last.invoked.position && self.attempts.has(value)
+        });
         let Some((_, (_, witness))) = lost.first() else {
             return match elements(last).unwrap_or_default().len() {
                 0 => CheckOutcome::Unknown(

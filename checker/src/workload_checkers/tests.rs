@@ -35,6 +35,38 @@ fn why(answer: CheckOutcome) -> (String, Vec<u64>) {
 }
 
 #[test]
+fn a_violation_hides_no_other_kind() {
+    let found = |kind, steps: &[(&str, &'static str, Value, Value)]| {
+        let mut checker = WorkloadChecker::new(kind);
+        for (key, f, input, output) in steps {
+            for (process, kind, f, value) in done(f, input.clone(), output.clone()) {
+                let (f, key) = (f.into(), Some(Value::text(key)));
+                let event = Event { line: 1, process, kind, f, key, value, failure: None };
+                checker.push(event).unwrap();
+            }
+        }
+        let Conclusion { answer, others, .. } = checker.conclude(&|_| true);
+        let start = |it| why(it).0.split(' ').skip(2).take(2).collect::<Vec<_>>().join(" ");
+        Vec::from_iter([answer].into_iter().chain(others).map(start)).join(", ")
+    };
+    let add = |key, element| (key, "add", Value::Int(element), Value::Int(element));
+    let read = |key, value| (key, "read", Value::Null, value);
+    let set = [add("a", 1), add("a", 2), read("a", list([1, 1, 7])), read("a", list([1]))];
+    let expected = "duplicate element:, unexpected element:, lost elements:";
+    assert_eq!(found(CheckerKind::SetFull, &set), expected);
+    let invented = [add("a", 1), read("a", list([1, 7])), read("a", list([1]))];
+    assert_eq!(found(CheckerKind::SetFull, &invented), "unexpected element:");
+    let keys = [add("a", 1), read("a", list([])), read("b", list([7]))];
+    assert_eq!(found(CheckerKind::GSet, &keys), "lost elements:, unexpected element:");
+    let bank = [read("a", list([5, 5])), read("a", list([-1, 5]))];
+    assert_eq!(found(CheckerKind::Bank, &bank), "wrong total:, account 0");
+    let acquire = |token| ("a", "acquire", Value::Null, Value::Int(token));
+    let release = |token| ("a", "release", Value::Int(token), Value::Null);
+    let lock = [acquire(5), acquire(6), release(5), release(6), acquire(2), release(2), acquire(1)];
+    assert_eq!(found(CheckerKind::Lock, &lock), "mutual exclusion, fencing tokens");
+}
+
+#[test]
 fn bank_requires_a_constant_total_and_no_overdraft() {
     let read = |text: &str| done("read", Value::Null, Value::Other(text.into()));
     let check =

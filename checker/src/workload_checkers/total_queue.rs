@@ -120,7 +120,11 @@ impl Checker for TotalQueue {
         duplicate.into_iter().chain(opaque).collect()
     }
 
-    fn finish(mut self: Box<Self>, _: HasSettled<'_>) -> CheckOutcome {
+    fn finish(
+        mut self: Box<Self>,
+        _: HasSettled<'_>,
+        found: &mut Vec<CheckOutcome>,
+    ) -> CheckOutcome {
         let mut elements: Vec<(Value, Element)> = self.elements.into_iter().collect();
         elements.sort_by(|(one, _), (other, _)| one.cmp(other));
         // A keyword such as `:empty` is an element only if it was enqueued.
@@ -131,9 +135,7 @@ impl Checker for TotalQueue {
         }
         let taken =
             elements.iter().filter_map(|(value, it)| Some((value, it.first_taken.as_ref()?)));
-        if let Some(violation) = self.attempts.unexplained(taken) {
-            return violation;
-        }
+        found.extend(self.attempts.unexplained(taken));
         let lost: Vec<&(Value, Element)> =
             elements.iter().filter(|(_, it)| it.enqueued > it.dequeued).collect();
         let Some((value, _)) = lost.first() else {

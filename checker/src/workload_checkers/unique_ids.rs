@@ -27,7 +27,7 @@ impl Checker for UniqueIds {
         }
     }
 
-    fn finish(self: Box<Self>, _: HasSettled<'_>) -> CheckOutcome {
+    fn finish(self: Box<Self>, _: HasSettled<'_>, _: &mut Vec<CheckOutcome>) -> CheckOutcome {
         match self.duplicate {
             Some(((process, invoked, completed), again)) => {
                 let first = Operation { process, invoked, completed, ..again.clone() };

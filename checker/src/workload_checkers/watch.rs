@@ -166,13 +166,21 @@ impl Checker for Watch {
         }
     }
 
-    fn finish(self: Box<Self>, has_settled: HasSettled<'_>) -> CheckOutcome {
+    fn finish(
+        self: Box<Self>,
+        has_settled: HasSettled<'_>,
+        found: &mut Vec<CheckOutcome>,
+    ) -> CheckOutcome {
         if let Some(malformed) = self.malformed {
             return CheckOutcome::Unknown(malformed);
         }
-        if let Some((why, operations)) = self.violation.clone().or_else(|| self.order()) {
+        // The rest of a faulty reply was not recorded, so its changes would seem lost.
+        if let Some((why, operations)) = self.violation {
             return CheckOutcome::Violated { why, operations };
         }
+        found.extend(
+            self.order().map(|(why, operations)| CheckOutcome::Violated { why, operations }),
+        );
         match self.missing() {
             Some((why, append, watch)) if has_settled(watch) => {
                 CheckOutcome::Violated { why, operations: vec![append.clone(), watch.clone()] }

@@ -66,7 +66,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     else {
         return Err(usage("the run violates no check: there is nothing to explain").into());
     };
-    let Some(name) = check.find(&verdict).map(|found| &found.name) else {
+    let Some(name) = check.find(&verdict).map(|found| found.name.clone()) else {
         let violated = Vec::from_iter(violated.iter().map(Signature::to_string)).join(", ");
         return Err(usage(format!("the run violates {violated}, not {check}")).into());
     };
@@ -81,7 +81,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         arguments.samples.unwrap_or(if replay.prepared.backend().is_traced() { 6 } else { 16 });
     let found = explain(&replay, check, samples, &launcher, &Terminal)?;
     match arguments.format {
-        Format::Text => print(&found, name),
+        Format::Text => print(&found, &name),
         Format::Json => output::print_json(&json!({
             "of": replay.recorded.id(), "check": name, "signature": check, "found_at": found.found_at,
             "probes": found.probes,

@@ -1,6 +1,6 @@
 //! The output of `run`: the verdict of each run as it ends, and the summary of a series.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -14,6 +14,7 @@ use super::report;
 use super::text::{self, Page};
 use super::verdict_text::{self, TEXT_AT, plural, shown, text_of};
 use crate::host::shell::quoted;
+use crate::judge::signature::{Signature, causes};
 use crate::judge::{self, unchecked_in, unchecked_text};
 use crate::run::{Finished, Prepared, Repeated, RunResult, storage_problem};
 use crate::search::cpu_meter::{CPU_STAT, CpuMeter};
@@ -332,6 +333,8 @@ struct Series {
     /// The protocol properties that no run checked.
     unchecked: Option<BTreeSet<String>>,
     failed: Vec<Failed>,
+    /// For each signature, its number of runs and its first seed.
+    signatures: BTreeMap<Signature, (u64, u64)>,
     last_seed: Option<u64>,
     is_repeated: bool,
 }
@@ -353,6 +356,9 @@ impl Series {
         judge::keep_unchecked(&mut self.unchecked, unchecked_in(verdict));
         self.is_repeated |= self.last_seed == Some(seed);
         self.last_seed = Some(seed);
+        for cause in causes(verdict) {
+            self.signatures.entry(cause.signature).or_insert((0, seed)).0 += 1;
+        }
         // A seed that was repeated is listed once.
         let is_listed = self.failed.last().is_some_and(|last| {
             last.seed == seed
@@ -398,6 +404,10 @@ impl Series {
         }
         if sorted.len() > LISTED {
             page.paragraph(TEXT_AT, &format!("and {} more", sorted.len() - LISTED));
+        }
+        for (signature, (runs, seed)) in &self.signatures {
+            let text = format!("{signature} ({}, first with seed {seed})", plural(*runs, "run"));
+            page.item(0, (BOLD, "signature"), TEXT_AT, &text);
         }
         let Some(first) = sorted.iter().find(|run| !run.path.is_empty()) else { return };
         page.gap();

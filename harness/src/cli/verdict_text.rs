@@ -18,6 +18,7 @@ use super::text::{Page, plain};
 use crate::host::shell::quoted;
 use crate::host::words::successes;
 pub use crate::host::words::{plural, shown};
+use crate::judge::signature::{Finding, findings};
 use crate::judge::{EXCEPTIONS, OK_UNDER_FAULTS, unchecked_in, unchecked_text};
 use crate::search::cpu_meter::CPU_STAT;
 
@@ -215,17 +216,18 @@ pub fn not_covered(verdict: &RunVerdict) -> impl Iterator<Item = String> {
 }
 
 fn violations(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
-    let mut found = verdict.checks.iter().filter(|check| check.verdict == CheckVerdict::Violation);
-    let Some(first) = found.next() else { return };
-    finding(page, first, verbose);
+    let mut findings = findings(verdict);
+    // The reason of `assertions` describes all its findings.
+    findings.dedup_by(|later, first| later.check == first.check);
+    let Some((first, others)) = findings.split_first() else { return };
+    finding(page, &first.check, verbose);
     if verbose {
-        found.for_each(|check| finding(page, check, verbose));
+        others.iter().for_each(|it| finding(page, &it.check, verbose));
         return;
     }
-    let others: Vec<&Check> = found.collect();
     if !others.is_empty() {
         page.line("Also violated (--verbose shows how):");
-        for check in others {
+        for Finding { check, .. } in others {
             page.item(2, (RED, &check.name), 4, &check.reason);
         }
         page.gap();

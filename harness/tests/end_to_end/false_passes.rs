@@ -128,6 +128,36 @@ fn the_suggested_entry_accepts_the_same_panic_and_no_other() {
 }
 
 #[test]
+fn a_known_panic_hides_no_other_signature_of_its_run() {
+    let scene = Scene::new("two-signatures");
+    write_system(&scene, "");
+    let system = std::fs::read_to_string(scene.path("system.toml")).unwrap();
+    scene.file(
+        "system.toml",
+        system.replace("echo panic:", "echo panic: gap >&2; echo up >&2; echo panic:"),
+    );
+    let flags = format!("{SHORT} --system system.toml --faults none --env WHY=nil");
+    let series = scene.whitewater(&format!("run {flags} --seed 1..3 --out runs")).expect(VIOLATION);
+    assert!(series.words().contains("crash: nil at # (2 runs, first with seed 1)"), "{series}");
+    scene.file(
+        "known.toml",
+        "[[failure]]\nsignature = 'crash: gap'\nreason = 'r'\nuntil = 2999-01-01",
+    );
+    let soak =
+        format!("soak {flags} --runs 1 --shrink 0s --keep 1KiB --known known.toml --out out");
+    scene.whitewater(&soak).expect(VIOLATION);
+    let summary: serde_json::Value = latest(&scene, "summary.json").parse().unwrap();
+    for (at, (signature, text)) in
+        [("crash: nil at #", "nil"), ("crash: gap", "gap")].iter().enumerate()
+    {
+        let group = &summary["groups"][at];
+        assert_eq!(group["signature"], *signature, "{summary}");
+        assert!(group["first"]["reason"].as_str().unwrap().contains(text), "{group}");
+        assert!(scene.path("out/latest").join(group["kept"].as_str().unwrap()).is_dir());
+    }
+}
+
+#[test]
 fn a_shrunk_scenario_expects_its_own_panic() {
     let scene = Scene::new("expected-signature");
     write_system(&scene, "");

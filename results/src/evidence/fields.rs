@@ -107,6 +107,8 @@ lenient! {
         pub edges: Vec<String>,
         /// Further anomalies of the same history.
         pub others: Option<Vec<Evidence>>,
+        /// For an item of `others`, the reason that its check would give for it alone.
+        pub reason: Option<String>,
         /// Anomalies that were found and waived.
         pub waived: Vec<Evidence>,
         /// The strongest isolation levels that hold.

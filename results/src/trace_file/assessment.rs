@@ -19,6 +19,8 @@ use crate::{Error, RunDir};
 pub struct Assessment {
     /// For each invariant, the most severe finding of any group.
     pub findings: Vec<GroupFinding>,
+    /// The violations of further groups.
+    pub others: Vec<GroupFinding>,
     /// Protocol timings; `None` if no complete trace shows a leader.
     pub timing: Option<Timing>,
     /// The cases that the observers cannot detect, by invariant.
@@ -75,6 +77,9 @@ impl Assessment {
     fn add(&mut self, found: GroupFinding) {
         match self.findings.iter_mut().find(|it| it.finding.invariant == found.finding.invariant) {
             Some(known) if known.severity() < found.severity() => *known = found,
+            Some(_) if matches!(found.finding.outcome, Outcome::Violation { .. }) => {
+                self.others.push(found);
+            }
             Some(_) => {}
             None => self.findings.push(found),
         }

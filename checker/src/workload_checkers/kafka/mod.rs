@@ -94,19 +94,25 @@ impl Kafka {
         &'a self,
         mut logs: Logs<'a>,
         has_settled: HasSettled<'_>,
+        found: &mut Vec<CheckOutcome>,
     ) -> Result<CheckOutcome, Anomaly> {
         logs.place()?;
         let mut clients: FxHashMap<i64, Client<'_>> = FxHashMap::default();
         let mut timed_out = FxHashSet::default();
-        for request in &self.requests {
+        let followed = self.requests.iter().try_for_each(|request| {
             let client = clients.entry(request.operation.process).or_default();
             client.observe(request, &logs)?;
             if request.has_unrecorded_poll && !request.is_ok() {
                 timed_out.extend(client.assignment.iter().flat_map(|(_, keys)| keys).copied());
             }
+            Ok(())
+        });
+        let is_followed = followed.is_ok();
+        let anomalies = [followed.err(), logs.check_origins().err(), self.commits.beyond_commits()];
+        found.extend(anomalies.into_iter().flatten().map(CheckOutcome::from));
+        if !is_followed {
+            return Ok(CheckOutcome::Unknown("the consumers' positions are unknown".to_owned()));
         }
-        logs.check_origins()?;
-        self.commits.beyond_commits().map_or(Ok(()), Err)?;
         let last: FxHashSet<_> = self.last_polls.finals().iter().map(|it| it.invoked).collect();
         let is_final = |request: &&Request| last.contains(&request.operation.invoked);
         let final_polls: Vec<&Request> = self.requests.iter().filter(is_final).collect();
@@ -117,7 +123,7 @@ impl Kafka {
             let unless = format!("unless the assign on line {line} was a seek to the beginning");
             CheckOutcome::Unknown(format!("nonmonotonic-poll, {unless}"))
         });
-        let found = [
+        let deliveries = [
             delivery::lost_write(&logs, &timed_out),
             delivery::unseen(&logs, &clients, &final_polls, has_settled),
             rewound,
@@ -125,7 +131,7 @@ impl Kafka {
         let holds = || {
             CheckOutcome::Holds(format!("{} messages, and none was skipped", logs.records.len()))
         };
-        Ok(delivery::worst(found.into_iter().flatten()).unwrap_or_else(holds))
+        Ok(delivery::worst(deliveries.into_iter().flatten()).unwrap_or_else(holds))
     }
 }
 
@@ -148,14 +154,18 @@ impl Checker for Kafka {
         unseen.into_iter().chain(subscribes.then(|| rebalances.to_owned())).collect()
     }
 
-    fn finish(self: Box<Self>, has_settled: HasSettled<'_>) -> CheckOutcome {
+    fn finish(
+        self: Box<Self>,
+        has_settled: HasSettled<'_>,
+        found: &mut Vec<CheckOutcome>,
+    ) -> CheckOutcome {
         if let Some(line) = self.malformed {
             return CheckOutcome::Unknown(format!(
                 "line {line}: a send must return an offset, and a poll [offset, message] pairs"
             ));
         }
         match Logs::new(&self.requests) {
-            Ok(logs) => self.check(logs, has_settled).unwrap_or_else(CheckOutcome::from),
+            Ok(logs) => self.check(logs, has_settled, found).unwrap_or_else(CheckOutcome::from),
             Err(why) => CheckOutcome::Unknown(why),
         }
     }

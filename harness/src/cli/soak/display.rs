@@ -17,14 +17,13 @@ use crate::search::soak::junit::{errors, is_flaky};
 use crate::search::soak::markdown::{
     faults, frequency, headline, longer, size, unchecked, versions,
 };
-use crate::search::soak::observe::Thresholds;
 use crate::search::soak::plan::Plan;
 use crate::search::soak::summary::{Example, GroupSummary, KnownSummary, Summary};
 use crate::search::soak::tally::Tally;
 
 /// Plain lines come this often.
 const LINE_EVERY: Duration = Duration::from_secs(30);
-/// Kinds of failures that the end lists; the reports have them all.
+/// Kinds of failures that the end describes in full. The others get a line each.
 const LISTED_MAX: usize = 5;
 
 /// The width of a signature in the progress line.
@@ -147,8 +146,10 @@ fn result(summary: &Summary, folder: &Path) -> Page {
     }
     if counting.len() > LISTED_MAX {
         page.gap();
-        let more = counting.len() - LISTED_MAX;
-        page.line(format!("{more} more kinds of failure are in the report"));
+    }
+    for group in counting.iter().skip(LISTED_MAX) {
+        let text = format!("{} ({})", group.title, plural(group.count, "run"));
+        page.item(0, (RED, "violation"), TEXT_AT, &text);
     }
     if let Some(why) = &summary.undecided_reason {
         page.item(0, (YELLOW, "reason"), TEXT_AT, why);
@@ -236,7 +237,7 @@ fn failure(page: &mut Page, summary: &Summary, group: &GroupSummary, folder: &Pa
         page.item(0, (BOLD, "shrink"), TEXT_AT, &followed.problem);
     }
     if let Some(kept) = &group.kept
-        && !Thresholds::are_all(&group.checks)
+        && !group.is_threshold()
     {
         page.item(0, (BOLD, "next"), TEXT_AT, "Shrink it with a larger budget:");
         let kept = shown(folder.join(kept));
@@ -244,7 +245,7 @@ fn failure(page: &mut Page, summary: &Summary, group: &GroupSummary, folder: &Pa
         return;
     }
     if let Some(command) = summary.command(first, folder) {
-        let advice = match Thresholds::are_all(&group.checks) {
+        let advice = match group.is_threshold() {
             true => "Repeat the run and see its report (only a soak applies thresholds):",
             false => "Reproduce it:",
         };
@@ -290,7 +291,7 @@ fn annotation(group: &GroupSummary) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::search::soak::summary::tests::summary;
+    use crate::search::soak::summary::tests::{summary, summary_of};
 
     #[test]
     fn an_annotation_is_one_line_whatever_its_text_says() {
@@ -308,6 +309,14 @@ mod tests {
     fn an_annotation_has_no_control_characters() {
         let text = "\u{1b}[31m\0\r\u{7}\u{9b}\u{202e}";
         assert!(!command("error", text, text).contains(results::is_control));
+    }
+
+    #[test]
+    fn every_signature_is_printed() {
+        let all = ["crash: gap", "replicas: x", "a: 1", "a: 2", "a: 3", "a: 4", "a: 5", "a: 6"];
+        let text = result(&summary_of(&[&all]), Path::new("soaks/x")).into_text();
+        let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(all.iter().all(|signature| text.contains(signature)), "{text}");
     }
 
     #[test]

@@ -14,11 +14,9 @@ use super::quiescence::QuiescentReads;
 use super::revisioned::abridged;
 use super::tally::Origin;
 use crate::host::words::plural;
+use crate::judge::signature::anomaly;
 use crate::judge::watch::{Ended, Watch};
 use crate::judge::{HistoryJudged, Init, JudgeError};
-
-/// Further streams whose violations a finding lists.
-const OTHERS_MAX: usize = 10;
 
 /// Reads a history and judges it.
 ///
@@ -58,13 +56,8 @@ pub fn judge(
 }
 
 fn check(Judgement { violations, doubt, streams, messages, .. }: &Judgement) -> Check {
-    match (&violations[..], doubt) {
-        ([first, others @ ..], _) => {
-            let mut all = evidence(first);
-            all.others = Some(others.iter().take(OTHERS_MAX).map(evidence).collect());
-            let reason = abridged(&format!("{} in {}", first.anomaly, first.why));
-            Check::new(NAME, CheckVerdict::Violation, reason).with_evidence(all.into())
-        }
+    match (anomaly::combine(violations.iter().map(finding)), doubt) {
+        (Some(check), _) => check,
         (_, Some(doubt)) => Check::new(NAME, CheckVerdict::Unknown, abridged(doubt)),
         _ if *messages == 0 => Check::new(NAME, CheckVerdict::Unknown, "no message was stored"),
         _ => {
@@ -75,9 +68,10 @@ fn check(Judgement { violations, doubt, streams, messages, .. }: &Judgement) -> 
     }
 }
 
-fn evidence(violation: &Violation) -> Evidence {
+fn finding(violation: &Violation) -> Check {
     let mut evidence = Evidence::of_operations(&violation.operations);
     evidence.operations.iter_mut().for_each(|it| *it = abridged(it));
     evidence.anomaly = Some(violation.anomaly.to_owned());
-    evidence
+    let reason = abridged(&format!("{} in {}", violation.anomaly, violation.why));
+    Check::new(NAME, CheckVerdict::Violation, reason).with_evidence(evidence.into())
 }

@@ -19,6 +19,7 @@ use super::findings::{self, Extent};
 use super::model::Model;
 use super::tally::Origin;
 use crate::host::words::truncate;
+use crate::judge::signature::anomaly;
 use crate::judge::watch::{Ended, Watch};
 use crate::judge::{CheckerChoice, HistoryJudged, HistoryRules, Init, JudgeError};
 
@@ -106,15 +107,17 @@ pub fn judge(
         // A truncated event log is still a prefix of the history. A truncated etcd report is not in
         // time order, so it may lack any write.
         let lacks_writes = !is_in_line_order && (tally.is_truncated || tally.torn_line.is_some());
-        let check = match &judgement.violation {
-            Some(_) if lacks_writes => unknown(
-                "responses contradict each other, but a file is truncated: the missing \
+        let violations = judgement.violation.iter().chain(&judgement.others);
+        let check =
+            match anomaly::combine(violations.map(|it| finding(it, &history, source, origin))) {
+                Some(_) if lacks_writes => unknown(
+                    "responses contradict each other, but a file is truncated: the missing \
                  operations may explain them"
-                    .to_owned(),
-            ),
-            Some(violation) => finding(violation, &history, source, origin),
-            None => without_violation(&judgement, tally.invoked, watch),
-        };
+                        .to_owned(),
+                ),
+                Some(check) => check,
+                None => without_violation(&judgement, tally.invoked, watch),
+            };
         not_covered = listed(&judgement);
         stats.insert("keys".to_owned(), judgement.keys.into());
         stats.insert("revision".to_owned(), judgement.revision.into());

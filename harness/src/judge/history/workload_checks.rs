@@ -12,6 +12,7 @@ use super::events::{self, EventSink};
 use super::findings::{self, Extent};
 use super::quiescence::QuiescentReads;
 use super::tally::Origin;
+use crate::judge::signature::anomaly;
 use crate::judge::watch::{Ended, Watch};
 use crate::judge::{HistoryJudged, Init, JudgeError};
 
@@ -61,8 +62,17 @@ pub fn judge(
         (CheckOutcome::Violated { why, operations }, _)
             if !is_cut || !question.needs_complete_history() =>
         {
-            check(CheckVerdict::Violation, why)
-                .with_evidence(Evidence::of_operations(&operations).into())
+            let violation = |why, operations: &[Operation]| {
+                check(CheckVerdict::Violation, why)
+                    .with_evidence(Evidence::of_operations(operations).into())
+            };
+            let mut first = violation(why, &operations);
+            for other in conclusion.others {
+                if let CheckOutcome::Violated { why, operations } = other {
+                    anomaly::add(&mut first, &violation(why, &operations));
+                }
+            }
+            first
         }
         _ if tally.invoked == 0 && tally.skipped > 0 => findings::of_other_processes(tally.skipped),
         // The unread events could change the result.

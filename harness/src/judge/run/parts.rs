@@ -18,6 +18,7 @@ use super::late_replies::LateReplies;
 use crate::judge::history::checker_choice::CheckerChoice;
 use crate::judge::history::findings::Extent;
 use crate::judge::history::tally::Tally;
+use crate::judge::signature::anomaly;
 use crate::judge::{HistoryJudged, JudgeError};
 use crate::manifest::Manifest;
 pub use crate::manifest::Part;
@@ -198,6 +199,9 @@ pub fn merge(parts: Vec<(String, HistoryJudged)>) -> HistoryJudged {
             reasons.entry(check.name.clone()).or_default().push(reason);
             match checks.iter_mut().find(|other| other.name == check.name) {
                 Some(other) if severity(check.verdict) > severity(other.verdict) => *other = check,
+                Some(other) if check.verdict == CheckVerdict::Violation => {
+                    anomaly::add(other, &check)
+                }
                 Some(_) => {}
                 None => checks.push(check),
             }
@@ -260,6 +264,15 @@ mod tests {
             assert_eq!((all.checks[0].verdict, &*all.checks[0].reason), (expected, reason));
             assert_eq!((all.checks.len(), all.tally.ok), (1, 6));
         }
+    }
+
+    #[test]
+    fn the_anomaly_of_one_workload_hides_none_of_another() {
+        let parts = ["Lost write", "Stale read", "Lost write"];
+        let all = merge(parts.map(|it| ("w".to_owned(), part(CheckVerdict::Violation, it))).into());
+        let checks = [all.checks[0].clone()].into_iter().chain(anomaly::others(&all.checks[0]));
+        let names = Vec::from_iter(checks.map(|it| anomaly::name(&it)));
+        assert_eq!(names, ["lost-write", "stale-read"]);
     }
 
     #[test]

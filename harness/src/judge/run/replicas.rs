@@ -67,10 +67,19 @@ fn differing(comparison: &Json) -> &[Json] {
     comparison["differing"].as_array().map_or(&[], Vec::as_slice)
 }
 
-/// The part of the state that each differing key names, or "" if it names none.
-pub fn parts(check: &Check) -> impl Iterator<Item = &str> {
-    let keys = differing(&check.evidence).iter().map(|it| &it["key"]);
-    keys.map(|key| key["part"].as_str().or(key["store"].as_str()).unwrap_or_default())
+/// The parts of the state that the differing keys name, each with a check of its keys alone. The
+/// part is `None` for keys that name none.
+pub fn parts(check: &Check) -> Vec<(Option<&str>, Check)> {
+    let mut parts: Vec<(Option<&str>, Vec<&Json>)> = Vec::new();
+    for it in differing(&check.evidence) {
+        let part = it["key"]["part"].as_str().or(it["key"]["store"].as_str());
+        match parts.iter_mut().find(|(known, _)| *known == part) {
+            Some((_, keys)) => keys.push(it),
+            None => parts.push((part, vec![it])),
+        }
+    }
+    let own = |keys| judge(serde_json::json!({ "differing": keys }), true);
+    parts.into_iter().map(|(part, keys)| (part, own(keys))).collect()
 }
 
 /// Describes a divergence: each node's value, or for long lists the elements that nodes lack.
@@ -121,7 +130,7 @@ mod tests {
         {
             let check = judge(json!({ "differing": [early, late, { "key": "k0" }] }), is_settled);
             assert_eq!(check.verdict, CheckVerdict::Violation);
-            assert_eq!(Vec::from_iter(parts(&check)), named);
+            assert_eq!(Vec::from_iter(parts(&check).iter().map(|it| it.0.unwrap_or(""))), named);
         }
     }
 

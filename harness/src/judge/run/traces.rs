@@ -15,6 +15,7 @@ use serde_json::{Value as Json, json};
 use super::family::{self, of_outcome};
 use super::integrity::FileDamage;
 use super::samples;
+use crate::judge::signature::anomaly;
 use crate::judge::watch::Watch;
 use crate::manifest::Manifest;
 
@@ -53,11 +54,19 @@ pub fn check(
         measured = assessed.timing.map_or(Json::Null, |timing| timing_stats(&timing, manifest));
         let stories = assessed.stories(run, manifest, &watch())?;
         not_covered = assessed.not_covered;
-        Ok((assessed.findings, stories))
+        Ok((assessed.findings, stories, assessed.others))
     });
     let mut checks: Vec<Check> = match judged {
-        Ok((findings, stories)) => {
-            findings.iter().zip(stories).map(|(found, story)| of_group(found, &story)).collect()
+        Ok((findings, stories, others)) => {
+            let check = |(found, story): (&GroupFinding, Vec<Witness>)| {
+                let mut check = of_group(found, &story);
+                let is_same = |it: &&GroupFinding| it.finding.invariant == found.finding.invariant;
+                for other in others.iter().filter(is_same) {
+                    anomaly::add(&mut check, &of_group(other, &[]));
+                }
+                check
+            };
+            findings.iter().zip(stories).map(check).collect()
         }
         // An unreadable trace leaves every invariant undecided.
         Err(error) => Invariant::ALL

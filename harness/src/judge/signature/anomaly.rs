@@ -174,16 +174,55 @@ const BANK: &[(&str, &str)] = &[
     (" holds ", "wrong-balance"),
 ];
 
-/// The anomalies of a violated check; none if the check has one kind of finding.
-pub fn names(check: &Check) -> Vec<String> {
-    let Evidence { anomaly, guarantee, others, unmet, .. } = Evidence::of(check);
-    let others = others.into_iter().flatten().map(|other| other.anomaly);
-    let named: Vec<String> = [anomaly, guarantee].into_iter().chain(others).flatten().collect();
-    let phrases = PHRASES.iter().find(|(name, _)| *name == check.name);
-    let Some((_, phrases)) = phrases.filter(|_| named.is_empty()) else { return named };
-    let text = if unmet.is_empty() { &check.reason } else { &unmet.join("\n") };
-    // Stored verdicts and manifests may have an earlier wording.
-    let text = current_wording(text);
-    let name = phrases.iter().find(|(phrase, _)| text.contains(phrase)).map(|(_, name)| *name);
-    vec![name.unwrap_or(OTHER).to_owned()]
+/// The name of a violated check's first anomaly; empty if the check has one kind of finding.
+pub fn name(check: &Check) -> String {
+    let Evidence { anomaly, guarantee, unmet, .. } = Evidence::of(check);
+    let classify = || {
+        let (_, phrases) = PHRASES.iter().find(|(name, _)| *name == check.name)?;
+        let text = if unmet.is_empty() { &check.reason } else { &unmet.join("\n") };
+        // Stored verdicts and manifests may have an earlier wording.
+        let text = current_wording(text);
+        let name = phrases.iter().find(|(phrase, _)| text.contains(phrase)).map(|(_, name)| *name);
+        Some(name.unwrap_or(OTHER).to_owned())
+    };
+    anomaly.or(guarantee).or_else(classify).unwrap_or_default()
+}
+
+/// The further anomalies of a violated check, each as a check of its own.
+pub fn others(check: &Check) -> impl Iterator<Item = Check> {
+    Evidence::of(check).others.into_iter().flatten().map(|evidence| {
+        // Only `add` stores a whole reason. A checker's own explanation lacks the anomaly's name.
+        let explained = || [&evidence.anomaly, &evidence.why].into_iter().flatten().cloned();
+        let reason = evidence.reason.clone();
+        let reason = reason.unwrap_or_else(|| Vec::from_iter(explained()).join(": "));
+        Check::new(&check.name, check.verdict, reason).with_evidence(evidence.into())
+    })
+}
+
+/// Adds the anomalies of `other` to the evidence of `check`, unless it has their kind already. Both
+/// are violations of one check.
+pub fn add(check: &mut Check, other: &Check) {
+    let own = name(check);
+    let mut all = Evidence::of(check).others.unwrap_or_default();
+    let count = all.len();
+    for other in [other.clone()].into_iter().chain(others(other)) {
+        let (name, mut evidence) = (name(&other), Evidence::of(&other));
+        if name != own && all.iter().all(|it| it.anomaly.as_ref() != Some(&name)) {
+            (evidence.anomaly, evidence.reason) = (Some(name), Some(other.reason));
+            evidence.others = None;
+            all.push(evidence);
+        }
+    }
+    if all.len() > count {
+        // The reason may be extended with that of `other`, and then no longer tells the name.
+        check.add_evidence(|it| (it.anomaly, it.others) = (Some(own), Some(all)));
+    }
+}
+
+/// One check with the first anomaly of each kind among these violations; `None` if there are none.
+pub fn combine(violations: impl IntoIterator<Item = Check>) -> Option<Check> {
+    violations.into_iter().reduce(|mut first, other| {
+        add(&mut first, &other);
+        first
+    })
 }

@@ -11,6 +11,7 @@
 pub(super) mod anomaly;
 pub(super) mod text;
 
+use std::borrow::Cow;
 use std::fmt;
 
 use checker::invariants::Invariant;
@@ -18,6 +19,7 @@ use checker::transactions::Isolation;
 use results::evidence::{Evidence, Record};
 use results::{Check, CheckVerdict, RunVerdict};
 use serde::{Deserialize, Serialize};
+use serde_json::{Value as Json, json};
 
 use super::run::assertions::ASSERTIONS;
 use super::run::commands::COMMANDS;
@@ -81,19 +83,19 @@ pub struct Signature {
     cause: String,
 }
 
-/// A violated check with one of its signatures.
+/// One distinct failure of a violated check.
 #[derive(Clone, Debug)]
 pub struct Finding<'a> {
     pub signature: Signature,
-    pub check: &'a Check,
+    /// The check itself for its first failure. For any other, a copy whose reason and evidence are
+    /// those of that failure.
+    pub check: Cow<'a, Check>,
 }
 
 /// The findings of a verdict, in the order of its checks. A check may have several.
 pub fn findings(verdict: &RunVerdict) -> Vec<Finding<'_>> {
     let violated = verdict.checks.iter().filter(|check| check.verdict == CheckVerdict::Violation);
-    let of_check =
-        |check| Signature::of(check).into_iter().map(move |signature| Finding { signature, check });
-    let mut all: Vec<Finding<'_>> = violated.flat_map(of_check).collect();
+    let mut all: Vec<Finding<'_>> = violated.flat_map(Finding::all).collect();
     // If an alarm's text is part of an exit's message, both are the same crash, and share the
     // exit's signature.
     let exits = all.iter().filter(|it| it.check.name == UNEXPECTED_EXIT);
@@ -121,41 +123,73 @@ pub fn causes(verdict: &RunVerdict) -> Vec<Finding<'_>> {
     all
 }
 
+impl Finding<'_> {
+    /// The findings of a violated check: one for each signature, and at least one.
+    fn all(check: &Check) -> Vec<Finding<'_>> {
+        let mut seen = std::collections::BTreeSet::new();
+        let mut parts = parts(check).into_iter().filter(|it| seen.insert(it.0.clone()));
+        let signature = parts.next().map_or_else(|| Signature::new(&check.name, ""), |it| it.0);
+        let others = parts.map(|(signature, mut own)| {
+            own.outside_model = check.outside_model;
+            Finding { signature, check: Cow::Owned(own) }
+        });
+        [Finding { signature, check: Cow::Borrowed(check) }].into_iter().chain(others).collect()
+    }
+}
+
+/// The failures in the evidence of a violated check, each with a check that describes it alone.
+fn parts(check: &Check) -> Vec<(Signature, Check)> {
+    let name = check.name.as_str();
+    // The signature and the reason of each record.
+    let of_records = |describe: &dyn Fn(&Record) -> (Signature, String)| {
+        let evidence = Evidence::of(check);
+        let part = |(record, json): (&Record, &Json)| {
+            let (signature, reason) = describe(record);
+            (signature, Check::new(name, check.verdict, reason).with_evidence(json!([json])))
+        };
+        let records = check.evidence.as_array().into_iter().flatten();
+        evidence.records().iter().zip(records).map(part).collect()
+    };
+    let node = |it: &Record| it.node.as_ref().map_or_else(String::new, ToString::to_string);
+    let ending = |it: &Record| {
+        let seconds = it.time.unwrap_or(0) as f64 / 1e9;
+        let said = crash_log::cause(&it.log_tail).map(|line| format!(": {line}"));
+        format!("{seconds:.3} s into the run: {}{}", it.status, said.unwrap_or_default())
+    };
+    match name {
+        UNEXPECTED_EXIT => of_records(&|it| {
+            (
+                Signature::of_exit(it),
+                format!("node {} exited unexpectedly {}", node(it), ending(it)),
+            )
+        }),
+        LOG_ALARMS => of_records(&|it| {
+            let of_text = || Signature::of_alarm(std::slice::from_ref(&it.text));
+            let signature = it.signature.as_deref().map_or_else(of_text, Signature::from);
+            (signature, format!("{} logged: {}", node(it), it.text))
+        }),
+        COMMANDS => of_records(&|it| {
+            let signature = Signature::new(name, format!("{}, {}", it.message, it.status));
+            (signature, format!("{} failed {}", it.message, ending(it)))
+        }),
+        // The reason already describes every assertion.
+        ASSERTIONS => (Evidence::of(check).failures.iter())
+            .map(|failure| (Signature::new(name, text::of(&failure.message)), check.clone()))
+            .collect(),
+        // A bare check name is a pattern for all parts, so an unnamed part needs a name.
+        REPLICAS => (replicas::parts(check).into_iter())
+            .map(|(part, own)| (Signature::new(name, part.unwrap_or(anomaly::OTHER)), own))
+            .collect(),
+        _ if is_built_in(name) => ([check.clone()].into_iter().chain(anomaly::others(check)))
+            .map(|own| (Signature::new(name, anomaly::name(&own)), own))
+            .collect(),
+        _ => vec![(Signature::new(name, text::of_verdict(check)), check.clone())],
+    }
+}
+
 impl Signature {
     fn new(check: &str, cause: impl Into<String>) -> Signature {
         Signature { check: check.to_owned(), cause: cause.into() }
-    }
-
-    /// The signatures of a violated check: at least one.
-    fn of(check: &Check) -> Vec<Signature> {
-        let name = check.name.as_str();
-        let evidence = || Evidence::of(check);
-        let mut all: Vec<Signature> = match name {
-            UNEXPECTED_EXIT => evidence().records().iter().map(Signature::of_exit).collect(),
-            LOG_ALARMS => (evidence().records().iter())
-                .map(|alarm| match alarm.signature.as_deref() {
-                    Some(signature) => signature.into(),
-                    None => Signature::of_alarm(std::slice::from_ref(&alarm.text)),
-                })
-                .collect(),
-            ASSERTIONS => (evidence().failures.iter())
-                .map(|failure| Signature::new(name, text::of(&failure.message)))
-                .collect(),
-            COMMANDS => (evidence().records().iter())
-                .map(|it| Signature::new(name, format!("{}, {}", it.message, it.status)))
-                .collect(),
-            REPLICAS => replicas::parts(check).map(|part| Signature::new(name, part)).collect(),
-            _ if is_built_in(name) => {
-                anomaly::names(check).into_iter().map(|it| Signature::new(name, it)).collect()
-            }
-            _ => vec![Signature::new(name, text::of_verdict(check))],
-        };
-        let mut seen = std::collections::BTreeSet::new();
-        all.retain(|signature| seen.insert(signature.clone()));
-        if all.is_empty() {
-            all.push(Signature::new(name, ""));
-        }
-        all
     }
 
     fn of_exit(exit: &Record) -> Signature {
@@ -256,9 +290,9 @@ impl Signature {
         }
     }
 
-    /// The first violated check that this pattern describes.
-    pub fn find<'a>(&self, verdict: &'a RunVerdict) -> Option<&'a Check> {
-        findings(verdict).iter().find(|finding| self.describes(finding)).map(|it| it.check)
+    /// The check of the first finding that this pattern describes.
+    pub fn find<'a>(&self, verdict: &'a RunVerdict) -> Option<Cow<'a, Check>> {
+        findings(verdict).into_iter().find(|finding| self.describes(finding)).map(|it| it.check)
     }
 }
 

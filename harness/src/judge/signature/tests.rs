@@ -176,6 +176,36 @@ fn the_most_specific_finding_comes_first_and_a_crash_hides_no_safety_violation()
 }
 
 #[test]
+fn each_failure_of_a_check_has_its_own_reason_and_evidence() {
+    let exit = |node: &str, time: u64, log: &str| json!({ "node": node, "time": time, "status": "exit code 2", "log_tail": [log] });
+    let exits =
+        [exit("n1", 1, "panic: gap"), exit("n1", 2, "panic: gap"), exit("n2", 3, "panic: nil")];
+    let differing = json!({ "differing": [{ "key": "k0" }, { "key": { "store": "leases" } }] });
+    let sets = ["lost elements: 1", "lost elements: 2", "a read returned 3 twice"];
+    let checks = vec![
+        violated(UNEXPECTED_EXIT, "first", json!(exits)),
+        violated(REPLICAS, "first", differing),
+        anomaly::combine(sets.map(|why| violated("set-full", why, Json::Null))).unwrap(),
+    ];
+    let verdict = RunVerdict::new("x", checks, Vec::new());
+    let found =
+        findings(&verdict).into_iter().map(|it| format!("{} = {}", it.signature, it.check.reason));
+    assert_eq!(
+        Vec::from_iter(found),
+        [
+            "crash: gap = first",
+            "crash: nil = node n2 exited unexpectedly 0.000 s into the run: exit code 2: panic: nil",
+            "replicas: other = first",
+            "replicas: leases = {\"store\":\"leases\"} diverges permanently: ",
+            "set-full: lost-element = lost elements: 1",
+            "set-full: duplicate = a read returned 3 twice",
+        ]
+    );
+    let second = Signature::from("crash: nil").find(&verdict).unwrap();
+    assert_eq!(Evidence::of(&second).first_record_time(), Some(3));
+}
+
+#[test]
 fn patterns() {
     for (pattern, found, expected) in [
         ("linearizable", "linearizable: stale-read", true),

@@ -107,7 +107,7 @@ pub fn explain(
     let (mut before, mut events, mut after) = (Vec::new(), Vec::new(), Vec::new());
     if let Some((from, to)) = rise {
         let finding = check.find(verdict);
-        let run = &finding.map_or_else(|| run.clone(), |it| Evidence::of(it).traces_in(run));
+        let run = &finding.map_or_else(|| run.clone(), |it| Evidence::of(&it).traces_in(run));
         before = timeline::outline_between(run, &(0..=from.time.saturating_sub(1)));
         // Completions are described with their invocations, which may be earlier.
         let context = base.op_timeout.0.as_nanos() as u64;
@@ -122,7 +122,7 @@ pub fn explain(
 /// The time of the last event in a check's evidence.
 pub fn found_at(run: &results::RunDir, verdict: &RunVerdict, check: &Signature) -> Option<u64> {
     let check = check.find(verdict)?;
-    Evidence::of(check).last_time(run)
+    Evidence::of(&check).last_time(run)
 }
 
 /// Runs branches at one time. All probes use the same seeds, which reduces the variance of their

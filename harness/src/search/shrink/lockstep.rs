@@ -336,6 +336,7 @@ fn start_from_run(
     };
     let verdict = RunVerdict::read(&run.verdict()).map_err(text)?;
     let violated = check.find(&verdict);
+    let violated = violated.as_deref();
     let mut candidates = match violated {
         Some(found) => explicit::of_evidence(run, manifest, found).map_err(text)?,
         None => Vec::new(),

@@ -106,7 +106,7 @@ pub fn confirm_once(
         && let Some(fails) = says(verdict, check)
     {
         confirmation.rate.add(fails);
-        if let Some(violation) = check.find(verdict) {
+        if let Some(violation) = check.find(verdict).as_deref() {
             confirmation.violated = Some(violation.clone());
             let line =
                 |step: timeline::Step| format!("{:9.3} ms  {}", step.time as f64 / 1e6, step.text);

@@ -126,7 +126,7 @@ fn plan(job: &Job<'_>, check: &Signature) -> Result<Vec<Settings>, results::Erro
             let ended = manifest.times.end.map(Duration::from_nanos);
             overhead = ended.map_or(overhead, |end| end.saturating_sub(scenario.time_limit.0));
             let violated = check.find(verdict);
-            let found_at = violated.and_then(|violated| finding_time(run, manifest, violated));
+            let found_at = violated.and_then(|violated| finding_time(run, manifest, &violated));
             (explicit::with_faults(run, manifest)?, found_at)
         }
         None => (scenario.clone(), None),

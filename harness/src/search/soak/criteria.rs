@@ -6,6 +6,10 @@ use super::known::Day;
 use super::tally::Tally;
 use crate::search::statistics::Counts;
 
+/// The fraction of runs that known failures may leave untested, unless `--max-undecided` is higher.
+/// A known crash costs its runs anyway, so the usual limit would make it impossible to accept one.
+const UNTESTED_MAX: f64 = 0.5;
+
 /// What a soak comes to in one word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
@@ -85,7 +89,15 @@ impl Criteria {
                 alike.first.reason
             ));
         }
-        let decided = tally.versions.decided_current().unwrap_or(runs - undecided - harness_failed);
+        let untested = tally.untested_runs();
+        if untested as f64 > self.undecided_max.max(UNTESTED_MAX) * runs as f64 {
+            return Some(format!(
+                "known failures left nearly nothing tested in {untested} of {runs} runs: fix them, \
+                 or avoid the faults and operations that trigger them"
+            ));
+        }
+        let decided = runs - undecided - harness_failed - untested;
+        let decided = tally.versions.decided_current().unwrap_or(decided);
         if decided < self.runs_min {
             return Some(format!(
                 "--min-runs requires {} decided runs, and this version of the system has {decided}",

@@ -27,10 +27,6 @@ const LOOK: Duration = Duration::from_millis(100);
 const CONFIRMING_MAX: Duration = Duration::from_secs(30);
 /// The same, once the soak is to end.
 const ENDING_MAX: Duration = Duration::from_secs(5);
-/// The scenario that it writes, in the folder of the failure.
-const SHRUNK: &str = "shrunk.toml";
-/// What it prints, beside it.
-const ACCOUNT: &str = "shrunk.json";
 
 /// Shrinks failures.
 pub struct Follower {
@@ -49,9 +45,11 @@ impl Follower {
     }
 
     /// Looks into a failure until `is_over`; `None` if it came to nothing because of that.
+    /// `earlier` counts the signatures of the same run that have files in its folder already.
     pub fn follow(
         &self,
         failure: &FirstFailure,
+        earlier: usize,
         soak: &Path,
         is_deterministic: bool,
         is_over: impl Fn() -> bool,
@@ -72,8 +70,10 @@ impl Follower {
             problem,
         };
         let folder = failure.record.parent()?;
-        let (scenario, account) = (folder.join(SHRUNK), folder.join(ACCOUNT));
-        let mut child = match start(failure, budget, &scenario, &account) {
+        let number = if earlier == 0 { String::new() } else { format!(".{}", earlier + 1) };
+        let scenario = folder.join(format!("shrunk{number}.toml"));
+        let (account, log) = (scenario.with_extension("json"), format!("shrink{number}.log"));
+        let mut child = match start(failure, budget, &scenario, &account, &folder.join(&log)) {
             Ok(child) => child,
             Err(error) => return Some(nothing(format!("it could not be started: {error}"))),
         };
@@ -98,7 +98,7 @@ impl Follower {
                 let problem = "the failure was not reproduced".to_owned();
                 Some(Followed { runs: 1, ..nothing(problem) })
             }
-            _ => Some(nothing("it could not be shrunk: its log is shrink.log".to_owned())),
+            _ => Some(nothing(format!("it could not be shrunk: its log is {log}"))),
         }
     }
 }
@@ -108,10 +108,11 @@ fn start(
     budget: Duration,
     scenario: &Path,
     account: &Path,
+    log: &Path,
 ) -> std::io::Result<Child> {
     // Of an earlier try, which the harness did not survive.
     let _ = std::fs::remove_file(scenario);
-    let log = std::fs::File::create(account.with_file_name("shrink.log"))?;
+    let log = std::fs::File::create(log)?;
     let mut command = Command::new(std::env::current_exe()?);
     // Two programs must not shrink one failure. Its own guardian then ends its nodes.
     end_with_us(&mut command);

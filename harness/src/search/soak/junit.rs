@@ -95,16 +95,19 @@ fn status(summary: &Summary, cell: &CellSummary, check: &CheckSummary) -> TestCa
     let has = |group: &&GroupSummary| {
         group.checks.contains(&check.name) && group.cells.contains(&cell.name)
     };
-    let groups: Vec<&GroupSummary> = summary.groups.iter().filter(has).collect();
+    let mut groups: Vec<&GroupSummary> = summary.groups.iter().filter(has).collect();
+    // A check without a signature of its own failed as a consequence of the others.
+    let is_own = |it: &&GroupSummary| it.signature.as_ref().is_none_or(|it| it.is_of(&check.name));
+    if groups.iter().any(is_own) {
+        groups.retain(is_own);
+    }
     // Failures that are not accepted come first.
     match groups.first() {
         Some(group) if group.counting > 0 => {
             let mut status = TestCaseStatus::non_success(NonSuccessKind::Failure);
             status.set_type(if is_flaky(group) { "flaky" } else { "violation" });
-            let counting = groups.iter().filter(|group| group.counting > 0);
-            status.set_description(escaped(
-                &Vec::from_iter(counting.map(|it| details(it))).join("\n"),
-            ));
+            let all = Vec::from_iter(groups.iter().map(|it| details(it)));
+            status.set_description(escaped(&all.join("\n")));
             with_message(
                 status,
                 &format!("{} of {} runs{}", check.violations, cell.runs, flaky(group)),
@@ -116,7 +119,9 @@ fn status(summary: &Summary, cell: &CellSummary, check: &CheckSummary) -> TestCa
         Some(_) => {
             let reasons = BTreeSet::from_iter(groups.iter().flat_map(|it| it.known.clone()));
             let reasons = Vec::from_iter(reasons).join("; ");
-            skipped(&format!("known failure in {} runs: {reasons}", check.violations))
+            let signatures = groups.iter().filter_map(|it| it.signature.as_ref());
+            let signatures: String = signatures.map(|it| format!(" [{it}]")).collect();
+            skipped(&format!("known failure in {} runs: {reasons}{signatures}", check.violations))
         }
         None if check.violations > 0 => {
             skipped(&format!("known failure in {} runs that have a new one too", check.violations))
@@ -136,7 +141,8 @@ fn details(group: &GroupSummary) -> String {
     let mut text =
         format!("{}\nFirst seen with seed {} ({}).\n", first.reason, first.seed_text, first.cell);
     if let Some(signature) = &group.signature {
-        let _ = writeln!(text, "Signature: {signature}");
+        let standing = if group.counting == 0 { " (accepted or fixed)" } else { "" };
+        let _ = writeln!(text, "Signature: {signature}{standing}");
     }
     if let Some(path) = group.shrunk.as_ref().and_then(|it| it.shrunk.as_ref()) {
         let _ = writeln!(text, "Smallest scenario that fails: {}", path.display());
@@ -163,7 +169,7 @@ pub(crate) fn escaped(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::summary::tests::summary;
+    use super::super::summary::tests::{summary, summary_of};
     use super::*;
 
     #[test]
@@ -177,6 +183,16 @@ mod tests {
         assert!(text.contains("<failure message=\"2 of 50 runs\" type=\"violation\">a | b &lt;7"));
         assert!(text.contains("<skipped message=\"known failure in 1 runs: bug &lt;7&gt;\"/>"));
         assert!(text.contains("<skipped message=\"undecided in 1 of 50 runs\"/>"), "{text}");
+    }
+
+    #[test]
+    fn each_signature_is_in_the_case_of_its_own_check() {
+        let new = ["log-matching: different-entries", "stream: a", "stream: b"];
+        let text = xml(&summary_of(&[&new, &["crash: gap", "replicas: leases"]]));
+        let case = |name| text.split("<testcase ").find(|it| it.starts_with(name)).unwrap();
+        let stream = case("name=\"stream\"");
+        assert_eq!(new.map(|it| stream.contains(it)), [false, true, true], "{text}");
+        assert!(case("name=\"replicas\"").contains("bug 7 [replicas: leases]"), "{text}");
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use results::Overall;
 use serde::{Deserialize, Serialize};
 
 use super::log::{Cause, Record};
@@ -60,19 +61,37 @@ pub struct PlannedBug {
 }
 
 /// How the known failures treat a failed run.
-#[derive(Debug, Default, PartialEq)]
+#[derive(Debug, PartialEq)]
 pub struct Acceptance<'a> {
     /// If all of the run is known: the entry that expires first.
     pub entry: Option<usize>,
-    /// The entries that describe a part of it, and that part's signature if the record has any.
-    pub accepted: Vec<(usize, Option<&'a Signature>)>,
-    /// The causes that no entry describes.
-    pub open: Vec<&'a Cause>,
+    /// Its failures, the most specific first; none unless the run is a violation.
+    pub parts: Vec<Part<'a>>,
+}
+
+/// One failure of a run.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Part<'a> {
+    /// `None` stands for the whole of a record without causes.
+    pub cause: Option<&'a Cause>,
+    /// The entry that accepts it.
+    pub entry: Option<usize>,
+}
+
+impl<'a> Part<'a> {
+    pub fn signature(self) -> Option<&'a Signature> {
+        self.cause.map(|cause| &cause.signature)
+    }
+
+    /// Whether this check reported it.
+    pub fn is_of(self, check: &str) -> bool {
+        self.signature().is_none_or(|signature| signature.is_of(check))
+    }
 }
 
 /// Whether `other` can be a consequence of the failure `cause`, and so be accepted with it. A message
 /// never is: it names a bug of its own.
-pub fn may_accompany(cause: &Signature, other: &Signature) -> bool {
+fn may_accompany(cause: &Signature, other: &Signature) -> bool {
     !other.is_message() && other.check() != cause.check()
 }
 
@@ -210,7 +229,7 @@ impl Known {
             known.signature.as_ref().is_some_and(|it| it.matches(&cause.signature))
                 && reason_contains(&cause.reason, &known.contains)
         };
-        let (mut found, mut entries) = (Acceptance::default(), Vec::new());
+        let mut parts = Vec::new();
         for cause in &record.causes {
             let accompanies = |known: &KnownFailure| {
                 let explains =
@@ -218,22 +237,18 @@ impl Known {
                 known.checks.iter().any(|check| cause.signature.is_of(check))
                     && record.causes.iter().any(explains)
             };
-            if let Some(entry) = self.latest(cell, |known| shows(known, cause)) {
-                found.accepted.push((entry, Some(&cause.signature)));
-                entries.push(entry);
-            } else if let Some(entry) = self.latest(cell, accompanies) {
-                entries.push(entry);
-            } else {
-                found.open.push(cause);
-            }
+            let own = self.latest(cell, |known| shows(known, cause));
+            let entry = own.or_else(|| self.latest(cell, accompanies));
+            parts.push(Part { cause: Some(cause), entry });
         }
-        let is_whole = !entries.is_empty() && found.open.is_empty();
-        let is_open = |check: &&String| {
-            entries.is_empty() || found.open.iter().any(|cause| cause.signature.is_of(check))
-        };
+        if parts.is_empty() && record.verdict == Overall::Violation {
+            parts.push(Part { cause: None, entry: None });
+        }
+        let open = || parts.iter().filter(|part| part.entry.is_none());
+        let is_partly_known = open().count() < parts.len();
+        let is_open = |check: &&String| !is_partly_known || open().any(|part| part.is_of(check));
         let rest: Vec<&String> = record.violated.iter().filter(is_open).collect();
-        let mut reasons = found.open.iter().map(|cause| &cause.reason);
-        let reason = reasons.next().filter(|_| !entries.is_empty());
+        let reason = open().find_map(|part| Some(&part.cause?.reason)).filter(|_| is_partly_known);
         let by_checks = self.latest(cell, |known| {
             known.signature.is_none()
                 && rest.iter().all(|check| known.checks.contains(check))
@@ -242,21 +257,10 @@ impl Known {
                     .flatten()
                     .any(|it| reason_contains(it, &known.contains))
         });
-        if let Some(entry) = by_checks.filter(|_| !is_whole) {
-            let open = std::mem::take(&mut found.open);
-            let mut signatures = open.iter().map(|cause| &cause.signature);
-            let first = signatures.next();
-            let others =
-                signatures.filter(|it| first.is_some_and(|first| !may_accompany(first, it)));
-            found
-                .accepted
-                .extend([first].into_iter().chain(others.map(Some)).map(|it| (entry, it)));
-            entries.push(entry);
-        }
-        if found.open.is_empty() {
-            found.entry = entries.into_iter().min_by_key(|entry| self.failure[*entry].lasts());
-        }
-        found
+        parts.iter_mut().for_each(|part| part.entry = part.entry.or(by_checks));
+        let entries: Option<Vec<usize>> = parts.iter().map(|part| part.entry).collect();
+        let entry = entries.into_iter().flatten().min_by_key(|entry| self.failure[*entry].lasts());
+        Acceptance { entry, parts }
     }
 }
 
@@ -320,7 +324,8 @@ pub mod tests {
         ] {
             let record = failed(0, causes);
             let found = known.accept(&record, "default");
-            assert_eq!((found.entry, found.open.len()), (entry, open), "{causes:?}");
+            let unaccepted = found.parts.iter().filter(|part| part.entry.is_none()).count();
+            assert_eq!((found.entry, unaccepted), (entry, open), "{causes:?}");
         }
     }
 

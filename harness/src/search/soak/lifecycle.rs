@@ -131,8 +131,8 @@ impl Soak {
             .context("cannot start the soak")?;
         // Runs under way, the log and everybody else on the disk need space, too.
         let free = storage::free_bytes(store.folder()).unwrap_or(u64::MAX);
-        let keep_max = keep.min(store.kept_bytes().saturating_add(free / 2));
-        let store = store.keeping(keep_max);
+        let disk_max = store.kept_bytes().saturating_add(free / 2);
+        let store = store.keeping(keep, disk_max);
         corpus.extend((!fresh).then_some(out));
         let guides = Guides::load(store.plan(), &corpus, frontend);
         let interrupts = Interrupts::listen(runtime, frontend);

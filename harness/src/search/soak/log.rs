@@ -89,6 +89,9 @@ pub struct Record {
     /// Checks that could not decide, sorted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub undecided: Vec<String>,
+    /// Whether a crash left the system down for most of the workload phase.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub cut_short: bool,
     /// Why it failed or was not decided, in a sentence.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
@@ -124,7 +127,7 @@ pub struct Record {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Cause {
     pub signature: Signature,
-    /// The reason of the check that found it.
+    /// The reason of its finding.
     pub reason: String,
 }
 
@@ -327,6 +330,7 @@ pub mod tests {
             violated: violated.iter().map(|name| (*name).to_owned()).collect(),
             causes: Vec::new(),
             undecided: Vec::new(),
+            cut_short: false,
             reason: String::new(),
             ok: 300,
             ok_under_faults: None,

@@ -10,13 +10,11 @@ use results::code_coverage::{Binary, Report, Totals};
 use results::{RunId, Span};
 
 use super::junit::is_flaky;
-use super::known::{Day, may_accompany};
+use super::known::Day;
 use super::log::{FaultTally, Followed};
-use super::observe::Thresholds;
 use super::summary::{GroupSummary, KnownSummary, State, Summary};
 use crate::host::shell::quoted;
 use crate::host::words::successes;
-use crate::judge::signature::Signature;
 use crate::judge::unchecked_text;
 
 /// Cells that are listed; `summary.json` has them all.
@@ -69,6 +67,15 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
                 known.until,
                 escaped(&known.reason)
             );
+        }
+        let accepted = groups(|group| group.is_known && group.counting == 0);
+        if !accepted.is_empty() {
+            out += "\n| accepted signature | runs | first seed | complete record |\n|---|---|---|---|\n";
+        }
+        for GroupSummary { title, count, first, kept, .. } in accepted {
+            let kept = kept.as_ref().map_or("-".to_owned(), |it| results::shown(&folder.join(it)));
+            let (title, seed, kept) = (escaped(title), &first.seed_text, escaped(&kept));
+            let _ = writeln!(out, "| {title} | {count} | {seed} | {kept} |");
         }
         for warning in summary.known_failures.iter().filter_map(KnownSummary::breadth) {
             let _ = write!(out, "\nWarning: {}\n", escaped(&warning));
@@ -256,8 +263,7 @@ pub fn headline(summary: &Summary) -> String {
     let took = (summary.updated_unix_ms.saturating_sub(summary.began_unix_ms)) / 1_000;
     let mut text = format!("{} in {}", runs(summary.runs), Span(Duration::from_secs(took)));
     let new = summary.groups.iter().filter(|group| group.counting > 0).count();
-    let known = summary.groups.iter().filter(|group| group.is_known && group.counting == 0);
-    let known: u64 = known.map(|group| group.count).sum();
+    let known = summary.known_runs;
     let _ = match (new, known) {
         (0, 0) => write!(text, ", no failure"),
         (0, known) => write!(text, ", no failure but known ones in {}", runs(known)),
@@ -267,10 +273,11 @@ pub fn headline(summary: &Summary) -> String {
     if new > 0 && known > 0 {
         let _ = write!(text, ", known ones in {}", runs(known));
     }
-    let earlier = summary.groups.iter().filter(|group| !group.is_known && group.counting == 0);
-    let earlier: u64 = earlier.map(|group| group.count).sum();
-    if earlier > 0 {
-        let _ = write!(text, ", failures of an earlier version in {}", runs(earlier));
+    if summary.untested_runs > 0 {
+        let _ = write!(text, ", {} left untested by them", runs(summary.untested_runs));
+    }
+    if summary.fixed_runs > 0 {
+        let _ = write!(text, ", failures of an earlier version in {}", runs(summary.fixed_runs));
     }
     if summary.cells_undecided > 0 && summary.cells.len() > 1 {
         let (none, all) = (summary.cells_undecided, summary.cells.len());
@@ -396,32 +403,22 @@ fn accepting(summary: &Summary, groups: &[&GroupSummary]) -> String {
          `--known` file:\n\n```toml\n"
             .to_owned();
     let mut listed = BTreeSet::new();
-    let mut entry = |signature: Option<&Signature>, checks: Vec<&str>| {
-        let mut keys = signature.map_or(String::new(), |it| format!("signature = {}\n", toml(it)));
-        if signature.is_some_and(Signature::is_vague) {
-            keys.insert_str(0, "# The node logged no cause, so this may accept other exits too.\n");
-        }
-        if !checks.is_empty() {
-            let _ = writeln!(keys, "checks = {}", toml(&checks));
-        }
+    for group in groups {
+        let keys = match &group.signature {
+            Some(signature) if signature.is_vague() => format!(
+                "# The node logged no cause, so this may accept other exits too.\nsignature = {}",
+                toml(signature)
+            ),
+            Some(signature) => format!("signature = {}", toml(signature)),
+            // The version that recorded these runs had no signatures.
+            None => format!("checks = {}", toml(&group.checks)),
+        };
         if listed.insert(keys.clone()) {
             let _ = writeln!(
                 out,
-                "[[failure]]\n{keys}reason = \"where it is being fixed\"\nuntil = {until}\n"
+                "[[failure]]\n{keys}\nreason = \"where it is being fixed\"\nuntil = {until}\n"
             );
         }
-    };
-    for group in groups {
-        let Some(first) = &group.signature else {
-            entry(None, group.checks.iter().map(String::as_str).collect());
-            continue;
-        };
-        let others = group.signatures.iter().filter(|other| *other != first);
-        let (companions, own): (Vec<_>, Vec<_>) = others.partition(|it| may_accompany(first, it));
-        let mut checks = Vec::from_iter(companions.iter().map(|it| it.check()));
-        checks.dedup();
-        entry(Some(first), checks);
-        own.into_iter().for_each(|signature| entry(Some(signature), Vec::new()));
     }
     out.trim_end().to_owned() + "\n```\n"
 }
@@ -441,7 +438,7 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     let mut out = format!("{}\n\n- {}\n", escaped(&first.reason), frequency(group));
     let _ = writeln!(out, "- first seen with seed {} ({})", first.seed_text, escaped(&first.cell));
     if group.signature.is_some() {
-        let _ = writeln!(out, "- violates {}", escaped(&group.checks.join(", ")));
+        let _ = writeln!(out, "- its runs violate {}", escaped(&group.checks.join(", ")));
     }
     if let Some(command) = summary.command(first, folder).filter(|_| summary.discovery.is_some()) {
         let _ = writeln!(out, "- repeat it: {}", code(&command));
@@ -475,7 +472,7 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     }
     if let Some(kept) = &group.kept
         && !is_shrunk(group)
-        && !Thresholds::are_all(&group.checks)
+        && !group.is_threshold()
     {
         let _ = writeln!(out, "- next: {}", code(&longer(group, &typed(folder, kept))));
     }
@@ -525,7 +522,7 @@ fn escaped(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::summary::tests::summary;
+    use super::super::summary::tests::{summary, summary_of};
     use super::*;
 
     #[test]
@@ -544,6 +541,21 @@ mod tests {
         ] {
             assert!(text.contains(expected), "no {expected:?} in {text}");
         }
+    }
+
+    #[test]
+    fn every_signature_is_on_the_page_and_suggested_by_itself() {
+        let both = ["log-matching: different-entries", "stream: lost-message"];
+        let text = page(&summary_of(&[&both, &["crash: gap", "replicas: leases"]]), Path::new("x"));
+        for expected in [
+            "2 kinds of failure, known ones in 1 run",
+            "## stream: lost-message\n\nwhy stream: lost-message\n",
+            "signature = \"stream: lost-message\"\nreason",
+            "| replicas: leases | 1 | 101 | x/kept/1 |",
+        ] {
+            assert!(text.contains(expected), "no {expected:?} in {text}");
+        }
+        assert!(!text.contains("checks ="), "{text}");
     }
 
     #[test]

@@ -66,7 +66,8 @@ fn search(path: &Path, depth: usize, found: &mut Vec<PathBuf>) -> std::io::Resul
     Ok(())
 }
 
-/// Adds them up. A run that was made several times counts once, with its worst result.
+/// Adds them up. A run that was made several times counts once, with its worst result and the
+/// signatures of all its results.
 ///
 /// # Errors
 /// They are not of one plan, or none can be read; in a sentence.
@@ -166,16 +167,19 @@ fn add_up(
     mut worst: FxHashMap<u64, (u8, u64)>,
     mut tally: Tally,
 ) -> Result<Tally, String> {
-    let mut reruns = BTreeMap::new();
+    let (mut reruns, mut duplicates) = (BTreeMap::new(), BTreeMap::new());
     let mut followed = Vec::new();
     for folder in folders {
         read(&log(folder), |line| match line {
             Line::Run(mut record) => {
-                if worst.get(&record.run) == Some(&rank(&record, plan, tally.known())) {
+                let rank = rank(&record, plan, tally.known());
+                record.kept = record.kept.map(|kept| folder.join(kept));
+                if worst.get(&record.run) == Some(&rank) {
                     worst.remove(&record.run);
-                    record.kept = record.kept.map(|kept| folder.join(kept));
                     let name = plan.cells.get(record.cell).map_or("", |cell| &cell.name);
                     tally.add(&record, name);
+                } else if record.verdict == Overall::Violation && plan.has(&record) {
+                    duplicates.insert((record.run, rank, record.kept.clone()), record);
                 }
             }
             Line::Rerun(mut record) => {
@@ -192,6 +196,9 @@ fn add_up(
             Line::Coverage(coverage) => tally.add_coverage(coverage),
             Line::Unknown => {}
         })?;
+    }
+    for record in duplicates.values() {
+        tally.add_duplicate(record, &plan.cells[record.cell].name);
     }
     for record in reruns.values().filter(|record| plan.has(record)) {
         tally.add_rerun(record, &plan.cells[record.cell].name);
@@ -213,14 +220,14 @@ fn rank(record: &Record, plan: &Plan, known: &Known) -> (u8, u64) {
     };
     let mut hasher = FxHasher::default();
     (&record.violated, &record.undecided, &record.reason, &record.system).hash(&mut hasher);
-    (record.ok, record.ended_unix_ms).hash(&mut hasher);
+    (record.ok, record.ended_unix_ms, &record.causes).hash(&mut hasher);
     (severity, hasher.finish())
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::log::RunLog;
-    use super::super::log::tests::record;
+    use super::super::log::tests::{failed, record};
     use super::super::plan::tests::plan;
     use super::*;
 
@@ -259,6 +266,17 @@ mod tests {
         assert_eq!(missing(&first).as_deref(), Some(expected));
         std::fs::write(out.path().join("deep/two/plan.json"), "").unwrap();
         assert!(missing(&folders).unwrap().contains("plan.json: EOF"));
+    }
+
+    #[test]
+    fn a_run_that_was_made_twice_keeps_the_signatures_of_both() {
+        let out = tempfile::tempdir().unwrap();
+        let plan = plan(1, Some(1), Shard::WHOLE);
+        let folders = [["crash: gap", "crash: nil"], ["crash: gap", "replicas: leases"]]
+            .map(|causes| soak(out.path(), causes[1], &plan, &[failed(0, &causes)]));
+        let tally = merge(&folders, Known::default()).unwrap().tally;
+        let groups = Vec::from_iter(tally.groups.values().map(|group| group.all.count));
+        assert_eq!((tally.counts.runs, groups), (1, vec![1, 1, 1]));
     }
 
     #[test]

@@ -10,6 +10,7 @@
 mod code_coverage;
 pub mod criteria;
 pub mod discovery;
+mod downtime;
 mod follow;
 mod guides;
 mod ineffective;

@@ -111,6 +111,7 @@ impl Place {
             violated: Vec::new(),
             causes: Vec::new(),
             undecided: Vec::new(),
+            cut_short: false,
             reason,
             ok: 0,
             ok_under_faults: None,

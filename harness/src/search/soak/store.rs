@@ -9,7 +9,7 @@
 //!            cells/<n>.toml      the scenario of each combination
 //!            branches/<run>.toml the scenario of each branch that a report names
 //!            corpus/<key>.json   what the guided search has learnt of a cell
-//!            failures/<checks>/  the first failure of its kind
+//!            failures/<checks>/  the first run of each signature
 //!            samples/            a run that held, and one of each kind that could not be decided
 //!            running/            runs under way
 //! ```
@@ -46,12 +46,14 @@ pub struct Store {
     plan: Plan,
     /// Bytes that complete records may take.
     keep_max: u64,
+    /// The same for the first run of a signature, which `keep_max` does not limit.
+    disk_max: u64,
     kept_bytes: u64,
     /// Samples that are there already.
     sampled: BTreeSet<PathBuf>,
-    /// The folder of each kind of failure.
+    /// The folder of the kept run of each signature. Signatures of one run share it.
     folders: BTreeMap<(Standing, Signature), PathBuf>,
-    /// Whether a record was not kept for want of room.
+    /// Whether the first run of a signature was not kept for want of room.
     is_over_budget: bool,
 }
 
@@ -95,6 +97,9 @@ enum Standing {
     Expired,
     Accepted,
 }
+
+/// A kind of failure. The signature is `None` for a record without causes.
+type Kind = (Standing, Option<Signature>);
 
 /// Distinct caveats that a soak keeps. They name nodes and paths, so there can be many.
 const CAVEATS_MAX: usize = 10;
@@ -175,6 +180,7 @@ impl Store {
             tally,
             _lock: lock,
             keep_max: u64::MAX,
+            disk_max: u64::MAX,
             kept_bytes: kept_bytes.iter().sum(),
             sampled: BTreeSet::new(),
             folders: BTreeMap::new(),
@@ -190,10 +196,10 @@ impl Store {
         self.tally.versions.set_current(current);
     }
 
-    /// Lets complete records take so many bytes.
+    /// Lets kept runs take `keep_max` bytes, and the first run of a signature up to `disk_max`.
     #[must_use]
-    pub fn keeping(self, keep_max: u64) -> Store {
-        Store { keep_max, ..self }
+    pub fn keeping(self, keep_max: u64, disk_max: u64) -> Store {
+        Store { keep_max: keep_max.min(disk_max), disk_max, ..self }
     }
 
     fn read_log(&mut self) -> Result<Finished, String> {
@@ -223,12 +229,7 @@ impl Store {
         read(&self.folder.join("runs.jsonl"), &mut take)?;
         code_coverage::load(&mut tally, [(&self.folder, &self.plan)]);
         self.tally = tally;
-        for record in kept {
-            let Some(folder) = record.kept.as_deref().and_then(Path::parent) else { continue };
-            let (standing, signature) = self.kind_of(&record);
-            self.folders.extend(signature.map(|it| ((standing, it), folder.to_owned())));
-            self.sampled.insert(folder.to_owned());
-        }
+        kept.iter().for_each(|record| self.note_kept(record));
         let next = ended.last().map_or(0, |last| last + 1);
         let missing = (0..next).filter(|run| self.plan.is_ours(*run) && !ended.contains(run));
         Ok(Finished { missing: missing.collect(), next, count: ended.len() as u64 })
@@ -261,7 +262,7 @@ impl Store {
         self.kept_bytes
     }
 
-    /// Whether a record was not kept for want of room.
+    /// Whether the first run of a signature was not kept for want of room.
     pub fn is_over_budget(&self) -> bool {
         self.is_over_budget
     }
@@ -281,8 +282,15 @@ impl Store {
         groups.filter_map(first).collect()
     }
 
-    /// Takes a run that ended: keeps its record where it is the first of its kind, and notes what it
-    /// came to. Says so if it is the first failure of its kind. A run that has failed before is a rerun.
+    /// The number of signatures of this run that were looked into.
+    pub fn followed_of(&self, run: u64) -> usize {
+        let followed = self.tally.groups.values().filter_map(|group| group.followed.as_ref());
+        followed.filter(|it| it.run == run).count()
+    }
+
+    /// Takes a run that ended: keeps its record if it is the first with one of its signatures, and
+    /// notes what it came to. Returns its failures that are the first of their kind and not
+    /// accepted. A run that has failed before is a rerun.
     ///
     /// # Errors
     /// It cannot be noted; the run counts as not made.
@@ -291,7 +299,7 @@ impl Store {
         mut record: Record,
         checks: Vec<String>,
         run: Option<&RunDir>,
-    ) -> Result<Option<FirstFailure>, Error> {
+    ) -> Result<Vec<FirstFailure>, Error> {
         let cell = record.cell;
         let is_new = |check: &String| {
             self.tally.cells.get(cell).is_some_and(|cell| !cell.checks.contains(check))
@@ -301,8 +309,7 @@ impl Store {
             self.log.add(&Line::Checks { cell, checks: new_checks.clone() })?;
             self.tally.add_checks(cell, new_checks);
         }
-        let (standing, signature) = self.kind_of(&record);
-        let folder = self.folder_for(&record, standing, signature.clone());
+        let (folder, firsts) = self.place(&record);
         let is_first = !self.sampled.contains(&folder);
         let mut functions = CodeCoverage::default();
         if let Some(run) = run {
@@ -327,49 +334,69 @@ impl Store {
             functions.add_version(&record.system);
             self.tally.code_coverage_mut().merge(functions);
         }
-        if is_first {
+        self.note_kept(&record);
+        if is_first && record.verdict != Overall::Violation {
+            // A sample that did not fit is not tried again.
             self.sampled.insert(folder);
         }
-        let is_new =
-            is_first && standing != Standing::Accepted && record.verdict == Overall::Violation;
-        let first = record.kept.filter(|_| is_new);
-        Ok(first.map(|kept| FirstFailure {
-            run: record.run,
-            violated: record.violated,
-            signature,
-            record: self.folder.join(kept),
-        }))
+        let unaccepted = firsts.into_iter().filter(|(standing, _)| *standing != Standing::Accepted);
+        let first = |(_, signature)| {
+            let (violated, kept) = (record.violated.clone(), record.kept.as_ref()?);
+            Some(FirstFailure {
+                run: record.run,
+                violated,
+                signature,
+                record: self.folder.join(kept),
+            })
+        };
+        Ok(unaccepted.filter_map(first).collect())
     }
 
-    /// How the known failures treat a run, and the signature of its group.
-    fn kind_of(&self, record: &Record) -> (Standing, Option<Signature>) {
+    /// Notes that a run, if it was kept, is an example of each of its signatures.
+    fn note_kept(&mut self, record: &Record) {
+        let Some(folder) = record.kept.as_deref().and_then(Path::parent) else { return };
+        for (standing, signature) in self.kinds_of(record) {
+            if let Some(signature) = signature {
+                self.folders.entry((standing, signature)).or_insert_with(|| folder.to_owned());
+            }
+        }
+        self.sampled.insert(folder.to_owned());
+    }
+
+    /// The failures of a run, those that are not accepted first.
+    fn kinds_of(&self, record: &Record) -> Vec<Kind> {
         let name = self.plan.cells.get(record.cell).map_or("", |cell| &cell.name);
-        let acceptance = self.tally.known().accept(record, name);
-        let standing = match acceptance.entry {
+        let standing = |entry| match entry {
             None => Standing::New,
             Some(entry) if self.tally.is_expired(entry, Day::of(record.ended_unix_ms)) => {
                 Standing::Expired
             }
             Some(_) => Standing::Accepted,
         };
-        (standing, GroupKey::of(record, &acceptance).signature)
+        let parts = self.tally.known().accept(record, name).parts.into_iter();
+        let mut kinds =
+            Vec::from_iter(parts.map(|it| (standing(it.entry), it.signature().cloned())));
+        kinds.sort_by_key(|(standing, _)| *standing);
+        kinds
     }
 
-    /// Folders are named after checks, and numbered if several signatures violate the same ones.
-    fn folder_for(
-        &mut self,
-        record: &Record,
-        standing: Standing,
-        signature: Option<Signature>,
-    ) -> PathBuf {
-        let plain = folder_of(record, standing);
-        let Some(signature) = signature else { return plain };
-        let folder = self.folders.entry((standing, signature)).or_insert_with(|| {
-            let numbered = (2..).map(|number| plain.with_added_extension(number.to_string()));
-            let mut folders = [plain.clone()].into_iter().chain(numbered);
-            folders.find(|folder| !self.sampled.contains(folder)).unwrap_or_default()
-        });
-        folder.clone()
+    /// The folder for a run, and its failures of which no run is kept yet. If there are any, the
+    /// folder is new. Folders are named after checks, and numbered if the name is taken.
+    fn place(&self, record: &Record) -> (PathBuf, Vec<Kind>) {
+        let kept_in = |(standing, signature): &Kind| match signature {
+            Some(signature) => self.folders.get(&(*standing, signature.clone())).cloned(),
+            None => Some(folder_of(record, *standing)).filter(|it| self.sampled.contains(it)),
+        };
+        let mut kinds = self.kinds_of(record);
+        let usual = kinds.first().and_then(kept_in);
+        kinds.retain(|kind| kept_in(kind).is_none());
+        let Some((standing, _)) = kinds.first() else {
+            return (usual.unwrap_or_else(|| folder_of(record, Standing::New)), kinds);
+        };
+        let plain = folder_of(record, *standing);
+        let numbered = (2..).map(|number| plain.with_added_extension(number.to_string()));
+        let mut folders = [plain.clone()].into_iter().chain(numbered);
+        (folders.find(|folder| !self.sampled.contains(folder)).unwrap_or_default(), kinds)
     }
 
     /// Logs the caveats of a run and the protocol properties that it did not check, if they are news.
@@ -423,7 +450,7 @@ impl Store {
         let bytes = size_of(run.path());
         // Failures need the room more than samples do.
         let is_sample = folder.starts_with("samples");
-        let most = if is_sample { self.keep_max / 4 } else { self.keep_max };
+        let most = if is_sample { self.keep_max / 4 } else { self.disk_max };
         if self.kept_bytes.saturating_add(bytes) > most {
             self.is_over_budget |= !is_sample;
             return None;
@@ -459,8 +486,8 @@ impl Store {
             return None;
         }
         let bytes: u64 = NEEDED_TO_REPEAT.iter().map(|name| size_of(&run.path().join(name))).sum();
-        if self.kept_bytes.saturating_add(bytes) > self.keep_max {
-            self.is_over_budget = true;
+        // Half of the disk's share is reserved for the first runs of signatures.
+        if self.kept_bytes.saturating_add(bytes) > self.keep_max.min(self.disk_max / 2) {
             return None;
         }
         let others = folder.join("others").join(run.id());
@@ -559,6 +586,7 @@ fn size_of(path: &Path) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::super::criteria::tests::USUAL;
+    use super::super::known::tests::known;
     use super::super::log::tests::{failed, record};
     use super::super::plan::Shard;
     use super::super::plan::tests::plan;
@@ -580,24 +608,25 @@ mod tests {
         let out = tempfile::tempdir().unwrap();
         let plan = plan(1, None, Shard::WHOLE);
         let store = Store::create(out.path(), 1, plan, empty()).unwrap();
-        let mut store = store.keeping(4_500);
+        let mut store = store.keeping(4_500, 4_500);
         let mut take = |number: u64, verdict, violated: &[&str]| {
             let run = run(&store, number as u32);
             let record = record(number, verdict, violated);
             let first = store.take(record, vec!["a".to_owned()], Some(&run)).unwrap();
-            (first.map(|first| first.run), run.path().exists())
+            (first.first().map(|first| first.run), run.path().exists())
         };
         assert_eq!(take(0, Overall::Valid, &[]), (None, false));
         assert_eq!(take(1, Overall::Valid, &[]), (None, true));
         assert_eq!(take(2, Overall::Violation, &["a"]), (Some(2), false));
         assert_eq!(take(3, Overall::Violation, &["a"]), (None, true));
         assert_eq!(take(4, Overall::Violation, &["a", "b"]), (Some(4), false));
-        assert_eq!(take(5, Overall::Violation, &["b"]), (None, true), "no room");
+        assert_eq!(take(5, Overall::Violation, &["b"]), (Some(5), false));
+        assert_eq!(take(6, Overall::Violation, &["c"]), (None, true), "no room");
         assert!(store.is_over_budget());
         let followed = store.not_followed(Day::of(0));
-        assert_eq!(followed.len(), 2);
+        assert_eq!(followed.len(), 3);
         assert!(followed[0].record.join("run.json").exists());
-        assert_eq!(store.tally().counts.failed, 4);
+        assert_eq!(store.tally().counts.failed, 5);
     }
 
     #[test]
@@ -625,7 +654,7 @@ mod tests {
         assert_eq!(fs::read_dir(folder.join("running")).unwrap().count(), 0);
         // What is kept already is not kept again.
         let again = record(2, Overall::Violation, &["a"]);
-        assert!(store.take(again, Vec::new(), Some(&run(&store, 2))).unwrap().is_none());
+        assert!(store.take(again, Vec::new(), Some(&run(&store, 2))).unwrap().is_empty());
         let summary = store.summary(State::Ended, 9, USUAL);
         store.report(&summary).unwrap();
         drop(store);
@@ -639,7 +668,7 @@ mod tests {
         let take = |store: &mut Store, number: u64, signature| {
             let run = run(store, number as u32);
             let first =
-                store.take(failed(number, &[signature]), Vec::new(), Some(&run)).unwrap()?;
+                store.take(failed(number, &[signature]), Vec::new(), Some(&run)).unwrap().pop()?;
             Some(first.record.parent()?.file_name()?.to_str()?.to_owned())
         };
         let mut store = Store::create(out.path(), 1, asked.clone(), empty()).unwrap();
@@ -649,6 +678,34 @@ mod tests {
         let mut store = Store::interrupted(out.path(), &asked, &empty()).unwrap().remove(0).store;
         assert_eq!(take(&mut store, 2, "crash: nil"), None);
         assert_eq!(take(&mut store, 3, "crash: range").unwrap(), "unexpected-exit.3");
+    }
+
+    #[test]
+    fn every_signature_of_a_run_gets_a_kept_run_whatever_the_quota() {
+        let out = tempfile::tempdir().unwrap();
+        let asked = plan(1, Some(9), Shard::WHOLE);
+        let entry = "[[failure]]\nsignature = 'crash: gap'\nchecks = ['replicas']\nreason = 'r'\n\
+                     until = 2999-01-31\n";
+        let empty = || Tally::new(1, known(entry).unwrap());
+        let take = |store: &mut Store, number: u64, signatures: &[&str]| {
+            let run = run(store, number as u32);
+            let firsts = store.take(failed(number, signatures), Vec::new(), Some(&run)).unwrap();
+            (firsts.len(), !run.path().exists())
+        };
+        let store = Store::create(out.path(), 1, asked.clone(), empty()).unwrap();
+        let mut store = store.keeping(0, u64::MAX);
+        assert_eq!(take(&mut store, 0, &["crash: gap"]), (0, true));
+        assert_eq!(take(&mut store, 1, &["crash: gap", "replicas: leases"]), (0, true));
+        assert_eq!(take(&mut store, 2, &["crash: gap", "stream: a", "stream: b"]), (2, true));
+        drop(store);
+        let store = Store::interrupted(out.path(), &asked, &empty()).unwrap().remove(0).store;
+        let mut store = store.keeping(0, u64::MAX);
+        assert_eq!(take(&mut store, 3, &["stream: b"]), (0, false));
+        assert_eq!(take(&mut store, 4, &["stream: a", "stream: c"]), (1, true));
+        let kept = |group: &Group| group.kept.as_ref().map(|(run, _)| *run);
+        let runs = Vec::from_iter(store.tally().groups.values().map(kept));
+        assert_eq!(runs, [2, 2, 4, 0, 1].map(Some));
+        assert_eq!(store.not_followed(Day::of(0)).len(), 3);
     }
 
     #[test]

@@ -8,6 +8,7 @@ use results::{Overall, Settings, exit_code};
 use tokio::runtime::Handle;
 
 use super::criteria::Criteria;
+use super::downtime;
 use super::follow::Follower;
 use super::guides::Guides;
 use super::known::Day;
@@ -19,7 +20,7 @@ use super::tally::Tally;
 use super::versions::Current;
 use crate::driver::storage;
 use crate::host::machine;
-use crate::judge;
+use crate::judge::{self, UNEXPECTED_EXIT};
 use crate::run::{FileStamps, Prepared, Repeated, RunResult, UsageError, storage_problem};
 use crate::search::capacity::{Gauge, Machine};
 use crate::search::cpu_meter::CpuMeter;
@@ -70,8 +71,9 @@ enum Job {
     /// A run, with its scenario if it is guided. It first deletes an earlier run's directory, to
     /// keep that I/O off the scheduler.
     Run(Place, Option<Box<(Proposal, Settings)>>, Option<PathBuf>),
-    /// A failure to shrink, and whether its backend is deterministic.
-    Shrink(FirstFailure, bool),
+    /// A failure to shrink, the number of its run's signatures that were shrunk before, and whether
+    /// its backend is deterministic.
+    Shrink(FirstFailure, usize, bool),
 }
 
 enum Output {
@@ -175,11 +177,13 @@ pub fn run(
             let place = Place { ended_unix_ms: machine::unix_ns() / 1_000_000, ..place };
             Output::Run(place, repeated, proposal.map(|it| (it, reached)))
         }
-        Job::Shrink(failure, is_deterministic) => {
-            Output::Shrink(
-                setup.follower.follow(&failure, &folder, is_deterministic, || setup.is_over()),
-            )
-        }
+        Job::Shrink(failure, earlier, is_deterministic) => Output::Shrink(setup.follower.follow(
+            &failure,
+            earlier,
+            &folder,
+            is_deterministic,
+            || setup.is_over(),
+        )),
     });
     let _ = std::fs::remove_dir_all(running);
     scheduler.save();
@@ -204,7 +208,8 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
             if self.setup.follower.is_on() && !is_threshold {
                 self.is_shrinking = true;
                 let backend = self.setup.prepared[plan.cell_of(failure.run)].backend();
-                return Some(Job::Shrink(failure, backend.is_deterministic()));
+                let earlier = self.store.followed_of(failure.run);
+                return Some(Job::Shrink(failure, earlier, backend.is_deterministic()));
             }
         }
         if self.running >= self.workers.saturating_sub(usize::from(self.is_shrinking)).max(1) {
@@ -318,9 +323,9 @@ impl<D> Scheduler<'_, D> {
         let summary = self.problem.iter().fold(self.summary(state), Summary::ended_by);
         drop(self.display);
         if self.store.is_over_budget() {
-            self.setup
-                .frontend
-                .note("not every first failure was kept: the --keep limit is reached");
+            self.setup.frontend.note(
+                "not every first failure was kept: kept runs take half of the free disk space",
+            );
         }
         let Err(error) = self.store.report(&summary) else { return summary };
         let text = storage::explain(&error);
@@ -360,7 +365,10 @@ impl<D> Scheduler<'_, D> {
                 let Some(finished) = repeated.runs.into_iter().next() else { return };
                 let mut checks = observe::checks(&finished.result);
                 checks.extend(limits.names().map(str::to_owned));
-                (observe::record(place, &finished.result, limits), checks, Some(finished))
+                let mut record = observe::record(place, &finished.result, limits);
+                record.cut_short = record.violated.iter().any(|check| check == UNEXPECTED_EXIT)
+                    && downtime::is_cut_short(&finished.run_dir);
+                (record, checks, Some(finished))
             }
             Err(Failure::Usage(UsageError(reason)) | Failure::Panic(reason)) => {
                 (place.record(Overall::HarnessFailure, reason), Vec::new(), None)

@@ -13,6 +13,7 @@ use super::criteria::{Criteria, Outcome};
 use super::discovery::Discovery;
 use super::known::{Day, Known};
 use super::log::Faults;
+use super::observe::Thresholds;
 use super::plan::Plan;
 use super::plan::Shard;
 use super::tally::{Alike, Group, GroupKey, Tally, add_faults};
@@ -63,6 +64,13 @@ pub struct Summary {
     pub vacuous_branches: u64,
     /// Likewise, the runs with an ineffective group of faults that most runs of their cell tested.
     pub ineffective_runs: u64,
+    /// Runs with an accepted failure.
+    pub known_runs: u64,
+    /// Runs in which a known failure left nearly nothing tested.
+    pub untested_runs: u64,
+    /// Runs with a failure of an earlier version that is fixed.
+    #[serde(skip)]
+    pub fixed_runs: u64,
     /// Share of the runs that may be undecided.
     pub undecided_max: f64,
     /// Why the outcome is `undecided`, unless `problem` says it.
@@ -84,7 +92,7 @@ pub struct Summary {
     pub unchecked_properties: BTreeSet<String>,
     /// The first caveats of its runs.
     pub caveats: BTreeSet<String>,
-    /// Failures by signature: new ones first, then the most frequent.
+    /// Failures by signature: new ones first, then the most frequent. A run may be in several.
     pub groups: Vec<GroupSummary>,
     /// Undecided runs by the checks that could not decide.
     pub undecided_groups: Vec<UndecidedSummary>,
@@ -165,6 +173,14 @@ pub struct GroupSummary {
     pub kept: Option<PathBuf>,
     /// The shrunk scenario, or why there is none.
     pub shrunk: Option<super::log::Followed>,
+}
+
+impl GroupSummary {
+    /// Whether it is a crossed threshold, which only a soak applies.
+    pub fn is_threshold(&self) -> bool {
+        let own = self.signature.as_ref().map(|it| vec![it.check().to_owned()]);
+        Thresholds::are_all(own.as_ref().unwrap_or(&self.checks))
+    }
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -327,6 +343,9 @@ impl Summary {
             undecided: tally.counts.undecided,
             vacuous_branches: tally.vacuous_branches,
             ineffective_runs: criteria.ineffective_runs(tally),
+            known_runs: tally.runs_in(|key, it| key.is_known && tally.counting(it, today) == 0),
+            untested_runs: tally.untested_runs(),
+            fixed_runs: tally.runs_in(|key, it| !key.is_known && tally.counting(it, today) == 0),
             cpu_ms: tally.cpu_ms,
             undecided_max: criteria.undecided_max,
             undecided_reason: criteria
@@ -504,11 +523,24 @@ pub mod tests {
 
     use super::super::criteria::tests::USUAL;
     use super::super::known::tests::known;
-    use super::super::log::Followed;
-    use super::super::log::tests::record;
+    use super::super::log::tests::{failed, record};
+    use super::super::log::{Followed, Record};
     use super::super::plan::Shard;
     use super::super::plan::tests::plan;
     use super::*;
+
+    /// Of a soak whose runs have these signatures. `crash: gap` is known, with `replicas`.
+    pub fn summary_of(runs: &[&[&str]]) -> Summary {
+        let entry = "[[failure]]\nsignature = 'crash: gap'\nchecks = ['replicas']\nreason = 'bug 7'\n\
+                     until = 2999-01-31\n";
+        let plan = plan(1, None, Shard::WHOLE);
+        let mut tally = Tally::new(1, known(entry).unwrap());
+        for (run, signatures) in (0..).zip(runs) {
+            let kept = Some(format!("kept/{run}").into());
+            tally.add(&Record { kept, ..failed(run, signatures) }, &plan.cells[0].name);
+        }
+        Summary::new(&plan, &tally, State::Ended, 1_801_396_800_000, USUAL)
+    }
 
     /// Of a soak with a new failure, a known one, one that is no longer seen, and an undecided run.
     pub fn summary() -> Summary {

@@ -8,8 +8,8 @@ use results::code_coverage::CodeCoverage;
 use results::coverage::Coverage;
 
 use super::ineffective::Ineffective;
-use super::known::{Acceptance, Day, Known};
-use super::log::{Cause, FaultTally, Faults, Followed, Record};
+use super::known::{Acceptance, Day, Known, Part};
+use super::log::{FaultTally, Faults, Followed, Record};
 use super::observe::Thresholds;
 use super::pattern;
 use super::plan::Plan;
@@ -80,32 +80,28 @@ fn add_to<K: Ord>(all: &mut BTreeMap<K, Alike>, key: K, record: &Record) {
     }
 }
 
-/// What failures of a group have in common. A known failure must not take the place of a new one.
+/// What failures of a group have in common. A run is in one group for each of its signatures.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct GroupKey {
     /// Whether the known failures describe them.
     pub is_known: bool,
-    /// Their most specific signature, and of a new failure the most specific that is not known.
+    /// Their signature.
     pub signature: Option<Signature>,
     /// The violated checks, for records of versions without signatures.
     violated: Vec<String>,
 }
 
 impl GroupKey {
-    pub fn of(record: &Record, acceptance: &Acceptance<'_>) -> GroupKey {
-        let signature = first_cause(record, acceptance).map(|cause| cause.signature.clone());
+    fn of(record: &Record, part: Part<'_>) -> GroupKey {
+        let signature = part.signature().cloned();
         let violated = if signature.is_some() { Vec::new() } else { record.violated.clone() };
-        GroupKey { is_known: acceptance.entry.is_some(), signature, violated }
+        GroupKey { is_known: part.entry.is_some(), signature, violated }
     }
 
     /// The group's name in reports.
     pub fn title(&self) -> String {
         self.signature.as_ref().map_or_else(|| self.violated.join(", "), Signature::to_string)
     }
-}
-
-fn first_cause<'a>(record: &'a Record, acceptance: &Acceptance<'a>) -> Option<&'a Cause> {
-    acceptance.open.first().copied().or(record.causes.first())
 }
 
 /// The failures that an entry of the known failures describes.
@@ -120,9 +116,9 @@ pub struct Accepted {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Group {
     pub all: Alike,
-    /// The checks that they violated, apart from those of a known failure in the same run.
+    /// The checks that their runs violated: the new ones for a new failure, and otherwise the known.
     pub checks: BTreeSet<String>,
-    /// Their signatures, likewise.
+    /// The signatures of their runs, likewise.
     pub signatures: BTreeSet<Signature>,
     /// By run number.
     pub failures: BTreeMap<u64, Failure>,
@@ -141,6 +137,24 @@ pub struct Group {
     pub kept: Option<(u64, std::path::PathBuf)>,
 }
 
+impl Group {
+    /// An empty group, to which this run will be added.
+    fn new(record: &Record) -> Group {
+        Group {
+            all: Alike { count: 0, first: First::of(record) },
+            checks: BTreeSet::new(),
+            signatures: BTreeSet::new(),
+            failures: BTreeMap::new(),
+            patterns: BTreeMap::new(),
+            cells: BTreeMap::new(),
+            systems: BTreeMap::new(),
+            known: BTreeSet::new(),
+            followed: None,
+            kept: None,
+        }
+    }
+}
+
 /// Patterns of a group that are remembered.
 const PATTERNS_MAX: usize = 1_000;
 
@@ -156,6 +170,8 @@ pub struct CellTally {
     pub undecided: BTreeMap<String, u64>,
     /// The protocol properties that no run checked.
     pub unchecked: Option<BTreeSet<String>>,
+    /// Runs in which a known failure left nearly nothing tested.
+    pub untested: u64,
     /// Whether its scenario asks for faults.
     wants_faults: bool,
     /// `None` if no record has them.
@@ -291,7 +307,6 @@ impl Tally {
     /// Adds a run of the cell with this name.
     pub fn add(&mut self, record: &Record, cell_name: &str) {
         self.counts.add(record.verdict);
-        self.versions.add(record);
         self.branches += u64::from(record.origin.is_some());
         self.add_cpu_time(record);
         self.ok = self.ok.saturating_add(record.ok);
@@ -318,10 +333,15 @@ impl Tally {
             }
         }
         match record.verdict {
-            Overall::Valid => {}
+            Overall::Valid => self.versions.add(record),
             Overall::Violation => {
                 let acceptance = self.known.accept(record, cell_name);
-                self.add_failure(record, &acceptance);
+                self.add_failure(record, &acceptance, false);
+                if !is_untested(record, &acceptance) {
+                    self.versions.add(record);
+                } else if let Some(cell) = self.cells.get_mut(record.cell) {
+                    cell.untested += 1;
+                }
                 if acceptance.entry.is_some() && leaves_checks_open(record) {
                     self.known_undecided += 1;
                     let reason = "undecided in a run with a known failure".to_owned();
@@ -346,13 +366,17 @@ impl Tally {
     /// Adds a rerun of a failed seed. It is not another run of the plan.
     pub fn add_rerun(&mut self, record: &Record, cell_name: &str) {
         let acceptance = self.known.accept(record, cell_name);
-        self.versions.add_rerun(record, acceptance.entry.is_some());
+        let is_known = acceptance.entry.is_some() && !record.cut_short;
+        self.versions.add_rerun(record, is_known);
         self.add_cpu_time(record);
         self.systems.entry(record.system.clone()).or_default().add(record.verdict);
         self.last_unix_ms = self.last_unix_ms.max(record.ended_unix_ms);
-        if record.verdict == Overall::Violation {
-            self.add_failure(record, &acceptance);
-        }
+        self.add_failure(record, &acceptance, true);
+    }
+
+    /// Adds the failures that only this copy of an added run has.
+    pub fn add_duplicate(&mut self, record: &Record, cell_name: &str) {
+        self.add_failure(record, &self.known.accept(record, cell_name), false);
     }
 
     fn add_cpu_time(&mut self, record: &Record) {
@@ -361,69 +385,67 @@ impl Tally {
         }
     }
 
-    fn add_failure(&mut self, record: &Record, acceptance: &Acceptance<'_>) {
-        self.failed_branches.extend(record.origin.clone().map(|it| (record.run, it)));
-        let (key, known) = (GroupKey::of(record, acceptance), acceptance.entry);
-        if let Some(group) = self.groups.get_mut(&key)
-            && group.failures.contains_key(&record.run)
-        {
-            // A rerun that failed in the same way.
-            *group.systems.entry(record.system.clone()).or_default() += 1;
+    /// Adds a run to the group of each of its failures.
+    fn add_failure(&mut self, record: &Record, acceptance: &Acceptance<'_>, is_rerun: bool) {
+        let is_new = |check: &String| {
+            let mut open = acceptance.parts.iter().filter(|part| part.entry.is_none());
+            open.clone().count() == acceptance.parts.len() || open.any(|part| part.is_of(check))
+        };
+        let (run, cell) = (record.run, record.cell);
+        let mut added = Vec::new();
+        for &part in &acceptance.parts {
+            // The group is described by its own finding, which may not be the run's first.
+            let reason = part.cause.map_or(&record.reason, |cause| &cause.reason).clone();
+            let record = &Record { reason, ..record.clone() };
+            let group = self.groups.entry(GroupKey::of(record, part));
+            let group = group.or_insert_with(|| Group::new(record));
+            if let Some(kept) = &record.kept
+                && group.kept.as_ref().is_none_or(|first| (run, kept) < (first.0, &first.1))
+            {
+                group.kept = Some((run, kept.clone()));
+            }
+            let is_repeated = group.failures.contains_key(&run);
+            if is_rerun || !is_repeated {
+                *group.systems.entry(record.system.clone()).or_default() += 1;
+            }
+            if is_repeated {
+                continue;
+            }
+            added.push(part);
+            group.all.add(record);
+            let version = record.system.clone();
+            group.failures.insert(run, Failure { run, cell, version, known: part.entry });
+            add_to(&mut group.patterns, pattern::of(&record.reason), record);
+            if group.patterns.len() > PATTERNS_MAX {
+                group.patterns.pop_last();
+            }
+            *group.cells.entry(cell).or_default() += 1;
+            group.known.extend(part.entry);
+            let is_alike =
+                |check: &&String| part.is_of(check) || is_new(check) == part.entry.is_none();
+            group.checks.extend(record.violated.iter().filter(is_alike).cloned());
+            let alike =
+                acceptance.parts.iter().filter(|it| it.entry.is_some() == part.entry.is_some());
+            group.signatures.extend(alike.filter_map(|it| it.signature().cloned()));
+        }
+        if added.is_empty() {
             return;
         }
-        let entries = BTreeSet::from_iter(acceptance.accepted.iter().map(|(entry, _)| *entry));
-        entries.iter().for_each(|entry| self.accepted.entry(*entry).or_default().runs += 1);
-        for (entry, signature) in &acceptance.accepted {
-            let signatures = &mut self.accepted.entry(*entry).or_default().signatures;
-            signature.inspect(|it| *signatures.entry((*it).clone()).or_default() += 1);
+        self.failed_branches.extend(record.origin.clone().map(|it| (run, it)));
+        for entry in BTreeSet::from_iter(added.iter().filter_map(|part| part.entry)) {
+            let accepted = self.accepted.entry(entry).or_default();
+            accepted.runs += 1;
+            let own = added.iter().filter(|part| part.entry == Some(entry));
+            for signature in own.filter_map(|part| part.signature()) {
+                *accepted.signatures.entry(signature.clone()).or_default() += 1;
+            }
         }
-        let is_new = |check: &&String| {
-            acceptance.accepted.is_empty()
-                || acceptance.open.iter().any(|cause| cause.signature.is_of(check))
-        };
-        // The group is described by its own finding, which may not be the run's first.
-        let reason = first_cause(record, acceptance).map_or(&record.reason, |cause| &cause.reason);
-        let record = &Record { reason: reason.clone(), ..record.clone() };
-        if let Some(cell) = self.cells.get_mut(record.cell) {
+        if let Some(cell) = self.cells.get_mut(cell) {
             for check in &record.violated {
                 let (all, are_known) = cell.violated.entry(check.clone()).or_default();
                 *all += 1;
-                *are_known += u64::from(!is_new(&check));
+                *are_known += u64::from(!is_new(check));
             }
-        }
-        let group = self.groups.entry(key).or_insert_with(|| Group {
-            all: Alike { count: 0, first: First::of(record) },
-            checks: BTreeSet::new(),
-            signatures: BTreeSet::new(),
-            failures: BTreeMap::new(),
-            patterns: BTreeMap::new(),
-            cells: BTreeMap::new(),
-            systems: BTreeMap::new(),
-            known: BTreeSet::new(),
-            followed: None,
-            kept: None,
-        });
-        group.all.add(record);
-        let (run, cell, version) = (record.run, record.cell, record.system.clone());
-        group.failures.insert(run, Failure { run, cell, version, known });
-        add_to(&mut group.patterns, pattern::of(&record.reason), record);
-        if group.patterns.len() > PATTERNS_MAX {
-            group.patterns.pop_last();
-        }
-        *group.cells.entry(record.cell).or_default() += 1;
-        *group.systems.entry(record.system.clone()).or_default() += 1;
-        if known.is_some() {
-            group.known.extend(entries);
-            group.checks.extend(record.violated.iter().cloned());
-            group.signatures.extend(record.causes.iter().map(|cause| cause.signature.clone()));
-        } else {
-            group.checks.extend(record.violated.iter().filter(is_new).cloned());
-            group.signatures.extend(acceptance.open.iter().map(|cause| cause.signature.clone()));
-        }
-        if let Some(kept) = &record.kept
-            && group.kept.as_ref().is_none_or(|(run, _)| record.run < *run)
-        {
-            group.kept = Some((record.run, kept.clone()));
         }
     }
 
@@ -500,17 +522,40 @@ impl Tally {
 
     /// Cells of which no run was decided.
     pub fn cells_undecided(&self) -> usize {
-        let is_undecided = |counts: Counts| counts.runs == counts.undecided + counts.harness_failed;
-        self.cells.iter().filter(|cell| is_undecided(cell.counts)).count()
+        let is_undecided = |CellTally { counts, untested, .. }: &&CellTally| {
+            counts.runs == counts.undecided + counts.harness_failed + untested
+        };
+        self.cells.iter().filter(is_undecided).count()
     }
+
+    /// Runs in which a known failure left nearly nothing tested. They are not decided runs.
+    pub fn untested_runs(&self) -> u64 {
+        self.cells.iter().map(|cell| cell.untested).sum()
+    }
+
+    /// The number of distinct runs in the groups that `is_wanted` selects.
+    pub fn runs_in(&self, is_wanted: impl Fn(&GroupKey, &Group) -> bool) -> u64 {
+        let groups = self.groups.iter().filter(|(key, group)| is_wanted(key, group));
+        BTreeSet::from_iter(groups.flat_map(|(_, group)| group.failures.keys())).len() as u64
+    }
+}
+
+/// Whether all failures of a run are known, and it was vacuous, incomplete or cut short by a crash.
+fn is_untested(record: &Record, acceptance: &Acceptance<'_>) -> bool {
+    acceptance.entry.is_some()
+        && (record.cut_short || record.undecided.iter().any(|it| is_about_extent(it)))
+}
+
+/// Whether a check says how much a run tested, rather than what it found.
+fn is_about_extent(check: &str) -> bool {
+    matches!(check, "vacuity" | "completed")
 }
 
 /// Whether a failed run is undecided apart from its failure. A violation explains a vacuous or incomplete run;
 /// a crossed threshold does not.
 fn leaves_checks_open(record: &Record) -> bool {
-    let is_explained = |check: &String| {
-        matches!(check.as_str(), "vacuity" | "completed") && !Thresholds::are_all(&record.violated)
-    };
+    let is_explained =
+        |check: &String| is_about_extent(check) && !Thresholds::are_all(&record.violated);
     !record.undecided.iter().all(is_explained)
 }
 
@@ -621,12 +666,32 @@ mod tests {
                 undecided: vec![check.to_owned()],
                 ..record(0, Overall::Violation, &["a"])
             };
-            assert_eq!(tally(&[run]).outcome(Day::of(0), USUAL, false), expected);
+            let runs = [run, record(1, Overall::Valid, &[])];
+            assert_eq!(tally(&runs).outcome(Day::of(0), USUAL, false), expected);
         }
     }
 
     #[test]
-    fn failures_are_grouped_by_their_most_specific_cause_that_is_not_known() {
+    fn a_soak_is_undecided_if_known_failures_left_most_runs_untested() {
+        let known = |run| record(run, Overall::Violation, &["a"]);
+        let open = |run, check: &str| Record { undecided: vec![check.to_owned()], ..known(run) };
+        let cut = |run| Record { cut_short: true, ..known(run) };
+        let passes = |criteria: Criteria, runs: &[Record]| {
+            tally(runs).outcome(Day::of(0), criteria, false) == Outcome::Passed
+        };
+        for untested in [cut(0), open(0, "vacuity"), open(0, "completed")] {
+            assert!(passes(USUAL, &[untested.clone(), known(1)]));
+            assert!(!passes(Criteria { runs_min: 2, ..USUAL }, &[untested.clone(), known(1)]));
+            let most = [untested, known(1), cut(2)];
+            assert!(!passes(USUAL, &most));
+            assert!(passes(Criteria { undecided_max: 1.0, ..USUAL }, &most));
+        }
+        let cells = [known(0), Record { cell: 1, ..known(1) }, Record { cell: 2, ..cut(2) }];
+        assert_eq!(tally(&cells).outcome(Day::of(0), USUAL, true), Outcome::Undecided);
+    }
+
+    #[test]
+    fn a_run_counts_for_each_of_its_signatures() {
         let text = "[[failure]]\nsignature = 'crash: gap'\nreason = 'r'\nuntil = 2999-01-31\n\
                     [[failure]]\nchecks = ['assertions']\nreason = 'r'\nuntil = 2999-01-31\n";
         let mut tally = Tally::new(1, known(text).unwrap());
@@ -643,8 +708,11 @@ mod tests {
         }
         let new = tally.groups.iter().filter(|(key, _)| !key.is_known);
         let new = Vec::from_iter(new.map(|(key, it)| (key.title(), it.all.count, it.checks.len())));
-        let expected = [("crash: nil", 2, 2), ("crash: range", 1, 1), ("replicas", 1, 1)];
+        let expected = [("crash: nil", 2, 2), ("crash: range", 1, 1), ("replicas", 2, 2)];
         assert_eq!(new, expected.map(|(title, runs, checks)| (title.to_owned(), runs, checks)));
+        let known = tally.groups.iter().find(|(key, _)| key.title() == "crash: gap").unwrap();
+        assert_eq!((known.0.is_known, known.1.all.count, known.1.checks.len()), (true, 2, 1));
+        assert_eq!(tally.runs_in(|key, _| !key.is_known), 4);
         let accepted = tally.accepted.values().map(|it| (it.runs, it.signatures.len()));
         assert_eq!(Vec::from_iter(accepted), [(2, 1), (2, 2)]);
     }
