@@ -27,6 +27,8 @@ pub(super) struct StoreView {
     pub kvs: BTreeMap<String, Json>,
     /// Leases that were granted and are not known to have ended.
     pub leases: Vec<u64>,
+    /// Whether a revoked lease stays in `leases` until a request for it fails.
+    pub keeps_revoked: bool,
 }
 
 impl StoreView {
@@ -49,7 +51,7 @@ impl StoreView {
                 self.deleted = number(&response["revision"]);
             }
             "lease-grant" => self.leases.extend(lease),
-            "lease-revoke" => self.leases.retain(|it| Some(*it) != lease),
+            "lease-revoke" if !self.keeps_revoked => self.leases.retain(|it| Some(*it) != lease),
             "range" if request["revision"].is_null() => {
                 let keyed = |kv: &Json| Some((kv["key"].as_str()?.to_owned(), kv.clone()));
                 self.kvs.extend(items(&response["kvs"]).filter_map(keyed));

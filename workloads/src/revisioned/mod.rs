@@ -54,6 +54,9 @@ const WEIGHTS: [(Kind, [usize; 4]); 10] = [
 /// It is low because a refusal makes etcd's replicas diverge before 3.7, which masks other bugs.
 const REFUSED_WRITES: f64 = 0.1;
 
+/// The share of runs that go on renewing and using a lease after its revocation.
+const USES_REVOKED: f64 = 0.25;
+
 /// An outstanding operation of the final phase.
 #[derive(Clone)]
 enum Final {
@@ -95,7 +98,7 @@ impl Revisioned {
     pub fn begin(start: &Start<'_>) -> Box<dyn Generator> {
         let mut draw = Stream::new(start.settings.seed, "revisioned-mix").at(0);
         let mix = WEIGHTS.map(|(kind, weights)| vec![kind; weights[draw.below(4) as usize]]);
-        Box::new(Revisioned {
+        let mut this = Box::new(Revisioned {
             streams: ClientStreams::new(start.settings),
             mix: mix.concat(),
             keys: Keyspace::new(start.settings.keys),
@@ -105,7 +108,9 @@ impl Revisioned {
             has_refused_writes: draw.chance(REFUSED_WRITES),
             keep_alives: [0.0, 0.3, 0.9][draw.below(3) as usize],
             finals: None,
-        })
+        });
+        this.known.keeps_revoked = draw.chance(USES_REVOKED) && this.keep_alives > 0.0;
+        this
     }
 }
 

@@ -41,6 +41,18 @@ fn puts_are_unique_and_the_mix_depends_on_the_seed() {
 }
 
 #[test]
+fn some_runs_renew_a_revoked_lease() {
+    let renews = |seed| {
+        let mut revoked = BTreeSet::new();
+        drawn(seed, &json!({ "revision": 9 })).iter().any(|Operation { f, value, .. }| {
+            revoked.extend(value["lease"].as_u64().filter(|_| *f == "lease-revoke"));
+            value["keep_alive"] == true && revoked.contains(&value["lease"].as_u64().unwrap())
+        })
+    };
+    assert!((1..20).contains(&(0..40).filter(|seed| renews(*seed)).count()));
+}
+
+#[test]
 fn a_closed_watch_resumes_after_its_last_event_on_any_node() {
     let closed = json!({ "closed": true, "responses": [{ "events": [{ "mod_revision": 7 }] }] });
     let operations = drawn(1, &closed);

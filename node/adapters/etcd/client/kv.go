@@ -99,6 +99,13 @@ func pair(kv *mvccpb.KeyValue) Fields {
 	}
 }
 
+// rangeResult checks `more` against the count, which the model checks in turn.
+func rangeResult(get *pb.RangeResponse) Fields {
+	Always(get.More == (get.Count > int64(len(get.Kvs))), "a range reports whether it omitted keys",
+		Fields{"more": get.More, "count": get.Count, "returned": len(get.Kvs)})
+	return Fields{"kvs": each(get.Kvs, pair), "count": get.Count}
+}
+
 // revisioned adapts a request. The refusal of a revision that it names is an observation, not an error.
 func revisioned(answer func(context.Context, string, kvRequest) (Fields, error)) Handler {
 	return Handle(func(ctx context.Context, node string, r kvRequest) (Fields, error) {
@@ -123,14 +130,16 @@ func single(ctx context.Context, node string, r kvRequest) (Fields, error) {
 		}
 	}
 	r.F = r.Type
-	promised := leases.promised(r.Lease)
+	before := leases.get(r.Lease)
 	response, err := at(node).Do(ctx, r.op())
-	checkLifetime(r.Lease, promised, err)
+	before.checkRefusal(r.Lease, "put", err)
 	if err != nil {
 		return nil, err
 	}
 	if get := response.Get(); get != nil {
-		return Fields{"revision": get.Header.Revision, "kvs": each(get.Kvs, pair), "count": get.Count}, nil
+		reply := rangeResult((*pb.RangeResponse)(get))
+		reply["revision"] = get.Header.Revision
+		return reply, nil
 	}
 	if del := response.Del(); del != nil {
 		return Fields{"revision": del.Header.Revision, "deleted": del.Deleted}, nil
@@ -149,7 +158,7 @@ func txn(ctx context.Context, node string, r kvRequest) (Fields, error) {
 	}
 	results := each(response.Responses, func(result *pb.ResponseOp) Fields {
 		if get := result.GetResponseRange(); get != nil {
-			return Fields{"kvs": each(get.Kvs, pair), "count": get.Count}
+			return rangeResult(get)
 		}
 		if del := result.GetResponseDeleteRange(); del != nil {
 			return Fields{"deleted": del.Deleted}
@@ -168,9 +177,13 @@ func compact(ctx context.Context, node string, r kvRequest) (Fields, error) {
 		}
 		r.Revision = compactions.choose(current.Header.Revision)
 	}
+	requestedCompactions.Store(r.Revision, nil)
 	_, err := at(node).Compact(ctx, r.Revision)
 	return nil, err
 }
+
+// The revisions of all compactions that may have taken effect.
+var requestedCompactions sync.Map
 
 // externalCompactions are those of the action, which the history does not record.
 type externalCompactions struct {

@@ -5,7 +5,10 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -24,68 +27,110 @@ const (
 	expirySlack = 5
 )
 
-// lifetimes holds the time until which each lease must exist.
-type lifetimes struct {
-	sync.Mutex
-	until   map[clientv3.LeaseID]time.Time
-	revoked map[clientv3.LeaseID]bool
+// lifetime is what the requests so far prove about a lease.
+type lifetime struct {
+	until           time.Time // It must exist until then, unless a revocation begins.
+	grants, revokes int       // The requests that may take effect.
+	isGranted       bool      // A grant has completed.
+	isRevoked       bool      // A revocation that began after that has completed.
 }
 
-var leases = lifetimes{until: map[clientv3.LeaseID]time.Time{}, revoked: map[clientv3.LeaseID]bool{}}
+type lifetimes struct {
+	sync.Mutex
+	byID map[clientv3.LeaseID]lifetime
+}
 
-func (l *lifetimes) extend(id clientv3.LeaseID, invoked time.Time, ttl int64) {
+var leases = lifetimes{byID: map[clientv3.LeaseID]lifetime{}}
+
+// update edits a lease's lifetime, and returns its previous value.
+func (l *lifetimes) update(id clientv3.LeaseID, edit func(*lifetime)) lifetime {
 	l.Lock()
 	defer l.Unlock()
-	if until := invoked.Add(time.Duration(ttl) * ttlSecond); until.After(l.until[id]) && !l.revoked[id] {
-		l.until[id] = until
+	before, after := l.byID[id], l.byID[id]
+	edit(&after)
+	l.byID[id] = after
+	return before
+}
+
+func (l *lifetimes) get(id clientv3.LeaseID) lifetime {
+	l.Lock()
+	defer l.Unlock()
+	return l.byID[id]
+}
+
+func (l *lifetimes) all() map[clientv3.LeaseID]lifetime {
+	l.Lock()
+	defer l.Unlock()
+	return maps.Clone(l.byID)
+}
+
+// mustExist and mustBeGone apply to a request that has just completed. The receiver is from its invocation.
+func (before lifetime) mustExist(id clientv3.LeaseID) bool {
+	return time.Until(before.until) > 0 && leases.get(id).revokes == before.revokes
+}
+
+func (before lifetime) mustBeGone(id clientv3.LeaseID) bool {
+	return before.isRevoked && leases.get(id).grants <= 1
+}
+
+// check judges a reply that tells whether a lease exists. The reply must not be stale.
+func (before lifetime) check(id clientv3.LeaseID, request string, exists bool) {
+	details := Fields{"lease": id, "request": request}
+	if before.mustBeGone(id) {
+		Always(!exists, "a lease is gone after its revocation", details)
+	} else if before.mustExist(id) {
+		details["left"] = time.Until(before.until).String()
+		Always(exists, "a lease lasts for its TTL after a grant or keep-alive", details)
 	}
 }
 
-func (l *lifetimes) revoke(id clientv3.LeaseID) {
-	l.Lock()
-	defer l.Unlock()
-	l.revoked[id] = true
-	delete(l.until, id)
-}
-
-func (l *lifetimes) promised(id clientv3.LeaseID) time.Time {
-	l.Lock()
-	defer l.Unlock()
-	return l.until[id]
-}
-
-// checkLifetime judges the outcome of a put by the promise at its invocation. Unlike a keep-alive,
-// a put goes through Raft, so its error is never stale.
-func checkLifetime(id clientv3.LeaseID, promised time.Time, err error) {
-	if left := time.Until(promised); left > 0 && !leases.promised(id).IsZero() {
-		Always(!is(err, rpctypes.ErrLeaseNotFound), "a lease lasts for its TTL after a grant or keep-alive",
-			Fields{"lease": id, "left": left.String()})
+// checkRefusal judges the error of a request that goes through Raft. The model judges its success.
+func (before lifetime) checkRefusal(id clientv3.LeaseID, request string, err error) {
+	if before.mustExist(id) {
+		before.check(id, request, !is(err, rpctypes.ErrLeaseNotFound))
 	}
 }
 
 // grant uses the generated stub, because the library cannot choose the ID.
 func grant(ctx context.Context, node string, r kvRequest) (Fields, error) {
 	invoked, request := time.Now(), &pb.LeaseGrantRequest{ID: int64(r.Lease), TTL: cmp.Or(r.TTL, foreverTTL)}
+	leases.update(r.Lease, func(it *lifetime) { it.grants++ })
 	response, err := pb.NewLeaseClient(at(node).ActiveConnection()).LeaseGrant(ctx, request)
+	if r.Lease != 0 && leases.get(r.Lease).grants == 1 && (err == nil || is(err, rpctypes.ErrLeaseExist)) {
+		Always(response.GetID() == request.ID, "a grant of an unused ID creates that lease",
+			Fields{"lease": r.Lease, "granted": response.GetID(), "error": fmt.Sprint(err)})
+	}
+	if _, isDefinite := errors.AsType[*Refusal](err); isDefinite {
+		leases.update(r.Lease, func(it *lifetime) { it.grants-- })
+	}
 	if err != nil {
 		return nil, err
 	}
+	leases.update(clientv3.LeaseID(response.ID), func(it *lifetime) { it.isGranted = true })
 	promise(ctx, clientv3.LeaseID(response.ID), invoked, response.TTL)
 	return Fields{"revision": response.Header.Revision, "lease": response.ID}, nil
 }
 
 // promise ignores a response that a recovery may undo.
 func promise(ctx context.Context, id clientv3.LeaseID, invoked time.Time, ttl int64) {
-	if !isFencedOff(ctx) {
-		leases.extend(id, invoked, ttl)
-	}
+	until := invoked.Add(time.Duration(ttl) * ttlSecond)
+	leases.update(id, func(it *lifetime) {
+		if until.After(it.until) && it.revokes == 0 && !isFencedOff(ctx) {
+			it.until = until
+		}
+	})
 }
 
 func revoke(ctx context.Context, node string, r kvRequest) (Fields, error) {
-	leases.revoke(r.Lease)
+	before := leases.update(r.Lease, func(it *lifetime) { it.until, it.revokes = time.Time{}, it.revokes+1 })
+	before.revokes++ // Only another revocation can explain a missing lease.
 	response, err := at(node).Revoke(ctx, r.Lease)
+	before.checkRefusal(r.Lease, "revoke", err)
 	if err != nil {
 		return nil, err
+	}
+	if before.isGranted && !isFencedOff(ctx) {
+		leases.update(r.Lease, func(it *lifetime) { it.isRevoked = true })
 	}
 	return Fields{"revision": response.Header.Revision}, nil
 }
@@ -96,7 +141,7 @@ func keepAlive(ctx context.Context, node string, id clientv3.LeaseID) error {
 	if err != nil {
 		return err
 	}
-	invoked := time.Now()
+	invoked, before := time.Now(), leases.get(id)
 	stream, err := pb.NewLeaseClient(at(node).ActiveConnection()).LeaseKeepAlive(ctx)
 	if err != nil {
 		return err
@@ -105,17 +150,51 @@ func keepAlive(ctx context.Context, node string, id clientv3.LeaseID) error {
 		return err
 	}
 	response, err := stream.Recv()
-	if err == nil {
-		promise(ctx, id, invoked, response.TTL)
+	if err != nil {
+		return err
 	}
-	return err
+	exists := response.TTL > 0
+	isWrong := exists && before.mustBeGone(id) || !exists && before.mustExist(id)
+	if !isWrong || isLatestTerm(ctx, node, response.Header.GetRaftTerm()) {
+		before.check(id, "keep-alive", exists)
+	}
+	promise(ctx, id, invoked, response.TTL)
+	return nil
+}
+
+// isLatestTerm reports whether no later leader has committed anything. Keep-alives bypass Raft, so a deposed
+// leader answers them from its stale state until it steps down. etcd does not promise otherwise.
+func isLatestTerm(ctx context.Context, node string, term uint64) bool {
+	current, err := at(node).Get(ctx, "barrier")
+	return err == nil && term > 0 && current.Header.RaftTerm == term
+}
+
+// checkAttachedKeys compares leases with the keys, which were read before them.
+func checkAttachedKeys(ctx context.Context, node string, keys *clientv3.GetResponse, found []*clientv3.LeaseTimeToLiveResponse) {
+	after, err := at(node).Get(ctx, "barrier")
+	if err != nil || after.Header.Revision != keys.Header.Revision {
+		return
+	}
+	// Only the leader describes leases from its own state. Diverged replicas are another check's finding.
+	if status, _ := nodeStatus(ctx, node, struct{}{}); status["role"] != "leader" {
+		return
+	}
+	expected := map[clientv3.LeaseID][]string{}
+	for _, kv := range keys.Kvs {
+		expected[clientv3.LeaseID(kv.Lease)] = append(expected[clientv3.LeaseID(kv.Lease)], string(kv.Key))
+	}
+	for _, lease := range found {
+		attached := each(lease.Keys, func(key []byte) string { return string(key) })
+		slices.Sort(attached)
+		Always(slices.Equal(attached, expected[lease.ID]), "a lease lists the keys that are attached to it",
+			Fields{"lease": lease.ID, "listed": attached, "attached": expected[lease.ID]})
+	}
 }
 
 // awaitExpiry fails while a short lease has time left. It needs a cluster without faults.
-func awaitExpiry(ctx context.Context, node string, id clientv3.LeaseID) error {
-	lease, err := at(node).TimeToLive(ctx, id, clientv3.WithAttachedKeys())
-	if err != nil || lease.GrantedTTL == 0 || lease.GrantedTTL > awaitedTTL {
-		return err
+func awaitExpiry(id clientv3.LeaseID, lease *clientv3.LeaseTimeToLiveResponse) error {
+	if lease.GrantedTTL > awaitedTTL {
+		return nil
 	}
 	// The leader retries a revocation that faults have delayed, so the slack starts now at the earliest.
 	first, _ := firstTTL.LoadOrStore(id, min(lease.TTL, 0))

@@ -27,7 +27,7 @@ const (
 type memberState struct {
 	// A request that timed out may commit at any time. A removal is therefore repeated until the member is gone.
 	isRemoving, isPromoting bool
-	isUpdated               bool
+	isUpdated, isRemoved    bool
 	wasLearner, wasVoter    bool
 	knownTo                 []string // The peers that list it.
 	started                 time.Time
@@ -62,6 +62,8 @@ func listMembers(ctx context.Context, via string) ([]*pb.Member, error) {
 	}
 	for _, member := range response.Members {
 		state, details := stateOf(member), Fields{"node": via, "member": describe(member)}
+		// A restored member may have the ID of a removed one, until the end of the recovery resets the states.
+		Always(!state.isRemoved || survivor != "", "a removed member is never listed again", details)
 		if member.IsLearner {
 			Always(!state.wasVoter, "a voter never becomes a learner", details)
 			state.wasLearner = true
@@ -138,7 +140,9 @@ func (r membersRequest) step(ctx context.Context, via string) (Fields, error) {
 	}
 	for _, member := range members {
 		if stateOf(member).isRemoving {
-			return nil, errorOf(at(via).MemberRemove(ctx, member.ID))
+			_, err := at(via).MemberRemove(ctx, member.ID)
+			stateOf(member).isRemoved = err == nil
+			return nil, err
 		}
 	}
 	// etcd admits one learner, so that goes first. All voters are restored before another node leaves.
@@ -161,7 +165,9 @@ func (r membersRequest) step(ctx context.Context, via string) (Fields, error) {
 			return nil, errorOf(at(via).MemberUpdate(ctx, member.ID, member.PeerURLs))
 		case member.IsLearner && (votes || len(members) < len(r.Nodes)):
 			stateOf(member).isPromoting = true
-			return nil, errorOf(at(via).MemberPromote(ctx, member.ID))
+			_, err := at(via).MemberPromote(ctx, member.ID)
+			stateOf(member).wasVoter = stateOf(member).wasVoter || err == nil
+			return nil, err
 		}
 	}
 	return Fields{}, nil

@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -84,15 +85,30 @@ func localHash(ctx context.Context, node string, v version) (Fields, error) {
 }
 
 func localLeases(ctx context.Context, node string) (Fields, error) {
+	before := leases.all()
+	// The list is local, and this linearizable read makes it current.
+	keys, err := at(node).Get(ctx, "", clientv3.WithPrefix())
+	if err != nil {
+		return nil, err
+	}
 	response, err := at(node).Leases(ctx)
 	if err != nil {
 		return nil, err
 	}
 	ids := each(response.Leases, func(it clientv3.LeaseStatus) clientv3.LeaseID { return it.ID })
 	slices.Sort(ids)
-	for _, id := range ids {
-		err = cmp.Or(awaitExpiry(ctx, node, id), err)
+	for _, id := range slices.Sorted(maps.Keys(before)) {
+		before[id].check(id, "list", slices.Contains(ids, id))
 	}
+	var found []*clientv3.LeaseTimeToLiveResponse
+	for _, id := range ids {
+		lease, failure := at(node).TimeToLive(ctx, id, clientv3.WithAttachedKeys())
+		if failure == nil && lease.GrantedTTL > 0 {
+			found, failure = append(found, lease), awaitExpiry(id, lease)
+		}
+		err = cmp.Or(failure, err)
+	}
+	checkAttachedKeys(ctx, node, keys, found)
 	return Fields{"value": ids}, err
 }
 

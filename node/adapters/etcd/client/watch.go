@@ -234,6 +234,8 @@ func (w *watcher) add(response *pb.WatchResponse) {
 	case response.Canceled:
 		w.isClosed = true
 		if response.CompactRevision > 0 {
+			_, isRequested := requestedCompactions.Load(response.CompactRevision)
+			Always(isRequested, "a compacted watch names the revision of a compaction", Fields{"revision": response.CompactRevision})
 			compactions.report(w.reply)["compacted"] = response.CompactRevision
 		}
 	case len(response.Events) > 0:

@@ -136,3 +136,25 @@ func TestGroupsHaveNoMoreReplicasThanNodes(t *testing.T) {
 		}
 	}
 }
+
+func TestCountsThatContradictTheMessagesOrTheLimitAreViolations(t *testing.T) {
+	t.Setenv("ANTITHESIS_OUTPUT_DIR", t.TempDir())
+	failures := func(check func()) (count int) {
+		asserted.Clear()
+		check()
+		for key := range asserted.Range {
+			count += strings.Count(fmt.Sprint(key), "false")
+		}
+		return count
+	}
+	for excess := range 2 {
+		local := &replica{State: jetstream.StreamState{Msgs: uint64(3 + excess)}}
+		info, o := &jetstream.ConsumerInfo{NumAckPending: 3 + excess}, &consumer{name: &name{}, maxPending: 3}
+		plain, limited := &stream{name: &name{}}, &stream{name: &name{}, settings: settings{MaxMessages: 5}}
+		if failures(func() { checkCount("n1", local, make([]message, 3)) }) != excess ||
+			failures(func() { plain.checkFlowControl(o, info) }) != excess ||
+			failures(func() { limited.checkFlowControl(o, info) }) != 0 {
+			t.Errorf("with an excess of %d", excess)
+		}
+	}
+}

@@ -100,7 +100,7 @@ func (o *consumer) localState(_ context.Context, s *stream, local *replica, isFi
 			state["subjects"] = it.Config.FilterSubjects
 		}
 		// A follower forgets a pending message that was removed only when it becomes the leader.
-		if isFinal && s.Retention != "interest" && s.MaxMessages+s.MaxPerSubject+s.TTL == 0 && !s.hasRemovals.Load() && !s.hasExpiring.Load() {
+		if isFinal && s.keepsDeliveries() {
 			state["unacknowledged"] = it.NumAckPending
 		}
 		return state, nil

@@ -182,7 +182,16 @@ func (c *connection) fetch(ctx context.Context, s *stream, request consumerReque
 	} else if info.Cluster != nil && info.Cluster.Leader == "" {
 		return nil, unavailable(errors.New("the consumer has no leader"))
 	}
+	s.checkFlowControl(o, info)
 	return Fields{"messages": messages, "pending": info.NumPending + uint64(info.NumAckPending)}, nil
+}
+
+// checkFlowControl skips streams that remove messages: a new leader may still count the deliveries of those.
+func (s *stream) checkFlowControl(o *consumer, info *jetstream.ConsumerInfo) {
+	if o.maxPending > 0 && s.keepsDeliveries() {
+		Always(info.NumAckPending <= o.maxPending, "a consumer has at most MaxAckPending unacknowledged messages",
+			Fields{"stream": s.text, "consumer": o.text, "unacknowledged": info.NumAckPending, "limit": o.maxPending})
+	}
 }
 
 // ack waits for each confirmation, as DoubleAck does. That method is bound to the connection of the delivery.

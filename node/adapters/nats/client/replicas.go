@@ -143,6 +143,12 @@ func (c *connection) contents(ctx context.Context, s *stream, before *replica, i
 	return append([]message{}, messages...), isExact, err
 }
 
+// checkCount compares the messages of a replica that did not change with the state that it reports.
+func checkCount(node string, local *replica, messages []message) {
+	Always(uint64(len(messages)) == local.State.Msgs, "a replica's state counts the messages that it serves",
+		Fields{"node": node, "stream": local.Name, "counted": local.State.Msgs, "served": len(messages)})
+}
+
 type scan struct {
 	Via   string
 	Until uint64
@@ -173,6 +179,9 @@ func (c *connection) scan(ctx context.Context, s *stream, request scan) (Fields,
 	case err != nil:
 		return nil, unavailable(err)
 	case isExact:
+		if request.Until > 0 {
+			checkCount(c.node, local, messages)
+		}
 		return Fields{"messages": messages, "last": local.State.LastSeq}, nil
 	case request.Until > 0:
 		return nil, unavailable(errors.New("the replica changed during the scan"))

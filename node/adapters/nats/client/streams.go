@@ -43,6 +43,11 @@ func (s *stream) mirrorName() string { return s.text + "-mirror" }
 
 func (s *stream) hasSmallBlocks() bool { return *smallBlocks || s.Variant&3 == 3 }
 
+// keepsDeliveries reports whether nothing can have removed an unacknowledged message.
+func (s *stream) keepsDeliveries() bool {
+	return s.Retention != "interest" && s.MaxMessages+s.MaxPerSubject+s.TTL == 0 && !s.hasRemovals.Load() && !s.hasExpiring.Load()
+}
+
 // register returns the stream of this name, which is new on the first call.
 func register(wanted settings) *stream {
 	registry.Lock()
