@@ -37,7 +37,7 @@ type cluster struct {
 	// The next start is that of a recovered cluster, whose snapshot is taken on trust.
 	awaitsSurvivor bool
 
-	entries     map[position]*entry // The first seen, to continue hash chains after snapshots.
+	entries     map[position]*entry // The last seen, to continue hash chains after snapshots.
 	leaders     map[uint64]string   // By term.
 	candidacies map[candidacy]position
 	asserted    map[assertion]bool
@@ -135,9 +135,8 @@ func (c *cluster) link(parent *entry, raw *raftpb.Entry) (*entry, error) {
 		}
 		linked.config = parent.config.after(change, linked.position, c.members.maxLearners)
 	}
-	if known == nil {
-		c.entries[linked.position] = linked
-	}
+	// A sole voter may reuse the position of an entry that a power loss dropped.
+	c.entries[linked.position] = linked
 	return linked, nil
 }
 

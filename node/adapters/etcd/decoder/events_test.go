@@ -175,6 +175,25 @@ func TestUnsyncedRecordsSurviveKill(t *testing.T) {
 	s.expect("n2 hard vote=n3", "n2 synced idx=4", "n2 ack")
 }
 
+func TestSnapshotEndsAtTheEntryThatReplacedALostOne(t *testing.T) {
+	s := elected(t)
+	synced, replacement := s.wals[1], &raftpb.Entry{Index: 5, Term: 2, Data: []byte("other")}
+	s.write(1, command(5, 2), hard(2, 1, 3))
+	s.wals[1] = synced
+	s.restart(1)
+	s.save(1, replacement, hard(2, 1, 5), &walpb.Snapshot{Index: 5, Term: 2})
+	hash := s.hashOf("n1", "snap")
+	s.restart(1)
+	s.save(1, &walpb.Snapshot{Index: 5, Term: 2})
+	s.expect("n1 start snap_idx=5", "n1 snap idx=5,ch="+hash)
+}
+
+// hashOf returns the hash in the node's first event of this kind.
+func (s *script) hashOf(node, ev string) string {
+	at := slices.IndexFunc(s.out, func(it Fields) bool { return it["node"] == node && it["ev"] == ev })
+	return s.out[at]["ch"].(string)
+}
+
 func TestInstallNeedsItsHardState(t *testing.T) {
 	s := elected(t)
 	s.replicate(command(5, 2), 2)
