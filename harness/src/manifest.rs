@@ -13,9 +13,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 use workloads::Keys;
 
-/// In the history, a late reply to the operation of process 7 is an event of the process `late-7`.
-pub const LATE_PROCESS: &str = "late-";
-
 /// In the history, the error of a driver that was killed because an `eventually_` command follows.
 pub const STOPPED: &str = "stopped";
 
@@ -96,7 +93,7 @@ pub struct Internal {
     /// Absent in old runs, which are judged by the rule of their time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<Service>,
-    /// Whether the history has events of [`LATE_PROCESS`].
+    /// Whether the history has events of [`results::history::LATE_PROCESS`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_late_replies: bool,
     /// Fields of newer versions.

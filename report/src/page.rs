@@ -80,6 +80,7 @@ pub fn of_run(
         by_position: false,
     };
     let source = HistorySource::path(&run.history());
+    let source = source.with_late_replies().unwrap_or(source);
     let overview = overview::read(&source, &selection, should_stop);
     let end = manifest.times.end.map(|end| end / 1_000);
     let end = end.or(overview.as_ref().ok().map(|it| it.span[1])).unwrap_or(0);

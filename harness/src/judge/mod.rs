@@ -29,6 +29,7 @@ pub use run::liveness::{ELECTIONS_MIN, LIVENESS, OP_TIMEOUTS_MIN};
 pub use run::outside_files::{Access, OutsideFile};
 pub use run::parts::{Part, file as history_part, note as note_parts, note_answer};
 pub use run::regression::REGRESSION;
+pub use run::run_checks::UNEXPECTED_EXIT;
 pub use run::traces::{keep_unchecked, unchecked_in, unchecked_text};
 pub use run::{EXCEPTIONS, OK_UNDER_FAULTS, run_dir};
 pub use watch::{Watch, interrupt, is_out_of_budget};

@@ -31,7 +31,7 @@ pub(super) enum ParsedEvent<'a> {
     Client(Fields<'a>),
     /// The process is a name. No checker sees the event.
     Named {
-        /// `None` for the nemesis, which is not a client.
+        /// `None` for the nemesis, which is not a client, and for a late reply.
         kind: Option<EventKind>,
     },
 }
@@ -40,7 +40,10 @@ impl<'a> ParsedEvent<'a> {
     /// An event of the process with this name.
     pub fn named(name: &[u8], kind: Option<EventKind>) -> ParsedEvent<'a> {
         let is_nemesis = name.windows(7).any(|word| word.eq_ignore_ascii_case(b"nemesis"));
-        ParsedEvent::Named { kind: kind.filter(|_| !is_nemesis) }
+        // Without its late reply, an operation is merely indeterminate.
+        let is_late_reply =
+            kind != Some(EventKind::Invoke) && super::late_replies::number(name).is_some();
+        ParsedEvent::Named { kind: kind.filter(|_| !is_nemesis && !is_late_reply) }
     }
 
     pub fn into_owned(self) -> ParsedEvent<'static> {

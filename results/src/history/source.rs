@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::decoded::decoded;
 use super::file_part::Part;
 use super::format::Content;
-use super::{detect, etcd, probe};
+use super::{detect, etcd, late_replies, probe};
 use crate::Error;
 use crate::lines::{self, Opened, ShouldStop, Stoppable};
 
@@ -64,6 +64,20 @@ impl HistorySource {
 
     fn new(name: &Path, backing: Backing) -> HistorySource {
         HistorySource { name: name.to_path_buf(), backing, unread: Vec::new(), log: None }
+    }
+
+    /// If this is a `history.jsonl` with late replies, a copy in which they are the completions.
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub fn with_late_replies(&self) -> Result<HistorySource, Error> {
+        let is_file = matches!(self.backing, Backing::Path) && self.name.is_file();
+        let copied = || -> io::Result<Option<Backing>> {
+            let Some(file) = late_replies::copy(&self.name)? else { return Ok(None) };
+            Ok(Some(Backing::Part { length: file.metadata()?.len(), file: file.into(), start: 0 }))
+        };
+        let backing = if is_file { copied().map_err(Error::io("read", &self.name))? } else { None };
+        Ok(HistorySource { backing: backing.unwrap_or(self.backing.clone()), ..self.clone() })
     }
 
     /// Attaches descriptions of accompanying data that the reader ignores.

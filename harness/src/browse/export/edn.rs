@@ -7,19 +7,18 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::fs::File;
 use std::io::{self, BufRead, BufReader, Write};
 
 use results::RunDir;
 use results::fault_log::{FaultOp, read_fault_log};
-use results::history::{is_transaction, json_to_value};
+use results::history::{is_transaction, json_to_value, open_with_late_replies};
 use serde_json::{Value as Json, json};
 
 /// The fields of a Jepsen event, in Jepsen's order.
 const PLAIN: [&str; 2] = ["index", "time"];
 
 pub fn write(run: &RunDir, out: &mut dyn Write) -> io::Result<()> {
-    let mut file = BufReader::new(File::open(run.history())?);
+    let mut file = BufReader::new(open_with_late_replies(&run.history())?);
     let faults = match run.faults().exists() {
         true => read_fault_log(&run.faults()).map_err(io::Error::other)?.records,
         false => Vec::new(),

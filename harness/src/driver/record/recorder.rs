@@ -16,7 +16,7 @@ use protocol::message::{RaftStatus, Status};
 use results::assertions::{client_sdk_files, sdk_files};
 use results::checkpoints::{CHECKPOINTS_FORMAT, CheckpointWriter, name_within};
 use results::fault_log::{FaultEvent, FaultLogWriter, FaultOp};
-use results::history::{HistoryWriter, Process, Record};
+use results::history::{HistoryWriter, LATE_PROCESS, Process, Record};
 use results::manifest::RunOutcome;
 use results::message_log::{self, MessageLogWriter};
 use results::suppressed_output::SuppressedOutput;
@@ -32,7 +32,7 @@ use super::statuses::Statuses;
 use crate::coordinator::event::{Complete, Invoke, Nanos, Note, client_name};
 use crate::driver::node_files::log_tail_from;
 use crate::driver::{limits, storage};
-use crate::manifest::{LATE_PROCESS, Manifest, Service};
+use crate::manifest::{Manifest, Service};
 use crate::net::{MessageFate, MessageRecord};
 
 /// The records of a run.

@@ -34,7 +34,7 @@ pub fn history_file(
     options: Options,
 ) -> Result<RunVerdict, JudgeError> {
     let watch = Watch::start(options.limits.unwrap_or_default(), options.at_once);
-    let source = &source.peeked(&watch.for_reader())?;
+    let source = &source.with_late_replies()?.peeked(&watch.for_reader())?;
     let rules = &revisioned::select(source, rules, &watch);
     let (init, level) = (rules.init.as_ref(), rules.level);
     let file = HistoryFile { source, init, level, verify: options.verify, watch: &watch };

@@ -16,7 +16,7 @@ use serde_json::json;
 use super::activity::{Activity, may_write};
 use crate::host::crash_log;
 use crate::judge::history::tally::Tally;
-use crate::judge::signature::anomaly::{OTHER, names};
+use crate::judge::signature::anomaly::{self, OTHER};
 use crate::judge::subjects::{Discovery, Subject};
 use crate::judge::{HistoryRules, Init, Options, history_file};
 use crate::manifest::{CommandFailure, CommandResults, HistoryModel, Manifest};
@@ -177,8 +177,10 @@ fn may_be_explained(manifest: &Manifest, source: &HistorySource, check: &Check) 
         return true;
     }
     let evidence = Evidence::of(check);
-    let has_only =
-        |explainable: &[&str]| names(check).iter().all(|it| explainable.contains(&&**it));
+    let has_only = |explainable: &[&str]| {
+        let mut all = [check.clone()].into_iter().chain(anomaly::others(check));
+        all.all(|it| explainable.contains(&anomaly::name(&it).as_str()))
+    };
     match check.name.as_str() {
         "unique-ids" | "long-fork" | "causal-reverse" | "echo" => false,
         "bank" | "ledger" => has_only(&["unexpected-account", OTHER]),

@@ -10,7 +10,6 @@ mod family;
 mod fault_effects;
 mod gst;
 mod integrity;
-mod late_replies;
 pub(super) mod liveness;
 mod log_join;
 mod messages;

@@ -9,12 +9,11 @@ use std::sync::Arc;
 
 use checker::history::{HistoryBuilder, Operation};
 use checker::transactions::{Isolation, UnknownLevel};
-use results::history::{HistoryReader, HistorySource};
+use results::history::{HistoryReader, HistorySource, open_with_late_replies};
 use results::{Check, CheckVerdict, Error, RunDir};
 use serde::Deserialize;
 use serde_json::{Map, Value as Json};
 
-use super::late_replies::LateReplies;
 use crate::judge::history::checker_choice::CheckerChoice;
 use crate::judge::history::findings::Extent;
 use crate::judge::history::tally::Tally;
@@ -104,8 +103,8 @@ pub fn source(
     count: usize,
 ) -> Result<HistorySource, Error> {
     let path = run.history();
-    if count == 1 && !manifest.internal.has_late_replies {
-        return Ok(HistorySource::path(&path));
+    if count == 1 {
+        return HistorySource::path(&path).with_late_replies();
     }
     let file = file(run, manifest, at, count)?;
     let length = file.metadata().map_err(failed("read", &path))?.len();
@@ -118,16 +117,12 @@ pub fn source(
 /// [`Error::Io`].
 pub fn file(run: &RunDir, manifest: &Manifest, at: usize, count: usize) -> Result<File, Error> {
     let path = run.history();
-    let history = File::open(&path).map_err(failed("open", &path))?;
-    if count == 1 && !manifest.internal.has_late_replies {
+    let history = open_with_late_replies(&path).map_err(failed("open", &path))?;
+    if count == 1 {
         return Ok(history);
     }
-    let late = LateReplies::of(&path, manifest).map_err(failed("read", &path))?;
     let clients = i64::from(manifest.scenario.clients.max(1));
     let belongs = |line: &[u8]| {
-        if count == 1 {
-            return true;
-        }
         // Malformed lines are kept, so that the reader reports them.
         let process = serde_json::from_slice::<Line>(line).map(|line| line.process);
         let process = process.ok().and_then(|process| process.as_i64());
@@ -138,7 +133,6 @@ pub fn file(run: &RunDir, manifest: &Manifest, at: usize, count: usize) -> Resul
     let mut own = BufWriter::new(tempfile::tempfile().map_err(failed("copy", &path))?);
     let mut line = Vec::new();
     while history.read_until(b'\n', &mut line).map_err(failed("read", &path))? > 0 {
-        late.apply(&mut line);
         let kept = if belongs(&line) { &line } else { PLACEHOLDER };
         own.write_all(kept).map_err(failed("copy", &path))?;
         line.clear();
