@@ -177,6 +177,9 @@ pub struct Service {
     pub is_late: bool,
     /// The reasons why a successful command may not have been served by a node.
     pub blind_spots: BTreeSet<BlindSpot>,
+    /// The length of the commands' history file at the last heal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub history_bytes_at_heal: Option<u64>,
     /// The length of `client.log` before the nodes were stopped, which may make a test panic.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_log_bytes: Option<u64>,

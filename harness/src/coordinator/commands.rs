@@ -123,6 +123,8 @@ pub(super) struct Scheduler {
     /// The earliest time of the next survey. Outside the recovery, it also waits for the commands.
     survey_due: Option<Nanos>,
     surveys: u32,
+    /// The recovery lasts at least until then.
+    drives_until: Nanos,
     /// Why a command failed before the faults. It ends the run at `due`.
     setup_failure: Option<String>,
     pub service: CommandService,
@@ -162,6 +164,7 @@ impl Scheduler {
             awaits_service: plan.awaits_service,
             survey_due: None,
             surveys: SURVEY_IDS,
+            drives_until: 0,
             setup_failure: None,
             kills: Vec::new(),
             is_asking: false,
@@ -204,6 +207,11 @@ impl Scheduler {
         self.survey_due = self.awaits_service.then_some(now);
         self.service.healed();
         self.service.forget_ports();
+    }
+
+    /// Whether the recovery must continue.
+    pub fn await_service(&self, now: Nanos) -> bool {
+        self.service.is_awaited() || now < self.drives_until
     }
 
     /// Whether a command has been started.
@@ -256,7 +264,11 @@ impl Scheduler {
     }
 
     pub fn next_wakeup(&self, now: Nanos) -> Option<Nanos> {
-        let due = self.survey_due.into_iter().chain([self.due]).filter(|due| *due > now);
+        let due = self
+            .survey_due
+            .into_iter()
+            .chain([self.due, self.drives_until])
+            .filter(|due| *due > now);
         self.running().filter_map(|it| it.deadline).chain(due).min()
     }
 
@@ -308,6 +320,13 @@ impl Scheduler {
     fn surveyed(&mut self, now: Nanos, survey: Survey, out: &mut Vec<Action>) {
         if self.stage != Stage::Finishing {
             self.service.listening(&survey.listening);
+        }
+        let at_heal = &mut self.service.evidence.history_bytes_at_heal;
+        if self.stage == Stage::Recovering && at_heal.is_none() && survey.history_bytes > 0 {
+            // Commands that ignore errors prove nothing by their exits. Their history must show
+            // writes again, which may have to wait for an election.
+            *at_heal = Some(survey.history_bytes);
+            self.drives_until = now.saturating_add(self.settle);
         }
         if self.stage == Stage::Recovering && !self.service.evidence.closed.is_empty() {
             self.survey_due = Some(now.saturating_add(nanos(SURVEY_INTERVAL)));

@@ -272,7 +272,7 @@ impl Coordinator {
                     && self
                         .commands
                         .as_ref()
-                        .map_or(self.clients.await_service(), |it| it.service.is_awaited());
+                        .map_or(self.clients.await_service(), |it| it.await_service(now));
                 let is_over =
                     wait.is_over(now, &self.nodes, members.clone(), answers, awaits_service);
                 if let Some(commands) =

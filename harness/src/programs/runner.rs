@@ -125,13 +125,14 @@ pub struct Exited {
     pub history_bytes: u64,
 }
 
-/// The state of the nodes' ports and of the tests' entrypoint.
+/// The state of the nodes' ports, the tests' entrypoint and the history.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Survey {
     /// The nodes whose readiness depends on ports, and that listen on one of them.
     pub listening: Vec<NodeId>,
     /// When and how the entrypoint failed, if it did.
     pub entrypoint_failure: Option<(u64, Exited)>,
+    pub history_bytes: u64,
 }
 
 /// The work that a process on the commands' host belongs to.
@@ -257,7 +258,14 @@ impl Runner {
         });
         let listening = listening.map(|(node, _)| NodeId::new(node)).collect();
         let exit = self.state().entrypoint.clone().and_then(Result::ok);
-        Survey { listening, entrypoint_failure: exit.filter(|(_, it)| it.status != SUCCESS) }
+        let entrypoint_failure = exit.filter(|(_, it)| it.status != SUCCESS);
+        Survey { listening, entrypoint_failure, history_bytes: self.history_bytes() }
+    }
+
+    /// The length of the commands' history, if it is a single file.
+    fn history_bytes(&self) -> u64 {
+        let history = self.spec.records.join(DIRECTORY).join(HISTORY).metadata();
+        history.ok().filter(|it| it.is_file()).map_or(0, |it| it.len())
     }
 
     /// Whether [`GRACE`] has passed since the first call with this key.
@@ -339,8 +347,7 @@ impl Runner {
         let mut env = BTreeMap::from([(INVOCATION.into(), invocation.to_string())]);
         let records = &self.spec.records;
         antithesis::prepare(records, records, invocation, &mut env).map_err(io::Error::other)?;
-        let history = records.join(DIRECTORY).join(HISTORY).metadata();
-        let history_bytes = history.ok().filter(|it| it.is_file()).map_or(0, |it| it.len());
+        let history_bytes = self.history_bytes();
         let (child, output) = self.start(argv, &env)?;
         self.state().groups.insert(invocation, Pid::from_child(&child));
         self.state().kill();

@@ -1,6 +1,5 @@
 //! The checks of a run with test commands: their exits, and the history that they wrote.
 
-use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{BufReader, Read as _};
 use std::sync::Arc;
@@ -13,7 +12,7 @@ use results::manifest::RunOutcome;
 use results::{Check, CheckVerdict, RunDir, RunVerdict};
 use serde_json::json;
 
-use super::activity::{Activity, may_write};
+use super::activity::{Activity, Kind, may_write};
 use crate::host::crash_log;
 use crate::judge::history::tally::Tally;
 use crate::judge::signature::anomaly::{self, OTHER};
@@ -122,16 +121,15 @@ pub fn histories(
     Ok(all)
 }
 
-/// The worst result of each check of these histories, and whether they have writes of which none
-/// succeeded.
-pub fn history_checks(run: &RunDir, manifest: &Manifest, options: Options) -> (Vec<Check>, bool) {
+/// The worst result of each check of these histories, and the outcomes of their writes.
+pub fn history_checks(run: &RunDir, manifest: &Manifest, options: Options) -> (Vec<Check>, Kind) {
     let unknown = |why: String| Check::new(HISTORY, CheckVerdict::Unknown, why);
-    let (mut checks, mut writes) = (Vec::new(), BTreeSet::new());
+    let (mut checks, mut writes) = (Vec::new(), Kind::default());
     for (source, verdict) in histories(run, manifest, options).unwrap_or_else(|why| {
         checks.push(unknown(why));
         Vec::new()
     }) {
-        writes.extend(write_events(&source));
+        count_writes(manifest, &source, &mut writes);
         let name = source.name().strip_prefix(run.path()).unwrap_or(source.name()).display();
         checks.extend(verdict.harness_failures.into_iter().map(|it| unknown(it.reason)));
         for mut check in verdict.checks {
@@ -149,11 +147,13 @@ pub fn history_checks(run: &RunDir, manifest: &Manifest, options: Options) -> (V
     }
     checks.sort_by_key(|it| (it.name.clone(), u8::MAX - super::parts::severity(it.verdict)));
     checks.dedup_by(|later, first| later.name == first.name);
-    (checks, !writes.is_empty() && !writes.contains(&true))
+    (checks, writes)
 }
 
-/// For each event of a write in this history, whether it is a success.
-fn write_events(source: &HistorySource) -> impl Iterator<Item = bool> {
+/// Adds the outcomes of a history's writes.
+fn count_writes(manifest: &Manifest, source: &HistorySource, writes: &mut Kind) {
+    let bytes_at_heal = manifest.internal.service.as_ref().and_then(|it| it.history_bytes_at_heal);
+    let lines_at_heal = bytes_at_heal.map_or(u64::MAX, |bytes| lines_within(source, bytes));
     let is_write = |event: &Event| match event.value.as_list().filter(|_| &*event.f == "txn") {
         Some(steps) => steps.iter().any(|step| {
             let name = step.as_list().and_then(|it| it.first()?.as_name());
@@ -163,7 +163,18 @@ fn write_events(source: &HistorySource) -> impl Iterator<Item = bool> {
     };
     let events = HistoryReader::open_source(source, &(Arc::new(|| false) as _));
     let events = events.into_iter().flatten().map_while(Result::ok);
-    events.filter(is_write).map(|it| it.kind == EventKind::Ok)
+    for event in events.filter(is_write) {
+        let is_healed = event.line > lines_at_heal;
+        let outcomes = if is_healed { &mut writes.after_heal } else { &mut writes.before_heal };
+        match event.kind {
+            EventKind::Invoke => {}
+            EventKind::Ok => outcomes.ok += 1,
+            EventKind::Fail if event.failure.is_some() || &*event.f == "cas" => {
+                outcomes.observed += 1;
+            }
+            _ => outcomes.failed += 1,
+        }
+    }
 }
 
 /// Whether a violation could disappear if a killed command had recorded all its operations.

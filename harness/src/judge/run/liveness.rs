@@ -94,6 +94,17 @@ impl Shortfall {
         }
     }
 
+    /// Adds the writes in the commands' own history. Their refusal may be the system's design.
+    pub fn add_command_writes(&mut self, Kind { before_heal, after_heal, .. }: &Kind) {
+        if before_heal.ok > 0 && after_heal.ok == 0 && after_heal.failed >= FAILURES_MIN {
+            let failed = after_heal.failed;
+            let why = format!(
+                "none of {failed} writes in the commands' history succeeded after the last heal"
+            );
+            self.doubts.push(why);
+        }
+    }
+
     /// `is_dead`: no command was served for longer than a start takes.
     fn add_commands(&mut self, service: &Service, kinds: &[Kind], is_dead: bool, has_faults: bool) {
         for Kind { name, before_heal, after_heal, last_error, .. } in kinds {

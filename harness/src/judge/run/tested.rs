@@ -32,8 +32,8 @@ pub struct Records<'a> {
     pub history: Option<(Tally, Extent)>,
     /// The system has no protocol family, and its nodes sent each other no messages.
     pub are_nodes_silent: bool,
-    /// Whether the history that test commands wrote has writes, and none of them succeeded.
-    pub have_commands_failed_to_write: bool,
+    /// The writes in the history that test commands wrote.
+    pub command_writes: Kind,
 }
 
 /// The conclusion of the rule.
@@ -48,7 +48,8 @@ pub struct Tested {
 pub fn judge(records: &Records<'_>) -> Tested {
     let Records { manifest, faults, activity, .. } = *records;
     let has_faults = faults.iter().any(FaultEvent::shows_effect);
-    let shortfall = Shortfall::of(manifest, activity, has_faults);
+    let mut shortfall = Shortfall::of(manifest, activity, has_faults);
+    shortfall.add_command_writes(&records.command_writes);
     let mut liveness = liveness::check(manifest, activity, &shortfall);
     let is_rejected =
         |kind: &&Kind| REJECTIONS.iter().any(|error| kind.first_error.ends_with(error));
@@ -180,7 +181,9 @@ impl Records<'_> {
                 gaps.push(format!("no write of the workload {} succeeded", part.workload));
             }
         }
-        if self.have_commands_failed_to_write && self.service().is_some() {
+        let Kind { before_heal, after_heal, .. } = &self.command_writes;
+        let has_tried = self.command_writes.succeeded() + self.command_writes.failed() > 0;
+        if has_tried && before_heal.ok + after_heal.ok == 0 && self.service().is_some() {
             gaps.push("no write in the commands' history succeeded".to_owned());
         }
         let to_do =
@@ -254,14 +257,13 @@ mod tests {
             (manifest.internal.service, manifest.model.name) = (service, "cas-register".into());
             change(&mut manifest);
             let history = Some((Tally { ok: 100, ..Tally::default() }, Extent::Whole));
-            let (are_nodes_silent, have_commands_failed_to_write) = (false, false);
             judge(&Records {
                 manifest: &manifest,
                 faults,
                 activity,
                 history,
-                are_nodes_silent,
-                have_commands_failed_to_write,
+                are_nodes_silent: false,
+                command_writes: Kind::default(),
             })
         })
     }
