@@ -46,7 +46,7 @@ cd /.whitewater/bin
 for loader in ./ld-*; do :; done
 exec $loader --library-path . ./whitewater reference-node --mode tcp --config /whitewater-node/node.json"#;
 
-fn install(root: &Path, program: &str) {
+pub fn install(root: &Path, program: &str) {
     let listed = Command::new("ldd").arg(program).output().unwrap().stdout;
     let listed = String::from_utf8(listed).unwrap();
     for file in listed.split_whitespace().filter(|it| it.starts_with('/')).chain([program]) {

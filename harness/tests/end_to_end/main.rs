@@ -72,5 +72,7 @@ mod transactions;
 #[cfg(target_arch = "x86_64")]
 mod unmodified;
 mod verdicts;
+#[cfg(target_arch = "x86_64")]
+mod ways_in;
 mod workloads;
 mod workspace;

@@ -1,0 +1,109 @@
+//! One rule decides `valid` for every way of bringing a system and its workload.
+//!
+//! Each way runs `examples/flawed-store.rs` with every flaw, and with the correct controls. A new way
+//! in needs a row in `ways_in!`.
+
+use results::exit_code::{UNKNOWN, VALID, VIOLATION};
+
+use crate::compose::install;
+use crate::own_networks::allows_with;
+use crate::scene::{Scene, check};
+use crate::support::example;
+use crate::test_commands::script;
+
+/// The flaw, the acceptable exit codes, and the checks that must object.
+const FLAWS: [(&str, &[u8], &[&str]); 11] = [
+    ("none", &[VALID], &[]),
+    ("slow-restart", &[VALID], &[]),
+    ("late", &[VALID], &[]),
+    ("dead", &[VIOLATION], &["liveness"]),
+    ("wedged", &[VIOLATION], &["liveness"]),
+    // A user's workload or command may be refused by design.
+    ("read-only", &[VIOLATION, UNKNOWN], &["liveness"]),
+    ("refuses-writes", &[VIOLATION, UNKNOWN], &["vacuity"]),
+    ("loses-writes", &[VIOLATION], &["linearizable"]),
+    ("stale-reads", &[VIOLATION], &["linearizable"]),
+    ("late-and-wrong", &[VIOLATION], &["linearizable"]),
+    ("crashes", &[VIOLATION], &["unexpected-exit"]),
+];
+
+const SCENARIO: &str = "mode = 'lockstep'\nseed = 1\nnodes = 1\ntime_limit = '8s'\nfaults = []
+recovery_limit = '15s'\nfault = [{ kind = 'kill-one', at = '4s', for = '200ms' }]";
+
+const SYSTEM: &str = "name = 'flawed'
+timing = { election_timeout_ms_min = 100, election_timeout_ms_max = 200 }
+model = { family = 'none', durable = true, retry_safe = false, peer_delivery = 'fifo' }";
+
+const SERVER: &str = "command = ['STORE', 'tcp', 'FLAW', '{data_dir}']\nports.client = 7001";
+const MAELSTROM: &str =
+    "command = ['STORE', 'stdio', 'FLAW', '{data_dir}']\nmodes = ['stdio']\nmaelstrom = true";
+const CLIENT: &str = "client.command = ['STORE', 'client']";
+const HTTP: &str =
+    "client.http.read = { method = 'GET', path = '/{key}', value = '', missing = [404] }
+client.http.write = { method = 'PUT', path = '/{key}/{value}', unavailable = [503] }";
+const COMMANDS: &str = "commands.during = [['STORE', 'command', 'n1']]";
+const WORKLOAD: &str = "name = 'own'\ngenerator = ['STORE', 'generator']\nmodel = 'cas-register'";
+
+const COMPOSE: &str = "services:
+  db: { image: ./image, command: [STORE, tcp, FLAW, /data], expose: [7001], volumes: ['data:/data'] }
+  tests: { image: ./image, volumes: ['./tests:/opt/antithesis/test/v1'] }
+volumes: { data: }
+x-whitewater:
+  timing: { election_timeout_ms_min: 100, election_timeout_ms_max: 200 }";
+
+/// The flags of the built-in workloads.
+const LOAD: &str = "--rate 20 --keys 5 --min-ok 10 --heuristics no-lulls";
+
+macro_rules! ways_in {
+    ($($name:ident: $keys:expr, $flags:expr;)*) => {$(
+        #[test]
+        fn $name() {
+            only_the_correct_store_is_valid(stringify!($name), &$keys.join("\n"), &$flags.join(" "));
+        }
+    )*};
+}
+
+ways_in! {
+    protocol_node: [SERVER], ["--system system.toml", LOAD];
+    maelstrom_node: [MAELSTROM], ["--system system.toml --workload lin-kv", LOAD];
+    client_program: [SERVER, CLIENT], ["--system system.toml", LOAD];
+    http_client: [SERVER, HTTP], ["--system system.toml --workload read-write", LOAD];
+    custom_workload: [SERVER], ["--system system.toml --workload own.toml", LOAD];
+    test_commands: [SERVER, COMMANDS], ["--system system.toml"];
+    template: [SERVER], ["--system system.toml --commands tests"];
+    compose: [""], ["--compose compose.yml"];
+}
+
+fn only_the_correct_store_is_valid(way: &str, keys: &str, flags: &str) {
+    let scene = Scene::new(way);
+    if !allows_with(&scene, "traced-programs", Some("bash")) {
+        return;
+    }
+    let store = example("flawed-store").display().to_string();
+    let is_compose = flags.contains("--compose");
+    if is_compose {
+        ["/bin/bash", &store].iter().for_each(|it| install(&scene.path("image"), it));
+    }
+    // Drivers of a template must tolerate errors.
+    let driver = format!("{store} command {} || true", if is_compose { "db" } else { "n1" });
+    script(&scene, "tests/main/parallel_driver_use", &driver);
+    scene.file("scenario.toml", SCENARIO);
+    let (cache, mut wrong) = (scene.path("cache"), Vec::new());
+    for (flaw, codes, objectors) in FLAWS {
+        let system = format!("{SYSTEM}\n{keys}");
+        for (name, text) in
+            [("system.toml", &*system), ("own.toml", WORKLOAD), ("compose.yml", COMPOSE)]
+        {
+            scene.file(name, text.replace("STORE", &store).replace("FLAW", flaw));
+        }
+        let args = format!("run scenario.toml {flags} --out {flaw} --format json");
+        let done =
+            scene.start_with(&args, &[("WHITEWATER_CACHE", cache.to_str().unwrap())]).finish();
+        let objects = |name: &&str| check(&done.json(), name)["verdict"] != "valid";
+        let is_expected = codes.iter().any(|code| done.code == Some((*code).into()));
+        if !is_expected || !objectors.iter().all(objects) {
+            wrong.push(format!("{flaw}: {done}"));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
