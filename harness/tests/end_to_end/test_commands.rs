@@ -89,9 +89,12 @@ fn commands_that_hang_or_do_no_work_never_pass() {
         let verdict = run(&scene, "--commands test", UNKNOWN);
         assert!(reason(&verdict, name).contains(expected), "{verdict}");
     }
-    script(&scene, "t/singleton_driver_a", &format!("{ASK}\nsleep 1000"));
+    // A driver that `eventually_` kills has not hung. It counts if it used a node under faults.
     script(&scene, "t/eventually_b", ASK);
-    run(&scene, "--commands t", VALID);
+    for (then, code) in [("", UNKNOWN), (ASK, VALID)] {
+        script(&scene, "t/singleton_driver_a", &format!("{ASK}\nsleep 1\n{then}\nsleep 1000"));
+        run(&scene, "--commands t", code);
+    }
     scene.file("t/anytime_c", "");
     let refused = scene.whitewater(&format!("{RUN} --commands t")).expect(USAGE);
     assert!(refused.errors().concat().contains("not executable"));

@@ -64,9 +64,9 @@ const TABLE: &[Row] = &[
           ("unexpected-exit", "valid"), ("completed", "valid"), ("vacuity", "valid"),
           ("election-safety", "skipped")],
         &["valid "]),
-    // Faults that need other nodes are passed over, which is no fault of the node's.
-    row("well", "--recovery-limit 10m --faults partition --fault-interval 100ms --verbose", &[VALID],
-        &[("vacuity", "valid")], &["faults skipped as not applicable: partition-bridge"]),
+    // Faults that need other nodes are skipped, and then nothing has been tested.
+    row("well", "--recovery-limit 10m --faults partition --fault-interval 100ms --verbose", &[UNKNOWN],
+        &[("vacuity", "unknown")], &["faults skipped as not applicable: partition-bridge"]),
     row("forks", PATIENT, &[VALID], &[("unexpected-exit", "valid")], &[]),
     row("daemonizes", PATIENT, &[VALID], &[("unexpected-exit", "valid")], &[]),
     row("hides", PATIENT, &[VALID], &[("unexpected-exit", "valid")], &[]),
