@@ -1,32 +1,22 @@
-//! The clients: routing, retries, and the outcomes of operations.
+//! The clients: when they invoke operations, at which node, and with what outcome.
 //!
-//! Each client has at most one pending operation. A definite refusal leads to another attempt with
-//! a new message id, until the operation times out. An attempt that was sent and not answered
-//! completes the operation as `info`, and the client continues as a new process.
-//!
-//! If the system deduplicates requests (`retry_safe`), half of the unanswered attempts are first
-//! resent under the same id, as client libraries do. An answer to the resend counts, but a refusal
-//! no longer proves failure.
-//!
-//! Invariant: an operation completes as `fail` only if none of its attempts can have taken effect.
+//! Each client has at most one pending operation, which [`attempts`] tries to complete.
 
+mod attempts;
 mod triggers;
 
 use std::time::Duration;
 
 use protocol::NodeId;
-use protocol::any::AnyReply;
-use protocol::message::Reply;
 use results::script::ScriptedOp;
 use workloads::generator::Generators;
-use workloads::{Operation, Outcome, ReplyOutcome};
+use workloads::{Operation, Outcome};
 
-use super::answers::{AnswerTally, Refusal};
+use super::answers::AnswerTally;
 use super::client::{Client, PendingOp, Stage, TargetedOp};
 use super::event::{Action, ClientIndex, Invoke, Nanos, nanos};
 use super::limits;
 use super::lulls::Lulls;
-use super::nodes::ms;
 use super::op_source::{NextOp, OpSource};
 use super::overdue::{Indeterminate, Overdue};
 use super::pacing::Pacing;
@@ -40,12 +30,6 @@ const STRAY_SHARE: f64 = 0.25;
 /// The share of stray operations that go to the previous home, which may be a deposed leader that
 /// does not know it yet. The others go to a random node.
 const FORMER_HOME_SHARE: f64 = 0.5;
-
-/// The probability that a client stays with a node that did not answer.
-const STAY_SHARE: f64 = 0.5;
-
-/// The probability that an unanswered request is resent, if the system is `retry_safe`.
-const RESEND_SHARE: f64 = 0.5;
 
 /// One in this many clients does not time out while its node is paused. The others keep up the
 /// load.
@@ -475,193 +459,6 @@ impl Clients {
             stage: Stage::InFlight { abandoned: None },
         });
         self.send_attempt(at, workload, out);
-    }
-
-    fn send_attempt(&mut self, at: ClientIndex, workload: &Generators, out: &mut Vec<Action>) {
-        let client = &mut self.clients[at];
-        let Some(current) = &mut client.current else { return };
-        let msg_id = match current.msg_ids.last() {
-            Some(&asked) if current.is_resend => asked,
-            _ => {
-                current.msg_ids.push(client.next_msg_id);
-                client.next_msg_id += 1;
-                client.next_msg_id - 1
-            }
-        };
-        current.stage = Stage::InFlight { abandoned: None };
-        out.push(Action::Attempt {
-            client: at,
-            node: self.nodes[current.node].clone(),
-            msg_id,
-            request: workload.request(at, &current.operation),
-        });
-    }
-
-    /// Handles the reply to an attempt. Returns the operation if it succeeded, and a breach if the
-    /// reply violates the node contract.
-    pub fn answered(
-        &mut self,
-        at: ClientIndex,
-        msg_id: u64,
-        reply: &AnyReply,
-        now: Nanos,
-        workload: &mut Generators,
-        out: &mut Vec<Action>,
-    ) -> (Option<Served>, Option<(NodeId, String)>) {
-        let Some(current) = self.current_attempt(at, msg_id) else { return (None, None) };
-        let invoked_at = current.invoked_at;
-        let node = current.node;
-        match workload.interpret(at, &current.operation, reply) {
-            ReplyOutcome::Done(outcome) => {
-                let outcome = match outcome {
-                    Outcome::Fail(why) => current.refused(why),
-                    other => other,
-                };
-                self.answers.answered(current.operation.f, invoked_at);
-                let served = matches!(outcome, Outcome::Ok(_)).then_some(Served { invoked_at });
-                let client = &mut self.clients[at];
-                if served.is_some() && client.home != node {
-                    (client.home, client.former_home) = (node, client.home);
-                }
-                self.complete(at, outcome, now, workload, out);
-                (served, None)
-            }
-            ReplyOutcome::Retry(why) => {
-                let leader = match reply {
-                    AnyReply::Known(Reply::Error { leader, .. }) => leader.clone(),
-                    _ => None,
-                };
-                let hint = self.nodes.iter().position(|id| Some(id) == leader.as_ref());
-                let hint = hint.filter(|&hint| hint != node);
-                self.answers.refusal = Some(Refusal { leader });
-                self.retry(at, hint, why, now, workload, out);
-                (None, None)
-            }
-            ReplyOutcome::Breach(what) => {
-                let node = self.nodes[node].clone();
-                let outcome = Outcome::Info(format!("node-contract: {what}"));
-                self.complete(at, outcome, now, workload, out);
-                (None, Some((node, what)))
-            }
-        }
-    }
-
-    /// Handles an attempt that ended without a reply.
-    #[expect(clippy::too_many_arguments, reason = "the parts of one event, and the context")]
-    pub fn attempt_ended(
-        &mut self,
-        at: ClientIndex,
-        msg_id: u64,
-        sent: bool,
-        why: &str,
-        now: Nanos,
-        workload: &mut Generators,
-        out: &mut Vec<Action>,
-    ) {
-        if self.current_attempt(at, msg_id).is_none() {
-            return;
-        }
-        if sent {
-            // The outcome is indeterminate. Some clients move to a random node. The others stay, so
-            // that an isolated node keeps accepting writes that its peers lack.
-            let tried = self.clients[at].current.as_ref().map(|current| current.node);
-            let mut draw = self.clients[at].next_draw();
-            let (stays, any) =
-                (draw.chance(STAY_SHARE), draw.below(self.nodes.len() as u64) as usize);
-            self.clients[at].home = tried.filter(|_| stays).unwrap_or(any);
-            if !self.resend(at, now, workload, out) {
-                self.complete(at, Outcome::Info(why.to_owned()), now, workload, out);
-            }
-        } else {
-            self.retry(at, None, why.to_owned(), now, workload, out);
-        }
-    }
-
-    /// The node to which the operation or its client is pinned, if any.
-    fn home(&self, at: ClientIndex, operation: &Operation, workload: &Generators) -> Option<usize> {
-        let position = |name| self.nodes.iter().position(|id| id.as_str() == name);
-        let named = workload.node(at, operation).and_then(position);
-        named
-            .or_else(|| workload.home(at, self.nodes.len(), self.mode == Mode::Finishing))
-            .filter(|node| !self.excluded.contains(node))
-    }
-
-    fn current_home(&self, at: ClientIndex, workload: &Generators) -> Option<usize> {
-        self.home(at, &self.clients[at].current.as_ref()?.operation, workload)
-    }
-
-    /// Resends an unanswered request, at most once and with probability [`RESEND_SHARE`]. Returns
-    /// whether it did.
-    fn resend(
-        &mut self,
-        at: ClientIndex,
-        now: Nanos,
-        workload: &Generators,
-        out: &mut Vec<Action>,
-    ) -> bool {
-        let may_resend = self.retry_safe && self.mode == Mode::Working;
-        let home = self.current_home(at, workload);
-        let client = &mut self.clients[at];
-        let is_drawn = client.next_draw().chance(RESEND_SHARE);
-        let Some(current) = client.current.as_mut().filter(|current| !current.is_resend) else {
-            return false;
-        };
-        if !may_resend || !is_drawn {
-            return false;
-        }
-        current.is_resend = true;
-        if home.is_none() {
-            current.node = client.home;
-        }
-        current.deadline = now.saturating_add(self.timeout);
-        self.send_attempt(at, workload, out);
-        true
-    }
-
-    /// The client's pending operation, if `msg_id` identifies its attempt in flight.
-    fn current_attempt(&self, at: ClientIndex, msg_id: u64) -> Option<&PendingOp> {
-        self.clients.get(at)?.current.as_ref().filter(|current| {
-            matches!(current.stage, Stage::InFlight { .. })
-                && current.msg_ids.last() == Some(&msg_id)
-        })
-    }
-
-    /// Retries after an attempt that definitely had no effect: at once at a hinted leader, else at
-    /// another node after a back-off. Completes the operation if it has timed out.
-    fn retry(
-        &mut self,
-        at: ClientIndex,
-        hint: Option<usize>,
-        why: String,
-        now: Nanos,
-        workload: &mut Generators,
-        out: &mut Vec<Action>,
-    ) {
-        let nodes = self.nodes.len() as u64;
-        let home = self.current_home(at, workload);
-        let client = &mut self.clients[at];
-        let mut draw = client.next_draw();
-        let Some(current) = &mut client.current else { return };
-        let Some(backoff) = self.backoff.filter(|_| now < current.deadline) else {
-            let outcome = current.refused(why);
-            self.complete(at, outcome, now, workload, out);
-            return;
-        };
-        if home.is_some() {
-            // The operation is pinned: another node would answer from a different replica.
-        } else if let Some(leader) = hint {
-            current.node = leader;
-            current.hints += 1;
-            if current.hints <= limits::HINTS_FOLLOWED_AT_ONCE {
-                self.send_attempt(at, workload, out);
-                return;
-            }
-        } else if nodes > 1 {
-            let step = 1 + draw.below(nodes - 1);
-            current.node = ((current.node as u64 + step) % nodes) as usize;
-        }
-        let until = now.saturating_add(ms(draw.range(limits::RETRY_PAUSE_MS) * backoff));
-        current.stage = Stage::BackingOff { until, why };
     }
 
     fn complete(

@@ -1,7 +1,7 @@
 //! Many runs, and what they come to together.
 //!
-//! [`plan`] says what is run, [`log`] has a line for each run that ended, [`tally`] adds them up in any
-//! order, and [`known`] has the failures that are accepted. [`summary`] puts the result into words and
+//! [`plan`] says what is run, [`log`] has a line for each run that ended, [`tally`] adds them up in
+//! `groups`, and [`known`] has the failures that are accepted. [`summary`] puts the result into words and
 //! numbers, [`junit`] and [`markdown`] write it down for others. [`store`] keeps all of it in a folder,
 //! and [`reports`] writes the files for readers. `code_coverage` stores the functions reached.
 //! [`versions`] decides which failures are fixed, and [`criteria`] whether enough was tested to pass.
@@ -11,7 +11,9 @@ mod code_coverage;
 pub mod criteria;
 pub mod discovery;
 mod downtime;
+mod folders;
 mod follow;
+mod groups;
 mod guides;
 mod ineffective;
 pub mod junit;

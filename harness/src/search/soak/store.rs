@@ -25,12 +25,14 @@ use results::{Error, Overall, RunDir, RunId, RunVerdict, compressed};
 
 use super::code_coverage;
 use super::criteria::Criteria;
+use super::folders::{Standing, folder_of};
+use super::groups::{Group, GroupKey};
 use super::known::Day;
 use super::log::{Followed, Line, Record, RunLog, read};
 use super::plan::Plan;
 use super::reports::{Reported, io, write_reports, write_scenarios};
 use super::summary::{State, Summary};
-use super::tally::{Group, GroupKey, Tally};
+use super::tally::Tally;
 use super::versions::Current;
 use crate::judge::signature::Signature;
 use crate::judge::unchecked_in;
@@ -88,14 +90,6 @@ pub struct FirstFailure {
     pub signature: Option<Signature>,
     /// Its complete record.
     pub record: PathBuf,
-}
-
-/// How the known failures treat a failure.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Standing {
-    New,
-    Expired,
-    Accepted,
 }
 
 /// A kind of failure. The signature is `None` for a record without causes.
@@ -539,40 +533,6 @@ fn compress_traces(run: &RunDir) {
     }
 }
 
-/// Where runs like this one are kept.
-fn folder_of(record: &Record, standing: Standing) -> PathBuf {
-    match record.verdict {
-        Overall::Valid => PathBuf::from("samples/valid"),
-        Overall::Violation => {
-            let checks = joined(&record.violated);
-            PathBuf::from(match standing {
-                Standing::New => format!("failures/{checks}"),
-                Standing::Expired => format!("failures/{checks}.expired"),
-                Standing::Accepted => format!("known/{checks}"),
-            })
-        }
-        Overall::Unknown => {
-            PathBuf::from(format!("samples/undecided-{}", joined(&record.undecided)))
-        }
-        Overall::HarnessFailure => PathBuf::from("samples/harness-failure"),
-    }
-}
-
-/// Longest file name made of names.
-const NAME_BYTES_MAX: usize = 120;
-
-/// Names as one file name.
-fn joined(names: &[String]) -> String {
-    let plain = |char: char| if char.is_ascii_alphanumeric() { char } else { '-' };
-    let names: Vec<String> = names.iter().map(|name| name.chars().map(plain).collect()).collect();
-    let all = names.join("+");
-    if all.len() <= NAME_BYTES_MAX {
-        return all;
-    }
-    let digest = blake3::hash(all.as_bytes()).to_hex();
-    format!("{}-{}", &all[..NAME_BYTES_MAX - 16], &digest[..8])
-}
-
 /// Bytes of a file, or of all files below a directory.
 fn size_of(path: &Path) -> u64 {
     let Ok(about) = fs::symlink_metadata(path) else { return 0 };
@@ -706,14 +666,5 @@ mod tests {
         let runs = Vec::from_iter(store.tally().groups.values().map(kept));
         assert_eq!(runs, [2, 2, 4, 0, 1].map(Some));
         assert_eq!(store.not_followed(Day::of(0)).len(), 3);
-    }
-
-    #[test]
-    fn many_checks_give_a_usable_name() {
-        let names: Vec<String> = (0..40).map(|at| format!("check-{at}")).collect();
-        let name = joined(&names);
-        assert!(name.len() <= NAME_BYTES_MAX && name.starts_with("check-0+check-1"), "{name}");
-        assert_ne!(joined(&names[..39]), name);
-        assert_eq!(joined(&["a/b".to_owned(), "c".to_owned()]), "a-b+c");
     }
 }

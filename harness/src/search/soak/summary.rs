@@ -11,12 +11,13 @@ use serde::Serialize;
 
 use super::criteria::{Criteria, Outcome};
 use super::discovery::Discovery;
+use super::groups::{Alike, Group, GroupKey};
 use super::known::{Day, Known};
 use super::log::Faults;
 use super::observe::Thresholds;
 use super::plan::Plan;
 use super::plan::Shard;
-use super::tally::{Alike, Group, GroupKey, Tally, add_faults};
+use super::tally::{Tally, add_faults};
 use crate::host::shell::quoted;
 use crate::host::words::shown;
 use crate::judge::signature::Signature;

@@ -1,0 +1,229 @@
+//! The attempts of a pending operation: replies, retries and resends.
+//!
+//! A definite refusal leads to another attempt with a new message id, until the operation times
+//! out. An attempt that was sent and not answered completes the operation as `info`, and the client
+//! continues as a new process.
+//!
+//! If the system deduplicates requests (`retry_safe`), half of the unanswered attempts are first
+//! resent under the same id, as client libraries do. An answer to the resend counts, but a refusal
+//! no longer proves failure.
+//!
+//! Invariant: an operation completes as `fail` only if none of its attempts can have taken effect.
+
+use protocol::NodeId;
+use protocol::any::AnyReply;
+use protocol::message::Reply;
+use workloads::generator::Generators;
+use workloads::{Operation, Outcome, ReplyOutcome};
+
+use super::{Clients, Mode, Served};
+use crate::coordinator::answers::Refusal;
+use crate::coordinator::client::{PendingOp, Stage};
+use crate::coordinator::event::{Action, ClientIndex, Nanos};
+use crate::coordinator::limits;
+use crate::coordinator::nodes::ms;
+
+/// The probability that a client stays with a node that did not answer.
+const STAY_SHARE: f64 = 0.5;
+
+/// The probability that an unanswered request is resent, if the system is `retry_safe`.
+const RESEND_SHARE: f64 = 0.5;
+
+impl Clients {
+    pub(super) fn send_attempt(
+        &mut self,
+        at: ClientIndex,
+        workload: &Generators,
+        out: &mut Vec<Action>,
+    ) {
+        let client = &mut self.clients[at];
+        let Some(current) = &mut client.current else { return };
+        let msg_id = match current.msg_ids.last() {
+            Some(&asked) if current.is_resend => asked,
+            _ => {
+                current.msg_ids.push(client.next_msg_id);
+                client.next_msg_id += 1;
+                client.next_msg_id - 1
+            }
+        };
+        current.stage = Stage::InFlight { abandoned: None };
+        out.push(Action::Attempt {
+            client: at,
+            node: self.nodes[current.node].clone(),
+            msg_id,
+            request: workload.request(at, &current.operation),
+        });
+    }
+
+    /// Handles the reply to an attempt. Returns the operation if it succeeded, and a breach if the
+    /// reply violates the node contract.
+    pub fn answered(
+        &mut self,
+        at: ClientIndex,
+        msg_id: u64,
+        reply: &AnyReply,
+        now: Nanos,
+        workload: &mut Generators,
+        out: &mut Vec<Action>,
+    ) -> (Option<Served>, Option<(NodeId, String)>) {
+        let Some(current) = self.current_attempt(at, msg_id) else { return (None, None) };
+        let invoked_at = current.invoked_at;
+        let node = current.node;
+        match workload.interpret(at, &current.operation, reply) {
+            ReplyOutcome::Done(outcome) => {
+                let outcome = match outcome {
+                    Outcome::Fail(why) => current.refused(why),
+                    other => other,
+                };
+                self.answers.answered(current.operation.f, invoked_at);
+                let served = matches!(outcome, Outcome::Ok(_)).then_some(Served { invoked_at });
+                let client = &mut self.clients[at];
+                if served.is_some() && client.home != node {
+                    (client.home, client.former_home) = (node, client.home);
+                }
+                self.complete(at, outcome, now, workload, out);
+                (served, None)
+            }
+            ReplyOutcome::Retry(why) => {
+                let leader = match reply {
+                    AnyReply::Known(Reply::Error { leader, .. }) => leader.clone(),
+                    _ => None,
+                };
+                let hint = self.nodes.iter().position(|id| Some(id) == leader.as_ref());
+                let hint = hint.filter(|&hint| hint != node);
+                self.answers.refusal = Some(Refusal { leader });
+                self.retry(at, hint, why, now, workload, out);
+                (None, None)
+            }
+            ReplyOutcome::Breach(what) => {
+                let node = self.nodes[node].clone();
+                let outcome = Outcome::Info(format!("node-contract: {what}"));
+                self.complete(at, outcome, now, workload, out);
+                (None, Some((node, what)))
+            }
+        }
+    }
+
+    /// Handles an attempt that ended without a reply.
+    #[expect(clippy::too_many_arguments, reason = "the parts of one event, and the context")]
+    pub fn attempt_ended(
+        &mut self,
+        at: ClientIndex,
+        msg_id: u64,
+        sent: bool,
+        why: &str,
+        now: Nanos,
+        workload: &mut Generators,
+        out: &mut Vec<Action>,
+    ) {
+        if self.current_attempt(at, msg_id).is_none() {
+            return;
+        }
+        if sent {
+            // The outcome is indeterminate. Some clients move to a random node. The others stay, so
+            // that an isolated node keeps accepting writes that its peers lack.
+            let tried = self.clients[at].current.as_ref().map(|current| current.node);
+            let mut draw = self.clients[at].next_draw();
+            let (stays, any) =
+                (draw.chance(STAY_SHARE), draw.below(self.nodes.len() as u64) as usize);
+            self.clients[at].home = tried.filter(|_| stays).unwrap_or(any);
+            if !self.resend(at, now, workload, out) {
+                self.complete(at, Outcome::Info(why.to_owned()), now, workload, out);
+            }
+        } else {
+            self.retry(at, None, why.to_owned(), now, workload, out);
+        }
+    }
+
+    /// The node to which the operation or its client is pinned, if any.
+    pub(super) fn home(
+        &self,
+        at: ClientIndex,
+        operation: &Operation,
+        workload: &Generators,
+    ) -> Option<usize> {
+        let position = |name| self.nodes.iter().position(|id| id.as_str() == name);
+        let named = workload.node(at, operation).and_then(position);
+        named
+            .or_else(|| workload.home(at, self.nodes.len(), self.mode == Mode::Finishing))
+            .filter(|node| !self.excluded.contains(node))
+    }
+
+    fn current_home(&self, at: ClientIndex, workload: &Generators) -> Option<usize> {
+        self.home(at, &self.clients[at].current.as_ref()?.operation, workload)
+    }
+
+    /// Resends an unanswered request, at most once and with probability [`RESEND_SHARE`]. Returns
+    /// whether it did.
+    fn resend(
+        &mut self,
+        at: ClientIndex,
+        now: Nanos,
+        workload: &Generators,
+        out: &mut Vec<Action>,
+    ) -> bool {
+        let may_resend = self.retry_safe && self.mode == Mode::Working;
+        let home = self.current_home(at, workload);
+        let client = &mut self.clients[at];
+        let is_drawn = client.next_draw().chance(RESEND_SHARE);
+        let Some(current) = client.current.as_mut().filter(|current| !current.is_resend) else {
+            return false;
+        };
+        if !may_resend || !is_drawn {
+            return false;
+        }
+        current.is_resend = true;
+        if home.is_none() {
+            current.node = client.home;
+        }
+        current.deadline = now.saturating_add(self.timeout);
+        self.send_attempt(at, workload, out);
+        true
+    }
+
+    /// The client's pending operation, if `msg_id` identifies its attempt in flight.
+    fn current_attempt(&self, at: ClientIndex, msg_id: u64) -> Option<&PendingOp> {
+        self.clients.get(at)?.current.as_ref().filter(|current| {
+            matches!(current.stage, Stage::InFlight { .. })
+                && current.msg_ids.last() == Some(&msg_id)
+        })
+    }
+
+    /// Retries after an attempt that definitely had no effect: at once at a hinted leader, else at
+    /// another node after a back-off. Completes the operation if it has timed out.
+    fn retry(
+        &mut self,
+        at: ClientIndex,
+        hint: Option<usize>,
+        why: String,
+        now: Nanos,
+        workload: &mut Generators,
+        out: &mut Vec<Action>,
+    ) {
+        let nodes = self.nodes.len() as u64;
+        let home = self.current_home(at, workload);
+        let client = &mut self.clients[at];
+        let mut draw = client.next_draw();
+        let Some(current) = &mut client.current else { return };
+        let Some(backoff) = self.backoff.filter(|_| now < current.deadline) else {
+            let outcome = current.refused(why);
+            self.complete(at, outcome, now, workload, out);
+            return;
+        };
+        if home.is_some() {
+            // The operation is pinned: another node would answer from a different replica.
+        } else if let Some(leader) = hint {
+            current.node = leader;
+            current.hints += 1;
+            if current.hints <= limits::HINTS_FOLLOWED_AT_ONCE {
+                self.send_attempt(at, workload, out);
+                return;
+            }
+        } else if nodes > 1 {
+            let step = 1 + draw.below(nodes - 1);
+            current.node = ((current.node as u64 + step) % nodes) as usize;
+        }
+        let until = now.saturating_add(ms(draw.range(limits::RETRY_PAUSE_MS) * backoff));
+        current.stage = Stage::BackingOff { until, why };
+    }
+}
