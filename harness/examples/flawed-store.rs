@@ -25,6 +25,8 @@ const LATENESS: Duration = Duration::from_millis(1500);
 struct Store {
     flaw: String,
     is_restarted: bool,
+    /// A key that was written before the restart.
+    first_key: Option<String>,
     file: PathBuf,
     state: Mutex<State>,
 }
@@ -52,13 +54,15 @@ impl Store {
         let store = Store {
             flaw: flaw.to_owned(),
             is_restarted: stored.is_ok(),
+            first_key: state.values.iter().find(|it| !it.1.is_empty()).map(|it| it.0.clone()),
             file,
             state: state.into(),
         };
         store.save(&store.state.lock().unwrap())?;
         match flaw {
             "dead" if store.is_restarted => sleep(Duration::from_secs(3600)),
-            "slow-restart" if store.is_restarted => sleep(Duration::from_secs(8)),
+            "slow-restart" if store.is_restarted => sleep(Duration::from_secs(3)),
+            "slower-restart" if store.is_restarted => sleep(Duration::from_secs(9)),
             _ => {}
         }
         Ok(store)
@@ -78,10 +82,14 @@ impl Store {
         state.reads += u64::from(kind == "read");
         let is_chosen = kind == "read" && state.reads.is_multiple_of(7);
         assert!(!(flaw == "crashes" && state.reads == 10), "the store crashes");
-        let values = state.values.entry(request["key"].to_string()).or_default();
+        let key = request["key"].to_string();
+        let is_lost = flaw == "loses-a-key" && self.first_key.as_ref() == Some(&key);
+        let values = state.values.entry(key).or_default();
         let reply = match (kind, values.last()) {
             ("init", _) => ok,
             _ if flaw == "wedged" && self.is_restarted => return None,
+            ("echo", _) => json!({ "type": "echo_ok", "echo": request["echo"] }),
+            _ if is_lost => error(11),
             ("write", _) if flaw == "refuses-writes" => error(11),
             ("write" | "cas", _) if flaw == "read-only" && self.is_restarted => error(11),
             ("read" | "cas", None) => error(20),

@@ -3,7 +3,9 @@
 //! These fields are part of the stored format, so old values must stay readable, but they are not
 //! part of the `results` API. The methods of their types are in the modules that use them.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod service;
+
+use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 use std::path::Path;
 
@@ -13,14 +15,19 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 use workloads::Keys;
 
+pub use service::{BlindSpot, NodeAnswers, Outcomes, Periods, Response, Responses, Service};
+
 /// In the history, the error of a driver that was killed because an `eventually_` command follows.
 pub const STOPPED: &str = "stopped";
+
+/// The kind of a `txn` with a write.
+pub const WRITING_TXN: &str = "txn that writes";
 
 /// The kind of an operation, for evidence of success: its `f`, except that transactions which write
 /// are a kind of their own.
 pub fn operation_kind<'a>(f: &'a str, value: &Json) -> &'a str {
     let mut steps = value.as_array().into_iter().flatten();
-    if f == "txn" && steps.any(|step| step[0] != "r") { "txn that writes" } else { f }
+    if f == "txn" && steps.any(|step| step[0] != "r") { WRITING_TXN } else { f }
 }
 
 /// Whether an operation with this error was executed, and observed the state.
@@ -159,41 +166,6 @@ impl DerefMut for Manifest {
     }
 }
 
-/// Evidence of whether the nodes served their clients, beyond that in the history.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Service {
-    /// The nodes that had not caught up after the last heal, if no other condition was unmet.
-    pub lagging: Vec<NodeId>,
-    /// The commands that are started repeatedly, and must therefore succeed after the last heal.
-    pub repeatable: BTreeSet<String>,
-    /// The commands that succeeded, and to which a node sent data after the last heal.
-    pub served_again: BTreeSet<String>,
-    /// The nodes that listened before the faults, and not at the end of the recovery.
-    pub closed: Vec<NodeId>,
-    /// During the recovery, commands sent data to the nodes and received none.
-    pub is_unanswered: bool,
-    /// The nodes served the commands again, but only after the recovery limit.
-    pub is_late: bool,
-    /// The reasons why a successful command may not have been served by a node.
-    pub blind_spots: BTreeSet<BlindSpot>,
-    /// The length of the commands' history file at the last heal.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub history_bytes_at_heal: Option<u64>,
-    /// The length of `client.log` before the nodes were stopped, which may make a test panic.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub client_log_bytes: Option<u64>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum BlindSpot {
-    /// In real time, health checks use the same links as the commands.
-    SharedLinks,
-    /// The tracer sees a connection to a Unix socket, but not its data.
-    UnixSocket,
-}
-
 /// The outcomes of a run's test commands.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct CommandResults {
@@ -206,6 +178,9 @@ pub struct CommandResults {
     pub worked: u64,
     /// The latest time of such data. In runs without [`Service`], when the last driver ended.
     pub worked_until: u64,
+    /// The invocations that exited with 0, although no node served them.
+    #[serde(default)]
+    pub idle: u64,
     /// The failures that count for nothing.
     pub tolerated: u64,
     /// The invocations that died of a signal.

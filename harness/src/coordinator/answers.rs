@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use protocol::NodeId;
 
 use super::event::Nanos;
+use crate::manifest::NodeAnswers;
 
 /// A type is reported as unanswered after this many of its operations have ended without an answer.
 const UNANSWERED_MIN: u64 = 3;
@@ -22,6 +23,8 @@ pub struct AnswerTally {
     count: u64,
     /// The last refusal, unless an answer has followed it.
     pub refusal: Option<Refusal>,
+    /// The responses of each node since the workload began, if they are needed.
+    pub nodes: Option<NodeAnswers>,
 }
 
 /// A node's definite rejection of an attempt.
@@ -41,7 +44,7 @@ struct Kind {
 impl AnswerTally {
     /// Resets the tally, and counts operations invoked from `now` on.
     pub fn begin(&mut self, now: Nanos) {
-        *self = AnswerTally { since: now, ..AnswerTally::default() };
+        *self = AnswerTally { since: now, nodes: self.nodes.take(), ..AnswerTally::default() };
     }
 
     pub fn invoked(&mut self, f: &'static str) {

@@ -22,6 +22,7 @@ use super::overdue::{Indeterminate, Overdue};
 use super::pacing::Pacing;
 use super::successes::{Period, Successes};
 use super::totals::Totals;
+use crate::manifest::{NodeAnswers, Responses};
 
 /// The share of operations that bypass the client's home node. They expose nodes that serve when
 /// they should not.
@@ -154,9 +155,29 @@ impl Clients {
         &self.answers
     }
 
-    /// Whether a kind of operation has yet to succeed again. A script's operations are not repeated.
+    /// Whether a kind of operation has yet to succeed again, or a node to answer. A script's
+    /// operations are not repeated.
     pub fn await_service(&self) -> bool {
         !self.source.is_scripted() && self.successes.are_awaited()
+            || self.missing_nodes().next().is_some()
+    }
+
+    /// Requires each node that answers before the last heal to answer after it.
+    pub fn watch_nodes(&mut self) {
+        self.answers.nodes = (!self.source.is_scripted()).then(NodeAnswers::default);
+    }
+
+    pub fn watch_only(&mut self, must_answer: impl Fn(&NodeId) -> bool) {
+        self.answers.nodes.iter_mut().for_each(|it| it.retain(&must_answer));
+    }
+
+    pub fn is_a_bound_node_missing(&self) -> bool {
+        self.missing_nodes().any(|(_, it)| it.is_bound)
+    }
+
+    fn missing_nodes(&self) -> impl Iterator<Item = (&NodeId, &Responses)> {
+        let is_recovering = self.healed_at != Nanos::MAX && self.mode == Mode::Working;
+        self.answers.nodes.iter().filter(move |_| is_recovering).flat_map(NodeAnswers::missing)
     }
 
     /// Whether no operation is pending or queued.
@@ -294,6 +315,11 @@ impl Clients {
         for (client, operation) in final_reads.into_iter().flatten() {
             self.clients[client].queued.push(operation);
         }
+        // The workload may have retired these keys, which hides that they are unreadable.
+        for (client, operation) in self.successes.failing().filter(|_| self.answers.nodes.is_some())
+        {
+            self.clients[client].queued.extend(workload.look(client, operation));
+        }
     }
 
     /// Lets any node serve the operations that are pinned to the excluded nodes.
@@ -429,12 +455,16 @@ impl Clients {
         let NextOp { operation, at: due, node } = next;
         let nodes = self.nodes.len() as u64;
         let home = self.home(at, &operation, workload);
+        let missing = self.missing_nodes().map(|(id, _)| self.nodes.iter().position(|it| it == id));
+        let missing = Vec::from_iter(missing.flatten());
         let client = &mut self.clients[at];
         client.begin_draws(due);
         let mut draw = client.next_draw();
         let stray = draw.chance(STRAY_SHARE);
         let any = draw.below(nodes) as usize;
         let elsewhere = if draw.chance(FORMER_HOME_SHARE) { client.former_home } else { any };
+        // During the recovery, stray operations go to the nodes that have yet to answer.
+        let elsewhere = missing.get(any % missing.len().max(1)).copied().unwrap_or(elsewhere);
         let usual = if stray { elsewhere } else { client.home };
         let node = home.or(node).unwrap_or(usual);
         self.answers.invoked(operation.f);
@@ -493,6 +523,7 @@ impl Clients {
         if current.is_final && self.mode == Mode::Finishing {
             let is_early = |until| !is_answered || current.invoked_at < until;
             if !is_answered && self.source.is_scripted() && client.is_done
+                || self.answers.nodes.is_some() && self.successes.is_failing(&current.operation)
                 || self.confirm_until.is_some_and(is_early) && workload.is_unconfirmed(at, &outcome)
             {
                 client.queued.push(current.operation.clone());

@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use workloads::Outcome;
 use workloads::random::Stream;
 
-use super::command_service::{CommandService, Replies};
+use super::command_service::{CommandService, Replies, Stage};
 use super::event::{Action, ClientIndex, Complete, Ending, Invoke, Nanos, Note, Traffic, nanos};
 use super::{Plan, Totals, end_of_log, limits};
 use crate::host::guardian::ExitStatus;
@@ -28,9 +28,11 @@ const INTERVAL_MIN: Duration = Duration::from_millis(1);
 /// Nodes that only listen on their ports get this many election timeouts to elect a leader.
 const SETTLE_ELECTIONS: u64 = 5;
 
-/// The time between two surveys while a port is closed.
+/// The recovery waits for this many starts of commands, in case they try a node or an operation again.
+const PATIENCE_STARTS: u64 = 20;
+/// The minimum time between two surveys during the recovery.
 const SURVEY_INTERVAL: Duration = Duration::from_millis(500);
-/// After a failure before the faults, the time in which the crash of a node may still explain it.
+/// The time in which a node may still crash because of a final command, or of a failed first one.
 const CRASH_GRACE: Duration = Duration::from_secs(1);
 /// The ids of surveys follow this one. Those of kills are invocations.
 const SURVEY_IDS: u32 = 1 << 31;
@@ -92,15 +94,6 @@ struct Running {
     replies: Replies,
 }
 
-/// The stage of the run, as far as it concerns surveys.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
-    Preparing,
-    Running,
-    Recovering,
-    Finishing,
-}
-
 pub(super) struct Scheduler {
     selection: Selection,
     /// By client: its process in the history, and its command.
@@ -117,14 +110,12 @@ pub(super) struct Scheduler {
     ticks: u64,
     /// The latest invocation. It is also the id of its request.
     invocation: u32,
-    stage: Stage,
     /// False in the replay of an old run, which makes no surveys.
     awaits_service: bool,
     /// The earliest time of the next survey. Outside the recovery, it also waits for the commands.
     survey_due: Option<Nanos>,
     surveys: u32,
-    /// The recovery lasts at least until then.
-    drives_until: Nanos,
+    healed_at: Nanos,
     /// Why a command failed before the faults. It ends the run at `due`.
     setup_failure: Option<String>,
     pub service: CommandService,
@@ -147,9 +138,8 @@ impl Scheduler {
         let selection = plan.commands.clone()?;
         // The tracer attributes each connection to its process.
         let has_shared_links = selection.has_health_traffic && !plan.is_deterministic;
-        let may_extend = plan.awaits_service && plan.is_deterministic;
         Some(Scheduler {
-            service: CommandService::new(&selection.commands, may_extend, has_shared_links),
+            service: CommandService::new(&selection.commands, has_shared_links),
             selection,
             slots: (0..plan.clients as i64).map(|process| (process, None)).collect(),
             queue: VecDeque::new(),
@@ -160,11 +150,10 @@ impl Scheduler {
             draws: Stream::new(plan.seed, "test-commands"),
             ticks: 0,
             invocation: 0,
-            stage: Stage::Preparing,
             awaits_service: plan.awaits_service,
             survey_due: None,
             surveys: SURVEY_IDS,
-            drives_until: 0,
+            healed_at: Nanos::MAX,
             setup_failure: None,
             kills: Vec::new(),
             is_asking: false,
@@ -198,20 +187,27 @@ impl Scheduler {
     /// Begins with a driver, which the final commands may rely on.
     pub fn drive(&mut self, now: Nanos) {
         self.queue.extend(self.draws.at(0).pick(&self.of(Kind::is_driver)).cloned());
-        (self.is_driving, self.stage, self.due) = (true, Stage::Running, now);
+        (self.is_driving, self.service.stage, self.due) = (true, Stage::Running, now);
     }
 
     /// Drivers continue during the recovery, until they have succeeded again.
-    pub fn healed(&mut self, now: Nanos) {
-        self.stage = Stage::Recovering;
-        self.survey_due = self.awaits_service.then_some(now);
-        self.service.healed();
-        self.service.forget_ports();
+    pub fn healed(&mut self, now: Nanos, must_answer: impl Fn(&NodeId) -> bool) {
+        (self.healed_at, self.survey_due) = (now, self.awaits_service.then_some(now));
+        self.service.healed(must_answer);
+    }
+
+    fn patient_until(&self) -> Nanos {
+        let starts = self.interval.saturating_mul(PATIENCE_STARTS);
+        self.healed_at.saturating_add(self.settle).saturating_add(starts)
     }
 
     /// Whether the recovery must continue.
     pub fn await_service(&self, now: Nanos) -> bool {
-        self.service.is_awaited() || now < self.drives_until
+        let mut drivers = self.running().filter(|it| it.command.kind.is_driver());
+        self.service.is_awaited(now < self.patient_until())
+            || self.is_asking
+            || self.survey_due.is_some_and(|due| due <= now)
+            || drivers.any(|it| self.service.awaits_reply(&it.command.name, it.replies))
     }
 
     /// Whether a command has been started.
@@ -220,11 +216,12 @@ impl Scheduler {
     }
 
     /// Attributes traffic to its invocation or, if that is unknown or over, to all running ones.
-    pub fn traffic(&mut self, now: Nanos, Traffic { kind, invocation }: Traffic) {
-        let owner = invocation.filter(|it| self.running().any(|running| running.invocation == *it));
+    pub fn traffic(&mut self, now: Nanos, traffic: &Traffic) {
+        let owner =
+            traffic.invocation.filter(|it| self.running().any(|running| running.invocation == *it));
         let running = self.slots.iter_mut().filter_map(|slot| slot.1.as_mut());
         let receivers = running.filter(|it| owner.is_none_or(|owner| it.invocation == owner));
-        self.service.traffic(now, kind, receivers.map(|it| &mut it.replies));
+        self.service.traffic(now, traffic, receivers.map(|it| &mut it.replies));
     }
 
     /// Records the results at the end of the run, which kills the commands that still run.
@@ -240,8 +237,9 @@ impl Scheduler {
 
     /// Queues the final commands, once the nodes are ready again.
     pub fn finish(&mut self, now: Nanos) {
-        (self.is_driving, self.stage) = (false, Stage::Finishing);
-        self.service.finish();
+        self.is_driving = false;
+        let running = self.slots.iter().filter_map(|slot| slot.1.as_ref());
+        self.service.finish(running.map(|it| (it.command.name.as_str(), it.replies)));
         self.survey_due = self.awaits_service.then_some(now);
         self.queue = self.of(|kind| kind.phase() == Kind::After.phase()).into();
         self.due = now.saturating_add(if self.queue.is_empty() { 0 } else { self.settle });
@@ -267,7 +265,8 @@ impl Scheduler {
         let due = self
             .survey_due
             .into_iter()
-            .chain([self.due, self.drives_until])
+            .chain([self.due])
+            .chain((self.service.stage == Stage::Recovering).then(|| self.patient_until()))
             .filter(|due| *due > now);
         self.running().filter_map(|it| it.deadline).chain(due).min()
     }
@@ -311,25 +310,23 @@ impl Scheduler {
                 Request::KillCommands { invocations: std::mem::take(&mut self.kills) },
             ));
         }
-        let may_survey = self.stage == Stage::Recovering || self.have_commands_ended(now);
+        let may_survey = self.service.stage == Stage::Recovering || self.have_commands_ended(now);
         self.survey_due.take_if(|due| may_survey && now >= *due)?;
         self.surveys += 1;
         Some((self.surveys, Request::Survey))
     }
 
     fn surveyed(&mut self, now: Nanos, survey: Survey, out: &mut Vec<Action>) {
-        if self.stage != Stage::Finishing {
+        if self.service.stage != Stage::Finishing {
             self.service.listening(&survey.listening);
         }
-        let at_heal = &mut self.service.evidence.history_bytes_at_heal;
-        if self.stage == Stage::Recovering && at_heal.is_none() && survey.history_bytes > 0 {
-            // Commands that ignore errors prove nothing by their exits. Their history must show
-            // writes again, which may have to wait for an election.
-            *at_heal = Some(survey.history_bytes);
-            self.drives_until = now.saturating_add(self.settle);
-        }
-        if self.stage == Stage::Recovering && !self.service.evidence.closed.is_empty() {
-            self.survey_due = Some(now.saturating_add(nanos(SURVEY_INTERVAL)));
+        self.service.history(survey.history);
+        if self.service.stage == Stage::Recovering
+            && self.service.awaits_survey(now < self.patient_until())
+        {
+            // Each survey reads the whole history.
+            let interval = nanos(SURVEY_INTERVAL).max(now.saturating_sub(self.healed_at) / 8);
+            self.survey_due = Some(now.saturating_add(interval));
         }
         if let Some((time, Exited { status, tail, .. })) = survey.entrypoint_failure {
             let failure = CommandFailure {
@@ -463,12 +460,22 @@ impl Scheduler {
             None => status.to_string(),
         };
         let is_idle = self.awaits_service && command.kind.runs_under_faults() && replies.are_none();
+        self.results.idle += u64::from(is_ok && is_idle);
         let outcome = match is_ok {
+            true if is_idle && replies.has_server_error => {
+                Outcome::Fail("the nodes sent it only HTTP 5xx responses".to_owned())
+            }
             true if is_idle => Outcome::Fail("no node sent data to it".to_owned()),
             true => Outcome::Ok(invocation.into()),
             false => Outcome::Info(described.clone()),
         };
         self.complete(client, &command, invocation, outcome, out);
+        if self.awaits_service
+            && command.kind.phase() == Kind::After.phase()
+            && self.queue.is_empty()
+        {
+            self.due = now.saturating_add(nanos(CRASH_GRACE));
+        }
         if matches!(status, ExitStatus::Signal { .. }) {
             self.results.killed += 1;
             let earliest = self.results.history_bytes_before_kill.get_or_insert(history_bytes);

@@ -13,6 +13,7 @@ use serde_json::Value as Json;
 use crate::host::guardian::{ExitStatus, NodeSignal};
 use crate::host::supervisor::Request;
 pub use crate::host::time::{Nanos, nanos};
+use crate::manifest::NodeAnswers;
 use crate::nemesis::moments::{Condition, SiteVisit};
 pub use crate::nemesis::{ClockSetting, Damage, HaltPoint};
 use crate::net::{FaultCounters, FaultId, LinkTable};
@@ -377,17 +378,23 @@ pub enum Note {
 }
 
 /// Data between the test commands and a node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Traffic {
     pub kind: TrafficKind,
+    /// `None` for a Unix socket.
+    pub node: Option<NodeId>,
     /// The invocation whose process opened the connection, if that is known.
     pub invocation: Option<u32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TrafficKind {
+    /// An attempt to connect.
+    Connect,
     Request,
     Reply,
+    /// An HTTP response with a 5xx status.
+    ServerError,
     /// A connection to a Unix socket that a node has bound.
     UnixSocket,
 }
@@ -410,6 +417,11 @@ pub struct Recovery {
     /// The Byzantine leader to which clients were referred at the end of the wait, if conditions
     /// are unmet.
     pub byzantine_leader: Option<NodeId>,
+    /// The wait was extended, because the nodes did not serve within the limit.
+    pub is_extended: bool,
+    pub were_all_running: bool,
+    /// The nodes' answers to clients. Those to test commands are in [`Note::Service`].
+    pub answers: NodeAnswers,
 }
 
 /// How a run ended.

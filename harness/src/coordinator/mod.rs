@@ -82,6 +82,8 @@ pub struct Coordinator {
     start_limit: Duration,
     recovery_limit: Nanos,
     awaits_service: bool,
+    /// See [`RecoveryWait::extend_if`].
+    may_extend: bool,
     durable_within: Option<Duration>,
     family: &'static Family,
     confirmation: Option<Confirmation>,
@@ -173,6 +175,7 @@ impl Coordinator {
             start_limit: plan.start_limit,
             recovery_limit: nanos(plan.recovery_limit),
             awaits_service: plan.awaits_service,
+            may_extend: plan.awaits_service && plan.is_deterministic,
             durable_within: plan.durable_within,
             family: plan.family,
             confirmation: plan.confirmation,
@@ -285,7 +288,7 @@ impl Coordinator {
     /// Records data between the test commands and a node. It must be reported before the exit of
     /// the command.
     pub fn traffic(&mut self, now: Nanos, traffic: Traffic) {
-        self.commands.iter_mut().for_each(|it| it.traffic(now, traffic));
+        self.commands.iter_mut().for_each(|it| it.traffic(now, &traffic));
     }
 
     /// Whether the workload runs, and faults may be injected.

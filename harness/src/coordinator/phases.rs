@@ -190,6 +190,7 @@ impl Coordinator {
 
     /// The next phase, if the current one is over. Emits the actions of the transition.
     fn next_phase(&mut self, now: Nanos, out: &mut Vec<Action>) -> Option<Phase> {
+        self.extend_recovery(now);
         let members = || match self.commands {
             Some(_) => self.unready_node(),
             None => self.faults.operator.membership_problem(),
@@ -238,14 +239,21 @@ impl Coordinator {
                         out.push(Action::Note(Note::Overloaded(load.end(now))));
                     }
                     out.push(Action::Note(Note::Healed));
+                    let must_answer = |id: &NodeId| {
+                        let mut correct = self.nodes.correct();
+                        correct.any(|it| {
+                            it.id == *id && it.process != Process::None && !it.is_damaged()
+                        })
+                    };
                     self.clients.begin_recovery(now);
+                    self.clients.watch_only(must_answer);
                     let wait =
                         RecoveryWait::begin(now, self.recovery_limit, &self.timing, &self.nodes);
                     let wait =
                         wait.with_progress(self.family.progress).with_forwarding(self.forwards);
                     let wait = wait.at_least(self.confirmation.map_or(0, |it| nanos(it.quiet())));
                     if let Some(commands) = &mut self.commands {
-                        commands.healed(now);
+                        commands.healed(now, must_answer);
                         return Some(Phase::Recovering(wait.without_clients()));
                     }
                     // A script needs no read-only phase: only reads follow it.
@@ -273,21 +281,15 @@ impl Coordinator {
                         .commands
                         .as_ref()
                         .map_or(self.clients.await_service(), |it| it.await_service(now));
-                let is_over =
-                    wait.is_over(now, &self.nodes, members.clone(), answers, awaits_service);
-                if let Some(commands) =
-                    self.commands.as_mut().filter(|_| is_over && wait.is_late(now))
-                    && commands.service.extends_recovery(members.is_some(), wait.is_exhausted(now))
-                {
-                    return None;
-                }
-                is_over.then(|| {
-                    self.commands.iter_mut().for_each(|it| it.finish(now));
-                    let recovery = wait.end(now, &self.nodes, members, self.clients.answers());
-                    out.push(Action::Note(Note::Recovery(recovery)));
-                    self.clients.drain(now, limits::FINAL_READS);
-                    Phase::Draining
-                })
+                wait.is_over(now, &self.nodes, members.clone(), answers, awaits_service).then(
+                    || {
+                        self.commands.iter_mut().for_each(|it| it.finish(now));
+                        let recovery = wait.end(now, &self.nodes, members, self.clients.answers());
+                        out.push(Action::Note(Note::Recovery(recovery)));
+                        self.clients.drain(now, limits::FINAL_READS);
+                        Phase::Draining
+                    },
+                )
             }
             Phase::Draining => (self.clients.is_idle() && are_commands_idle).then(|| {
                 let time = self.confirmation.map_or(0, |it| nanos(it.time()));
@@ -349,8 +351,27 @@ impl Coordinator {
         }
     }
 
+    fn extend_recovery(&mut self, now: Nanos) {
+        if !self.may_extend || !matches!(self.phase, Phase::Recovering(_)) {
+            return;
+        }
+        let is_down = match &self.commands {
+            Some(commands) => commands.service.is_down() || self.unready_node().is_some(),
+            None => self.clients.is_a_bound_node_missing(),
+        };
+        if let Phase::Recovering(wait) = &mut self.phase {
+            wait.extend_if(now, is_down);
+        }
+    }
+
     fn begin_workload(&mut self, now: Nanos, out: &mut Vec<Action>) -> Phase {
         out.push(Action::Note(Note::WorkloadBegan));
+        // `status` shows whether each node answers, and whether a slow one is catching up.
+        let has_status = self.commands.is_none() && self.nodes.have_status();
+        self.may_extend &= !has_status;
+        if self.awaits_service && !has_status {
+            self.clients.watch_nodes();
+        }
         self.faults.begin(now);
         match &mut self.commands {
             Some(commands) => commands.drive(now),

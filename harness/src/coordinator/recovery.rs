@@ -15,7 +15,7 @@ use protocol::message::Status;
 
 use super::answers::AnswerTally;
 use super::clients::Served;
-use super::event::{Nanos, Recovery, Report};
+use super::event::{Nanos, Recovery, Report, nanos};
 use super::limits;
 use super::nodes::{Nodes, Process, highest_commit};
 
@@ -38,6 +38,7 @@ pub struct RecoveryWait {
     forwards: bool,
     /// The wait lasts until this time even if all conditions hold.
     earliest_end: Nanos,
+    is_extended: bool,
 }
 
 /// The phase in which nodes must catch up without new writes.
@@ -83,6 +84,7 @@ impl RecoveryWait {
             progress: Progress::Leader,
             forwards: false,
             earliest_end: now,
+            is_extended: false,
         };
         // Entries applied before the heal do not count as progress.
         for (node, status) in nodes.statuses() {
@@ -160,13 +162,20 @@ impl RecoveryWait {
         [self.earliest_end, limit].into_iter().find(|time| now < *time).unwrap_or(self.last())
     }
 
+    /// Extends the wait if its limit has passed, and the system `is_down` or has served no client.
+    /// It may only be slow, and virtual time is cheap.
+    pub fn extend_if(&mut self, now: Nanos, is_down: bool) {
+        let is_short = self.limit < nanos(limits::EXTENDED_RECOVERY_BELOW);
+        self.is_extended |= is_short && self.is_late(now) && (is_down || self.served == 0);
+    }
+
     /// Whether the unextended limit has passed.
-    pub fn is_late(&self, now: Nanos) -> bool {
+    fn is_late(&self, now: Nanos) -> bool {
         now >= self.since.saturating_add(self.limit)
     }
 
     /// Whether the wait cannot be extended further.
-    pub fn is_exhausted(&self, now: Nanos) -> bool {
+    fn is_exhausted(&self, now: Nanos) -> bool {
         now >= self.last()
     }
 
@@ -192,7 +201,8 @@ impl RecoveryWait {
             && unmet.stuck.is_empty()
             && !unmet.unanswered
             && !awaits_service;
-        (holds && now >= self.earliest_end) || self.is_late(now)
+        let has_expired = if self.is_extended { self.is_exhausted(now) } else { self.is_late(now) };
+        (holds && now >= self.earliest_end) || has_expired
     }
 
     /// Counts a successful operation.
@@ -318,6 +328,9 @@ impl RecoveryWait {
             unmet,
             probes: self.probes,
             late_probes: self.late_probes,
+            is_extended: self.is_extended,
+            were_all_running: nodes.iter().all(|node| node.process != Process::None),
+            answers: answers.nodes.clone().unwrap_or_default(),
         }
     }
 }

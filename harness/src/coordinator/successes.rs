@@ -13,6 +13,8 @@ use crate::manifest::{is_observation, operation_kind};
 const FREQUENT_ONE_IN: u64 = 20;
 /// After this many operations of the full workload, a kind that was not invoked is no longer awaited.
 const COMPLETIONS_MAX: u64 = 200;
+/// A failing register is awaited if it was among this many latest operations.
+const KEY_RECENCY: u64 = 50;
 
 #[derive(Default)]
 pub struct Successes {
@@ -20,6 +22,15 @@ pub struct Successes {
     kinds: BTreeMap<(usize, &'static str), Counts>,
     /// Operations of the full workload that were invoked after the last heal.
     completions: u64,
+    /// The registers used since the last heal, each with its latest failure until it succeeds.
+    keys: BTreeMap<String, Option<Failure>>,
+}
+
+struct Failure {
+    /// [`Successes::completions`] at that time.
+    at: u64,
+    workload: usize,
+    operation: Operation,
 }
 
 #[derive(Default)]
@@ -53,6 +64,14 @@ impl Successes {
         let kind = operation_kind(operation.f, &operation.value);
         let counts = self.kinds.entry((workload, kind)).or_default();
         self.completions += u64::from(period == Period::Healed);
+        let is_register = period != Period::BeforeHeal && matches!(kind, "read" | "write" | "cas");
+        if let Some(key) = operation.key.as_ref().filter(|_| is_register) {
+            let (key, at) = (key.to_string(), self.completions);
+            let is_failing = !is_success && !matches!(self.keys.get(&key), Some(None));
+            let failure =
+                is_failing.then(|| Failure { at, workload, operation: operation.clone() });
+            self.keys.insert(key, failure);
+        }
         match (period, is_success) {
             (Period::BeforeHeal, _) => counts.succeeded_before += u64::from(is_success),
             (_, true) => counts.has_succeeded = true,
@@ -60,7 +79,19 @@ impl Successes {
         }
     }
 
-    /// Whether a kind has yet to succeed again.
+    /// A failed operation, and its workload, for each register that has only failed since the last
+    /// heal.
+    pub fn failing(&self) -> impl Iterator<Item = (usize, &Operation)> {
+        self.keys.values().flatten().map(|it| (it.workload, &it.operation))
+    }
+
+    /// Whether the operation's register has only failed since the last heal.
+    pub fn is_failing(&self, operation: &Operation) -> bool {
+        let key = operation.key.as_ref().and_then(|it| self.keys.get(&it.to_string()));
+        key.is_some_and(Option::is_some)
+    }
+
+    /// Whether a kind or a register has yet to succeed again.
     pub fn are_awaited(&self) -> bool {
         let total: u64 = self.kinds.values().map(|it| it.succeeded_before).sum();
         let is_expected = |it: &Counts| {
@@ -69,6 +100,7 @@ impl Successes {
         let mut missing =
             self.kinds.values().filter(|it| it.succeeded_before > 0 && !it.has_succeeded);
         missing.any(|it| it.has_failed || is_expected(it))
+            || self.keys.values().flatten().any(|it| self.completions - it.at < KEY_RECENCY)
     }
 }
 

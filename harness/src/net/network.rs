@@ -400,14 +400,15 @@ impl Network {
         self.shared.senders.has_sent(node, incarnation)
     }
 
-    /// The numbers of segments that the client program has sent to nodes, and received from them.
-    pub(crate) fn program_segments(&self) -> [u64; 2] {
-        let count = |end: fn(&Link) -> &NodeId| {
-            let links = self.shared.links.values();
-            let links = links.filter(|it| Some(end(&it.link)) == self.program.as_ref());
-            links.map(|it| it.messages.load(std::sync::atomic::Ordering::Relaxed)).sum()
-        };
-        [count(|link| &link.from), count(|link| &link.to)]
+    /// The number of segments that the client program and each node have exchanged. The flag is
+    /// true for those that the program sent.
+    pub(crate) fn program_segments(&self) -> impl Iterator<Item = (&NodeId, bool, u64)> {
+        self.shared.links.values().filter_map(|it| {
+            let (Link { from, to, .. }, program) = (&it.link, self.program.as_ref()?);
+            let count = it.messages.load(std::sync::atomic::Ordering::Relaxed);
+            let node = [(from, to), (to, from)].into_iter().find(|(end, _)| *end == program)?.1;
+            Some((node, from == program, count))
+        })
     }
 
     /// Ends all connections, stops all tasks and waits until they are gone.

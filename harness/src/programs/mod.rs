@@ -6,6 +6,7 @@
 mod checker;
 mod conversation;
 mod generator;
+mod history_tally;
 pub mod http_client;
 pub mod line_client;
 pub(crate) mod request_loop;

@@ -22,11 +22,13 @@ use serde_json::{Value as Json, json};
 use workloads::generator::{Generator, ModelRef};
 use workloads::{Operation, Outcome, ReplyOutcome};
 
+use super::history_tally;
 use super::request_loop::{refusal, serve_lines};
 use crate::host::guardian::ExitStatus;
 use crate::host::supervisor::container::{HEALTH_LOG, READY};
 use crate::host::time::nanos;
 use crate::host::{antithesis, supervisor};
+use crate::manifest::Outcomes;
 use crate::system::test_commands::WORKLOAD;
 
 /// The hidden subcommand. Its argument is the path of the [`Spec`].
@@ -132,7 +134,8 @@ pub struct Survey {
     pub listening: Vec<NodeId>,
     /// When and how the entrypoint failed, if it did.
     pub entrypoint_failure: Option<(u64, Exited)>,
-    pub history_bytes: u64,
+    /// The outcomes in the history so far, by kind of operation.
+    pub history: BTreeMap<String, Outcomes>,
 }
 
 /// The work that a process on the commands' host belongs to.
@@ -259,13 +262,8 @@ impl Runner {
         let listening = listening.map(|(node, _)| NodeId::new(node)).collect();
         let exit = self.state().entrypoint.clone().and_then(Result::ok);
         let entrypoint_failure = exit.filter(|(_, it)| it.status != SUCCESS);
-        Survey { listening, entrypoint_failure, history_bytes: self.history_bytes() }
-    }
-
-    /// The length of the commands' history, if it is a single file.
-    fn history_bytes(&self) -> u64 {
-        let history = self.spec.records.join(DIRECTORY).join(HISTORY).metadata();
-        history.ok().filter(|it| it.is_file()).map_or(0, |it| it.len())
+        let history = history_tally::of(&self.spec.records.join(DIRECTORY).join(HISTORY));
+        Survey { listening, entrypoint_failure, history }
     }
 
     /// Whether [`GRACE`] has passed since the first call with this key.
@@ -347,7 +345,8 @@ impl Runner {
         let mut env = BTreeMap::from([(INVOCATION.into(), invocation.to_string())]);
         let records = &self.spec.records;
         antithesis::prepare(records, records, invocation, &mut env).map_err(io::Error::other)?;
-        let history_bytes = self.history_bytes();
+        let history = records.join(DIRECTORY).join(HISTORY).metadata();
+        let history_bytes = history.ok().filter(|it| it.is_file()).map_or(0, |it| it.len());
         let (child, output) = self.start(argv, &env)?;
         self.state().groups.insert(invocation, Pid::from_child(&child));
         self.state().kill();

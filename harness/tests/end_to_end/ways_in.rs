@@ -12,13 +12,15 @@ use crate::support::example;
 use crate::test_commands::script;
 
 /// The flaw, the acceptable exit codes, and the checks that must object.
-const FLAWS: [(&str, &[u8], &[&str]); 11] = [
+const FLAWS: [(&str, &[u8], &[&str]); 13] = [
     ("none", &[VALID], &[]),
     ("slow-restart", &[VALID], &[]),
     ("late", &[VALID], &[]),
+    ("slower-restart", &[UNKNOWN], &["liveness"]),
     ("dead", &[VIOLATION], &["liveness"]),
-    ("wedged", &[VIOLATION], &["liveness"]),
-    // A user's workload or command may be refused by design.
+    // A user's workload or command may block, or be refused, by design.
+    ("wedged", &[VIOLATION, UNKNOWN], &["liveness"]),
+    ("loses-a-key", &[VIOLATION, UNKNOWN], &["liveness"]),
     ("read-only", &[VIOLATION, UNKNOWN], &["liveness"]),
     ("refuses-writes", &[VIOLATION, UNKNOWN], &["vacuity"]),
     ("loses-writes", &[VIOLATION], &["linearizable"]),
@@ -28,7 +30,7 @@ const FLAWS: [(&str, &[u8], &[&str]); 11] = [
 ];
 
 const SCENARIO: &str = "mode = 'lockstep'\nseed = 1\nnodes = 1\ntime_limit = '8s'\nfaults = []
-recovery_limit = '15s'\nfault = [{ kind = 'kill-one', at = '4s', for = '200ms' }]";
+recovery_limit = '5s'\nfault = [{ kind = 'kill-one', at = '4s', for = '200ms' }]";
 
 const SYSTEM: &str = "name = 'flawed'
 timing = { election_timeout_ms_min = 100, election_timeout_ms_max = 200 }
@@ -106,4 +108,28 @@ fn only_the_correct_store_is_valid(way: &str, keys: &str, flags: &str) {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn one_wedged_node_of_three_is_noticed() {
+    let scene = Scene::new("one-of-three");
+    if !allows_with(&scene, "traced-programs", Some("bash")) {
+        return;
+    }
+    let store = example("flawed-store").display().to_string();
+    let ask = format!("WHITEWATER_HISTORY=/dev/null {store} command $node || true");
+    script(&scene, "ask", &format!("for node in $WHITEWATER_NODES; do {ask}; done"));
+    scene.file("scenario.toml", SCENARIO);
+    for (keys, flags, code) in
+        [(MAELSTROM, "--workload echo --rate 20", VIOLATION), (SERVER, "--commands ask", UNKNOWN)]
+    {
+        for (flaw, code) in [("none", VALID), ("wedged", code)] {
+            let system = format!("{SYSTEM}\n{keys}").replace("STORE", &store).replace("FLAW", flaw);
+            scene.file("system.toml", system);
+            let args =
+                format!("run scenario.toml --system system.toml --nodes 3 {flags} --out out");
+            let done = scene.whitewater(&args).expect(code);
+            assert_eq!(done.words().contains("and not after it"), code != VALID, "{done}");
+        }
+    }
 }

@@ -22,6 +22,7 @@ use crate::coordinator::client::{PendingOp, Stage};
 use crate::coordinator::event::{Action, ClientIndex, Nanos};
 use crate::coordinator::limits;
 use crate::coordinator::nodes::ms;
+use crate::manifest::{Response, is_observation};
 
 /// The probability that a client stays with a node that did not answer.
 const STAY_SHARE: f64 = 0.5;
@@ -69,7 +70,17 @@ impl Clients {
         let Some(current) = self.current_attempt(at, msg_id) else { return (None, None) };
         let invoked_at = current.invoked_at;
         let node = current.node;
-        match workload.interpret(at, &current.operation, reply) {
+        let interpreted = workload.interpret(at, &current.operation, reply);
+        let response = match &interpreted {
+            ReplyOutcome::Done(Outcome::Ok(_)) => Response::Served,
+            ReplyOutcome::Done(Outcome::Fail(why)) if is_observation(why) => Response::Served,
+            ReplyOutcome::Done(Outcome::Fail(_)) | ReplyOutcome::Retry(_) => Response::Refused,
+            // A client program reports its own timeout in this way.
+            ReplyOutcome::Done(Outcome::Info(_)) | ReplyOutcome::Breach(_) => Response::Silent,
+        };
+        self.record_response(at, response, now, workload);
+        let Some(current) = self.current_attempt(at, msg_id) else { return (None, None) };
+        match interpreted {
             ReplyOutcome::Done(outcome) => {
                 let outcome = match outcome {
                     Outcome::Fail(why) => current.refused(why),
@@ -119,6 +130,7 @@ impl Clients {
         if self.current_attempt(at, msg_id).is_none() {
             return;
         }
+        self.record_response(at, Response::Silent, now, workload);
         if sent {
             // The outcome is indeterminate. Some clients move to a random node. The others stay, so
             // that an isolated node keeps accepting writes that its peers lack.
@@ -132,6 +144,21 @@ impl Clients {
             }
         } else {
             self.retry(at, None, why.to_owned(), now, workload, out);
+        }
+    }
+
+    fn record_response(
+        &mut self,
+        at: ClientIndex,
+        response: Response,
+        now: Nanos,
+        workload: &Generators,
+    ) {
+        if let Some((nodes, current)) =
+            self.answers.nodes.as_mut().zip(self.clients[at].current.as_ref())
+        {
+            let is_bound = workload.home(at, self.nodes.len(), false).is_some();
+            nodes.record(&self.nodes[current.node], response, now >= self.healed_at, is_bound);
         }
     }
 

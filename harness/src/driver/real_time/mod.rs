@@ -358,7 +358,7 @@ impl RealTime {
             if let (true, Transport::Tcp(tcp)) =
                 (self.coordinator.has_commands(), &mut self.transport)
             {
-                tcp.take_traffic().for_each(|it| self.coordinator.traffic(now, it));
+                tcp.take_traffic().into_iter().for_each(|it| self.coordinator.traffic(now, it));
             }
             let actions = self.coordinator.handle(now, event);
             self.execute(now, actions).await;

@@ -32,7 +32,7 @@ pub(super) struct Connections {
     pub(super) network: Arc<Network>,
     pub(super) clients: Vec<(mpsc::Sender<Command>, JoinHandle<()>)>,
     /// The latest [`Network::program_segments`].
-    segments: [u64; 2],
+    segments: BTreeMap<(NodeId, bool), u64>,
     /// The incarnation that runs, for pollers.
     incarnations: BTreeMap<NodeId, Arc<AtomicU32>>,
 }
@@ -75,17 +75,21 @@ impl Connections {
             };
             tokio::spawn(poller.run(Arc::clone(incarnation)));
         }
-        Ok(Connections { network, clients, segments: [0; 2], incarnations })
+        Ok(Connections { network, clients, segments: BTreeMap::new(), incarnations })
     }
 
-    /// The directions in which the client program and the nodes have sent data since the previous
-    /// call.
-    pub(super) fn take_traffic(&mut self) -> impl Iterator<Item = Traffic> + use<> {
-        let now = self.network.program_segments();
-        let before = std::mem::replace(&mut self.segments, now);
-        let kinds = [TrafficKind::Request, TrafficKind::Reply].into_iter().enumerate();
-        let kinds = kinds.filter(move |(at, _)| now[*at] > before[*at]);
-        kinds.map(|(_, kind)| Traffic { kind, invocation: None })
+    /// The links on which the client program and the nodes have sent data since the previous call,
+    /// requests first.
+    pub(super) fn take_traffic(&mut self) -> Vec<Traffic> {
+        let mut traffic = Vec::new();
+        for (node, is_request, count) in self.network.program_segments() {
+            if count > self.segments.insert((node.clone(), is_request), count).unwrap_or(0) {
+                let kind = if is_request { TrafficKind::Request } else { TrafficKind::Reply };
+                traffic.push(Traffic { kind, node: Some(node.clone()), invocation: None });
+            }
+        }
+        traffic.sort_by_key(|it| it.kind != TrafficKind::Request);
+        traffic
     }
 
     /// A process is about to be started.

@@ -246,8 +246,11 @@ impl Recorder {
                 if let Some(recorded) = &mut manifest.internal.service {
                     let client_log_bytes =
                         self.run_dir.client_log().metadata().ok().map(|it| it.len());
-                    let lagging = std::mem::take(&mut recorded.lagging);
-                    *recorded = Service { lagging, client_log_bytes, ..service };
+                    // These fields come from `Note::Recovery`.
+                    let Service { lagging, is_late, were_all_running, .. } =
+                        std::mem::take(recorded);
+                    *recorded =
+                        Service { lagging, is_late, were_all_running, client_log_bytes, ..service };
                 }
             }
             Note::Unfired(why) => manifest.unsupported_triggers.push(why),
@@ -262,7 +265,9 @@ impl Recorder {
                     manifest.byzantine_leader = Some(leader);
                 }
                 if let Some(service) = &mut manifest.internal.service {
-                    service.lagging = recovery.lagging;
+                    (service.lagging, service.nodes) = (recovery.lagging, recovery.answers);
+                    service.is_late = recovery.is_extended;
+                    service.were_all_running = recovery.were_all_running;
                 }
                 manifest.recovery = Some(results::manifest::Recovery {
                     waited_ns: recovery.waited,

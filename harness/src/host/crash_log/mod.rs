@@ -83,6 +83,7 @@ const UNCAUGHT: &[&str] = &[
     "Unhandled exception",
     "Uncaught exception",
     "http: panic serving",
+    "Segmentation fault",
 ];
 
 /// Whether the line begins a panic of Go or Rust.

@@ -11,7 +11,7 @@ use serde_json::Value as Json;
 use super::parts;
 use crate::judge::history::tally::FaultTimes;
 use crate::judge::signature::text;
-use crate::manifest::{Manifest, STOPPED, is_observation, operation_kind};
+use crate::manifest::{Manifest, Outcomes, STOPPED, is_observation, operation_kind};
 
 /// The kinds that do not write. Any other name may, also one of a user's workload.
 const READS: [&str; 16] = [
@@ -48,6 +48,17 @@ struct Line {
     time: u64,
 }
 
+/// A register is unreadable after this many late failures, such as those of its final read.
+const FINAL_FAILURES_MIN: u64 = 3;
+
+#[derive(Default)]
+struct Register {
+    /// A user's workload may use invalid keys on purpose.
+    is_valid: bool,
+    has_served_again: bool,
+    final_failures: u64,
+}
+
 /// The outcomes of a run's operations. Late replies do not count.
 #[derive(Default)]
 pub struct Activity {
@@ -60,6 +71,8 @@ pub struct Activity {
     pub overlaps_faults: bool,
     /// How often each error occurred after the last heal, without its numbers.
     pub errors_after_heal: BTreeMap<String, u64>,
+    /// The registers that failed from the last heal until the end of the run.
+    pub unreadable_keys: Vec<String>,
 }
 
 /// The outcomes of one kind of operation, or of one command.
@@ -73,21 +86,6 @@ pub struct Kind {
     pub after_heal: Outcomes,
     pub first_error: String,
     pub last_error: String,
-}
-
-#[derive(Clone, Copy, Default)]
-pub struct Outcomes {
-    pub ok: u64,
-    /// Failures that observed the state, such as that of a compare-and-set.
-    pub observed: u64,
-    /// Other failures, and indeterminate outcomes.
-    pub failed: u64,
-}
-
-impl Outcomes {
-    pub fn succeeded(self) -> u64 {
-        self.ok + self.observed
-    }
 }
 
 impl Kind {
@@ -115,6 +113,17 @@ impl Activity {
         let healed_at = manifest.times.healed_at.unwrap_or(u64::MAX);
         let test_ends_at = super::under_faults::time_limit_ns(manifest).min(healed_at);
         let has_commands = manifest.internal.commands.is_some();
+        // Failures count once the system has had time to recover.
+        let recovered_at =
+            healed_at.saturating_add(manifest.recovery.as_ref().map_or(u64::MAX, |it| {
+                if it.waited_ns < it.limit_ns { it.waited_ns } else { it.waited_ns / 2 }
+            }));
+        // For each workload of registers, whether it is built in.
+        let are_built_in = Vec::from_iter(parts::of(manifest).iter().map(|it| {
+            (it.model == "cas-register")
+                .then(|| workloads::catalogue::named(&it.workload).is_some())
+        }));
+        let mut registers = BTreeMap::<String, Register>::new();
         let (mut kinds, mut invoked) = (BTreeMap::<(usize, String), Kind>::new(), HashMap::new());
         for line in BufReader::new(history).lines().map_while(Result::ok) {
             let Ok(line) = serde_json::from_str::<Line>(&line) else { continue };
@@ -130,13 +139,21 @@ impl Activity {
             let began = invoked.remove(&process).unwrap_or(line.time);
             let name = line.key.as_str().filter(|_| has_commands);
             let name = name.unwrap_or(operation_kind(&line.f, &line.value)).to_owned();
-            let kind = kinds.entry((parts::owner(process, clients, parts), name)).or_default();
+            let part = parts::owner(process, clients, parts);
+            let kind = kinds.entry((part, name)).or_default();
             let outcomes =
                 if began < healed_at { &mut kind.before_heal } else { &mut kind.after_heal };
             let (is_ok, error) = (line.r#type == "ok", line.error.unwrap_or_default());
             let is_stopped = has_commands && error == STOPPED;
             activity.overlaps_faults |= (is_ok || is_stopped)
                 && faults.is_some_and(|it| began < it.to_ns && line.time > it.from_ns);
+            if let Some(&Some(is_built_in)) = are_built_in.get(part) {
+                let register = registers.entry(line.key.to_string()).or_default();
+                let is_served = is_ok || is_observation(&error);
+                register.is_valid |= is_built_in || is_served;
+                register.has_served_again |= is_served && began >= healed_at;
+                register.final_failures += u64::from(!is_served && began >= recovered_at);
+            }
             if is_ok {
                 outcomes.ok += 1;
                 activity.ok_in_test += u64::from(began < test_ends_at);
@@ -154,7 +171,11 @@ impl Activity {
             }
         }
         let kinds = kinds.into_iter().map(|((part, name), kind)| Kind { part, name, ..kind });
-        Activity { kinds: kinds.collect(), ..activity }
+        registers.retain(|_, it| {
+            it.is_valid && !it.has_served_again && it.final_failures >= FINAL_FAILURES_MIN
+        });
+        let unreadable_keys = registers.into_keys().collect();
+        Activity { kinds: kinds.collect(), unreadable_keys, ..activity }
     }
 }
 

@@ -1,18 +1,20 @@
 //! The checks of a run with test commands: their exits, and the history that they wrote.
 
+use std::collections::HashSet;
 use std::fs::File;
 use std::io::{BufReader, Read as _};
 use std::sync::Arc;
 
 use checker::history::{Event, EventKind};
 use checker::transactions::{Isolation, Requirement};
+use checker::value::Value;
 use results::evidence::Evidence;
 use results::history::{HistoryReader, HistorySource};
 use results::manifest::RunOutcome;
 use results::{Check, CheckVerdict, RunDir, RunVerdict};
 use serde_json::json;
 
-use super::activity::{Activity, Kind, may_write};
+use super::activity::Activity;
 use crate::host::crash_log;
 use crate::judge::history::tally::Tally;
 use crate::judge::signature::anomaly::{self, OTHER};
@@ -121,15 +123,14 @@ pub fn histories(
     Ok(all)
 }
 
-/// The worst result of each check of these histories, and the outcomes of their writes.
-pub fn history_checks(run: &RunDir, manifest: &Manifest, options: Options) -> (Vec<Check>, Kind) {
+/// The worst result of each check of these histories.
+pub fn history_checks(run: &RunDir, manifest: &Manifest, options: Options) -> Vec<Check> {
     let unknown = |why: String| Check::new(HISTORY, CheckVerdict::Unknown, why);
-    let (mut checks, mut writes) = (Vec::new(), Kind::default());
+    let mut checks = Vec::new();
     for (source, verdict) in histories(run, manifest, options).unwrap_or_else(|why| {
         checks.push(unknown(why));
         Vec::new()
     }) {
-        count_writes(manifest, &source, &mut writes);
         let name = source.name().strip_prefix(run.path()).unwrap_or(source.name()).display();
         checks.extend(verdict.harness_failures.into_iter().map(|it| unknown(it.reason)));
         for mut check in verdict.checks {
@@ -147,34 +148,35 @@ pub fn history_checks(run: &RunDir, manifest: &Manifest, options: Options) -> (V
     }
     checks.sort_by_key(|it| (it.name.clone(), u8::MAX - super::parts::severity(it.verdict)));
     checks.dedup_by(|later, first| later.name == first.name);
-    (checks, writes)
+    checks
 }
 
-/// Adds the outcomes of a history's writes.
-fn count_writes(manifest: &Manifest, source: &HistorySource, writes: &mut Kind) {
-    let bytes_at_heal = manifest.internal.service.as_ref().and_then(|it| it.history_bytes_at_heal);
-    let lines_at_heal = bytes_at_heal.map_or(u64::MAX, |bytes| lines_within(source, bytes));
-    let is_write = |event: &Event| match event.value.as_list().filter(|_| &*event.f == "txn") {
-        Some(steps) => steps.iter().any(|step| {
-            let name = step.as_list().and_then(|it| it.first()?.as_name());
-            name.is_some_and(|it| it != "r" && may_write(it))
-        }),
-        None => may_write(&event.f),
-    };
+/// Whether a read finds a register empty after an acknowledged write, in a history without deletes.
+/// No missing write can explain that.
+fn has_lost_register(source: &HistorySource) -> bool {
     let events = HistoryReader::open_source(source, &(Arc::new(|| false) as _));
-    let events = events.into_iter().flatten().map_while(Result::ok);
-    for event in events.filter(is_write) {
-        let is_healed = event.line > lines_at_heal;
-        let outcomes = if is_healed { &mut writes.after_heal } else { &mut writes.before_heal };
-        match event.kind {
-            EventKind::Invoke => {}
-            EventKind::Ok => outcomes.ok += 1,
-            EventKind::Fail if event.failure.is_some() || &*event.f == "cas" => {
-                outcomes.observed += 1;
+    let (mut written, mut later_reads, mut is_lost) = (HashSet::new(), HashSet::new(), false);
+    for Event { process, kind, f, key, value, .. } in
+        events.into_iter().flatten().map_while(Result::ok)
+    {
+        let is_empty = |value: &Value| *value == Value::Null;
+        match (&*f, kind) {
+            ("read", EventKind::Invoke) if written.contains(&key) => {
+                later_reads.insert(process);
             }
-            _ => outcomes.failed += 1,
+            ("read", _) => {
+                is_lost |= later_reads.remove(&process) && kind == EventKind::Ok && is_empty(&value)
+            }
+            ("write", EventKind::Invoke) if is_empty(&value) => return false,
+            ("write", EventKind::Ok) => written.extend([key]),
+            ("cas", _) if value.as_list().and_then(|it| it.last()).is_some_and(is_empty) => {
+                return false;
+            }
+            ("write" | "cas", _) => {}
+            _ => return false,
         }
     }
+    is_lost
 }
 
 /// Whether a violation could disappear if a killed command had recorded all its operations.
@@ -203,6 +205,7 @@ fn may_be_explained(manifest: &Manifest, source: &HistorySource, check: &Check) 
                 results.and_then(|it| it.history_bytes_before_kill).filter(|_| is_completed);
             let last_line = evidence.lines.iter().flatten().max();
             last_line.is_none_or(|line| *line > lines_within(source, bytes.unwrap_or(0)))
+                && !has_lost_register(source)
         }
         // Values are unique, so another transaction cannot remove a dependency.
         name if name.parse::<Isolation>().is_ok() => has_only(&["garbage-read", OTHER]),

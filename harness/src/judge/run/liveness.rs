@@ -14,7 +14,7 @@ use super::activity::{Activity, Kind};
 use crate::host::stalls;
 use crate::host::words::plural;
 use crate::judge::compat;
-use crate::manifest::{Manifest, Service};
+use crate::manifest::{Manifest, Part, Periods, Response, Responses, Service};
 
 /// With a higher percentage of late probes, the host was too busy to prove a lack of progress.
 pub(super) const LATE_PERCENT_MAX: u64 = 5;
@@ -34,6 +34,9 @@ pub const OP_TIMEOUTS_MIN: u32 = 2;
 
 /// The check that a healed cluster makes progress.
 pub const LIVENESS: &str = "liveness";
+
+/// A field of the check's evidence. With it, no crash explains the lack of progress.
+pub const WERE_ALL_RUNNING: &str = "were_all_running";
 
 /// Fewer failures of an operation say nothing, and more are needed to blame the system.
 const FAILURES_MIN: u64 = 3;
@@ -62,13 +65,29 @@ impl Shortfall {
             return shortfall;
         };
         if manifest.internal.commands.is_none() {
-            activity.kinds.iter().for_each(|kind| shortfall.add_operation(manifest, kind));
-            return shortfall;
+            let parts = super::parts::of(manifest);
+            let is_built_in = |it: &Part| workloads::catalogue::named(&it.workload).is_some();
+            for kind in &activity.kinds {
+                shortfall.add_operation(kind, is_built_in(&parts[kind.part]));
+            }
+            shortfall.add_keys(&activity.unreadable_keys);
+            shortfall.add_nodes(service, false, parts.iter().all(is_built_in));
+        } else {
+            // A restart may take as long as the first start, or longer.
+            let start_ns = manifest.times.ready.unwrap_or(0);
+            let is_dead = service.served_again.is_empty() && recovery.waited_ns / 2 >= start_ns;
+            shortfall.add_commands(service, &activity.kinds, is_dead);
         }
-        // A restart may take as long as the first start, or longer.
-        let start_ns = manifest.times.ready.unwrap_or(0);
-        let is_dead = service.served_again.is_empty() && recovery.waited_ns / 2 >= start_ns;
-        shortfall.add_commands(service, &activity.kinds, is_dead, has_faults);
+        if shortfall.blamed.is_empty() && shortfall.doubts.is_empty() {
+            // If no command ever worked, the run is vacuous instead.
+            let had_worked = manifest.internal.commands.as_ref().is_some_and(|it| it.worked > 0);
+            if service.is_late {
+                shortfall.add(false, "the nodes served again only after the recovery limit".into());
+            } else if had_worked && has_faults && service.served_again.is_empty() {
+                let why = "no command both used a node and succeeded after the last heal";
+                shortfall.add(false, why.into());
+            }
+        }
         shortfall
     }
 
@@ -76,15 +95,18 @@ impl Shortfall {
         (if is_blamed { &mut self.blamed } else { &mut self.doubts }).push(condition);
     }
 
-    fn add_operation(&mut self, manifest: &Manifest, kind: &Kind) {
+    /// A user's workload may exhaust something, after which the system is right to refuse. So only
+    /// a built-in one blames the system.
+    fn add_operation(&mut self, kind: &Kind, is_built_in: bool) {
         let Kind { name, before_heal, after_heal, last_error, .. } = kind;
-        if before_heal.succeeded() == 0 || after_heal.succeeded() > 0 {
+        if before_heal.succeeded() == 0 || after_heal.ok > 0 {
             return;
         }
-        // A user's workload may exhaust something, after which the system is right to refuse.
-        let part = &super::parts::of(manifest)[kind.part];
-        let is_built_in = workloads::catalogue::named(&part.workload).is_some();
         match after_heal.failed {
+            _ if after_heal.observed > 0 => {
+                let has_ceased = !is_built_in && before_heal.ok > 0 && name != "cas";
+                self.untried.extend(has_ceased.then(|| format!("a successful `{name}`")));
+            }
             0 => {}
             1..FAILURES_MIN => self.untried.push(format!("`{name}`")),
             failed => self.add(
@@ -94,50 +116,78 @@ impl Shortfall {
         }
     }
 
-    /// Adds the writes in the commands' own history. Their refusal may be the system's design.
-    pub fn add_command_writes(&mut self, Kind { before_heal, after_heal, .. }: &Kind) {
-        if before_heal.ok > 0 && after_heal.ok == 0 && after_heal.failed >= FAILURES_MIN {
-            let failed = after_heal.failed;
-            let why = format!(
-                "none of {failed} writes in the commands' history succeeded after the last heal"
+    fn add_keys(&mut self, unreadable: &[String]) {
+        if let Some(first) = unreadable.first() {
+            let keys = plural(unreadable.len() as u64, "key");
+            self.add(
+                false,
+                format!("after the last heal, every operation failed on {keys}, such as {first}"),
             );
-            self.doubts.push(why);
+        }
+    }
+
+    fn add_nodes(&mut self, service: &Service, has_commands: bool, is_built_in: bool) {
+        // A backup may ignore requests by design, but then only its primary answers.
+        let do_others_answer = service.nodes.have_several(Response::Refused);
+        for (node, responses) in service.nodes.missing().filter(|it| !service.closed.contains(it.0))
+        {
+            let Responses { after_heal, is_bound, .. } = *responses;
+            let is_expected = do_others_answer || is_bound || has_commands;
+            let condition = match after_heal {
+                Response::Silent if is_expected => {
+                    "answered before the last heal, and not after it"
+                }
+                Response::Refused => "served its clients before the last heal, and not after it",
+                _ => {
+                    self.untried.push(format!("an answer from {node}"));
+                    continue;
+                }
+            };
+            self.add(is_bound && is_built_in && do_others_answer, format!("{node} {condition}"));
         }
     }
 
     /// `is_dead`: no command was served for longer than a start takes.
-    fn add_commands(&mut self, service: &Service, kinds: &[Kind], is_dead: bool, has_faults: bool) {
+    fn add_commands(&mut self, service: &Service, kinds: &[Kind], is_dead: bool) {
         for Kind { name, before_heal, after_heal, last_error, .. } in kinds {
             let is_due = service.repeatable.contains(name) && before_heal.ok > 0;
             match after_heal.failed {
                 _ if !is_due || service.served_again.contains(name) => {}
                 0 => self.untried.push(name.clone()),
-                failed => self.add(
-                    is_dead && service.is_unanswered,
-                    format!(
-                        "{name} did not succeed in {} after the last heal ({last_error})",
-                        plural(failed, "invocation")
-                    ),
-                ),
+                // Even silence does not blame the system: a blocking read may have run out of input.
+                failed => self.doubts.push(format!(
+                    "{name} did not succeed in {} after the last heal ({last_error})",
+                    plural(failed, "invocation")
+                )),
             }
         }
-        if !self.blamed.is_empty() {
-            self.blamed.push("no node answered a command".to_owned());
+        if service.is_unanswered && !self.doubts.is_empty() {
+            self.doubts.push("no node answered a command".to_owned());
         }
+        // While another node listens and no command fails, a node may be a standby that listens
+        // only when it is active.
+        let has_failed = kinds.iter().any(|it| it.after_heal.failed > 0);
+        let is_dead = is_dead && (has_failed || service.open_ports == 0);
         for node in &service.closed {
-            // While others serve, it may be a standby that listens only when it is active.
             self.add(is_dead, format!("{node} listened before the faults, and no longer does"));
         }
-        if !self.blamed.is_empty() || !self.doubts.is_empty() {
-            return;
+        for name in service.stuck.difference(&service.served_again) {
+            if !service.repeatable.contains(name) {
+                self.untried.push(name.clone());
+            } else if !kinds
+                .iter()
+                .any(|it| it.name == *name && it.before_heal.ok > 0 && it.after_heal.failed > 0)
+            {
+                self.doubts.push(format!("{name} got no reply after the last heal"));
+            }
         }
-        if service.is_late {
-            self.add(false, "the nodes served again only after the recovery limit".to_owned());
-        } else if has_faults && service.served_again.is_empty() {
-            self.add(
-                false,
-                "no command both used a node and succeeded after the last heal".to_owned(),
-            );
+        if !service.is_unanswered || self.doubts.is_empty() {
+            self.add_nodes(service, true, false);
+        }
+        for (name, Periods { before_heal, after_heal }) in service.history.clone() {
+            let last_error = "in the commands' history".to_owned();
+            let kind = Kind { name, before_heal, after_heal, last_error, ..Kind::default() };
+            self.add_operation(&kind, false);
         }
     }
 }
@@ -156,9 +206,9 @@ pub fn check(manifest: &Manifest, activity: &Activity, shortfall: &Shortfall) ->
     if !shortfall.doubts.is_empty() {
         let reason = format!("{}; the wait lasted {waited_s:.1} s", shortfall.doubts.join("; "));
         return Check::new(LIVENESS, CheckVerdict::Unknown, reason).with_advice(
-            "See in `whitewater logs` whether the nodes recovered. Raise --recovery-limit for a slow \
-             system. A test must keep using the nodes after the last heal, and a node that need not \
-             listen again needs a health check.",
+            "`whitewater logs` has the output of the nodes and the commands. Raise --recovery-limit \
+             for a slow system. A backup must answer requests, if only with an error. With test \
+             commands, a node that fails `commands.ready` is a violation.",
         );
     }
     let is_only_ready = manifest.internal.commands.is_some()
@@ -191,6 +241,9 @@ fn stuck(manifest: &Manifest, activity: &Activity, recovery: &Recovery) -> Check
         Some(why) => (CheckVerdict::Unknown, format!("{what}, but {why}: {unmet}")),
     };
     let mut check = Check::new(LIVENESS, verdict, reason).with_evidence(json!(recovery));
+    if manifest.internal.service.as_ref().is_some_and(|it| it.were_all_running) {
+        check.evidence[WERE_ALL_RUNNING] = true.into();
+    }
     if manifest.byzantine_leader.is_some() {
         check = check.with_advice(
             "Let correct nodes answer clients themselves, or name other nodes with --byzantine.",
@@ -284,7 +337,7 @@ mod tests {
     use results::manifest::UnexpectedExit;
 
     use super::*;
-    use crate::judge::run::activity::Outcomes;
+    use crate::manifest::Outcomes;
     use crate::testing::manifest;
 
     fn liveness(manifest: &Manifest) -> Check {

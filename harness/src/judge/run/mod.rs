@@ -103,13 +103,11 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
         activity: &activity,
         history: None,
         are_nodes_silent: false,
-        command_writes: activity::Kind::default(),
     };
     match judge_histories(run, &manifest, is_settled, fault_times, limits, options) {
         Ok(mut judged) => {
             if let Some(results) = &manifest.internal.commands {
-                (judged.checks, records.command_writes) =
-                    commands::history_checks(run, &manifest, options);
+                judged.checks = commands::history_checks(run, &manifest, options);
                 judged.checks.push(commands::exits(results));
                 judged.tally = commands::tally(&manifest, results, &activity, judged.tally);
             }

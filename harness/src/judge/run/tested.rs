@@ -7,6 +7,7 @@
 //! A run without [`Service`] predates parts of the rule, and is judged without them.
 
 use results::fault_group::Group;
+use results::scenario::Mode;
 use results::vacuity::{self, Activity as Counts};
 use results::{Check, CheckVerdict, FaultCount, FaultEvent};
 
@@ -14,6 +15,7 @@ use super::activity::{Activity, Kind, may_write};
 use super::liveness::{self, Shortfall};
 use super::{commands, fault_effects, parts, under_faults};
 use crate::coordinator::REJECTIONS;
+use crate::host::words::plural;
 use crate::judge::history::findings::Extent;
 use crate::judge::history::tally::Tally;
 use crate::manifest::{BlindSpot, Manifest, Service};
@@ -32,8 +34,6 @@ pub struct Records<'a> {
     pub history: Option<(Tally, Extent)>,
     /// The system has no protocol family, and its nodes sent each other no messages.
     pub are_nodes_silent: bool,
-    /// The writes in the history that test commands wrote.
-    pub command_writes: Kind,
 }
 
 /// The conclusion of the rule.
@@ -48,8 +48,7 @@ pub struct Tested {
 pub fn judge(records: &Records<'_>) -> Tested {
     let Records { manifest, faults, activity, .. } = *records;
     let has_faults = faults.iter().any(FaultEvent::shows_effect);
-    let mut shortfall = Shortfall::of(manifest, activity, has_faults);
-    shortfall.add_command_writes(&records.command_writes);
+    let shortfall = Shortfall::of(manifest, activity, has_faults);
     let mut liveness = liveness::check(manifest, activity, &shortfall);
     let is_rejected =
         |kind: &&Kind| REJECTIONS.iter().any(|error| kind.first_error.ends_with(error));
@@ -84,11 +83,15 @@ impl Records<'_> {
         let counts = Counts { ok, ok_invoked_after_first_effect, faults };
         let mut check = vacuity::check(&counts, self.manifest.scenario.min_ok);
         if let Some(gap) = self.idle_commands() {
-            return Check::new(&check.name, CheckVerdict::Unknown, gap).with_advice(
-                "Commands must use the nodes, which WHITEWATER_NODES lists, and some must succeed \
-                 after the first fault. Try --faults none, then a longer --fault-interval. Only \
-                 --mode lockstep can see a connection to a Unix socket.",
-            );
+            let mut to_do = "Commands must use the nodes, which WHITEWATER_NODES lists.".to_owned();
+            if !self.faults.is_empty() {
+                to_do += " Some must succeed after the first fault: try --faults none, then a longer \
+                          --fault-interval.";
+            }
+            if self.manifest.scenario.mode != Mode::Lockstep {
+                to_do += " Only --mode lockstep sees UDP, and connections to a Unix socket.";
+            }
+            return Check::new(&check.name, CheckVerdict::Unknown, gap).with_advice(&to_do);
         }
         let mut gaps = self.unwritten();
         gaps.extend(self.missing_faults(check.verdict == CheckVerdict::Valid));
@@ -145,6 +148,10 @@ impl Records<'_> {
         let has_worked = results.worked_until > first_fault;
         match results.failures.last() {
             _ if has_worked && self.manifest.internal.nodes_replied != Some(false) => None,
+            _ if results.worked == 0 && results.idle > 0 => Some(format!(
+                "{} exited with 0, but no node sent data to them, other than HTTP 5xx responses",
+                plural(results.idle, "command")
+            )),
             Some(failure) if !has_worked => {
                 Some(format!("no command succeeded under faults: {}", commands::describe(failure)))
             }
@@ -181,11 +188,20 @@ impl Records<'_> {
                 gaps.push(format!("no write of the workload {} succeeded", part.workload));
             }
         }
-        let Kind { before_heal, after_heal, .. } = &self.command_writes;
-        let has_tried = self.command_writes.succeeded() + self.command_writes.failed() > 0;
-        if has_tried && before_heal.ok + after_heal.ok == 0 && self.service().is_some() {
+        let kinds = self.service().into_iter().flat_map(|it| &it.history);
+        let writes = kinds.filter(|(name, _)| may_write(name));
+        let writes = Vec::from_iter(writes.flat_map(|(_, it)| [it.before_heal, it.after_heal]));
+        if writes.iter().all(|it| it.ok == 0) && writes.iter().any(|it| it.observed + it.failed > 0)
+        {
             gaps.push("no write in the commands' history succeeded".to_owned());
         }
+        let always_failed = self.activity.kinds.iter().filter(|kind| {
+            self.service().is_some_and(|it| it.always_failed.contains(&kind.name))
+                && kind.failed() >= FAILURES_NAMED
+        });
+        gaps.extend(always_failed.map(|it| {
+            format!("all {} invocations of {} failed ({})", it.failed(), it.name, it.last_error)
+        }));
         let to_do =
             "The history has the error of each operation, and `whitewater logs` the nodes' output.";
         gaps.into_iter().map(|why| (why, Some(to_do))).collect()
@@ -219,6 +235,10 @@ impl Records<'_> {
         limits.extend(
             idle.map(|it| format!("{}, which never succeeded ({})", it.name, it.last_error)),
         );
+        if has_commands && service.history.is_empty() {
+            limits
+                .push("whether the nodes accepted writes (the commands record no history)".into());
+        }
         limits.extend(shortfall.untried.iter().map(|it| format!("{it} after the last heal")));
         limits.extend(service.blind_spots.iter().map(|it| match it {
             BlindSpot::SharedLinks => "whether the commands reached the nodes".to_owned(),
@@ -237,7 +257,7 @@ mod tests {
     use results::FaultOp;
 
     use super::*;
-    use crate::judge::run::activity::Outcomes;
+    use crate::manifest::Outcomes;
 
     fn kind(name: &str, ok: u64, observed: u64, failed: u64) -> Kind {
         let before_heal = Outcomes { ok, observed, failed };
@@ -263,7 +283,6 @@ mod tests {
                 activity,
                 history,
                 are_nodes_silent: false,
-                command_writes: Kind::default(),
             })
         })
     }

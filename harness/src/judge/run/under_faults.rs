@@ -16,6 +16,8 @@ use crate::manifest::Manifest;
 /// A success is required only if faults span at least this long. Drawn faults may keep even a
 /// correct system unavailable for a shorter span.
 const SPAN_MIN: Duration = Duration::from_secs(10);
+/// A shorter span counts if it has this many effective faults.
+const FAULTS_MIN: usize = 10;
 
 /// The id of each scripted fault, in the order of the scenario.
 pub fn scripted_ids(scenario: &Settings) -> impl Iterator<Item = u64> {
@@ -35,7 +37,10 @@ pub fn times(manifest: &Manifest, faults: &[FaultEvent]) -> Option<FaultTimes> {
 pub fn starved(manifest: &Manifest, faults: &[FaultEvent], ok: u64) -> Option<String> {
     let (from_ns, to_ns) = drawn_span(manifest, faults)?;
     let length = Duration::from_millis(to_ns.saturating_sub(from_ns) / 1_000_000);
-    (ok == 0 && length >= SPAN_MIN).then(|| {
+    let effective =
+        BTreeSet::from_iter(faults.iter().filter(|it| it.shows_effect()).map(|it| it.id));
+    let has_many = manifest.internal.service.is_some() && effective.len() >= FAULTS_MIN;
+    (ok == 0 && (length >= SPAN_MIN || has_many)).then(|| {
         format!(
             "no operation succeeded in the {} between the first effective fault and the last heal",
             Span(length)

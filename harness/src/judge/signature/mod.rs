@@ -23,6 +23,7 @@ use serde_json::{Value as Json, json};
 
 use super::run::assertions::ASSERTIONS;
 use super::run::commands::COMMANDS;
+use super::run::liveness::WERE_ALL_RUNNING;
 use super::run::replicas::{self, REPLICAS};
 use super::run::run_checks::{LOG_ALARMS, UNEXPECTED_EXIT};
 use super::{AVAILABILITY, CheckerChoice, LIVENESS, REGRESSION};
@@ -110,13 +111,14 @@ pub fn findings(verdict: &RunVerdict) -> Vec<Finding<'_>> {
 }
 
 /// The distinct failures of a verdict, the most specific first. Consequences are omitted: implied
-/// checks, and a lack of progress in a run with a crash.
+/// checks, and a lack of progress in a run with a crash, unless every node was running again.
 pub fn causes(verdict: &RunVerdict) -> Vec<Finding<'_>> {
     let mut all = findings(verdict);
     let has_exited = all.iter().any(|it| it.check.name == UNEXPECTED_EXIT);
     let mut seen = std::collections::BTreeSet::new();
     all.retain(|Finding { signature, check }| {
-        let is_consequence = check.is_implied() || has_exited && signature.is_about_progress();
+        let is_explained = has_exited && check.evidence[WERE_ALL_RUNNING] != true;
+        let is_consequence = check.is_implied() || is_explained && signature.is_about_progress();
         !is_consequence && seen.insert(signature.clone())
     });
     all.sort_by_cached_key(|it| it.signature.rank());

@@ -16,6 +16,7 @@ use tracer::{
 };
 
 use super::client::{Asked, ClientProgram};
+use super::command_traffic::CommandConnection;
 use super::limits;
 use super::pipes::Stdio;
 use super::segment::{Hosts, Segment, Wire};
@@ -48,7 +49,6 @@ use crate::net::{
 };
 use crate::net::{Protocol, netns};
 use crate::observe::{Decoded, Direction, Settings};
-use crate::programs::runner::Owner;
 
 /// A node's place in the machine.
 pub(super) struct Node {
@@ -120,8 +120,7 @@ pub struct Traced {
     pub(super) machine: Machine,
     /// Holds each host's `/tmp`. It is dropped after the machine.
     _roots: Scratch,
-    /// The owners of the open connections from the test commands' host.
-    pub(super) owners: BTreeMap<ConnectionId, Owner>,
+    pub(super) command_connections: BTreeMap<ConnectionId, CommandConnection>,
     /// Absent for stdio nodes.
     pub(super) client: Option<ClientProgram>,
     pub(super) stdio: Option<Stdio>,
@@ -256,7 +255,7 @@ impl Traced {
             evidence: BTreeMap::new(),
             wires: BTreeMap::new(),
             half_open: BTreeMap::new(),
-            owners: BTreeMap::new(),
+            command_connections: BTreeMap::new(),
             tap: Tap::new(&launcher.system, launcher.nodes.clone(), harness.clone()),
             harness,
             sightings,
@@ -516,7 +515,7 @@ impl Traced {
             self.sim.records.digest.add_number(Part::Messages, number);
         }
         self.record_payload(from, &datagram.bytes);
-        self.report_traffic((from, to), None);
+        self.report_traffic((from, to), None, None);
         let (mut arrivals, bytes) = (Vec::new(), datagram.bytes.len());
         let ends = (from as Endpoint, to as Endpoint);
         self.datagrams.send(self.sim.now, ends.0, ends.1, bytes, datagram, &mut arrivals);
