@@ -467,7 +467,7 @@ mod tests {
     }
 
     #[test]
-    fn failing_commands_blame_only_nodes_that_stay_silent_for_longer_than_a_start() {
+    fn failing_commands_blame_only_ports_that_stay_closed_for_longer_than_a_start() {
         use CheckVerdict::{Unknown, Valid, Violation};
         let verdict = |start_s: u64, change: fn(&mut Service)| {
             let mut manifest =
@@ -486,10 +486,10 @@ mod tests {
         assert_eq!(verdict(1, |it| _ = served(it)), Valid);
         assert_eq!(verdict(1, |_| {}), Unknown);
         assert_eq!(
-            [1, 16].map(|start_s| verdict(start_s, |it| it.is_unanswered = true)),
+            [1, 16].map(|start_s| verdict(start_s, |it| it.closed.push("n1".into()))),
             [Violation, Unknown]
         );
-        assert_eq!(verdict(1, |it| it.closed.push("n1".into())), Violation);
+        assert_eq!(verdict(1, |it| it.is_unanswered = true), Unknown);
         assert_eq!(verdict(1, |it| served(it).closed.push("n1".into())), Unknown);
         assert_eq!(verdict(1, |it| served(it).is_late = true), Unknown);
     }
