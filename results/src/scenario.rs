@@ -102,6 +102,18 @@ macro_rules! scenario_keys {
                 }
             }
 
+            /// The names of the keys that are set.
+            pub fn keys(&self) -> Vec<&'static str> {
+                let all = [
+                    $((stringify!($key), self.$key.is_some()),)*
+                    $((stringify!($optional), is_set(&self.$optional)),)*
+                    ("timing", is_set(&self.timing)),
+                    ("options", is_set(&self.options)),
+                    ("env", is_set(&self.env)),
+                ];
+                all.into_iter().filter_map(|(key, is_set)| is_set.then_some(key)).collect()
+            }
+
             fn fill_in(self) -> Settings {
                 Settings {
                     $($key: self.$key.unwrap_or_else(|| $default),)*

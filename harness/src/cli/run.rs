@@ -56,7 +56,7 @@ pub struct Arguments {
     #[arg(long, value_name = "DIR", default_value = DEFAULT_DIR, hide = true)]
     corpus_dir: PathBuf,
 
-    /// Show all checks, including passed and skipped ones.
+    /// Show all checks, including passed and skipped ones, and the source of each default.
     #[arg(long, short, help_heading = "Verdict")]
     verbose: bool,
     /// Parent directory for run directories.
@@ -103,8 +103,12 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
 
 fn run_scenario(arguments: &Arguments, file: Option<&Path>) -> anyhow::Result<u8> {
     let file = file.map(PartialSettings::read).transpose().map_err(usage)?.unwrap_or_default();
-    let scenario =
-        crate::run::resolve(file.overlaid_by(arguments.flags.scenario())).map_err(usage)?;
+    let given = file.overlaid_by(arguments.flags.scenario());
+    let resolution = crate::run::resolve_with_origins(given).map_err(usage)?;
+    if arguments.verbose {
+        resolution.explain().iter().for_each(|line| output::print_note(line));
+    }
+    let scenario = resolution.settings;
     let seeds = match (&arguments.seed, scenario.seed) {
         (Some(seeds), _) => seeds.0.clone(),
         (None, Some(seed)) => seed..seed.saturating_add(1),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use protocol::launch::Timing;
-use results::{Settings, Span};
+use results::{PartialSettings, Settings, Span};
 
 use super::Prepared;
 use crate::judge::ELECTIONS_MIN;
@@ -30,16 +30,11 @@ fn terms(scenario: &Settings, system: &System, timing: Timing) -> Option<Terms> 
 }
 
 /// Raises `op_timeout` and `time_limit`, except where the user gave them.
-pub(super) fn raise_defaults(
-    run: &mut Settings,
-    system: &System,
-    op_timeout: Option<Span>,
-    time_limit: Option<Span>,
-) {
-    if run.availability == Some(true) && op_timeout.is_none() {
+pub(super) fn raise_defaults(run: &mut Settings, system: &System, given: &PartialSettings) {
+    if run.availability == Some(true) && given.op_timeout.is_none() {
         run.op_timeout.0 = run.op_timeout.0.max(OP_TIMEOUT_MIN);
     }
-    if time_limit.is_none()
+    if given.time_limit.is_none()
         && let Some(terms) = terms(run, system, system.real_timing(run.timing, None))
     {
         let (pause, lasts) = terms.episode(run.fault_interval.0, run.fault_duration.0);

@@ -2,6 +2,7 @@
 
 mod availability;
 mod byzantine;
+mod defaults;
 mod drive;
 mod faults;
 mod gst;
@@ -18,8 +19,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use results::manifest::RunOutcome;
-use results::scenario::{Mode, Overrides};
-use results::{HarnessFailure, PartialSettings, RunDir, RunVerdict, Settings, Span};
+use results::{HarnessFailure, RunDir, RunVerdict};
 use tokio::sync::mpsc;
 
 use crate::coordinator::event::Ending;
@@ -30,8 +30,8 @@ use crate::host::{logging, machine};
 use crate::judge::{self, JudgeError};
 use crate::manifest::Manifest;
 pub use crate::system::Backend;
-use crate::system::System;
-use crate::system::test_commands::{self, TestCommands};
+pub use defaults::{make_absolute, resolve, resolve_standalone};
+pub(crate) use defaults::{resolve_for_search, resolve_with_origins};
 pub use drive::{FileStamps, begins_ns};
 pub(crate) use hooks::Hooks;
 pub use prepared::Prepared;
@@ -62,156 +62,6 @@ impl From<SetupError> for UsageError {
             SetupError::Usage(error) => error,
         }
     }
-}
-
-/// Fills in what a scenario leaves open: with what its system file says, and the mode where it offers but one.
-///
-/// # Errors
-/// [`results::Error::Setting`] names the first key whose value makes no sense.
-pub fn resolve(scenario: PartialSettings) -> Result<Settings, results::Error> {
-    resolve_with(scenario, |system| system)
-}
-
-/// [`resolve`] with the system's `search_defaults`. These suit only a lockstep search with the system's own
-/// workload: scripts and users' programs may name nodes, and other checks depend on the pace of faults.
-pub(crate) fn resolve_for_search(scenario: PartialSettings) -> Result<Settings, results::Error> {
-    let plain = resolve(scenario.clone())?;
-    let is_scripted = !(plain.fault.is_empty() && plain.op.is_empty() && plain.branch.is_empty());
-    let is_special = scenario.workload.is_some()
-        || scenario.byzantine.is_some()
-        || plain.upgrade_to.is_some()
-        || plain.availability == Some(true);
-    if plain.mode != Mode::Lockstep || is_scripted || is_special {
-        return Ok(plain);
-    }
-    resolve_with(scenario, System::for_search)
-}
-
-fn resolve_with(
-    scenario: PartialSettings,
-    adapt: fn(System) -> System,
-) -> Result<Settings, results::Error> {
-    let mut scenario = scenario.without_reserved_options()?;
-    let gst = gst::Request::take(&mut scenario);
-    let name = scenario.system.clone().unwrap_or_else(|| Settings::default().system);
-    // What is wrong with the system is reported when it is prepared.
-    let system = System::load(&name).ok().map(adapt);
-    let PartialSettings { op_timeout, time_limit, .. } = scenario;
-    let defaults = system.as_ref().and_then(|system| system.scenario(&name));
-    let has_commands = system.as_ref().is_some_and(|it| it.commands.is_some());
-    let defaults = with_commands(defaults, scenario.workload.as_deref(), has_commands);
-    let mut scenario = match defaults {
-        Some(mut defaults) => {
-            defaults.workload =
-                defaults.workload.and_then(|it| workloads::for_script(it, &scenario.op));
-            completed(scenario, defaults.without_reserved_options()?)
-        }
-        None => scenario,
-    };
-    if system
-        .as_ref()
-        .zip(scenario.mode)
-        .is_some_and(|(it, mode)| it.backend(mode) == Backend::TracedStdio)
-    {
-        let defaults = maelstrom::traced_defaults(&scenario);
-        scenario = completed(scenario, defaults);
-    }
-    let only = || system.as_ref()?.only_mode();
-    let calm = || workloads::rate(scenario.workload.as_deref()?);
-    let (mode, rate) = (scenario.mode.or_else(only), scenario.rate.or_else(calm));
-    (scenario.mode, scenario.rate) = (mode, rate);
-    make_absolute(&mut scenario.binary, &mut scenario.upgrade_to);
-    let given = scenario.clone();
-    let mut resolved = match system
-        .as_ref()
-        .is_some_and(|system| system.backend(mode.unwrap_or(Mode::Tcp)).is_traced())
-    {
-        true => {
-            let rate = rate.or_else(|| workloads::traced_rate(scenario.workload.as_deref()?));
-            completed(update!(PartialSettings { rate, ..scenario }), traced_defaults()).resolve()
-        }
-        false => scenario.resolve(),
-    }?;
-    if let Some(system) = system {
-        system.scale_pace(&given, &mut resolved);
-        if let Some(promised) = system.promises.confirmation() {
-            let (interval, duration) = crate::nemesis::episodes::default_pace(promised);
-            resolved.fault_interval = given.fault_interval.unwrap_or(Span(interval));
-            resolved.fault_duration = given.fault_duration.unwrap_or(Span(duration));
-            let enough = Span(resolved.recovery_limit.0.max(promised.time()));
-            resolved.recovery_limit = given.recovery_limit.unwrap_or(enough);
-        }
-        availability::raise_defaults(&mut resolved, &system, op_timeout, time_limit);
-    }
-    gst.apply(&mut resolved)?;
-    Ok(resolved)
-}
-
-/// [`resolve`] without the defaults of the system file, so that a regression test keeps its meaning
-/// when they change.
-///
-/// # Errors
-/// As for [`resolve`].
-pub fn resolve_standalone(scenario: PartialSettings) -> Result<Settings, results::Error> {
-    let mut scenario = scenario.without_reserved_options()?;
-    let gst = gst::Request::take(&mut scenario).if_given();
-    make_absolute(&mut scenario.binary, &mut scenario.upgrade_to);
-    let mut resolved = scenario.resolve()?;
-    gst.map_or(Ok(()), |gst| gst.apply(&mut resolved))?;
-    Ok(resolved)
-}
-
-/// Makes these keys' paths absolute: nodes and replays have other working directories.
-pub fn make_absolute(binary: &mut Option<String>, upgrade_to: &mut Option<String>) {
-    for path in binary.iter_mut().chain(upgrade_to.iter_mut().filter(|it| Overrides::is_path(it))) {
-        if let Ok(absolute) = std::path::absolute(&path) {
-            *path = absolute.display().to_string();
-        }
-    }
-}
-
-/// The scenario, with these defaults for what it leaves open.
-fn completed(scenario: PartialSettings, defaults: PartialSettings) -> PartialSettings {
-    update!(PartialSettings {
-        fault: scenario.fault.clone(),
-        op: scenario.op.clone(),
-        expect: scenario.expect.clone(),
-        mark: scenario.mark,
-        ..defaults.overlaid_by(scenario)
-    })
-}
-
-/// Adds the defaults of test commands to those of a system file. An invocation costs far more than a
-/// request, so they replace the load of a file that has no commands.
-fn with_commands(
-    own: Option<PartialSettings>,
-    workload: Option<&str>,
-    has_commands: bool,
-) -> Option<PartialSettings> {
-    let workload = workload.or(own.as_ref().and_then(|it| it.workload.as_deref()));
-    if !workload.map_or(has_commands, TestCommands::is_workload) {
-        return own;
-    }
-    let workload = Some(workload.unwrap_or(test_commands::WORKLOAD).to_owned());
-    let mut load = update!(PartialSettings { workload, ..PartialSettings::default() });
-    (load.clients, load.rate, load.min_ok) = (Some(4), Some(4.0), Some(1));
-    let own = own.unwrap_or_default();
-    Some(if has_commands { completed(own, load) } else { completed(load, own) })
-}
-
-/// What scenarios in lockstep leave open for products: they take seconds to start and to elect a leader, and a request
-/// costs them far more than a node of ours.
-fn traced_defaults() -> PartialSettings {
-    let span = |ms| Some(Span(Duration::from_millis(ms)));
-    update!(PartialSettings {
-        clients: Some(6),
-        op_timeout: span(1_000),
-        rate: Some(10.0),
-        fault_interval: span(800),
-        fault_duration: span(800),
-        time_limit: span(20_000),
-        ..PartialSettings::default()
-    })
 }
 
 /// What came of a run.
@@ -480,67 +330,6 @@ mod tests {
         assert_eq!(differing([Valid, Unknown], [Valid, Unknown]), None);
         assert_eq!(differing([Valid, Valid], [Valid, Unknown]).unwrap(), "own, the verdict");
         assert_eq!(differing([Violation, Valid], [Violation, Violation]).unwrap(), "own");
-    }
-
-    #[test]
-    fn the_only_mode_of_a_system_need_not_be_said() {
-        let dir = tempfile::tempdir().unwrap();
-        let mode = |modes: &str, said: Option<Mode>| {
-            let path = dir.path().join("system.toml");
-            let model = "family = \"raft\"\ndurable = true\nretry_safe = true\n\
-                         peer_delivery = \"fifo\"";
-            let text =
-                format!("name = \"x\"\ncommand = [\"x\"]\nmodes = {modes}\n[model]\n{model}\n");
-            std::fs::write(&path, text).unwrap();
-            let system = Some(path.display().to_string());
-            resolve(update!(PartialSettings { system, mode: said, ..PartialSettings::default() }))
-                .unwrap()
-        };
-        assert_eq!(mode("[\"stdio\"]", None).mode, Mode::Stdio);
-        let lockstep = mode("[\"lockstep\"]", None);
-        assert_eq!(lockstep.time_limit, Settings::of_mode(Mode::Lockstep).time_limit);
-        assert_eq!(mode("[\"stdio\", \"lockstep\"]", None).mode, Mode::Tcp);
-        // It is refused later, with what there is.
-        assert_eq!(mode("[\"stdio\"]", Some(Mode::Tcp)).mode, Mode::Tcp);
-    }
-
-    #[test]
-    fn search_defaults_apply_only_to_a_plain_search_in_lockstep() {
-        let read = |text: &str| -> PartialSettings {
-            let text = format!("system = 'etcd'\n{text}");
-            results::scenario::parse_toml(&text, std::path::Path::new("")).unwrap()
-        };
-        let nodes = |text: &str| resolve_for_search(read(text)).unwrap().nodes;
-        assert_eq!(resolve(read("mode = 'lockstep'")).unwrap().nodes, 5);
-        assert_eq!(nodes("mode = 'lockstep'"), 3);
-        assert_eq!(nodes("mode = 'lockstep'\nnodes = 7"), 7);
-        assert_eq!(nodes("mode = 'tcp'"), 5);
-        for own in [
-            "workload = './load.sh'",
-            "availability = true",
-            "upgrade_to = '3.7.5'",
-            "byzantine = ['n5']",
-            "gst = '2s'",
-            "fault = [{ kind = 'kill-one', targets = ['n5'] }]",
-        ] {
-            assert_eq!(nodes(&format!("mode = 'lockstep'\n{own}")), 5, "{own}");
-        }
-        // `run` repeats a failure from the scenario that the soak has written.
-        let searched = resolve_for_search(read("mode = 'lockstep'")).unwrap();
-        let written = searched.to_toml_for(&[], &resolve);
-        let written = results::scenario::parse_toml(&written, std::path::Path::new("")).unwrap();
-        assert_eq!(resolve(written).unwrap(), searched);
-    }
-
-    #[test]
-    fn a_written_scenario_keeps_values_that_only_its_system_would_change() {
-        let given = "system = \"pbft\"\nmode = \"tcp\"\nnodes = 5\nrate = inf\n";
-        let read = |text: &str| {
-            resolve(results::scenario::parse_toml(text, std::path::Path::new("")).unwrap()).unwrap()
-        };
-        let scenario = read(given);
-        assert_ne!(read(&scenario.to_toml(&[])), scenario);
-        assert_eq!(read(&scenario.to_toml_for(&[], &resolve)), scenario);
     }
 
     #[test]
