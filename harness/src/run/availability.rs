@@ -11,7 +11,7 @@ use crate::nemesis::availability::{OP_TIMEOUT_MIN, Terms, typical_impact};
 use crate::nemesis::{FaultKind, Need};
 use crate::system::{System, model};
 
-/// The stall limit in operation timeouts: a request to a minority node blocks its client for two.
+/// The outage limit in operation timeouts: a request to a minority node blocks its client for two.
 const OP_TIMEOUTS: u32 = 6;
 /// Consecutive faults in a run of the default length.
 const EPISODES: u32 = 3;
@@ -46,8 +46,8 @@ pub(super) fn raise_defaults(run: &mut Settings, system: &System, given: &Partia
 impl Prepared {
     /// The terms of the run with this seed, if the scenario has `availability`.
     pub(super) fn availability(&self, seed: u64) -> Option<Terms> {
-        let terms = terms(&self.scenario, &self.system, self.timing())?;
-        let promise = self.system.promises.partial_partitions.as_ref();
+        let terms = terms(&self.scenario, &self.built.system, self.timing())?;
+        let promise = self.built.system.promises.partial_partitions.as_ref();
         let partial_partitions = promise.is_some_and(|it| it.holds_with(&self.options(seed)));
         let (nodes, cast) = (self.nodes(), self.byzantine(seed));
         let byzantine = (0..nodes.len()).filter(|at| cast.contains(&nodes[*at])).map(|at| 1 << at);
@@ -59,15 +59,16 @@ impl Prepared {
         })
     }
 
-    /// With `availability`, `all` selects the kinds under which progress is demanded, and a group
-    /// those that the system tolerates.
+    /// The kinds to draw from. With `availability`, `all` selects only kinds under which progress is
+    /// required, and a group only kinds that the system tolerates.
     pub(super) fn tolerated_kinds(&self, seed: u64) -> Vec<&'static FaultKind> {
         let mut kinds = self.kinds(seed);
         let Some(terms) = self.availability(seed) else { return kinds };
-        // A fault on a Byzantine node takes no more of the tolerance, so admission decides.
+        // A fault on a Byzantine node uses no further tolerance, so Byzantine nodes are ignored here
+        // and checked when a fault is admitted.
         let terms = Terms { byzantine: 0, twins: 0, ..terms };
-        let nodes = self.system.nodes(self.scenario.nodes);
-        let quorum = model::byzantine_quorum(self.system.family(), nodes.len());
+        let nodes = self.built.system.nodes(self.scenario.nodes);
+        let quorum = model::byzantine_quorum(self.built.system.family(), nodes.len());
         kinds.retain(|kind| {
             let by_group = self.scenario.faults.iter().any(|name| name == kind.group_name());
             self.is_named(kind)

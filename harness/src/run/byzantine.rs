@@ -46,7 +46,7 @@ impl Quota {
     /// The quota of a scenario with these drawn faults.
     ///
     /// # Errors
-    /// A sentence for the user.
+    /// `byzantine` does not suit the faults or the cluster.
     pub fn new(
         scenario: &Settings,
         system: &System,
@@ -141,18 +141,18 @@ impl Quota {
 impl Prepared {
     /// The members, then the twins.
     pub(super) fn nodes(&self) -> Vec<NodeId> {
-        self.quota.nodes(&self.scenario, &self.system)
+        self.faults.quota.nodes(&self.scenario, &self.built.system)
     }
 
     /// The Byzantine nodes of the run with this seed.
     pub(super) fn byzantine(&self, seed: u64) -> Byzantine {
         let mut originals = self.nodes();
         let twins = originals.split_off(self.scenario.nodes as usize);
-        let mut chosen = self.quota.named.clone();
+        let mut chosen = self.faults.quota.named.clone();
         if chosen.is_empty() {
             chosen.clone_from(&originals);
             Stream::new(seed, "byzantine").at(0).shuffle(&mut chosen);
-            chosen.truncate(self.quota.count as usize);
+            chosen.truncate(self.faults.quota.count as usize);
         }
         originals.retain(|node| chosen.contains(node));
         Byzantine { originals, twins }
@@ -175,18 +175,22 @@ impl Prepared {
     /// The correct nodes that serve clients.
     pub(super) fn client_nodes(&self, seed: u64) -> Vec<NodeId> {
         let byzantine = self.byzantine(seed);
-        let mut nodes = self.system.client_nodes(&self.system.nodes(self.scenario.nodes));
+        let mut nodes =
+            self.built.system.client_nodes(&self.built.system.nodes(self.scenario.nodes));
         nodes.retain(|node| !byzantine.contains(node));
         nodes
     }
 
     /// A warning if named Byzantine nodes have no means to deviate.
     pub(super) fn idle_byzantine(&self) -> Option<String> {
-        let mut kinds = self.faults.iter().chain(self.script.iter().map(|(_, kind)| kind));
-        (self.quota.count > 0 && !self.quota.has_twins && !kinds.any(|kind| is_byzantine(kind)))
-            .then(|| {
-                "the Byzantine nodes follow the protocol: no fault twins or lie is selected".into()
-            })
+        let mut kinds =
+            self.faults.chosen.iter().chain(self.faults.script.iter().map(|(_, kind)| kind));
+        (self.faults.quota.count > 0
+            && !self.faults.quota.has_twins
+            && !kinds.any(|kind| is_byzantine(kind)))
+        .then(|| {
+            "the Byzantine nodes follow the protocol: no fault twins or lie is selected".into()
+        })
     }
 }
 

@@ -1,4 +1,4 @@
-//! Which faults and operations a scenario asks for, and whether they are fair to its system.
+//! Selects a scenario's faults and scripted operations, and checks them against the system's model.
 
 use std::collections::BTreeMap;
 
@@ -25,11 +25,11 @@ use crate::system::{Options, System, model};
 pub struct Faults {
     /// Kinds to draw from.
     pub chosen: Vec<&'static FaultKind>,
-    /// Faults spelt out.
+    /// The scripted faults.
     pub script: Vec<(ScriptedFault, &'static FaultKind)>,
-    /// Promises of the system that they go beyond.
+    /// The promises that these faults rely on and the system does not make.
     pub outside: Vec<String>,
-    /// Faults that were asked for by group and are not fair to the system, and why.
+    /// The faults of the requested groups that are outside the system's model, each with the reason.
     pub left_out: Vec<String>,
     pub quota: Quota,
 }
@@ -37,21 +37,20 @@ pub struct Faults {
 impl Prepared {
     /// The promises that the scenario's faults rely on and the system does not make.
     pub(crate) fn outside_model(&self) -> &[String] {
-        &self.outside_model
+        &self.faults.outside
     }
 
     /// The scripted triggers that cannot fire.
     pub(crate) fn unsupported_triggers(&self) -> Vec<String> {
-        unsupported_triggers(&self.scenario, &self.system, self.describe.as_ref())
+        unsupported_triggers(&self.scenario, &self.built.system, self.built.describe.as_ref())
     }
 }
 
-/// The faults of a run, and which promises of the system they go beyond. Groups stay inside the
-/// promises and what mode and nodes offer; a fault asked for by its own name is injected all the
-/// same, if it can be.
+/// Selects the faults of a scenario. A group yields only the kinds that the system promises to
+/// tolerate and the backend supports. A kind that is named itself is selected whenever it is supported.
 ///
 /// # Errors
-/// A sentence for the user.
+/// A fault is unknown, invalid or unsupported.
 pub fn choose(
     scenario: &Settings,
     system: &System,
@@ -162,7 +161,7 @@ pub fn is_unrequested(kind: &FaultKind, scenario: &Settings, system: &System) ->
     is_opt_in(kind) && !is_listed(kind, system) && !scenario.faults.iter().any(requests)
 }
 
-/// The faults spelt out, each with its kind; what is wrong with one is said before anything runs.
+/// Validates the scripted faults, and pairs each with its kind.
 fn script(
     scenario: &Settings,
     system: &System,
@@ -446,8 +445,7 @@ fn clocks_are_asked_for(scenario: &Settings) -> bool {
         || scenario.fault.iter().any(|script| is_clock(&script.kind))
 }
 
-/// How far each kind of clock fault may set clocks off. One that was asked for by its own name goes as
-/// far as it gets.
+/// The maximum clock error of each kind of clock fault. A kind that `faults` names has no maximum.
 pub fn clock_errors_max(scenario: &Settings, system: &System) -> BTreeMap<&'static str, Nanos> {
     let Some(bound) = system.model.clock_bound else { return BTreeMap::new() };
     let kinds = nemesis::all().into_iter();
@@ -498,14 +496,14 @@ fn key_of(assumption: Assumption, mode: Mode, system: &System) -> &'static str {
     let is_about_messages =
         matches!(assumption, Assumption::LossyPeers | Assumption::RepeatedPeers);
     match is_about_messages && !system.is_lossy(mode) {
-        // Lost messages are borne; a stream of bytes does not say where one ends.
+        // The system tolerates loss, but a byte stream has no message boundaries.
         true if system.model.peer_delivery == PeerDelivery::Lossy => "peer_framing",
         true => "peer_delivery",
         false => assumption.name(),
     }
 }
 
-/// Without whole messages on the wire there is nothing that could be dropped.
+/// Refuses a message fault on a byte stream, which has no messages to drop.
 fn refuse_stream(
     kind: &FaultKind,
     assumption: Assumption,
@@ -525,10 +523,10 @@ fn refuse_stream(
     }
 }
 
-/// The operations spelt out. A user's own workload may have any.
+/// Validates the scripted operations. Those of a custom workload may have any name.
 ///
 /// # Errors
-/// A sentence for the user: a function or a node that does not exist.
+/// An operation or a node does not exist.
 pub fn operations(
     scenario: &Settings,
     has_own: bool,
@@ -579,7 +577,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_stay_inside_what_is_offered_and_promised() {
+    fn groups_select_only_supported_and_promised_faults() {
         let scenario = |mode| update!(Settings { mode, ..Settings::default() });
         let tcp = chosen(&scenario(Mode::Tcp), &system(""));
         assert!(tcp.contains(&"replay-all") && tcp.contains(&"client-links-delay"), "{tcp:?}");
@@ -641,7 +639,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_asked_for_and_not_offered_is_refused() {
+    fn a_named_fault_that_is_unsupported_is_refused() {
         for (faults, expected) in [
             ("damage", "needs protocol-lockstep or traced-lockstep"),
             ("client-links-drop", "unsupported on backend real-time-tcp"),

@@ -9,12 +9,12 @@ use super::Prepared;
 use crate::nemesis::adversary::{Aim, KIND};
 use crate::programs::interned;
 
-/// What the user, as opposed to the system's defaults, said of the asynchronous period.
+/// The user's own settings for the asynchronous period, without any defaults.
 pub(super) struct Request {
     gst: Option<Span>,
     has_faults: bool,
     has_time_limit: bool,
-    /// `adversary` is the only fault, and its pace is open.
+    /// `adversary` is the only fault, and neither its interval nor its duration is given.
     is_alone: bool,
 }
 
@@ -34,7 +34,7 @@ impl Request {
         self.gst.is_some().then_some(self)
     }
 
-    /// Spells the period out as a scripted fault, which replay and shrinking treat like any other.
+    /// Converts the period into a scripted fault, which replay and shrinking treat like any other.
     pub(super) fn apply(self, run: &mut Settings) -> Result<(), Error> {
         let gst = match self.gst {
             Some(gst) => gst,
@@ -71,13 +71,13 @@ impl Request {
 }
 
 impl Prepared {
-    /// What the adversary can know of this system on this backend.
+    /// The adversary's knowledge of this system on this backend.
     pub(super) fn aim(&self) -> Aim {
-        let Some(family) = families::by_name(&self.system.model.family) else {
+        let Some(family) = families::by_name(&self.built.system.model.family) else {
             return Aim::default();
         };
         let can = self.backend().capabilities();
-        let is_framed = can.message_faults && self.system.stream_framing() != Framing::Opaque;
+        let is_framed = can.message_faults && self.built.system.stream_framing() != Framing::Opaque;
         let types = (can.routes_messages || is_framed).then(|| family.deciding.join(" "));
         Aim {
             types: types.and_then(|types| interned(&types)).unwrap_or_default(),

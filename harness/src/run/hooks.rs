@@ -24,6 +24,6 @@ impl Prepared {
 
     /// The system file, the output of `describe`, and the maximum election timeout in milliseconds.
     pub(crate) fn declarations(&self) -> (&System, Option<&Describe>, u64) {
-        (&self.system, self.describe.as_ref(), self.timing().election_timeout_ms_max)
+        (&self.built.system, self.built.describe.as_ref(), self.timing().election_timeout_ms_max)
     }
 }

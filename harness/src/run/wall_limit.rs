@@ -1,8 +1,7 @@
 //! The wall-clock limit of a run.
 //!
-//! Every phase has a limit of its own, but in lockstep those are of virtual time, which stands still
-//! while nodes send each other more and more messages. This one holds whatever happens: the run is
-//! interrupted as by Ctrl-C, and what was recorded is judged.
+//! Each phase has a timeout, but in lockstep it is in virtual time, which does not advance during a
+//! message storm. This limit always expires. The run is then interrupted as by SIGINT, and judged.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,15 +11,15 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-/// Watches over one run.
+/// The timer of one run.
 pub(super) struct WallLimit {
     is_reached: Arc<AtomicBool>,
     task: JoinHandle<()>,
 }
 
 impl WallLimit {
-    /// From now on; must be called within a runtime. The run is to listen to the channel returned,
-    /// which passes `interrupts` on.
+    /// Starts the timer, within a Tokio runtime. The returned channel carries its expiry and
+    /// `interrupts`.
     pub fn start(
         limit: Duration,
         mut interrupts: mpsc::Receiver<()>,
@@ -34,17 +33,16 @@ impl WallLimit {
                 Some(()) = interrupts.recv() => {}
                 () = sleep(limit) => reached.store(true, Ordering::Relaxed),
             }
-            // A run that has ended needs no end.
+            // Sending fails only if the run has ended.
             let _ = sender.send(()).await;
-            // A Ctrl-C while the run comes to its end asks for no more than that. If this channel were
-            // closed, it would be taken to mean the judging.
+            // Absorb further interrupts while the run stops. If this channel were closed, they would
+            // cancel the judge instead.
             while interrupts.recv().await.is_some() {}
         });
         (WallLimit { is_reached, task }, receiver)
     }
 
-    /// The run is over: whether the limit ended it. An interrupt from now on finds that there is
-    /// no run to end.
+    /// Stops the timer and closes the channel of interrupts. Returns whether the limit had expired.
     pub async fn end(mut self) -> bool {
         self.task.abort();
         let _ = (&mut self.task).await;

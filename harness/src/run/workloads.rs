@@ -1,4 +1,4 @@
-//! The workloads that a scenario names: whether the system promises what they rely on, and what judges them.
+//! Selects a scenario's workloads and their checkers, and checks them against the system's promises.
 
 use std::time::Duration;
 
@@ -31,9 +31,9 @@ pub struct Workloads {
 
 #[derive(Clone, Debug)]
 enum Chosen {
-    /// One of ours.
+    /// A built-in workload.
     Known(&'static Entry),
-    /// A user's own.
+    /// A custom workload.
     Own(OwnWorkload),
     /// The system's test commands.
     Commands,
@@ -67,17 +67,17 @@ const CONVERGENCE: Duration = Duration::from_secs(10);
 /// Streams get this long to recover, even with a shorter `recovery_limit`.
 const STREAM_RECOVERY_MIN: Duration = Duration::from_secs(60);
 
-/// Operations a second where copies are compared and no rate is given: each read shows everything, and nodes tell each
-/// other everything.
+/// The default rate of workloads that compare replicas. Each read returns the whole state, and the
+/// nodes exchange all of it.
 const COPIES_RATE: f64 = 100.0;
 
-/// The rate for these workloads, where none is given; `None`: as fast as clients go.
+/// The default rate of these workloads; `None` for a closed loop.
 pub fn rate(names: &str) -> Option<f64> {
     let is_copied = |name: &str| catalogue::named(name.trim()).is_some_and(|entry| entry.is_copied);
     names.split(',').any(is_copied).then_some(COPIES_RATE)
 }
 
-/// Operations a second of `revisioned-kv` under the tracer: enough for each kind to meet each fault.
+/// The rate of `revisioned-kv` under the tracer, at which each kind of operation meets each fault.
 const REVISIONED_TRACED_RATE: f64 = 40.0;
 
 /// The default rate under the tracer, if the workload has its own.
@@ -85,8 +85,8 @@ pub fn traced_rate(name: &str) -> Option<f64> {
     (name.trim() == revisioned::NAME).then_some(REVISIONED_TRACED_RATE)
 }
 
-/// A system's default workload, adapted to a script. One of register operations needs no `workload`
-/// where the default is `revisioned-kv`, nor does one of set operations where it is `stream`.
+/// Adapts a system's default workload to a script, so that the script needs no `workload`. Register
+/// operations override `revisioned-kv`, and set operations override `stream`.
 pub fn for_script(default: String, script: &[ScriptedOp]) -> Option<String> {
     let uses_only = |names: &[&str]| script.iter().all(|op| names.contains(&&*op.f));
     match &*default {
@@ -99,10 +99,10 @@ pub fn for_script(default: String, script: &[ScriptedOp]) -> Option<String> {
 }
 
 impl Workloads {
-    /// Those that the scenario names, with commas between them.
+    /// The workloads in the scenario's comma-separated list.
     ///
     /// # Errors
-    /// A sentence for the user.
+    /// A workload is unknown, or does not suit the system or the scenario.
     pub fn new(scenario: &Settings, system: &System) -> Result<Workloads, UsageError> {
         let mut all: Vec<Chosen> = Vec::new();
         if let Some(commands) = &system.commands {
@@ -158,15 +158,15 @@ impl Workloads {
         Ok(Workloads { all, promises, is_durable: system.model.durable })
     }
 
-    /// Whether one is a user's own, so that operations may have any name.
+    /// Whether a workload is custom, so that operations may have any name.
     pub fn has_own(&self) -> bool {
         self.all.iter().any(|chosen| matches!(chosen, Chosen::Own(_)))
     }
 
-    /// At their beginning.
+    /// Starts their generators.
     ///
     /// # Errors
-    /// A program of a user's cannot be started.
+    /// A custom generator cannot be started.
     pub fn begin(
         &self,
         settings: &workloads::Settings,
@@ -192,10 +192,10 @@ impl Workloads {
         Ok(Generators::new(parts))
     }
 
-    /// Has users' programs judge the histories that are theirs, and notes what they say.
+    /// Runs the checkers of the custom workloads, and records their results in the manifest.
     ///
     /// # Errors
-    /// The history cannot be read, or the answers cannot be noted.
+    /// The history cannot be read, or the manifest cannot be written.
     pub fn ask_checkers(&self, run: &RunDir, limit: Duration) -> Result<(), results::Error> {
         let owns = |chosen: &Chosen| matches!(chosen, Chosen::Own(own) if !own.checker.is_empty());
         if !self.all.iter().any(owns) {
@@ -232,7 +232,7 @@ impl Workloads {
         self.durable_within(recovery_limit).max(of_streams)
     }
 
-    /// How the history of each is judged.
+    /// The model and parameters by which each workload's history is judged.
     pub fn parts(&self, behaviours: &Generators, recovery_limit: Duration) -> Vec<Part> {
         let part = |((name, judged_by), chosen): ((&str, ModelRef), &Chosen)| {
             let WorkloadModel { name: model, init } = recorded(&judged_by);
@@ -293,7 +293,7 @@ fn check_commands(scenario: &Settings) -> Result<(), UsageError> {
     ignored.into_iter().find(|it| it.0).map_or(Ok(()), refuse)
 }
 
-/// A user's own workload.
+/// Loads a custom workload.
 fn own(path: &str) -> Result<OwnWorkload, UsageError> {
     let own = OwnWorkload::load(path).map_err(UsageError)?;
     match &own.model {
@@ -305,7 +305,7 @@ fn own(path: &str) -> Result<OwnWorkload, UsageError> {
     }
 }
 
-/// One of ours, if the system promises what it relies on.
+/// A built-in workload, if the system's promises cover it.
 fn known(name: &str, system: &System) -> Result<&'static Entry, UsageError> {
     let entry = catalogue::named(name).ok_or_else(|| {
         let known: Vec<&str> = CATALOGUE.iter().map(|it| it.description.name).collect();
@@ -326,7 +326,7 @@ fn known(name: &str, system: &System) -> Result<&'static Entry, UsageError> {
     )))
 }
 
-/// What the workload relies on and the system does not promise.
+/// The promise that the workload needs and the system does not make.
 fn lacking(entry: &Entry, promises: &Promises) -> Option<&'static str> {
     match entry.need {
         // Its model has no bounded staleness.
@@ -345,10 +345,10 @@ fn lacking(entry: &Entry, promises: &Promises) -> Option<&'static str> {
     }
 }
 
-/// The model as records have it. A history is judged by this, whatever the workload of a later version
-/// begins with.
+/// The model as the manifest stores it. A stored history is judged from this initial state, even if
+/// a later version changes the workload's.
 pub fn recorded(judged_by: &ModelRef) -> WorkloadModel {
-    // Values are written as JSON; what JSON cannot say stays a text.
+    // A value that JSON cannot represent is stored as a string.
     let as_json = |value: &Value| {
         let text = value.to_string();
         serde_json::from_str(&text).unwrap_or(serde_json::Value::String(text))
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn a_history_is_judged_by_what_the_system_promises() {
+    fn a_history_is_judged_by_the_promises_of_the_system() {
         let judged = |workload: &str, promises: &str| {
             let part = parts(workload, promises).unwrap().remove(0);
             (part.model, part.consistency, part.reads_within.map(|span| span.to_string()))
@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn what_relies_on_more_is_refused_with_what_does_not() {
+    fn a_workload_beyond_the_promises_is_refused_with_alternatives() {
         for (workload, promises, expected) in [
             ("fly", "", "no workload called `fly`"),
             ("register,revisioned-kv", "", "must run alone"),

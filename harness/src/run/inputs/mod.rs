@@ -39,7 +39,8 @@ impl Snapshot {
         self.add_translated(name, prefix, None);
     }
 
-    /// The same for a file that stands for this TOML text, and that includes these files.
+    /// [`Snapshot::add_bundle`] for a file that was translated to TOML, such as a Compose file.
+    /// `translated` has that text and the included files.
     pub fn add_translated(
         &mut self,
         name: &str,

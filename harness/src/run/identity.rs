@@ -1,0 +1,184 @@
+//! Identifies the version of the system, and the files and programs on which its runs depend.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::SystemTime;
+
+use results::manifest::file_digest;
+use results::scenario::Overrides;
+
+use super::Prepared;
+use super::inputs::{self, Digests, Snapshot};
+use crate::programs::OwnWorkload;
+use crate::system;
+
+/// The size and modification time of files; `None` for one that cannot be read.
+pub type FileStamps = Vec<Option<(u64, SystemTime)>>;
+
+/// Avoids reading the files again for each run.
+#[derive(Clone, Default)]
+pub struct Cache {
+    /// The same for all runs of a scenario.
+    programs: OnceLock<BTreeMap<String, String>>,
+    /// Shared by all scenarios of the system.
+    digests: Arc<Mutex<Digests>>,
+    /// By workload, and also shared.
+    snapshots: Arc<Mutex<BTreeMap<String, Arc<Snapshot>>>>,
+}
+
+impl Prepared {
+    /// Identifies the system's version: the one in `describe`, and a digest of the system file and
+    /// of the files that its command names.
+    pub fn system_version(&self) -> String {
+        let digests = self.system_files().into_iter().filter_map(|path| file_digest(&path).ok());
+        let digests: Vec<String> =
+            digests.chain(self.built.system.image_digests().into_values().flatten()).collect();
+        let version = self.built.describe.as_ref().map(|describe| describe.version.as_str());
+        let digest = match digests.as_slice() {
+            [] => None,
+            [only] => Some(only.clone()),
+            several => Some(blake3::hash(several.join(" ").as_bytes()).to_hex().to_string()),
+        };
+        let digest = digest.map(|digest| format!("({})", &digest[..digest.len().min(8)]));
+        version.into_iter().chain(digest.as_deref()).collect::<Vec<_>>().join(" ")
+    }
+
+    /// The stamps of the system's files. Its version is unchanged while they are.
+    pub fn system_stamps(&self) -> FileStamps {
+        self.system_files().iter().map(|path| inputs::stamp(path)).collect()
+    }
+
+    /// The current inputs. Files are read again only after one has changed.
+    pub(crate) fn snapshot(&self) -> Arc<Snapshot> {
+        let mut all = self.built.cache.snapshots.lock().unwrap_or_else(PoisonError::into_inner);
+        let read = || Arc::new(self.read_inputs());
+        let snapshot = all.entry(self.scenario.workload.clone()).or_insert_with(read);
+        if !snapshot.is_current() {
+            *snapshot = read();
+        }
+        Arc::clone(snapshot)
+    }
+
+    fn read_inputs(&self) -> Snapshot {
+        let mut snapshot = Snapshot::default();
+        let (name, _) = system::split_version(self.system_name());
+        if !system::built_in_names().contains(&name) {
+            let compose = self.built.system.compose.as_ref();
+            snapshot.add_translated(
+                name,
+                "{system_dir}/",
+                compose.map(|it| (&*it.text, &*it.files)),
+            );
+            for (name, value) in &self.built.system.variables {
+                let digest = blake3::hash(format!("{value:?}").as_bytes()).to_hex().to_string();
+                snapshot.inputs.programs.insert(format!("variable {name}"), Some(digest));
+            }
+        }
+        snapshot.inputs.programs.extend(self.built.system.image_digests());
+        let mut commands = self.host_commands();
+        commands.extend(self.built.system.client.iter().map(|it| it.command.clone()));
+        if self.scenario.binary.is_none() {
+            // The product behind a wrapper script.
+            commands.extend(
+                [&self.built.system.binary, &self.built.system.builds].map(|it| vec![it.clone()]),
+            );
+        }
+        for name in self.scenario.workload.split(',').map(str::trim) {
+            if OwnWorkload::is_path(name)
+                && let Ok(own) = OwnWorkload::load(name)
+            {
+                snapshot.add_bundle(name, "{dir}/");
+                commands.extend([own.generator, own.checker]);
+            }
+        }
+        if let Some(tests) = &self.built.system.commands {
+            if Path::new(&self.scenario.workload).is_file() {
+                snapshot.add_bundle(&self.scenario.workload, "{dir}/");
+            }
+            commands.extend(
+                tests
+                    .templates
+                    .iter()
+                    .flatten()
+                    .filter(|_| tests.container.is_none())
+                    .map(|it| it.argv.clone()),
+            );
+        }
+        // The manifest's `binaries` covers these.
+        let covered = [std::env::current_exe().ok(), self.binary().map(PathBuf::from)];
+        let names =
+            commands.iter().filter_map(|it| system::fill(it.first()?, &self.built.places).ok());
+        for path in names.map(|name| self.program(&name)).chain(self.system_files()) {
+            if !covered.iter().flatten().any(|it| *it == path) {
+                snapshot.add_program(&path);
+            }
+        }
+        snapshot
+    }
+
+    /// The nodes' commands, unless the digests of images cover them.
+    fn host_commands(&self) -> Vec<Vec<String>> {
+        let are_in_images = self.built.system.has_images()
+            && self.built.system.all_roles().all(|it| it.image.is_some());
+        if are_in_images { Vec::new() } else { self.built.system.node_commands() }
+    }
+
+    fn system_files(&self) -> Vec<PathBuf> {
+        let own = Path::new(self.system_name());
+        let own = own
+            .extension()
+            .is_some_and(|ending| ending == "toml" || system::is_compose(own))
+            .then(|| own.to_owned());
+        let commands = self.host_commands();
+        let parts =
+            commands.iter().flat_map(|it| it.iter().enumerate()).filter_map(|(at, part)| {
+                let part = system::fill(part, &self.built.places).ok()?;
+                // Only the program is searched in PATH.
+                Some(if at == 0 { self.program(&part) } else { part.into() })
+            });
+        let mut files: Vec<PathBuf> = own.into_iter().chain(parts).collect();
+        if let Some(binary) = self.binary().map(PathBuf::from)
+            && !files.contains(&binary)
+        {
+            // It may be a directory, such as one of JAR files.
+            let inside = std::fs::read_dir(&binary).into_iter().flatten().flatten();
+            files.extend(inside.map(|entry| entry.path()).chain([binary]));
+            files.sort();
+        }
+        files.retain(|path| path.is_file());
+        files
+    }
+
+    /// The digests of the harness's and the nodes' executables, by role.
+    pub(super) fn program_digests(&self) -> BTreeMap<String, String> {
+        self.built.cache.programs.get_or_init(|| self.digests()).clone()
+    }
+
+    fn digests(&self) -> BTreeMap<String, String> {
+        let mut programs: Vec<(&str, PathBuf)> = Vec::new();
+        if let Ok(exe) = std::env::current_exe() {
+            programs.push(("whitewater", exe));
+        }
+        let name = self
+            .host_commands()
+            .first()
+            .and_then(|it| system::fill(&it[0], &self.built.places).ok());
+        if let Some(name) = self.scenario.binary.clone().or(name) {
+            programs.push(("node", self.program(&name)));
+        }
+        if let Some(path) = self.scenario.upgrade_to.clone().filter(|it| Overrides::is_path(it)) {
+            programs.push(("upgrade", path.into()));
+        }
+        let mut digests = self.built.cache.digests.lock().unwrap_or_else(PoisonError::into_inner);
+        programs
+            .into_iter()
+            .filter_map(|(role, path)| Some((role.to_owned(), digests.of(&path)?)))
+            .collect()
+    }
+
+    /// Resolves a program's name as a shell would.
+    fn program(&self, name: &str) -> PathBuf {
+        self.built.system.find_program(name, &self.built.places).unwrap_or_else(|| name.into())
+    }
+}

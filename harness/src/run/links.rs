@@ -1,0 +1,40 @@
+//! Creates run directories, and decides to which of them `latest` links.
+
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
+
+use results::RunDir;
+
+use super::UsageError;
+use crate::host::machine;
+
+#[derive(Default)]
+pub struct Links {
+    pub is_first_only: bool,
+    /// The id of the newest run that was linked.
+    linked: Mutex<Option<String>>,
+}
+
+impl Links {
+    /// Links no run.
+    pub fn none() -> Links {
+        Links { is_first_only: true, linked: Mutex::new(Some(String::new())) }
+    }
+
+    pub fn linked(&self) -> Option<String> {
+        self.linked.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub fn create_run_dir(&self, out: &Path, unix_ms: u64) -> Result<RunDir, UsageError> {
+        let failed = |error| UsageError(format!("cannot create a run directory: {error}"));
+        let random = || machine::entropy() as u32;
+        let mut linked = self.linked.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.is_first_only && linked.is_some() {
+            drop(linked);
+            return RunDir::create_unlinked(out, unix_ms, random).map_err(failed);
+        }
+        let run = RunDir::create(out, unix_ms, random).map_err(failed)?;
+        *linked = Some(run.id().to_owned());
+        Ok(run)
+    }
+}
