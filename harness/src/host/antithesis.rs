@@ -6,7 +6,7 @@ use std::path::Path;
 use results::Error;
 use results::assertions::sdk_files;
 
-/// Creates the files in `dir`, which the program sees as `seen_as`, and names them in `env`.
+/// Creates the files in `dir`, and puts their paths in `env`. The program sees `dir` at `seen_as`.
 pub fn prepare(
     dir: &Path,
     seen_as: &Path,

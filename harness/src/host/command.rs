@@ -1,4 +1,4 @@
-//! Runs programs that belong to a run and are no nodes: commands of system files, workloads, checkers.
+//! Runs auxiliary commands with a timeout, such as builds, `describe` and checker programs.
 
 use std::io::{BufRead as _, Cursor, Read};
 use std::os::fd::AsFd as _;
@@ -18,55 +18,53 @@ use rustix::process::{Pid, PidfdFlags, pidfd_open};
 
 use super::guardian::kill_tree;
 
-/// Once a command has ended, whatever it left running may hold its output open. What comes later
-/// than this is not waited for.
-const LAST_OUTPUT: Duration = Duration::from_secs(1);
+/// How long to wait for EOF after a command exits. Its background processes may keep the pipe open.
+const EOF_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How often a command's last line is looked at.
-const LOOK: Duration = Duration::from_secs(1);
+/// The interval between calls of a [`Watch`].
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Is given the last line that a command printed, about once a second.
+/// A progress callback. It receives the command's latest output line about once a second.
 pub type Watch<'a> = &'a mut dyn FnMut(&str);
 
-/// What a command printed, and how it ended.
+/// A command's exit status and captured output.
 pub struct Output {
     pub status: ExitStatus,
     pub stdout: Vec<u8>,
     pub stderr: Vec<u8>,
 }
 
-/// Runs a command with this input. One that takes longer than `limit` is killed with all that it
-/// started.
+/// Runs `argv` with `input` as stdin. After `limit`, the command and its descendants are killed.
 ///
 /// # Errors
-/// It cannot be run, or did not end in time.
+/// The command cannot be spawned, or times out.
 pub fn run_within(argv: &[String], input: Stdio, limit: Duration) -> Result<Output, String> {
     let mut command = Command::new(&argv[0]);
     command.args(&argv[1..]).stdin(input);
     finish_within(command, limit)
 }
 
-/// The same for a command that has its arguments and its input.
+/// Like [`run_within`], for a prepared [`Command`].
 ///
 /// # Errors
-/// It cannot be run, or did not end in time.
+/// The command cannot be spawned, or times out.
 pub fn finish_within(command: Command, limit: Duration) -> Result<Output, String> {
     finish(command, limit, false, &mut |_| ())
 }
 
-/// The same; `watch` sees how far it is.
+/// Like [`finish_within`], and reports progress to `watch`.
 ///
 /// # Errors
-/// It cannot be run, or did not end in time.
+/// The command cannot be spawned, or times out.
 pub fn finish_watched(command: Command, limit: Duration, watch: Watch) -> Result<Output, String> {
     finish(command, limit, false, watch)
 }
 
-/// The same; what the command leaves running is killed when it ends.
+/// Like [`finish_within`], in a new process group that is killed when the command exits.
 ///
 /// # Errors
-/// It cannot be run, or did not end in time.
-pub fn finish_alone_within(mut command: Command, limit: Duration) -> Result<Output, String> {
+/// The command cannot be spawned, or times out.
+pub fn finish_group_within(mut command: Command, limit: Duration) -> Result<Output, String> {
     command.process_group(0);
     finish(command, limit, true, &mut |_| ())
 }
@@ -74,29 +72,29 @@ pub fn finish_alone_within(mut command: Command, limit: Duration) -> Result<Outp
 fn finish(
     mut command: Command,
     limit: Duration,
-    is_alone: bool,
+    kills_group: bool,
     watch: Watch,
 ) -> Result<Output, String> {
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = tracer::spawn(&mut command).map_err(|error| error.to_string())?;
-    let stdout = Printed::collect(child.stdout.take());
-    let stderr = Printed::collect(child.stderr.take());
-    let mut look = || {
+    let stdout = CapturedOutput::collect(child.stdout.take());
+    let stderr = CapturedOutput::collect(child.stderr.take());
+    let mut on_tick = || {
         if let Some(line) = stderr.last_line().or_else(|| stdout.last_line()) {
             watch(&line);
         }
     };
-    let has_ended = ends_within(&child, limit, &mut look).unwrap_or(true);
-    if !has_ended {
+    let has_exited = wait_for_exit(&child, limit, &mut on_tick).unwrap_or(true);
+    if !has_exited {
         kill_tree(child.id().cast_signed());
     }
-    if is_alone {
-        // As long as it was not waited for, no other group can have its number.
+    if kills_group {
+        // The child has not been reaped yet, so its pgid cannot have been reused.
         let _ = killpg(nix::unistd::Pid::from_raw(child.id().cast_signed()), Signal::SIGKILL);
     }
     let status = child.wait().map_err(|error| error.to_string())?;
     let (stdout, stderr) = (stdout.take(), stderr.take());
-    if !has_ended {
+    if !has_exited {
         let last = |bytes: &[u8]| Cursor::new(bytes).lines().map_while(Result::ok).last();
         let last = last(&stderr).or_else(|| last(&stdout));
         let last =
@@ -107,17 +105,22 @@ fn finish(
     Ok(Output { status, stdout, stderr })
 }
 
-/// Waits for the end of a process; `look` is called now and then.
-fn ends_within(child: &Child, limit: Duration, look: &mut dyn FnMut()) -> std::io::Result<bool> {
+/// Waits for the child to exit, without reaping it, and calls `on_tick` periodically. Returns false
+/// on timeout.
+fn wait_for_exit(
+    child: &Child,
+    limit: Duration,
+    on_tick: &mut dyn FnMut(),
+) -> std::io::Result<bool> {
     let Some(pid) = Pid::from_raw(child.id().cast_signed()) else { return Ok(true) };
     let process = pidfd_open(pid, PidfdFlags::empty())?;
     let began = Instant::now();
     loop {
-        let rest = limit.saturating_sub(began.elapsed()).min(LOOK);
+        let rest = limit.saturating_sub(began.elapsed()).min(WATCH_INTERVAL);
         let timeout = PollTimeout::try_from(rest).unwrap_or(PollTimeout::MAX);
         match poll(&mut [PollFd::new(process.as_fd(), PollFlags::POLLIN)], timeout) {
             Ok(0) if began.elapsed() >= limit => return Ok(false),
-            Ok(0) => look(),
+            Ok(0) => on_tick(),
             Err(Errno::EINTR) => {}
             Ok(_) => return Ok(true),
             Err(errno) => return Err(errno.into()),
@@ -125,37 +128,37 @@ fn ends_within(child: &Child, limit: Duration, look: &mut dyn FnMut()) -> std::i
     }
 }
 
-/// Most bytes that are kept of what a command prints; the rest is read and forgotten.
-const PRINTED_MAX: usize = 64 << 20;
+/// The capture limit of each stream. Further output is read and discarded.
+const CAPTURE_BYTES_MAX: usize = 64 << 20;
 
-/// What a command prints, read as it comes.
-pub struct Printed {
+/// The output of a pipe, captured by a background thread.
+pub struct CapturedOutput {
     bytes: Arc<Mutex<Vec<u8>>>,
-    ended: Receiver<()>,
+    eof: Receiver<()>,
 }
 
-impl Printed {
-    /// Reads a pipe to its end.
-    pub fn collect(pipe: Option<impl Read + Send + 'static>) -> Printed {
+impl CapturedOutput {
+    /// Starts a thread that reads the pipe until EOF.
+    pub fn collect(pipe: Option<impl Read + Send + 'static>) -> CapturedOutput {
         let bytes = Arc::<Mutex<Vec<u8>>>::default();
-        let (ending, ended) = channel();
+        let (eof_sender, eof) = channel();
         let into = Arc::clone(&bytes);
         std::thread::spawn(move || {
-            let _ending = ending;
-            let mut piece = [0; 4096];
+            let _eof_sender = eof_sender;
+            let mut chunk = [0; 4096];
             let Some(mut pipe) = pipe else { return };
-            while let Ok(length @ 1..) = pipe.read(&mut piece) {
+            while let Ok(length @ 1..) = pipe.read(&mut chunk) {
                 let mut bytes = into.lock().unwrap_or_else(PoisonError::into_inner);
-                let room = PRINTED_MAX - bytes.len();
-                bytes.extend(&piece[..length.min(room)]);
+                let room = CAPTURE_BYTES_MAX - bytes.len();
+                bytes.extend(&chunk[..length.min(room)]);
             }
         });
-        Printed { bytes, ended }
+        CapturedOutput { bytes, eof }
     }
 
-    /// The last whole line until now that has a character.
+    /// The latest complete line that is not blank.
     fn last_line(&self) -> Option<String> {
-        /// Lines that are longer are cut off at their beginning.
+        /// Only the end of a longer line is kept.
         const LINE_MAX: usize = 4096;
         let bytes = self.bytes.lock().unwrap_or_else(PoisonError::into_inner);
         let end = bytes.iter().rposition(|&byte| byte == b'\n')?;
@@ -164,21 +167,21 @@ impl Printed {
         lines.find(|line| !line.is_empty()).map(str::to_owned)
     }
 
-    /// What came until now.
+    /// Waits up to [`EOF_TIMEOUT`] for EOF, and returns the output so far.
     pub fn take(self) -> Vec<u8> {
-        // Either its end or the time ends this.
-        let _ = self.ended.recv_timeout(LAST_OUTPUT);
+        // The reader thread drops the sender at EOF.
+        let _ = self.eof.recv_timeout(EOF_TIMEOUT);
         std::mem::take(&mut *self.bytes.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
-/// Lets a command be killed when this process ends, whatever ends that.
+/// Sets the command's parent-death signal to SIGKILL, so that it cannot outlive this process.
 pub fn end_with_us(command: &mut Command) {
-    let us = getpid();
+    let parent = getpid();
     let prepare = move || {
         prctl::set_pdeathsig(Signal::SIGKILL)?;
-        // This process may have ended before the line above.
-        if getppid() == us { Ok(()) } else { Err(Errno::ESRCH.into()) }
+        // The parent may have died before the prctl.
+        if getppid() == parent { Ok(()) } else { Err(Errno::ESRCH.into()) }
     };
     // SAFETY: between fork and exec the closure makes only system calls.
     unsafe { command.pre_exec(prepare) };
@@ -196,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_command_prints_comes_back_however_much_it_is() {
+    fn output_larger_than_the_pipe_buffer_is_captured() {
         let output = run("head -c 300000 /dev/zero; echo why >&2; exit 3", LONG).unwrap();
         assert_eq!((output.stdout.len(), &output.stderr[..]), (300_000, &b"why\n"[..]));
         assert_eq!(output.status.code(), Some(3));
@@ -204,7 +207,7 @@ mod tests {
 
     #[test]
     fn the_last_line_of_a_command_is_seen_while_it_runs() {
-        // It ends when it was seen, which the file says.
+        // The command exits once the callback has created this file.
         let dir = tempfile::tempdir().unwrap();
         let seen = dir.path().join("seen");
         let script = format!(
@@ -224,9 +227,9 @@ mod tests {
     }
 
     #[test]
-    fn a_command_that_hangs_is_killed_with_all_that_it_started() {
+    fn a_timeout_kills_all_descendants() {
         let began = Instant::now();
-        // The inner shell leads a session of its own.
+        // The inner shell leads its own session.
         let script = "setsid sh -c 'echo $$; sleep 1000; true'; true";
         let why = run(script, Duration::from_secs(3)).map(|_| ()).unwrap_err();
         assert!(why.starts_with("it timed out after 3s and was killed"), "{why}");
@@ -238,10 +241,10 @@ mod tests {
     }
 
     #[test]
-    fn a_command_that_runs_alone_leaves_nothing_behind() {
+    fn the_process_group_is_killed_on_exit() {
         let mut command = Command::new("sh");
         command.args(["-c", "sleep 1000 & echo $!"]);
-        let output = finish_alone_within(command, LONG).unwrap();
+        let output = finish_group_within(command, LONG).unwrap();
         let left: i32 = String::from_utf8(output.stdout).unwrap().trim().parse().unwrap();
         while Process::read(left).is_some_and(|process| process.is_alive()) {
             std::thread::yield_now();
@@ -249,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_that_a_command_leaves_running_is_not_waited_for() {
+    fn background_processes_are_not_waited_for() {
         let output = run("sleep 5 & echo done", LONG).unwrap();
         assert_eq!(output.stdout, b"done\n");
     }

@@ -8,7 +8,8 @@ pub const PASS_VARIABLE: &str = "WHITEWATER_PASS_ENV";
 /// The variables that every program inherits, also under the tracer.
 pub const BASIC: [&str; 5] = ["PATH", "HOME", "JAVA_HOME", "LD_LIBRARY_PATH", "LANG"];
 
-/// A command whose output may end up in a run directory.
+/// A command with the filtered environment. Use it for programs whose output may be saved in a run
+/// directory.
 pub fn command(program: impl AsRef<std::ffi::OsStr>) -> Command {
     let mut command = Command::new(program);
     if std::env::var_os(PASS_VARIABLE).is_some() {

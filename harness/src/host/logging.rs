@@ -1,4 +1,4 @@
-//! The harness's own log: into the run's directory while there is one, else to standard error.
+//! The harness's own log. It goes to the run directory during a run, and to stderr otherwise.
 
 use std::cell::RefCell;
 use std::fs::File;
@@ -13,28 +13,28 @@ use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
-/// The logs of runs that go on, the newest one last. Where several go on at once, a line does
-/// not say to which it belongs: the newest one takes them all.
+/// The log files of active runs, newest last. A line cannot be attributed to one of several
+/// concurrent runs, so the newest file gets all lines.
 static RUN_LOGS: Mutex<Vec<Arc<File>>> = Mutex::new(Vec::new());
 
 thread_local! {
-    /// The log of a run that has this thread to itself.
+    /// The log file of the run that owns this thread. It overrides [`RUN_LOGS`].
     static THREAD_LOG: RefCell<Option<Arc<File>>> = const { RefCell::new(None) };
 }
 
-/// Environment variable with a filter: a level, or `TARGET=LEVEL`, or several with commas between
-/// them; `info` by default.
+/// The environment variable with the log filter: a comma-separated list of `LEVEL` or
+/// `TARGET=LEVEL`. The default is `info`.
 pub const FILTER_VARIABLE: &str = "WHITEWATER_LOG";
 
-/// Starts logging.
+/// Installs the global subscriber.
 pub fn start() {
     let filter = std::env::var(FILTER_VARIABLE).ok().and_then(|filter| filter.parse().ok());
     let filter: Targets = filter.unwrap_or_else(|| Targets::new().with_default(Level::INFO));
-    let lines = tracing_subscriber::fmt::layer().with_ansi(false).with_writer(Switch);
+    let lines = tracing_subscriber::fmt::layer().with_ansi(false).with_writer(LogRouter);
     tracing_subscriber::registry().with(lines).with(filter).init();
 }
 
-/// Logs into this file from now on, until the guard is dropped.
+/// Redirects the log to this file until the guard is dropped.
 ///
 /// # Errors
 /// The file cannot be created.
@@ -44,8 +44,8 @@ pub fn into_file(path: &Path) -> io::Result<RunLog> {
     Ok(RunLog(file))
 }
 
-/// Logs what this thread has to say into this file from now on, until the guard is dropped, which
-/// must happen on the same thread: for runs side by side.
+/// Redirects this thread's log to a file until the guard is dropped, so that parallel runs have
+/// separate logs.
 ///
 /// # Errors
 /// The file cannot be created.
@@ -55,7 +55,8 @@ pub fn of_thread_into_file(path: &Path) -> io::Result<ThreadLog> {
     Ok(ThreadLog(PhantomData))
 }
 
-/// While it lives, the thread's log goes into a run's directory.
+/// The guard of [`of_thread_into_file`]. It is not `Send`, because it must be dropped on the same
+/// thread.
 pub struct ThreadLog(PhantomData<*const ()>);
 
 impl Drop for ThreadLog {
@@ -64,7 +65,7 @@ impl Drop for ThreadLog {
     }
 }
 
-/// While it lives, the log goes into a run's directory.
+/// The guard of [`into_file`].
 pub struct RunLog(Arc<File>);
 
 impl Drop for RunLog {
@@ -77,14 +78,14 @@ fn run_logs() -> MutexGuard<'static, Vec<Arc<File>>> {
     RUN_LOGS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-struct Switch;
+struct LogRouter;
 
 enum Sink {
     Run(Arc<File>),
     Stderr(io::Stderr),
 }
 
-impl MakeWriter<'_> for Switch {
+impl MakeWriter<'_> for LogRouter {
     type Writer = Sink;
 
     fn make_writer(&self) -> Sink {
@@ -121,13 +122,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let first = into_file(&dir.path().join("first")).unwrap();
         let second = into_file(&dir.path().join("second")).unwrap();
-        let write = |text: &str| Switch.make_writer().write_all(text.as_bytes()).unwrap();
+        let write = |text: &str| LogRouter.make_writer().write_all(text.as_bytes()).unwrap();
         write("both");
         drop(second);
         write("one");
         drop(first);
         let read = |name: &str| std::fs::read_to_string(dir.path().join(name)).unwrap();
         assert_eq!((read("first"), read("second")), ("one".into(), "both".into()));
-        assert!(matches!(Switch.make_writer(), Sink::Stderr(_)));
+        assert!(matches!(LogRouter.make_writer(), Sink::Stderr(_)));
     }
 }

@@ -1,4 +1,4 @@
-//! What a run's manifest says of the machine, and the few things taken from it.
+//! The host's description for the manifest, its wall clock, and its entropy.
 
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -7,7 +7,7 @@ use rand::TryRng;
 use rand::rngs::SysRng;
 use results::manifest::Machine;
 
-/// Environment variables that change what a run does.
+/// The environment variables that affect a run.
 const RELEVANT: [&str; 4] = [
     super::environment::PASS_VARIABLE,
     super::guardian::MODE_VARIABLE,
@@ -27,7 +27,7 @@ pub fn describe() -> Machine {
     Machine { kernel: kernel.trim().to_owned(), cpus, memory_bytes: memory_kib * 1024 }
 }
 
-/// The environment variables that a run depends on.
+/// The values of [`RELEVANT`], for the manifest.
 pub fn environment() -> BTreeMap<String, String> {
     RELEVANT
         .iter()
@@ -40,12 +40,12 @@ pub fn unix_ns() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_nanos() as u64)
 }
 
-/// A seed for a user who gave none. Nine digits are easy to retype.
+/// A random default seed. Nine digits are easy to retype.
 pub(crate) fn fresh_seed() -> u64 {
     entropy() % 1_000_000_000
 }
 
-/// Random bits of the operating system: for seeds and names that the user did not choose.
+/// Random bits from the operating system, for default seeds and names.
 pub fn entropy() -> u64 {
     SysRng.try_next_u64().unwrap_or_else(|_| unix_ns() ^ u64::from(std::process::id()))
 }

@@ -1,16 +1,16 @@
-//! Files that users name for results: whatever stands there, nothing is lost by mistake.
+//! Writes output files that the user names, without destroying an input by mistake.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-/// Writes a result into a file that a user named. A file is replaced as a whole, the one that a link leads to and not the
-/// link; devices and pipes are written into. What the result is made of is not overwritten: `input`, or if that is a
-/// directory anything in it but a file called `may_replace`.
+/// Writes `content` to `path`. A regular file is replaced atomically, after following symlinks; a
+/// device or pipe is written in place. Refuses to overwrite `input` or, if that is a directory, any
+/// file in it that is not named `may_replace`.
 ///
 /// # Errors
-/// In words, with the path.
+/// A message that includes the path.
 pub fn write(
     path: &Path,
     input: &Path,
@@ -18,18 +18,18 @@ pub fn write(
     content: impl FnOnce(&mut dyn Write) -> io::Result<()>,
 ) -> Result<(), String> {
     let failed = |error: io::Error| format!("{}: {error}", results::shown(path));
-    let there = fs::metadata(path).ok();
-    if there.as_ref().is_some_and(|there| !there.is_file()) || path.starts_with("/dev") {
+    let existing = fs::metadata(path).ok();
+    if existing.as_ref().is_some_and(|existing| !existing.is_file()) || path.starts_with("/dev") {
         let file = File::options().write(true).open(path).map_err(failed)?;
         let mut out = BufWriter::new(file);
         return content(&mut out).and_then(|()| out.flush()).map_err(failed);
     }
-    let target = match there {
+    let target = match existing {
         Some(_) => path.canonicalize().map_err(failed)?,
         None => path.to_path_buf(),
     };
-    if let (Some(there), Ok(read)) = (&there, fs::metadata(input)) {
-        let is_input = (there.dev(), there.ino()) == (read.dev(), read.ino());
+    if let (Some(existing), Ok(read)) = (&existing, fs::metadata(input)) {
+        let is_input = (existing.dev(), existing.ino()) == (read.dev(), read.ino());
         let is_part = input.canonicalize().is_ok_and(|input| target.starts_with(input));
         if is_input || (is_part && target.file_name().is_none_or(|name| name != may_replace)) {
             let path = results::shown(path);
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_result_is_made_of_stays() {
+    fn inputs_are_never_overwritten() {
         let dir = tempfile::tempdir().unwrap();
         let at = |name: &str| dir.path().join(name);
         fs::write(at("history"), "history").unwrap();
@@ -79,7 +79,7 @@ mod tests {
         assert!(put(&at("run/run.json"), "run").is_err());
         put(&at("run/report.html"), "run").unwrap();
         put(&at("run/other"), "run").unwrap();
-        // A pipe is written into and stays one.
+        // A FIFO is written in place, not replaced.
         let pipe = at("pipe");
         nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
         let reader = std::thread::spawn({

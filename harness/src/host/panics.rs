@@ -1,31 +1,31 @@
-//! Panics are failures of the harness: remembered wherever they happen, and reported as such.
+//! Records the panics of all threads, so that they are reported as harness failures.
 
 use std::sync::{Mutex, PoisonError};
 
-/// Panics that are remembered; more add nothing.
-const REMEMBERED: usize = 16;
+/// Later panics are not recorded.
+const PANICS_MAX: usize = 16;
 
 static PANICS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
-/// From now on panics of any thread or task are remembered, beside being printed.
+/// Installs a panic hook that records each panic, and then calls the previous hook.
 pub fn remember() {
-    let before = std::panic::take_hook();
+    let previous_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
         let mut panics = lock();
-        if panics.len() < REMEMBERED {
+        if panics.len() < PANICS_MAX {
             panics.push(info.to_string().replace('\n', " "));
         }
         drop(panics);
-        before(info);
+        previous_hook(info);
     }));
 }
 
-/// How many panics are remembered so far.
+/// The number of recorded panics.
 pub fn count() -> usize {
     lock().len()
 }
 
-/// The first panic after `count` others.
+/// The first panic since [`count`] returned this value.
 pub fn first_since(count: usize) -> Option<String> {
     lock().get(count).cloned()
 }

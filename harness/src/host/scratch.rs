@@ -1,8 +1,8 @@
-//! Temporary directories that need no cleaning up.
+//! Temporary directories that are cleaned up even after SIGKILL.
 //!
-//! A directory is gone when its owner is dropped. An owner that was killed cannot do that: the next one
-//! removes what it left. Whether its owner lives is shown by a lock on a file inside, which the kernel
-//! releases whatever ends a process.
+//! A directory is removed on drop. Its owner holds a lock on a file inside, which the kernel
+//! releases when the process dies. Creating a directory removes all unlocked ones with the same
+//! purpose.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -10,12 +10,12 @@ use std::path::Path;
 
 use tempfile::TempDir;
 
-/// The locked file. It gets this name only once it is locked, so that a directory that is just being
-/// made is left alone.
+/// The lock file. It is renamed to this only after it is locked, so that a sweep spares a directory
+/// that is still being created.
 const LOCK: &str = "in-use";
 
-/// Files here never reach a disk.
-const MEMORY: &str = "/dev/shm";
+/// A tmpfs.
+const SHM: &str = "/dev/shm";
 
 /// A temporary directory; removed when dropped, or by the next [`Scratch::new`] of the same purpose.
 #[derive(Debug)]
@@ -25,21 +25,22 @@ pub struct Scratch {
 }
 
 impl Scratch {
-    /// Makes a directory for this purpose, in memory where the machine has that, else where temporary
-    /// files go, and removes those that killed programs left there.
+    /// Creates a directory in `/dev/shm`, or else in the system's temporary directory. Removes
+    /// stale directories of the same purpose there.
     ///
     /// # Errors
-    /// It cannot be made. What others left may stay; that is no error.
+    /// The directory cannot be created. Failures to remove stale ones are ignored.
     pub fn new(purpose: &str) -> io::Result<Scratch> {
         Scratch::new_unless(purpose, |_| false)
     }
 
-    /// The same, but where temporary files go if the directory in memory is of no use, as `is_full` says.
+    /// Like [`Scratch::new`], but also avoids `/dev/shm` if `is_full` returns true for the new
+    /// directory.
     ///
     /// # Errors
     /// As for [`Scratch::new`].
     pub fn new_unless(purpose: &str, is_full: impl Fn(&Path) -> bool) -> io::Result<Scratch> {
-        match Scratch::new_in(Path::new(MEMORY), purpose) {
+        match Scratch::new_in(Path::new(SHM), purpose) {
             Ok(scratch) if !is_full(scratch.path()) => Ok(scratch),
             _ => Scratch::new_in(&std::env::temp_dir(), purpose),
         }
@@ -79,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_dead_left_is_removed_and_what_the_living_have_is_not() {
+    fn only_unlocked_directories_of_the_same_purpose_are_swept() {
         let parent = tempfile::tempdir().unwrap();
         let living = Scratch::new_in(parent.path(), "test").unwrap();
         let dead = parent.path().join("whitewater-test-dead");

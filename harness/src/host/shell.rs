@@ -1,10 +1,10 @@
-//! Commands as they are typed.
+//! Shell quoting, for commands in messages.
 
 use std::borrow::Cow;
 
 use results::is_control;
 
-/// A path or a word as a shell takes it.
+/// Quotes a word if necessary. Control characters use the `$'...'` syntax.
 pub fn quoted(text: &str) -> Cow<'_, str> {
     let is_plain = |char: char| char.is_alphanumeric() || "-_./:=@%+,".contains(char);
     if !text.is_empty() && text.chars().all(is_plain) {
@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_for_a_shell() {
+    fn words_are_quoted_only_if_necessary() {
         assert_eq!(quoted("results/runs/x-1"), "results/runs/x-1");
         assert_eq!(quoted("my runs/it's"), r"'my runs/it'\''s'");
         assert_eq!(quoted("it's\n\u{1b}[1m"), r"$'it\'s\x0a\x1b[1m'");

@@ -1,6 +1,6 @@
-//! Detects stalls of the harness, such as a SIGSTOP or a suspended machine.
+//! Detects suspensions of the harness, such as a SIGSTOP or a paused virtual machine.
 //!
-//! The nodes may have been stalled too, so checks of timeliness must allow for that time.
+//! The nodes may have been suspended too, so timing checks must allow for that time.
 
 use std::time::{Duration, Instant};
 
@@ -8,8 +8,8 @@ use crate::manifest::Manifest;
 
 pub use crate::manifest::Stalls;
 
-/// A longer gap between ticks is a stall. The event loop always wakes sooner than this.
-const PAUSE_MIN: Duration = Duration::from_millis(250);
+/// A longer gap between ticks is a suspension. The event loop always wakes sooner than this.
+const SUSPENSION_MIN: Duration = Duration::from_millis(250);
 
 /// Measures the gaps between iterations of the event loop.
 pub struct StallDetector {
@@ -25,26 +25,26 @@ impl StallDetector {
 
     /// Marks an iteration. `is_healed`: whether the next gap begins after the last heal.
     pub fn tick(&mut self, is_healed: bool) {
-        let pause = self.since.elapsed();
-        self.add(pause, is_healed);
+        let gap = self.since.elapsed();
+        self.add(gap, is_healed);
         self.since = Instant::now();
     }
 
-    fn add(&mut self, pause: Duration, is_healed: bool) {
-        if pause > PAUSE_MIN {
-            let pause = u64::try_from(pause.as_nanos()).unwrap_or(u64::MAX);
-            self.total.run_ns += pause;
-            self.total.healed_ns += if self.was_healed { pause } else { 0 };
+    fn add(&mut self, gap: Duration, is_healed: bool) {
+        if gap > SUSPENSION_MIN {
+            let gap = u64::try_from(gap.as_nanos()).unwrap_or(u64::MAX);
+            self.total.run_ns += gap;
+            self.total.healed_ns += if self.was_healed { gap } else { 0 };
         }
         self.was_healed = is_healed;
     }
 
-    /// Whether there was a stall.
+    /// Whether there was a suspension.
     pub fn is_any(&self) -> bool {
         self.total != Stalls::default()
     }
 
-    /// Records the stalls in the manifest.
+    /// Records the suspensions in the manifest.
     pub fn note(&self, manifest: &mut Manifest) {
         if self.is_any() {
             manifest.internal.stood_still = Some(self.total);
@@ -52,7 +52,7 @@ impl StallDetector {
     }
 }
 
-/// The stalls of a recorded run.
+/// The suspensions of a recorded run.
 pub fn of(manifest: &Manifest) -> Stalls {
     manifest.internal.stood_still.unwrap_or_default()
 }
@@ -63,12 +63,12 @@ mod tests {
     use crate::testing::manifest;
 
     #[test]
-    fn a_stall_belongs_to_the_phase_in_which_it_began() {
+    fn a_suspension_belongs_to_the_phase_in_which_it_began() {
         let (mut detector, mut manifest) = (StallDetector::begin(), manifest());
         detector.note(&mut manifest);
         assert_eq!(of(&manifest), Stalls::default());
-        for (pause_ms, is_healed) in [(2_000, false), (300, true), (100, true), (5_000, false)] {
-            detector.add(Duration::from_millis(pause_ms), is_healed);
+        for (gap_ms, is_healed) in [(2_000, false), (300, true), (100, true), (5_000, false)] {
+            detector.add(Duration::from_millis(gap_ms), is_healed);
         }
         detector.note(&mut manifest);
         let (run_ns, healed_ns) = (7_300_000_000, 5_000_000_000);

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-/// The path as people type it next: short where it can be.
+/// The path relative to the working directory if it lies below it, else unchanged.
 pub fn shown(path: impl AsRef<Path>) -> String {
     let here = std::env::current_dir().unwrap_or_default();
     let path = path.as_ref();

@@ -1,4 +1,4 @@
-//! A program that judges a history.
+//! Runs a user's checker program on a history.
 
 use std::fs::File;
 use std::process::Stdio;
@@ -8,17 +8,18 @@ use checker::history::Operation;
 use results::evidence::Evidence;
 use results::{Check, CheckVerdict};
 
-use crate::host::command::{end_with_us, finish_alone_within};
+use crate::host::command::{end_with_us, finish_group_within};
 use crate::host::environment;
 pub use crate::manifest::Answer;
 
 impl Answer {
-    /// No answer, and why.
+    /// An `unknown` verdict with this reason.
     pub fn unknown(why: String) -> Answer {
         Answer { verdict: CheckVerdict::Unknown, reason: why, lines: Vec::new() }
     }
 
-    /// As a check of a verdict, with those of these operations that it names by their lines.
+    /// Converts the answer to a check. Its evidence is the operations at the history lines that the
+    /// answer cites.
     pub fn check(&self, name: &str, operations: &[Operation]) -> Check {
         let check = Check::new(name, self.verdict, self.reason.clone());
         let lines = |operation: &Operation| {
@@ -36,12 +37,12 @@ impl Answer {
     }
 }
 
-/// Has a program judge a history, which it reads from standard input.
+/// Runs the checker with the history on stdin. Any failure gives an `unknown` verdict.
 pub fn ask(argv: &[String], history: File, limit: Duration) -> Answer {
     let mut command = environment::command(&argv[0]);
     command.args(&argv[1..]).stdin(Stdio::from(history));
     end_with_us(&mut command);
-    let output = match finish_alone_within(command, limit) {
+    let output = match finish_group_within(command, limit) {
         Ok(output) => output,
         Err(why) => return Answer::unknown(format!("the checker could not judge it: {why}")),
     };

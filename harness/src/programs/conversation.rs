@@ -1,7 +1,7 @@
-//! A program that answers questions: a line of JSON each way.
+//! A request-response protocol with a child process, in JSON lines over stdin and stdout.
 //!
-//! Threads of their own read what it prints and write to it, so that one that does not read or goes on
-//! printing holds up nothing.
+//! Separate threads read and write the pipes, so a child that stops reading or floods its output
+//! cannot block the harness.
 
 use std::fmt::Display;
 use std::fs::File;
@@ -15,41 +15,40 @@ use nix::time::ClockId;
 use nix::unistd::Pid;
 use serde_json::Value as Json;
 
-use crate::host::command::{Printed, end_with_us};
+use crate::host::command::{CapturedOutput, end_with_us};
 use crate::host::environment;
 use crate::host::guardian::kill_tree;
 
-/// How long an answer may take.
-const ANSWER: Duration = Duration::from_secs(10);
-/// How long the program may go on once its input has ended.
-const ENDING: Duration = Duration::from_secs(1);
-/// Lines that wait to be read.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the program may keep running after its stdin is closed.
+const EXIT_GRACE: Duration = Duration::from_secs(1);
+/// The capacity of the queue of output lines.
 const LINES_MAX: usize = 16;
-/// Longest answer, in bytes.
 const ANSWER_BYTES_MAX: u64 = 16 << 20;
 
-/// A program that runs as long as this.
+/// A running program. Dropping this closes its stdin, and kills it after [`EXIT_GRACE`].
 pub struct Conversation {
     child: Child,
-    /// To the thread that writes.
+    /// The queue of the writer thread.
     input: Option<Sender<Vec<u8>>>,
     answers: Receiver<String>,
-    stderr: Option<Printed>,
+    stderr: Option<CapturedOutput>,
 }
 
 impl Conversation {
     /// Starts the program.
     ///
     /// # Errors
-    /// It cannot be started.
+    /// The program cannot be spawned.
     pub fn start(argv: &[String]) -> Result<Conversation, String> {
         Conversation::spawn(argv, environment::command(&argv[0]).stderr(Stdio::piped()))
     }
 
-    /// Starts a program that outlives Ctrl-C, with its standard error in a file.
+    /// Starts the program with stderr in `log`, and in its own process group so that it survives
+    /// Ctrl-C.
     ///
     /// # Errors
-    /// It cannot be started.
+    /// The program cannot be spawned.
     pub fn start_logged(argv: &[String], log: File) -> Result<Conversation, String> {
         Conversation::spawn(argv, environment::command(&argv[0]).stderr(log).process_group(0))
     }
@@ -60,14 +59,14 @@ impl Conversation {
         let child = tracer::spawn(command);
         let mut child = child.map_err(|error| format!("cannot start {}: {error}", argv[0]))?;
         let (stdin, output) = (child.stdin.take(), child.stdout.take());
-        let stderr = child.stderr.take().map(|stderr| Printed::collect(Some(stderr)));
+        let stderr = child.stderr.take().map(|stderr| CapturedOutput::collect(Some(stderr)));
         let (lines, answers) = sync_channel(LINES_MAX);
         std::thread::spawn(move || {
             let Some(output) = output else { return };
             let mut output = BufReader::new(output);
             loop {
                 let mut line = String::new();
-                // Ends with the program, with the conversation, or with a line that is too long.
+                // Stop at EOF, after an overlong line, or when the `Conversation` is dropped.
                 let read = output.by_ref().take(ANSWER_BYTES_MAX).read_line(&mut line);
                 let is_whole = line.ends_with('\n');
                 if !matches!(read, Ok(1..)) || !(is_whole || is_too_long(&line)) {
@@ -78,11 +77,11 @@ impl Conversation {
                 }
             }
         });
-        let (input, told) = channel::<Vec<u8>>();
+        let (input, queued) = channel::<Vec<u8>>();
         std::thread::spawn(move || {
             let Some(mut stdin) = stdin else { return };
-            // Ends with the conversation, or with the program.
-            while let Ok(line) = told.recv() {
+            // Stop when the `Conversation` is dropped, or the program closes its stdin.
+            while let Ok(line) = queued.recv() {
                 if stdin.write_all(&line).is_err() {
                     return;
                 }
@@ -91,10 +90,10 @@ impl Conversation {
         Ok(Conversation { child, input: Some(input), answers, stderr })
     }
 
-    /// Says something that is not answered.
+    /// Sends a message that has no reply.
     ///
     /// # Errors
-    /// The program has ended.
+    /// The program has exited.
     pub fn tell(&mut self, what: &Json) -> Result<(), String> {
         self.write(format!("{what}\n").into_bytes())
     }
@@ -102,18 +101,18 @@ impl Conversation {
     /// Queues whole lines for the program.
     ///
     /// # Errors
-    /// The program has ended.
+    /// The program has exited.
     pub fn write(&mut self, lines: Vec<u8>) -> Result<(), String> {
         match self.input.as_ref().map(|input| input.send(lines)) {
             Some(Ok(())) => Ok(()),
-            _ => Err(self.why_ended()),
+            _ => Err(self.exit_reason()),
         }
     }
 
-    /// Asks something.
+    /// Sends a request, and waits for the reply.
     ///
     /// # Errors
-    /// No answer in time, or one that is no JSON, or that comes before the question.
+    /// The program exits, times out, or prints invalid JSON or unsolicited output.
     pub fn ask(&mut self, question: &Json) -> Result<Json, String> {
         match self.answers.try_recv() {
             Ok(line) if is_too_long(&line) => return Err(too_long()),
@@ -121,11 +120,11 @@ impl Conversation {
                 let line = line.trim_end();
                 return Err(format!("it printed unsolicited output: {line:.200}"));
             }
-            Err(TryRecvError::Disconnected) => return Err(self.why_ended()),
+            Err(TryRecvError::Disconnected) => return Err(self.exit_reason()),
             Err(TryRecvError::Empty) => {}
         }
         self.tell(question)?;
-        let line = self.read(question, ANSWER)?;
+        let line = self.read(question, ANSWER_TIMEOUT)?;
         serde_json::from_str(&line).map_err(|error| {
             format!("it answered {question} with invalid JSON ({error}): {:.200}", line.trim_end())
         })
@@ -134,7 +133,7 @@ impl Conversation {
     /// Waits for the line that answers `question`.
     ///
     /// # Errors
-    /// The program has ended, times out, or prints an overlong line.
+    /// The program exits, times out, or prints an overlong line.
     pub fn read(&mut self, question: &dyn Display, timeout: Duration) -> Result<String, String> {
         match self.answers.recv_timeout(timeout) {
             Ok(line) if is_too_long(&line) => Err(too_long()),
@@ -142,7 +141,7 @@ impl Conversation {
             Err(RecvTimeoutError::Timeout) => {
                 Err(format!("it did not answer {question} within {} s", timeout.as_secs_f64()))
             }
-            Err(RecvTimeoutError::Disconnected) => Err(self.why_ended()),
+            Err(RecvTimeoutError::Disconnected) => Err(self.exit_reason()),
         }
     }
 
@@ -152,21 +151,22 @@ impl Conversation {
         clock.and_then(ClockId::now).ok().map(Duration::from)
     }
 
-    /// Ends the conversation. Returns whether the program printed a line that answers nothing.
+    /// Closes the program's stdin. Returns whether it printed an unsolicited line.
     pub fn has_surplus_output(mut self) -> bool {
         self.input = None;
-        self.answers.recv_timeout(ENDING).is_ok()
+        self.answers.recv_timeout(EXIT_GRACE).is_ok()
     }
 
-    fn why_ended(&mut self) -> String {
+    fn exit_reason(&mut self) -> String {
         self.input = None;
-        let last = self.stderr.take().map(Printed::take).map_or_else(String::new, |printed| {
-            let printed = String::from_utf8_lossy(&printed);
-            format!(
-                ": {}",
-                printed.lines().last().unwrap_or("it printed nothing on standard error")
-            )
-        });
+        let last =
+            self.stderr.take().map(CapturedOutput::take).map_or_else(String::new, |printed| {
+                let printed = String::from_utf8_lossy(&printed);
+                format!(
+                    ": {}",
+                    printed.lines().last().unwrap_or("it printed nothing on standard error")
+                )
+            });
         match self.child.try_wait() {
             Ok(Some(status)) => format!("it ended ({status}){last}"),
             _ => format!("it closed its input or output{last}"),
@@ -174,7 +174,7 @@ impl Conversation {
     }
 }
 
-/// Whether this is the beginning of a line of which no more was read.
+/// Whether the line was truncated at [`ANSWER_BYTES_MAX`].
 fn is_too_long(line: &str) -> bool {
     line.len() as u64 == ANSWER_BYTES_MAX && !line.ends_with('\n')
 }
@@ -186,10 +186,10 @@ fn too_long() -> String {
 impl Drop for Conversation {
     fn drop(&mut self) {
         self.input = None;
-        // Reads what the program still prints, so that it can end.
-        let until = Instant::now() + ENDING;
+        // Drain the output, so that a full pipe does not keep the program from exiting.
+        let until = Instant::now() + EXIT_GRACE;
         while self.answers.recv_timeout(until.saturating_duration_since(Instant::now())).is_ok() {}
-        // With what it started, which may go on without an input.
+        // Kill its descendants too, which may not notice the EOF.
         if matches!(self.child.try_wait(), Ok(None)) {
             kill_tree(self.child.id().cast_signed());
         }
@@ -208,8 +208,8 @@ mod tests {
     }
 
     #[test]
-    fn a_program_that_says_too_much_or_too_little_holds_up_nothing() {
-        // It never stops, and nothing reads that.
+    fn a_misbehaving_program_cannot_block_the_harness() {
+        // Dropping must not hang on a program with endless output.
         drop(started("yes"));
         let why = |script: &str| {
             let mut program = started(script);

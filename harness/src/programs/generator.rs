@@ -1,4 +1,4 @@
-//! What clients do, said by a program.
+//! Generates client operations by querying a user's program.
 
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
@@ -15,42 +15,43 @@ use workloads::{Operation, Outcome, ReplyOutcome, Settings, error_meaning};
 use super::conversation::Conversation;
 use super::{MODEL, OwnWorkload};
 
-/// Most names of operations, of all programs together.
+/// The limit on distinct operation names in this process. Interned names are never freed.
 const NAMES_MAX: usize = 1_000;
 
-/// A program as a behaviour.
+/// A [`Generator`] that is backed by a program.
 pub struct ProgramGenerator {
     judged_by: ModelRef,
-    /// Requests may be asked for while nothing else changes.
+    /// A `RefCell`, because [`Generator::request`] takes `&self` and may query the program.
     program: RefCell<Conversation>,
     probe: Option<Map<String, Json>>,
-    /// What each client asks now.
-    asked: HashMap<usize, Asked>,
-    /// The indeterminate operations that name the field of their reply, by client.
-    overdue: HashMap<usize, Vec<Asked>>,
-    /// Why the program is of no more use.
+    /// Each client's operation in flight.
+    in_flight: HashMap<usize, InFlight>,
+    /// By client, the indeterminate operations with an `answer` field. A late reply needs that
+    /// field.
+    indeterminate: HashMap<usize, Vec<InFlight>>,
+    /// The program's first failure. It is not queried after that.
     failure: RefCell<Option<String>>,
     name: String,
 }
 
-/// An operation as the program writes it.
+/// An operation in the program's JSON format.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Written {
+struct OperationSpec {
     f: String,
     #[serde(default)]
     key: Option<Json>,
     #[serde(default)]
     value: Json,
-    /// The request's body; absent: its type is `f`, with `key` and `value`.
+    /// The request body. The default is `{"type": f, "key": key, "value": value}`.
     #[serde(default)]
     request: Option<Map<String, Json>>,
-    /// The field of the answer that becomes the completion's value.
+    /// The reply field that holds the completion's value.
     #[serde(default)]
     answer: Option<String>,
 }
 
-struct Asked {
+struct InFlight {
     operation: Operation,
     request: Option<Map<String, Json>>,
     answer: Option<String>,
@@ -60,7 +61,7 @@ impl ProgramGenerator {
     /// Starts the program.
     ///
     /// # Errors
-    /// It cannot be started, or does not answer.
+    /// The program cannot be spawned, or does not answer `begin`.
     pub fn begin(
         own: &OwnWorkload,
         settings: &Settings,
@@ -78,8 +79,8 @@ impl ProgramGenerator {
             judged_by: ModelRef { model: model.into(), init: None },
             program: RefCell::new(program),
             probe: answer.get("probe").and_then(Json::as_object).cloned(),
-            asked: HashMap::new(),
-            overdue: HashMap::new(),
+            in_flight: HashMap::new(),
+            indeterminate: HashMap::new(),
             failure: RefCell::new(None),
             name: own.name.clone(),
         })
@@ -90,7 +91,7 @@ impl ProgramGenerator {
         self.failure.borrow_mut().get_or_insert(why);
     }
 
-    /// What the program answers; null once it has failed.
+    /// Queries the program. Returns null once it has failed.
     fn ask(&self, question: &Json) -> Json {
         if self.failure.borrow().is_some() {
             return Json::Null;
@@ -101,35 +102,37 @@ impl ProgramGenerator {
         })
     }
 
-    /// The operation that the program writes; `None` if it writes null.
+    /// Asks the program for a client's operation. `None` if it answers null or fails.
     fn operation(&mut self, client: usize, question: &str) -> Option<Operation> {
         let answer = self.ask(&json!({ "ask": question, "client": client }));
         if answer.is_null() {
             return None;
         }
         let shown = answer.to_string();
-        let Written { f, key, value, request, answer } = match Written::deserialize(answer) {
-            Ok(written) => written,
-            Err(error) => {
-                self.fail(&format!("{shown:.200} is no operation: {error}"));
-                return None;
-            }
-        };
+        let OperationSpec { f, key, value, request, answer } =
+            match OperationSpec::deserialize(answer) {
+                Ok(spec) => spec,
+                Err(error) => {
+                    self.fail(&format!("{shown:.200} is no operation: {error}"));
+                    return None;
+                }
+            };
         let Some(f) = interned(&f) else {
             self.fail(&format!("more than {NAMES_MAX} distinct operation names"));
             return None;
         };
         let operation = Operation { f, key: key.filter(|key| !key.is_null()), value };
-        self.asked.insert(client, Asked { operation: operation.clone(), request, answer });
+        self.in_flight.insert(client, InFlight { operation: operation.clone(), request, answer });
         Some(operation)
     }
 
-    fn asked(&self, client: usize, operation: &Operation) -> Option<&Asked> {
-        self.asked.get(&client).filter(|asked| asked.operation == *operation)
+    fn in_flight(&self, client: usize, operation: &Operation) -> Option<&InFlight> {
+        self.in_flight.get(&client).filter(|in_flight| in_flight.operation == *operation)
     }
 }
 
-/// A name that lasts: records and messages hold it for as long as the program runs.
+/// Interns an operation name, because records hold `&'static str`. `None` beyond [`NAMES_MAX`]
+/// names.
 pub fn interned(name: &str) -> Option<&'static str> {
     static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
     let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
@@ -143,7 +146,11 @@ pub fn interned(name: &str) -> Option<&'static str> {
     })
 }
 
-fn interpret(operation: &Operation, asked: Option<&Asked>, reply: &AnyReply) -> ReplyOutcome {
+fn interpret(
+    operation: &Operation,
+    in_flight: Option<&InFlight>,
+    reply: &AnyReply,
+) -> ReplyOutcome {
     let body = match reply {
         AnyReply::Known(Reply::Error { code, text, .. }) => {
             return error_meaning(*code, text);
@@ -153,7 +160,7 @@ fn interpret(operation: &Operation, asked: Option<&Asked>, reply: &AnyReply) -> 
         }
         AnyReply::Other(body) => body,
     };
-    let field = asked.and_then(|asked| asked.answer.as_deref());
+    let field = in_flight.and_then(|in_flight| in_flight.answer.as_deref());
     match (body.get(field.unwrap_or("value")), field) {
         (Some(value), _) => ReplyOutcome::Done(Outcome::Ok(value.clone())),
         (None, None) => ReplyOutcome::Done(Outcome::Ok(operation.value.clone())),
@@ -179,9 +186,9 @@ impl Generator for ProgramGenerator {
 
     fn request(&self, client: usize, operation: &Operation) -> AnyRequest {
         let Operation { f, key, value } = operation;
-        let said = self.asked(client, operation).map(|asked| asked.request.clone());
-        // One that a scenario spells out: the program knows what it was.
-        let request = said.unwrap_or_else(|| {
+        let stored = self.in_flight(client, operation).map(|in_flight| in_flight.request.clone());
+        // A scripted operation has no stored request, so ask the program for it.
+        let request = stored.unwrap_or_else(|| {
             let question = json!({ "ask": "request", "f": f, "key": key, "value": value });
             self.ask(&question).as_object().cloned()
         });
@@ -192,7 +199,7 @@ impl Generator for ProgramGenerator {
     }
 
     fn interpret(&self, client: usize, operation: &Operation, reply: &AnyReply) -> ReplyOutcome {
-        interpret(operation, self.asked(client, operation), reply)
+        interpret(operation, self.in_flight(client, operation), reply)
     }
 
     fn interpret_late(
@@ -201,14 +208,14 @@ impl Generator for ProgramGenerator {
         operation: &Operation,
         reply: &AnyReply,
     ) -> Option<ReplyOutcome> {
-        let mut overdue = self.overdue.get(&client).into_iter().flatten();
-        Some(interpret(operation, overdue.rfind(|it| it.operation == *operation), reply))
+        let mut indeterminate = self.indeterminate.get(&client).into_iter().flatten();
+        Some(interpret(operation, indeterminate.rfind(|it| it.operation == *operation), reply))
     }
 
     fn completed(&mut self, client: usize, operation: &Operation, outcome: &Outcome) {
-        let asked = self.asked.remove(&client).filter(|it| it.answer.is_some());
+        let in_flight = self.in_flight.remove(&client).filter(|it| it.answer.is_some());
         if let Outcome::Info(_) = outcome {
-            self.overdue.entry(client).or_default().extend(asked);
+            self.indeterminate.entry(client).or_default().extend(in_flight);
         }
         let Operation { f, key, value } = operation;
         let (kind, value, error) = match outcome {
@@ -220,8 +227,8 @@ impl Generator for ProgramGenerator {
             "completed": kind, "client": client, "f": f, "key": key, "value": value, "error": error,
         });
         if self.failure.borrow().is_none() {
-            let told = self.program.borrow_mut().tell(&completion);
-            if let Err(why) = told {
+            let sent = self.program.borrow_mut().tell(&completion);
+            if let Err(why) = sent {
                 self.fail(&why);
             }
         }

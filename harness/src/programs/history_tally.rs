@@ -8,13 +8,13 @@ use results::history::HistoryReader;
 
 use crate::manifest::{Outcomes, WRITING_TXN};
 
-/// Further kinds of operation are not counted.
+/// The limit on distinct kinds of operation. Further kinds are not counted.
 const KINDS_MAX: usize = 100;
 /// Deeper directories are not searched.
 const DEPTH_MAX: usize = 8;
 
-/// The outcomes by kind of operation, in a file or in all files below a directory. A file counts up
-/// to its first error, which the judge reports.
+/// The outcomes by kind of operation, in a file or in all files below a directory. Each file is
+/// read up to its first parse error, which the judge reports.
 pub fn of(path: &Path) -> BTreeMap<String, Outcomes> {
     let mut kinds = BTreeMap::new();
     add(path, 0, &mut kinds);

@@ -1,4 +1,4 @@
-//! The client program for products with a plain HTTP API: what their system files say of it, done.
+//! The built-in HTTP client program. It translates requests as `[client.http]` specifies.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -10,16 +10,17 @@ use serde_json::{Value as Json, json};
 use ureq::Agent;
 use ureq::http::Request;
 
-use super::request_loop::{self, refusal, unanswered};
+use super::request_loop::{self, error_reply, io_error_reply};
 use crate::system::{Exchange, Http};
 
-/// First argument that makes the program this client.
+/// The hidden subcommand.
 pub const SUBCOMMAND: &str = "http-client";
 
-/// How long an answer may take. The harness gives up earlier, and the request may still have its effect.
-const ANSWER: Duration = Duration::from_secs(10);
+/// The harness times out earlier, and treats the operation as indeterminate.
+const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Serves clients if the program's first argument asks for it. The others are the port, and the exchanges as JSON.
+/// Runs the client if `argv[1]` selects it. The other arguments are the port, and the [`Http`]
+/// table as JSON.
 pub fn run_if_asked() -> Option<ExitCode> {
     let mut args = std::env::args().skip(1);
     if args.next()? != SUBCOMMAND {
@@ -37,11 +38,11 @@ pub fn run_if_asked() -> Option<ExitCode> {
 
 fn serve(port: u16, http: &Http) {
     let settings = Agent::config_builder()
-        .timeout_global(Some(ANSWER))
+        .timeout_global(Some(HTTP_TIMEOUT))
         .http_status_as_error(false)
-        // A redirected PUT may become a GET, whose success says nothing.
+        // A redirect may turn a PUT into a GET, whose success would not prove the write.
         .max_redirects(0)
-        // Only the nodes are to be reached.
+        // Ignore the proxy variables of the environment.
         .proxy(None);
     let agent = Agent::new_with_config(settings.build());
     let http = http.clone();
@@ -50,11 +51,11 @@ fn serve(port: u16, http: &Http) {
     });
 }
 
-/// The body of the answer to a client's request.
+/// Performs a request over HTTP, and returns the reply body.
 fn answer(agent: &Agent, node: &str, http: &Http, request: &Json) -> Json {
     let kind = request["type"].as_str().unwrap_or_default();
     let Some(exchange) = http.0.get(kind) else {
-        return refusal(error_code::NOT_SUPPORTED, &format!("[client.http] has no `{kind}`"));
+        return error_reply(error_code::NOT_SUPPORTED, &format!("[client.http] has no `{kind}`"));
     };
     let call = Request::builder()
         .method(exchange.method.as_str())
@@ -63,20 +64,20 @@ fn answer(agent: &Agent, node: &str, http: &Http, request: &Json) -> Json {
         .body(fill(&exchange.body, request));
     let call = match call {
         Ok(call) => call,
-        Err(error) => return refusal(error_code::MALFORMED_REQUEST, &error.to_string()),
+        Err(error) => return error_reply(error_code::MALFORMED_REQUEST, &error.to_string()),
     };
     let answered = agent.run(call).and_then(|mut answer| {
         let text = answer.body_mut().read_to_string()?;
         Ok((answer.status().as_u16(), text))
     });
     match answered {
-        Ok((status, text)) => meaning(exchange, kind, status, &text),
-        Err(ureq::Error::Io(error)) => unanswered(node, &error),
-        Err(error) => refusal(error_code::TIMEOUT, &error.to_string()),
+        Ok((status, text)) => interpret(exchange, kind, status, &text),
+        Err(ureq::Error::Io(error)) => io_error_reply(node, &error),
+        Err(error) => error_reply(error_code::TIMEOUT, &error.to_string()),
     }
 }
 
-/// Puts a request's fields in the place of their names.
+/// Replaces `{key}`, `{value.base64}` and so on with the request's fields.
 fn fill(template: &str, request: &Json) -> String {
     let mut text = template.to_owned();
     for name in ["key", "value", "from", "to"] {
@@ -90,9 +91,9 @@ fn fill(template: &str, request: &Json) -> String {
     text
 }
 
-/// What an answer says of the request.
-fn meaning(exchange: &Exchange, kind: &str, status: u16, text: &str) -> Json {
-    let said = || format!("HTTP {status}: {text:.200}");
+/// Translates an HTTP response to a reply body.
+fn interpret(exchange: &Exchange, kind: &str, status: u16, text: &str) -> Json {
+    let detail = || format!("HTTP {status}: {text:.200}");
     let done = |value: Option<Json>| {
         let mut body = json!({ "type": format!("{kind}_ok") });
         if exchange.value.is_some() {
@@ -102,42 +103,47 @@ fn meaning(exchange: &Exchange, kind: &str, status: u16, text: &str) -> Json {
     };
     match status {
         _ if exchange.missing.contains(&status) && exchange.value.is_some() => done(None),
-        _ if exchange.missing.contains(&status) => refusal(error_code::KEY_DOES_NOT_EXIST, &said()),
+        _ if exchange.missing.contains(&status) => {
+            error_reply(error_code::KEY_DOES_NOT_EXIST, &detail())
+        }
         _ if exchange.refused.contains(&status) => {
-            refusal(error_code::PRECONDITION_FAILED, &said())
+            error_reply(error_code::PRECONDITION_FAILED, &detail())
         }
         _ if exchange.unavailable.contains(&status) => {
-            refusal(error_code::TEMPORARILY_UNAVAILABLE, &said())
+            error_reply(error_code::TEMPORARILY_UNAVAILABLE, &detail())
         }
         200..300 => {
             let Some(pointer) = &exchange.value else { return done(None) };
             let all: Json = match serde_json::from_str(text) {
                 Ok(all) => all,
-                Err(error) => return refusal(error_code::TIMEOUT, &format!("{error}: {}", said())),
+                Err(error) => {
+                    return error_reply(error_code::TIMEOUT, &format!("{error}: {}", detail()));
+                }
             };
             let value = all.pointer(pointer).cloned();
             match (value, exchange.is_base64) {
                 (Some(Json::String(value)), true) => match decoded(&value) {
                     Some(value) => done(Some(value)),
-                    None => {
-                        refusal(error_code::TIMEOUT, &format!("no base64 of JSON: {value:.200}"))
-                    }
+                    None => error_reply(
+                        error_code::TIMEOUT,
+                        &format!("no base64 of JSON: {value:.200}"),
+                    ),
                 },
-                (value, _) => done(value.map(as_sent)),
+                (value, _) => done(value.map(restore_numbers)),
             }
         }
-        _ => refusal(error_code::TIMEOUT, &said()),
+        _ => error_reply(error_code::TIMEOUT, &detail()),
     }
 }
 
-/// Numbers are sent as their digits, which many products take for a text: the number that an answer stands for.
-fn as_sent(value: Json) -> Json {
+/// Converts numeric strings back to numbers. Many products store a written number as a string.
+fn restore_numbers(value: Json) -> Json {
     match value {
         Json::String(text) => match serde_json::from_str(&text) {
             Ok(number @ Json::Number(_)) => number,
             _ => Json::String(text),
         },
-        Json::Array(items) => items.into_iter().map(as_sent).collect(),
+        Json::Array(items) => items.into_iter().map(restore_numbers).collect(),
         value => value,
     }
 }
@@ -158,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_say_what_became_of_a_request() {
+    fn responses_are_translated_to_replies() {
         let read = http(
             "[read]\nmethod = \"GET\"\npath = \"/\"\nvalue = \"/0/Value\"\nis_base64 = true\nmissing = [404]\n\
              [write]\nmethod = \"PUT\"\npath = \"/\"\nrefused = [409]\nunavailable = [429]",
@@ -192,7 +198,7 @@ mod tests {
             (read, "read", 404, "", json!({ "type": "read_ok", "value": null })),
             (write, "write", 204, "", json!({ "type": "write_ok" })),
         ] {
-            assert_eq!(meaning(exchange, kind, status, text), expected, "{status} {text}");
+            assert_eq!(interpret(exchange, kind, status, text), expected, "{status} {text}");
         }
         for (exchange, status, text, code) in [
             (read, 200, "<html>", error_code::TIMEOUT),
@@ -201,17 +207,17 @@ mod tests {
             (write, 409, "", error_code::PRECONDITION_FAILED),
             (write, 429, "", error_code::TEMPORARILY_UNAVAILABLE),
         ] {
-            assert_eq!(meaning(exchange, "x", status, text)["code"], code, "{status} {text}");
+            assert_eq!(interpret(exchange, "x", status, text)["code"], code, "{status} {text}");
         }
     }
 
     #[test]
-    fn a_request_is_sent_as_the_system_file_has_it() {
+    fn requests_follow_the_templates() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let node = format!("http://{}", listener.local_addr().unwrap());
         let server = std::thread::spawn(move || {
             let (mut stream, _) = listener.accept().unwrap();
-            // A request that lacks something fails the test instead of holding it up.
+            // A truncated request must fail the test, not hang it.
             stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
             let mut lines = BufReader::new(&stream);
             let (mut head, mut line) = (String::new(), String::new());

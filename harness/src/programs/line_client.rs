@@ -1,5 +1,5 @@
-//! The client program for nodes that speak the harness's own protocol, where a program has to stand between them and the
-//! harness: it hands requests and answers on.
+//! The built-in client program for nodes that speak the harness's own protocol. It relays requests
+//! and replies in runs where the harness cannot connect to the nodes directly.
 
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
@@ -7,12 +7,12 @@ use std::process::ExitCode;
 
 use serde_json::Value as Json;
 
-use super::request_loop::{serve, unanswered};
+use super::request_loop::{io_error_reply, serve};
 
-/// First argument that makes the program this client.
+/// The hidden subcommand.
 pub const SUBCOMMAND: &str = "line-client";
 
-/// Serves clients if the program's first argument asks for it. The next one is the nodes' port.
+/// Runs the client if `argv[1]` selects it. `argv[2]` is the nodes' port.
 pub fn run_if_asked() -> Option<ExitCode> {
     let mut args = std::env::args().skip(1);
     if args.next()? != SUBCOMMAND {
@@ -24,12 +24,12 @@ pub fn run_if_asked() -> Option<ExitCode> {
     };
     serve(move |node, message| {
         ask(node, port, message)
-            .unwrap_or_else(|error| unanswered(&format!("{node}:{port}"), &error))
+            .unwrap_or_else(|error| io_error_reply(&format!("{node}:{port}"), &error))
     });
     Some(ExitCode::SUCCESS)
 }
 
-/// Sends a client's message, as it is, on a connection of its own; the body of the answer.
+/// Sends the message unchanged on a new connection, and returns the reply body.
 fn ask(node: &str, port: u16, message: &Json) -> io::Result<Json> {
     let mut connection = TcpStream::connect((node, port))?;
     connection.set_nodelay(true)?;

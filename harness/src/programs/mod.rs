@@ -1,7 +1,8 @@
-//! Workloads and checks of users' own, as programs in any language.
+//! User-defined workloads and checkers as external programs, and the built-in client programs.
 //!
-//! A workload file names a program that says what clients do (`generator`), and what judges the history: a
-//! program (`checker`), or a model. docs/reference/workloads.md says what the programs read and write.
+//! A workload file names a `generator` program, which produces the operations, and either a
+//! `checker` program or a `model` to judge the history. docs/reference/workloads.md specifies the
+//! protocols.
 
 mod checker;
 mod conversation;
@@ -20,35 +21,35 @@ pub use checker::{Answer, ask};
 pub(crate) use conversation::Conversation;
 pub use generator::{ProgramGenerator, interned};
 
-/// What the model of a history is called that a program judges.
+/// The model name of a history that a checker program judges.
 pub const MODEL: &str = "program";
 
 /// A workload file.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OwnWorkload {
-    /// What it is called in records.
+    /// The workload's name in run records.
     pub name: String,
-    /// Says what clients do: program and arguments. `{dir}` is the folder of the file.
+    /// The generator's argv. `{dir}` is the directory of the workload file.
     pub generator: Vec<String>,
-    /// Judges the history.
+    /// The checker's argv.
     #[serde(default)]
     pub checker: Vec<String>,
-    /// Judges it in place of a checker: a name that `--model` takes.
+    /// The alternative to `checker`: a value of `--model`.
     #[serde(default)]
     pub model: Option<String>,
 }
 
 impl OwnWorkload {
-    /// Whether this is the path of such a file, and no name.
+    /// Whether `name` is a path, as opposed to the name of a built-in workload.
     pub fn is_path(name: &str) -> bool {
         name.contains('/') || Path::new(name).extension().is_some_and(|ending| ending == "toml")
     }
 
-    /// Reads the file.
+    /// Reads and validates a workload file.
     ///
     /// # Errors
-    /// What is wrong with it, with line and column.
+    /// The file is unreadable or invalid. A parse error includes the line number.
     pub fn load(path: &str) -> Result<OwnWorkload, String> {
         let file = Path::new(path);
         let text = std::fs::read_to_string(file)
@@ -85,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_workload_file_names_its_programs_and_mistakes_are_told() {
+    fn workload_files_are_loaded_and_validated() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("own.toml");
         let load = |text: &str| {

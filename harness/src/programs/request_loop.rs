@@ -1,5 +1,5 @@
-//! What client programs of ours have in common: they answer each line of standard input by one of standard output, many
-//! at once.
+//! The main loop of the built-in client programs: reads requests from stdin, serves each on its own
+//! thread, and writes the replies to stdout.
 
 use std::io::Write as _;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -7,12 +7,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use protocol::error_code;
 use serde_json::{Value as Json, json};
 
-/// Answers until the input ends. `answer` gets the node's name and the whole message, and gives the body of the answer.
+/// Serves requests until EOF. `answer` takes the destination node and the whole message, and
+/// returns the reply body.
 pub fn serve(answer: impl Fn(&str, &Json) -> Json + Send + Sync + 'static) {
     serve_lines(std::io::stdin().lines().map_while(Result::ok), answer);
 }
 
-/// The same for these requests.
+/// Like [`serve`], with requests from `lines`.
 pub fn serve_lines(
     lines: impl Iterator<Item = String>,
     answer: impl Fn(&str, &Json) -> Json + Send + Sync + 'static,
@@ -26,25 +27,25 @@ pub fn serve_lines(
             let mut body = answer(node, &message);
             body["in_reply_to"] = message["body"]["msg_id"].clone();
             let answer = json!({ "src": node, "dest": message["src"], "body": body });
-            // The harness has gone if it cannot be written to.
+            // The write fails only if the harness has exited.
             let _ = writeln!(output.lock().unwrap_or_else(PoisonError::into_inner), "{answer}");
         });
     }
 }
 
-/// An answer that says why there is no other.
-pub fn refusal(code: u32, text: &str) -> Json {
+/// The body of an error reply.
+pub fn error_reply(code: u32, text: &str) -> Json {
     json!({ "type": "error", "code": code, "text": text })
 }
 
-/// What a request comes to that could not be sent to this address, or was not answered.
-pub fn unanswered(address: &str, error: &std::io::Error) -> Json {
+/// The error reply for an I/O error. Only a refused connection is a definite failure; after any
+/// other error, the outcome is indeterminate.
+pub fn io_error_reply(address: &str, error: &std::io::Error) -> Json {
     match error.kind() {
-        // Nothing was sent.
         std::io::ErrorKind::ConnectionRefused => {
             let text = format!("nothing listens at {address}: {error}");
-            refusal(error_code::TEMPORARILY_UNAVAILABLE, &text)
+            error_reply(error_code::TEMPORARILY_UNAVAILABLE, &text)
         }
-        _ => refusal(error_code::TIMEOUT, &error.to_string()),
+        _ => error_reply(error_code::TIMEOUT, &error.to_string()),
     }
 }

@@ -1,5 +1,5 @@
-//! The client program of a run with test commands. It starts and kills them on request, and tells
-//! when a node is ready. The coordinator decides when they run.
+//! The client program of a run with test commands. It starts and kills them on request, and checks
+//! the readiness of nodes. The coordinator decides when they run.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, BufRead as _, BufReader, PipeReader, Read as _, Write as _};
@@ -23,7 +23,7 @@ use workloads::generator::{Generator, ModelRef};
 use workloads::{Operation, Outcome, ReplyOutcome};
 
 use super::history_tally;
-use super::request_loop::{refusal, serve_lines};
+use super::request_loop::{error_reply, serve_lines};
 use crate::host::guardian::ExitStatus;
 use crate::host::supervisor::container::{HEALTH_LOG, READY};
 use crate::host::time::nanos;
@@ -44,45 +44,47 @@ pub const SPEC: &str = ".runner.json";
 pub const ENTRYPOINT: &str = "entrypoint";
 /// The environment variable that numbers the invocations.
 const INVOCATION: &str = "WHITEWATER_INVOCATION";
-/// Its value in the processes that make health checks.
+/// The value of [`INVOCATION`] in health-check processes.
 const HEALTH_CHECK: &str = "health-check";
 
 /// Longer lines of output are split.
 const LINE_BYTES_MAX: usize = 16 << 10;
-/// The output that is quoted for a failed command.
+/// Limits on the output that is quoted for a failed command.
 const TAIL_LINES: usize = 20;
 const TAIL_LINE_CHARS: usize = 300;
-/// How soon an exit is noticed if a background process keeps the output open.
+/// The poll interval for a command's exit, in case a background process keeps its output open.
 const EXIT_POLL_MS: u16 = 250;
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
-/// `commands.ready` is killed after this many [`EXIT_POLL_MS`] without output.
+/// `commands.ready` is killed after this many polls without output.
 const READY_POLLS: usize = 40;
-/// The wait for a sign of readiness that may never come: an exposed port, or `setup_complete`.
+/// The timeout for an optional sign of readiness: an exposed port, or `setup_complete`.
 const GRACE: Duration = Duration::from_secs(20);
 
 const SUCCESS: ExitStatus = ExitStatus::Code { code: 0 };
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Spec {
-    /// By name.
+    /// The argv of each command, by name.
     pub commands: BTreeMap<String, Vec<String>>,
     pub env: BTreeMap<String, String>,
     pub cwd: PathBuf,
-    /// The main command of the tests' image. It runs beside them, as invocation 0.
+    /// The main command of the tests' image. It runs concurrently with the tests, as invocation 0.
     pub entrypoint: Vec<String>,
-    /// Contains the directory of the SDK's output.
+    /// The parent of the Antithesis SDK's output directory.
     pub records: PathBuf,
     pub nodes: BTreeMap<String, Readiness>,
-    /// The system's own client program, and the types of the requests that it does not get.
+    /// The argv of the system's own client program, and the request types that are not forwarded to
+    /// it.
     pub client: Option<(Vec<String>, Vec<String>)>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Readiness {
-    /// One of them accepts a connection, or there are none.
+    /// The node accepts a connection on one of these ports, or the list is empty.
     Ports(Vec<u16>),
     Command(Vec<String>),
-    /// Its supervisor says so, and one of these ports is open or `GRACE` has passed.
+    /// The node's supervisor has signalled readiness, and one of these ports is open or `GRACE` has
+    /// passed.
     Container(Vec<u16>),
 }
 
@@ -121,9 +123,9 @@ impl From<Request> for AnyRequest {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Exited {
     pub status: ExitStatus,
-    /// The end of its output.
+    /// The last lines of the command's output.
     pub tail: Vec<String>,
-    /// The length of the history file at its start.
+    /// The length of the history file when the command started.
     pub history_bytes: u64,
 }
 
@@ -138,7 +140,7 @@ pub struct Survey {
     pub history: BTreeMap<String, Outcomes>,
 }
 
-/// The work that a process on the commands' host belongs to.
+/// The invocation or health check to which a process on the commands' host belongs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Owner {
     Invocation(u32),
@@ -147,7 +149,7 @@ pub enum Owner {
 }
 
 impl Owner {
-    /// Reads the contents of `/proc/PID/environ`.
+    /// Determines the owner from the contents of `/proc/PID/environ`.
     pub fn of(environ: &[u8]) -> Owner {
         let mut variables = environ.split(|byte| *byte == 0).flat_map(str::from_utf8);
         match variables.find_map(|it| it.strip_prefix(INVOCATION)?.strip_prefix('=')) {
@@ -199,7 +201,7 @@ fn serve(path: &Path) -> io::Result<()> {
     let lines = io::stdin().lines().map_while(Result::ok).filter(is_own);
     serve_lines(lines, move |node, message| match runner.answer(node, &message["body"]) {
         Ok(reply) => reply,
-        Err(error) => refusal(error_code::TEMPORARILY_UNAVAILABLE, &error.to_string()),
+        Err(error) => error_reply(error_code::TEMPORARILY_UNAVAILABLE, &error.to_string()),
     });
     Ok(())
 }
@@ -213,10 +215,10 @@ struct Runner {
 struct State {
     /// The process groups of running invocations.
     groups: BTreeMap<u32, Pid>,
-    /// A kill can overtake the start of its invocation.
+    /// The invocations to kill. They are remembered because a kill can arrive before the start.
     killed: BTreeSet<u32>,
     waits: BTreeMap<String, Instant>,
-    /// When and how the entrypoint has ended, or why it could not be started.
+    /// The entrypoint's running time and exit, or its spawn error.
     entrypoint: Option<Result<(u64, Exited), String>>,
 }
 
@@ -271,7 +273,7 @@ impl Runner {
         self.state().waits.entry(key.to_owned()).or_insert_with(Instant::now).elapsed() > GRACE
     }
 
-    /// Fails while the entrypoint prepares the test, or if it has failed.
+    /// Fails while the entrypoint is still setting up the test, or if it has failed.
     fn check_entrypoint(&self) -> io::Result<()> {
         let has_signal =
             |path| std::fs::read_to_string(path).is_ok_and(|it| it.contains("antithesis_setup"));
@@ -321,8 +323,8 @@ impl Runner {
                 let (child, output) = self.start(argv, &env)?;
                 let Exited { status, tail, .. } =
                     follow(child, Output::new(output, None), READY_POLLS)?;
-                let said = tail.last().map_or("", String::as_str);
-                (status != SUCCESS).then(|| format!("`ready`: {status}: {said}"))
+                let last_line = tail.last().map_or("", String::as_str);
+                (status != SUCCESS).then(|| format!("`ready`: {status}: {last_line}"))
             }
         };
         problem.map_or(Ok(()), |why| Err(io::Error::other(why)))
@@ -382,7 +384,7 @@ fn follow(mut child: Child, mut output: Output, idle_max: usize) -> io::Result<E
         }
     }
     let status = supervisor::exit_status(child.wait()?);
-    // One read empties the pipe, and the next finds its end.
+    // The first read drains the pipe, and the second sees EOF.
     let _ = output.read(0) && output.read(0);
     let tail = std::mem::take(&mut output.tail).into();
     if output.is_open {
@@ -399,7 +401,7 @@ fn follow(mut child: Child, mut output: Output, idle_max: usize) -> io::Result<E
 struct Output {
     pipe: PipeReader,
     is_open: bool,
-    /// Precedes its lines in the log. Without one, nothing is logged.
+    /// The prefix of its lines in the log. `None` disables logging.
     label: Option<String>,
     partial: Vec<u8>,
     tail: VecDeque<String>,
@@ -430,7 +432,7 @@ impl Output {
             self.tail.push_back(line.chars().take(TAIL_LINE_CHARS).collect());
         }
         self.tail.drain(..self.tail.len().saturating_sub(TAIL_LINES));
-        // The harness notices a full disk by its own records.
+        // The harness detects a full disk when its own writes fail.
         let _ = io::stderr().write_all(log.as_bytes());
         self.is_open
     }

@@ -14,7 +14,7 @@ pub enum Backend {
     ProtocolLockstep,
     /// Virtual time, for unmodified binaries under ptrace.
     TracedLockstep,
-    /// The same, with messages routed over standard input and output.
+    /// Like `TracedLockstep`, with messages routed over standard input and output.
     TracedStdio,
 }
 
@@ -34,17 +34,17 @@ pub struct Capabilities {
     pub client_links: bool,
     /// The files of a crashed node can be corrupted.
     pub disk_faults: bool,
-    /// Writes and syncs can fail, end early or block.
+    /// Writes and syncs can fail or block, and writes can be short.
     pub disk_errors: bool,
     /// A node can be killed at a chosen point of its execution.
     pub crash_points: bool,
-    /// Nodes take SIGTERM, and can restart with another data directory or binary.
+    /// Nodes can be sent SIGTERM, and can restart with another data directory or binary.
     pub restarts: bool,
     /// Syscalls are intercepted: crash points, power loss and `date` need no help from the node.
     pub intercepts_syscalls: bool,
-    /// Random schedules use trace triggers. Scripts and observed systems do on every backend.
+    /// Random schedules use trace triggers. Scripts and observed systems use them on every backend.
     pub draws_trace_triggers: bool,
-    /// Random schedules use message triggers. Scripted faults can on every backend.
+    /// Random schedules use message triggers. Scripts can use them on every backend.
     pub draws_message_triggers: bool,
     /// Random schedules include rolling crashes, which take seconds.
     pub draws_rolling_crashes: bool,

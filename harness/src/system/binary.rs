@@ -8,15 +8,15 @@ use results::scenario::Overrides;
 use super::{Places, System, cache, is_program};
 use crate::host::shell::quoted;
 
-/// The placeholder of the user's build. It exists only with `--binary`.
+/// The placeholder for the path of `--binary`. It is undefined without that flag.
 const OWN_BINARY: &str = "{binary}";
 
-/// Programs that start a product and are not the product.
+/// Interpreters and launchers, which `--binary` must not replace.
 pub(super) const INTERPRETERS: [&str; 8] =
     ["sh", "bash", "env", "python", "python3", "java", "node", "ruby"];
 
 impl System {
-    /// Sets the nodes' variables, and makes the nodes run the user's build.
+    /// Applies the scenario's `env`, `args` and `binary`.
     ///
     /// # Errors
     /// An invalid variable, an unusable path, or a command in which the product cannot be found.
@@ -47,7 +47,8 @@ impl System {
             return Err("it is not an executable file".to_owned());
         }
         places.set("binary", path);
-        // A build that runs the binary to generate other files is repeated for each binary.
+        // If `build` runs the binary to generate other files, each binary gets its own cache
+        // directory.
         let generates = !self.builds.is_empty() && self.builds != self.binary;
         if generates && mark(&mut self.build, &self.binary) {
             let digest = file_digest(Path::new(path)).map_err(|error| error.to_string())?;
@@ -59,7 +60,8 @@ impl System {
         Ok(())
     }
 
-    /// Replaces the product with [`OWN_BINARY`]: `binary`, else `builds`, else the program.
+    /// Replaces the product in all commands with [`OWN_BINARY`]. The product is the key `binary`,
+    /// else `builds`, else the program of `command`.
     fn mark_binary(&mut self) -> Result<(), String> {
         let mut product = if self.binary.is_empty() { &self.builds } else { &self.binary }.clone();
         if !self.mark_product(&product) {
@@ -84,7 +86,7 @@ impl System {
         Ok(())
     }
 
-    /// Replaces `product` in all commands; returns whether those of nodes have it.
+    /// Replaces `product` in all commands. Returns whether the nodes' launch settings contained it.
     fn mark_product(&mut self, product: &str) -> bool {
         let is_path = product.contains(['/', '{']);
         let (main, others) = self.commands_mut();

@@ -18,17 +18,17 @@ static REBUILD: AtomicBool = AtomicBool::new(false);
 /// The cached outputs that this process has used.
 static SEEN: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 
-/// Makes this process renew each cached build once.
+/// Makes this process rebuild each cached build once.
 pub fn force_rebuilds() {
     REBUILD.store(true, Ordering::Relaxed);
 }
 
-/// Runs the system's `build` command, if it has one that applies here: a command that needs the
-/// harness's source tree is passed over where there is none (the program must then lie ready), and so is one whose
-/// `builds` is up to date. `watch` sees how far it is.
+/// Runs the system's `build` command, if any, and reports progress to `watch`. The command is
+/// skipped if `builds` is up to date, or if it needs the harness's source tree and there is none;
+/// the program must then exist already.
 ///
 /// # Errors
-/// The command cannot be run, fails or takes longer than `build_limit`; what it printed on standard error is quoted.
+/// The command cannot be run, fails, or exceeds `build_limit`. The error quotes its stderr.
 pub fn build(system: &System, places: &Places, watch: Watch) -> Result<(), SystemError> {
     let needs_source = system.build.iter().any(|part| part.contains("{source_dir}"));
     if system.build.is_empty() || (needs_source && !places.has_source()) {
@@ -65,7 +65,7 @@ pub fn build_client(system: &System, places: &Places, watch: Watch) -> Result<()
     }
 }
 
-/// Runs the command in a folder.
+/// Runs a build command, in `folder` if given.
 fn run(
     system: &System,
     places: &Places,
@@ -104,7 +104,7 @@ fn build_cached(system: &System, places: &Places, watch: Watch) -> Result<(), Sy
     let stamp = Stamp::new(system, places, &output)?;
     let reason = || if is_forced { Some("--rebuild") } else { stamp.why_outdated() };
     let cannot = |source| SystemError::Cache { path: folder.to_owned(), source };
-    // Held until it is built: another run may want the same output.
+    // Hold the lock during the build: a concurrent run may need the same output.
     let lock = reason().map(|_| lock(folder, &output)).transpose().map_err(cannot)?;
     let Some(reason) = lock.as_ref().and_then(|_| reason()) else {
         stamp.adopt();
@@ -122,7 +122,7 @@ fn build_cached(system: &System, places: &Places, watch: Watch) -> Result<(), Sy
     let name = name.collect::<Vec<_>>().join(" ");
     anstream::eprintln!("building {name} in {} ({reason})", shown(folder));
     stamp.invalidate().map_err(cannot)?;
-    // A build may expect its output to be missing. Only the cache is ours to delete from.
+    // A build may expect its output to be missing. Never delete files outside the cache.
     if cache::holds(&output) {
         let remove = if output.is_dir() { fs::remove_dir_all } else { fs::remove_file };
         output.exists().then(|| remove(output.as_path())).transpose().map_err(cannot)?;

@@ -7,8 +7,8 @@ use results::scenario::Mode;
 
 use super::System;
 
-/// The nodes of a run that are not held to the protocol. Twins follow the members in every list
-/// of nodes, so a member has the same index with and without them.
+/// The nodes of a run that may violate the protocol. Twins come after the members in every node
+/// list, so a member's index does not depend on them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Byzantine {
     /// The Byzantine members, in order.
@@ -37,15 +37,15 @@ impl Byzantine {
         self.twins.iter().cloned().zip(self.originals.iter().cloned()).collect()
     }
 
-    /// The members among all nodes.
+    /// The nodes without the twins.
     pub fn members<'a, T>(&self, nodes: &'a [T]) -> &'a [T] {
         &nodes[..nodes.len() - self.twins.len()]
     }
 }
 
 impl System {
-    /// Whether a second process can run with a node's identity: the harness translates the ids of
-    /// the messages that it routes, or the system file tells `{identity}` from `{id}`.
+    /// Whether a second process can run with a node's identity. Either the harness routes messages
+    /// and translates their ids, or the system file uses `{identity}` in addition to `{id}`.
     pub fn can_have_twins(&self, mode: Mode) -> bool {
         let mut texts = self.launch_texts();
         texts.extend(self.join.values().map(|join| join.each.clone()));

@@ -1,10 +1,10 @@
-//! What is kept between runs: the programs of systems that were built, and the files of built-in systems.
+//! The cache directory: build outputs, and the extracted files of built-in systems.
 
 use std::path::{Component, Path, PathBuf};
 
 use super::{SystemError, files_of};
 
-/// Environment variable that names another folder than `whitewater` in the user's cache.
+/// Overrides the default, `whitewater` in the user's cache directory.
 const VARIABLE: &str = "WHITEWATER_CACHE";
 
 fn root() -> PathBuf {
@@ -14,21 +14,21 @@ fn root() -> PathBuf {
     of(VARIABLE).unwrap_or_else(|| user().unwrap_or_else(std::env::temp_dir).join("whitewater"))
 }
 
-/// Where a version of a system is built.
+/// The build directory for one version of a system.
 pub fn folder(system: &str, version: &str) -> PathBuf {
     let plain =
         |name: &str| name.replace(|one: char| !one.is_alphanumeric() && !"._-".contains(one), "_");
     root().join(format!("{}-{}", plain(system), plain(version)))
 }
 
-/// Whether a path lies inside the directory of one system.
+/// Whether a path lies strictly inside a subdirectory of the cache.
 pub(super) fn holds(path: &Path) -> bool {
     let is_name = |part| matches!(part, Component::Normal(_));
     let inside = path.strip_prefix(root());
     inside.is_ok_and(|it| it.components().count() > 1 && it.components().all(is_name))
 }
 
-/// The local counterpart of a built-in system's file in another machine's cache.
+/// Maps the path of a built-in system's file in another host's cache to the local cache.
 pub fn relocate(system: &str, path: &Path) -> Option<PathBuf> {
     let folder = path.parent()?.file_name()?.to_str()?;
     if path.exists() || !folder.starts_with(&format!("files-{system}-")) {
@@ -37,10 +37,10 @@ pub fn relocate(system: &str, path: &Path) -> Option<PathBuf> {
     Some(write_files(system).ok()??.join(path.file_name()?)).filter(|it| it.is_file())
 }
 
-/// Writes the files that belong to a built-in system, and says where; `None` if there are none.
+/// Extracts a built-in system's embedded files, and returns their directory. `None` if it has none.
 ///
 /// # Errors
-/// They cannot be written.
+/// The cache is not writable.
 pub(super) fn write_files(system: &str) -> Result<Option<PathBuf>, SystemError> {
     let files = files_of(system).unwrap_or_default();
     if files.is_empty() {
@@ -50,7 +50,7 @@ pub(super) fn write_files(system: &str) -> Result<Option<PathBuf>, SystemError> 
     for (name, text) in files {
         digest.update(name.as_bytes()).update(&[0]).update(text.as_bytes()).update(&[0]);
     }
-    // Another build of this program may have other files.
+    // The name includes a digest, because other builds of whitewater may embed other files.
     let name = format!("files-{system}-{}", &digest.finalize().to_hex()[..16]);
     let folder = root().join(name);
     let write = |folder: &Path| -> std::io::Result<()> {

@@ -1,4 +1,4 @@
-//! Programs that speak with the nodes for the harness's clients: the table `[client]` of a system file.
+//! The tables `[client]` and `[action.NAME]` of a system file.
 
 use std::collections::BTreeMap;
 
@@ -6,46 +6,46 @@ use serde::{Deserialize, Serialize};
 
 use super::http::Http;
 
-/// Such a program.
+/// A client program, which translates the harness's requests to the product's own protocol.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Client {
-    /// Starts it: program and arguments, with placeholders.
+    /// The argv, with placeholders.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub command: Vec<String>,
-    /// Brings it up to date before a run.
+    /// A command that builds the program before a run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub build: Vec<String>,
-    /// In place of a program: the requests as the product's HTTP API takes them.
+    /// The alternative to `command`: a mapping of requests to the product's HTTP API.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub http: Option<Http>,
-    /// Its own environment variables, with placeholders.
+    /// Additional environment variables, with placeholders.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub env: BTreeMap<String, String>,
-    /// What it understands beside the requests of workloads, such as `status`.
+    /// The optional requests that the program supports, such as `status`.
     #[serde(default)]
     pub features: Vec<String>,
-    /// Keys of `local-read` that are compared in every workload.
+    /// The keys that `local-read` compares between replicas, in every workload.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replica_keys: Vec<serde_json::Value>,
 }
 
-/// Something that operators do with the system, which the program does when it gets a request of this name.
+/// An administrative operation. The client program performs it on a request of the same name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Action {
-    /// What it does, in a sentence.
+    /// A one-sentence description.
     pub summary: String,
-    /// The first version that supports it. It then needs all nodes to run the system's own build.
+    /// The first version that supports the action. If set, all nodes must run the system's own
+    /// build.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<String>,
-    /// A file in `{cache_dir}` that it needs, and that `build` may fail to provide.
+    /// A file in `{cache_dir}` that the action needs, and that `build` may not have produced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tool: Option<String>,
 }
 
 impl Client {
-    /// Whether it understands this.
     pub fn offers(&self, feature: &str) -> bool {
         self.features.iter().any(|name| name == feature)
     }

@@ -13,7 +13,7 @@ use super::roles::Role;
 use super::{Places, System, SystemError, User, cache, compose, fill};
 use crate::net::{Port, Protocol, netns};
 
-/// Precedes an image's reference in the names of a run's programs.
+/// The prefix of an image's entry among the programs in a run's manifest.
 const PROGRAM_PREFIX: &str = "image ";
 
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -23,7 +23,7 @@ const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/s
 #[serde(deny_unknown_fields)]
 pub struct Volume {
     pub target: String,
-    /// Containers share the volumes of one name.
+    /// Volumes with the same name are shared between containers.
     pub name: Option<String>,
     /// The host path of its initial content.
     pub source: Option<String>,
@@ -33,12 +33,12 @@ pub struct Volume {
     pub tmpfs: bool,
 }
 
-/// A role's image, with the settings that follow from it.
+/// A role's image, merged with the role's settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Container {
     pub image: Image,
     pub user: (u32, u32),
-    /// Below the system file's `env`.
+    /// The image's environment. The system file's `env` overrides it.
     pub env: BTreeMap<String, String>,
     pub workdir: PathBuf,
     /// With placeholders.
@@ -49,7 +49,8 @@ pub struct Container {
 }
 
 impl Container {
-    /// The host path of a path's initial content.
+    /// The host path that provides a container path's initial content: a volume's source, or the
+    /// image.
     pub fn host_path(&self, path: &Path) -> Option<PathBuf> {
         let below = |it: &Volume| Some((it.source.clone()?, path.strip_prefix(&it.target).ok()?));
         match self.volumes.iter().filter_map(below).min_by_key(|it| it.1.as_os_str().len()) {
@@ -58,7 +59,7 @@ impl Container {
         }
     }
 
-    /// The entries of a directory that lead to volumes.
+    /// The entries of `dir` that are mount points, or their ancestors.
     pub fn mount_points(&self, dir: &Path) -> Vec<String> {
         let below =
             self.volumes.iter().filter_map(|it| Path::new(&it.target).strip_prefix(dir).ok());
@@ -72,11 +73,12 @@ impl Container {
     }
 }
 
-/// By reference: the digests of a run that is replayed, and the images that this process has opened.
+/// The image digests of a replayed run, and the images opened so far. Both are keyed by reference.
 static RECORDED: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
 static OPENED: Mutex<BTreeMap<String, Result<Image, String>>> = Mutex::new(BTreeMap::new());
 
-/// Lets the cache stand in for the images among a recorded run's programs, if they are gone.
+/// Registers a recorded run's image digests, so that the cached image is used if its reference no
+/// longer resolves.
 pub fn recall_images(programs: &BTreeMap<String, Option<String>>) {
     let images = programs.iter().filter_map(|(name, digest)| {
         Some((name.strip_prefix(PROGRAM_PREFIX)?.to_owned(), digest.clone()?))
@@ -101,7 +103,7 @@ pub fn is_compose(path: &Path) -> bool {
 }
 
 impl System {
-    /// The system of a Compose file.
+    /// Loads a Compose file as a system.
     pub(super) fn of_compose(path: &Path) -> Result<System, SystemError> {
         let (mut places, file) = (Places::default(), path.canonicalize().unwrap_or_default());
         places.set("system_dir", file.parent().unwrap_or(path).display().to_string());
@@ -138,7 +140,8 @@ impl System {
         nodes.iter().filter(|_| self.compose.is_some()).filter_map(service).collect()
     }
 
-    /// Why a fault would leave containers with files that they never had.
+    /// Why a fault cannot be applied to this system's containers, if it would leave their files in
+    /// an impossible state.
     pub fn unfit_for_images(&self, fault: &str) -> Option<&'static str> {
         let mut seen = std::collections::BTreeSet::new();
         let copies = self
@@ -162,7 +165,7 @@ impl System {
         !self.ports.is_empty() || self.has_images()
     }
 
-    /// The digests of the images, by their names among a run's programs.
+    /// The image digests, keyed as in the manifest's list of programs.
     pub fn image_digests(&self) -> BTreeMap<String, Option<String>> {
         let digest = |role: &Role| {
             let name = format!("{PROGRAM_PREFIX}{}", role.image.as_ref()?);
@@ -215,7 +218,8 @@ impl System {
         own.chain([node.map_or("clients", NodeId::as_str).to_owned()]).collect()
     }
 
-    /// The content of `/etc/hosts` on every host of a run. A given name hides an equal node id.
+    /// The content of `/etc/hosts` on every host of a run. A configured host name shadows an equal
+    /// node id.
     pub fn hosts_file(&self, nodes: &[NodeId]) -> String {
         let hosts = (1..).zip(nodes).map(|(number, node)| (netns::address(number), Some(node)));
         let lines = hosts.chain([(netns::CLIENTS, None)]).map(|(address, node)| {

@@ -1,16 +1,17 @@
-//! Requests of clients as a product's HTTP API takes them: the table `[client.http]` of a system file.
+//! The table `[client.http]` of a system file, which maps client requests to a product's HTTP API.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// What is sent for each type of request, and what the answers mean.
+/// The exchange for each request type.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Http(pub BTreeMap<String, Exchange>);
 
-/// A request and its answers. `{key}`, `{value}`, `{from}` and `{to}` stand for the fields of a client's request as
-/// JSON, but for a key that is a text; `{key.base64}` and so on for their base64.
+/// An HTTP request template, and how to interpret the response. `{key}`, `{value}`, `{from}` and
+/// `{to}` expand to the request's fields as JSON, except that a string key is not quoted.
+/// `{key.base64}` and so on expand to the base64 of that text.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Exchange {
@@ -19,19 +20,19 @@ pub struct Exchange {
     pub path: String,
     #[serde(default)]
     pub body: String,
-    /// Where the value lies in the answer, as a JSON pointer (RFC 6901). Where there is none, there is no value.
+    /// A JSON pointer (RFC 6901) to the value in the response. `None` if the reply has no value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
-    /// Whether the value is the base64 of JSON.
+    /// Whether the value is base64-encoded JSON.
     #[serde(default)]
     pub is_base64: bool,
-    /// Status codes that say that there is no such key.
+    /// Status codes that mean that the key does not exist.
     #[serde(default)]
     pub missing: Vec<u16>,
-    /// Status codes that say that the request was refused because of what was there.
+    /// Status codes that mean a failed precondition, such as a compare-and-set mismatch.
     #[serde(default)]
     pub refused: Vec<u16>,
-    /// Status codes that say that nothing was done and nothing will be.
+    /// Status codes that mean a definite failure: the request did not and will not take effect.
     #[serde(default)]
     pub unavailable: Vec<u16>,
 }

@@ -43,7 +43,7 @@ pub fn write(files: &[File], directory: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// A system file with the directory's name, if that is a plain word.
+/// Sets the system file's `name` to the directory's name, if that is a plain word.
 fn renamed(system: &str, directory: &Path) -> String {
     let is_plain =
         |name: &&str| name.chars().all(|it| it.is_ascii_alphanumeric() || "-_".contains(it));

@@ -24,7 +24,8 @@ impl System {
             && !self.offers(None, "trace")
     }
 
-    /// Starts a program by its symbolic link, whose location selects a Python virtual environment.
+    /// If `program` is a symlink, runs it without resolving it: the link's location selects a
+    /// Python virtual environment.
     pub(super) fn through_link(mut self, program: &Path) -> System {
         if let Some(link) = std::path::absolute(program).ok().filter(|it| it.is_symlink()) {
             self.command = vec![link.display().to_string()];
@@ -55,7 +56,7 @@ impl FromStr for NodeCommand {
     fn from_str(text: &str) -> Result<NodeCommand, String> {
         let words = words(text)?;
         let (program, args) = words.split_first().ok_or("expected a program")?;
-        // Each node has its own working directory.
+        // Make paths absolute, because each node has its own working directory.
         let anchored = |word: &String| match std::path::absolute(word) {
             Ok(path) if path.exists() && word.contains(['/', '.']) => path.display().to_string(),
             _ => word.clone(),
@@ -104,7 +105,8 @@ pub fn runs_installed_program(program: &str, args: &[String]) -> bool {
     }
 }
 
-/// Splits a command as a shell does, without expansions. The path of a file is one word.
+/// Splits a command as a shell does, without expansions. A text that names an existing file is not
+/// split.
 ///
 /// # Errors
 /// A quote or an escape is incomplete.

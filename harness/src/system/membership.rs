@@ -14,7 +14,7 @@ use super::System;
 pub struct Membership {
     /// The exit codes with which a removed member may exit.
     pub exit_codes: Vec<i32>,
-    /// It may exit with any code if one of these strings is at the end of its log.
+    /// A removed member may exit with any code if one of these strings is at the end of its log.
     pub removal_errors: Vec<String>,
     /// The `[restart.NAME]` with which a removed node joins as a new member.
     pub rejoin: Option<String>,
@@ -22,13 +22,14 @@ pub struct Membership {
     pub join_errors: Vec<String>,
     /// How many nodes a random fault may remove or demote at once.
     pub max_non_voters: Option<NonZeroUsize>,
-    /// The actions after which the cluster is rebuilt from one node, each with the `[restart.NAME]`
-    /// of its own name.
+    /// The actions that rebuild the cluster from one node. Each needs a `[restart.NAME]` of the
+    /// same name.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub recoveries: Vec<String>,
 }
 
-/// Another way to start a node. All but `data` also applies to its later incarnations.
+/// An alternative way to start a node. Every key except `data` also applies to its later
+/// incarnations.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]

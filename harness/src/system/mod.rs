@@ -1,8 +1,8 @@
-//! Systems under test: what a system file says, and how to start a node of it.
+//! The system under test: its system file, and the launch settings of its nodes.
 //!
-//! A system file is a few lines of TOML: a command with placeholders, how its peers frame their
-//! messages, and the model inside which faults must stay. Unknown keys are refused with file and
-//! line. The built-in system `raft` is such a file, too.
+//! A system file is TOML. It gives the nodes' command with placeholders, the framing of peer
+//! messages, and the fault model that the system claims to tolerate. Unknown keys are rejected with
+//! file and line. The built-in systems, including `raft`, are such files too.
 
 mod backend;
 mod binary;
@@ -82,9 +82,9 @@ const MAELSTROM_NODE: &str = "name = ''\nmodes = ['stdio']\nmaelstrom = true\n\
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct System {
-    /// What it is called in run records.
+    /// The system's name in run records.
     pub name: String,
-    /// Starts a node: program and arguments, with placeholders (see [`fill`]).
+    /// A node's argv, with placeholders (see [`fill`]).
     #[serde(default)]
     pub command: Vec<String>,
     /// The container image of the nodes.
@@ -93,19 +93,19 @@ pub struct System {
     /// Present if the file is the translation of a Compose file.
     #[serde(skip)]
     pub compose: Option<compose::Translation>,
-    /// The environment variables that this translation has read.
+    /// The environment variables that the Compose translation read.
     #[serde(skip)]
     pub variables: BTreeMap<String, Option<String>>,
-    /// Prepares a node's data directory.
+    /// Commands that initialise a node's data directory.
     #[serde(default, skip_serializing_if = "Commands::is_empty")]
     pub init: Commands,
-    /// Further processes of each node.
+    /// Additional processes of each node.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub processes: BTreeMap<String, Process>,
-    /// Kinds of nodes.
+    /// Groups of nodes with their own launch settings.
     #[serde(default, skip_serializing_if = "Roles::is_empty")]
     pub roles: Roles,
-    /// The user of the nodes' commands.
+    /// The user that the nodes' commands run as.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<User>,
     /// Programs that must be installed, and how to install each.
@@ -114,13 +114,13 @@ pub struct System {
     /// Directories that are searched before `PATH`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub path: Vec<String>,
-    /// Brings the program up to date before a run.
+    /// A command that builds the program before a run.
     #[serde(default)]
     pub build: Vec<String>,
     /// The output of `build`, which is cached.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub builds: String,
-    /// The files and directories whose change renews `builds`.
+    /// The files and directories whose change triggers a rebuild of `builds`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub build_inputs: Vec<String>,
     /// The part of `command` that `--binary` replaces. Default: `builds`, else the program.
@@ -129,110 +129,113 @@ pub struct System {
     /// Whether nodes get files for the assertions of the Antithesis SDK.
     #[serde(default)]
     pub antithesis: bool,
-    /// The scenario's `[env]`: literal values for the nodes alone, which win over `env`.
+    /// The scenario's `[env]`: literal values that override `env`, for nodes only.
     #[serde(skip)]
     pub scenario_env: BTreeMap<String, String>,
     /// The scenario's `upgrade_to`.
     #[serde(skip)]
     pub upgrade: Option<Upgrade>,
-    /// The version of the system, unless `--system` names another one behind an `@`.
+    /// The version under test. `--system NAME@VERSION` overrides it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// How long that may take.
+    /// The timeout of each build command.
     #[serde(default = "half_an_hour")]
     pub build_limit: Span,
-    /// Prints a [`Describe`] object.
+    /// A command that prints a [`Describe`] object.
     #[serde(default)]
     pub describe: Vec<String>,
-    /// Transports that nodes can be run with.
+    /// The modes that the nodes support: `tcp`, `stdio`, `lockstep`.
     #[serde(default = "tcp_only")]
     pub modes: Vec<String>,
     /// How peers frame their messages on TCP.
     #[serde(default)]
     pub peer_framing: Framing,
-    /// Environment variables of nodes, beside the inherited ones.
+    /// Added to the environment that nodes inherit.
     #[serde(default)]
     pub env: BTreeMap<String, String>,
-    /// Additions to `env` from a version on. [`System::load`] applies and removes them.
+    /// Additions to `env`, by the first version that gets them. [`System::load`] merges them into
+    /// `env`.
     #[serde(default, skip_serializing)]
     env_since: BTreeMap<String, BTreeMap<String, String>>,
-    /// Optional parts of the node contract that its nodes offer, beside those that `describe` lists.
+    /// The optional parts of the node contract that the nodes implement, in addition to any that
+    /// `describe` lists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub features: Option<Vec<String>>,
     /// If not empty, the nodes write a partial trace, of which only these events are judged.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub trace_events: Vec<String>,
-    /// What clients call their keys; see [`System::keys`].
+    /// Whether clients use strings or integers as keys; see [`System::keys`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<Keys>,
-    /// What can be set of its nodes, beside what they describe themselves.
+    /// The nodes' tunable options, in addition to any that `describe` lists.
     #[serde(default)]
     pub options: BTreeMap<String, NodeOption>,
-    /// The election timeouts that nodes have whatever they are asked for.
+    /// The nodes' fixed election timeouts, which override the requested ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timing: Option<ElectionTimeouts>,
-    /// Whether nodes get exactly what Maelstrom gives them: they are called `n0`, `n1` and so on, and `init` has no
-    /// field of ours.
+    /// Whether to follow Maelstrom exactly: node ids start at `n0`, and the `init` message has no
+    /// extra fields.
     #[serde(default)]
     pub maelstrom: bool,
     /// How many leaders a term may have.
     #[serde(default)]
     pub terms: Terms,
-    /// Where its nodes listen. With this they get networks of their own.
+    /// The ports that nodes listen on. If set, each node gets a network namespace.
     #[serde(default, skip_serializing_if = "Ports::is_empty")]
     pub ports: Ports,
-    /// Speaks with the nodes for clients.
+    /// The client program, which translates requests to the product's own protocol.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client: Option<Client>,
-    /// Ordinary programs as the workload.
+    /// Test commands, as an alternative to a generated workload.
     #[serde(default)]
     pub commands: Option<test_commands::TestCommands>,
-    /// What operators do with it.
+    /// Administrative operations that the nemesis can request.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub action: BTreeMap<String, Action>,
-    /// What scenarios of this system leave open.
+    /// This system's defaults for scenario settings.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub defaults: Option<Box<PartialSettings>>,
     /// Overrides `defaults` in `soak` and `score`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub search_defaults: Option<Box<PartialSettings>>,
-    /// Texts that no line of a node's log may contain.
+    /// Strings whose appearance in a node's log is a violation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub alarms: Vec<String>,
     /// Open upstream bugs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub known_bug: Vec<KnownBug>,
-    /// A node that exits with one of these texts at the end of its log is started again.
+    /// A node that exits with one of these strings at the end of its log is restarted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub transient_errors: Vec<String>,
     /// The signal of a graceful shutdown, with placeholders.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_signal: Option<String>,
-    /// Files in a node's folder, by their paths.
+    /// Templates of files in each node's directory, by path.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub files: BTreeMap<String, FileTemplate>,
-    /// Files and directories outside a node's directory that nodes may share, or keep over power loss.
+    /// Paths outside the node directories that nodes may share, or keep across a power loss.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outside_paths: Vec<String>,
-    /// Lists of all nodes.
+    /// The definitions of the `{join.NAME}` placeholders, which list the nodes.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub join: BTreeMap<String, Join>,
-    /// What derives trace events from unmodified nodes.
+    /// Log patterns and decoders that derive trace events from unmodified nodes.
     #[serde(default, skip_serializing_if = "observer::Observers::is_empty")]
     pub observer: observer::Observers,
     /// How membership changes affect processes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub membership: Option<Membership>,
-    /// Other ways to start a node.
+    /// Alternative ways to start a node, for rejoining and recovery.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub restart: BTreeMap<String, Restart>,
-    /// The code that has sites.
+    /// The code in which threads can be stalled, and coverage is measured.
     #[serde(default)]
     pub sites: Sites,
-    /// What clients may rely on.
+    /// The guarantees to check: read consistency, isolation level, durability and finality.
     #[serde(default)]
     pub promises: Promises,
-    /// What the system promises.
+    /// The protocol family and fault model: how many nodes may fail, and the assumptions about
+    /// storage, retries and message delivery.
     pub model: SystemModel,
 }
 
@@ -243,31 +246,29 @@ pub enum Terms {
     /// One, as in Raft.
     #[default]
     OneLeader,
-    /// One after the other, ordered by node id, as in openraft by default.
+    /// Several in succession, ordered by node id, as in openraft by default.
     SeveralLeaders,
 }
 
-/// Requests of the harness that Maelstrom does not have, as far as nodes may be sent them to find
-/// out whether they know them.
+/// The requests beyond Maelstrom's protocol that the harness may send. A node need not implement
+/// them, but must survive them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Extensions {
-    /// `hello`.
     pub hello: bool,
-    /// `status`.
     pub status: bool,
-    /// `setup`, for client programs alone: prepares the system, and tells when a node is ready.
+    /// For client programs only: prepares the system, and reports when a node is ready.
     pub setup: bool,
-    /// `after_start`, for client programs alone: unseals or joins a node.
+    /// For client programs only: unseals or joins a node.
     pub after_start: bool,
 }
 
 impl Extensions {
-    /// Maelstrom's messages alone.
+    /// Only Maelstrom's messages.
     pub const NONE: Extensions =
         Extensions { hello: false, status: false, setup: false, after_start: false };
 }
 
-/// The names of so many nodes of a system.
+/// The node ids for a cluster of `count` nodes. They start at `n1` if the system cannot be loaded.
 pub fn node_names(system: &str, count: u32) -> Vec<NodeId> {
     System::load(system).map_or_else(|_| names(1, count), |system| system.nodes(count))
 }
@@ -284,7 +285,7 @@ fn tcp_only() -> Vec<String> {
     vec!["tcp".to_owned()]
 }
 
-/// The name or path of a system, and the version that stands behind an `@`.
+/// Splits `NAME@VERSION`. The name of an existing file is not split.
 pub fn split_version(name: &str) -> (&str, Option<&str>) {
     match name.rsplit_once('@') {
         Some((system, version)) if !Path::new(name).exists() => (system, Some(version)),
@@ -292,7 +293,7 @@ pub fn split_version(name: &str) -> (&str, Option<&str>) {
     }
 }
 
-/// Whether a file can be run, and is not called a system file.
+/// Whether the path is an executable file without the extension `.toml`.
 fn is_program(path: &Path) -> bool {
     let is_toml = path.extension().is_some_and(|ending| ending == "toml");
     !is_toml && std::fs::metadata(path).is_ok_and(|file| file.is_file() && file.mode() & 0o111 != 0)
@@ -303,7 +304,7 @@ fn is_outside_path(path: &str) -> bool {
     path.starts_with(['/', '{']) && !path.contains('*') && !is_own
 }
 
-/// The files that belong to a built-in system.
+/// The embedded files of a built-in system.
 fn files_of(name: &str) -> Option<&'static [File]> {
     BUILT_IN.iter().find(|(known, ..)| *known == name).map(|(_, _, files)| *files)
 }
@@ -330,10 +331,11 @@ impl Backend {
 }
 
 impl System {
-    /// The built-in system of this name, or the one in the file at this path.
+    /// Loads a built-in system by name, or a system file, Compose file or Maelstrom node by path. A
+    /// suffix `@VERSION` selects a version.
     ///
     /// # Errors
-    /// [`SystemError`], each with what would be right.
+    /// The system is unknown, or its file is unreadable or invalid.
     pub fn load(name: &str) -> Result<System, SystemError> {
         let (name_or_path, version) = split_version(name);
         System::load_latest(name_or_path)?.at_version(name_or_path, version)
@@ -365,7 +367,7 @@ impl System {
         }
     }
 
-    /// A system of which there is only the program of a node: one that speaks Maelstrom's protocol.
+    /// The implicit system for a bare executable, which must speak Maelstrom's protocol.
     fn of_node(path: &Path) -> System {
         let name = path.file_stem().unwrap_or(path.as_os_str()).to_string_lossy().into_owned();
         let file = path.file_name().unwrap_or(path.as_os_str()).to_string_lossy();
@@ -388,7 +390,8 @@ impl System {
                  [\"./my-node\", \"--config\", \"{{config}}\"]"
             )));
         }
-        // A recorded run has the period as a `[[fault]]`, so its replay would get a second one.
+        // A recorded scenario stores `gst` as a `[[fault]]`, so a replay would apply a default
+        // twice.
         if system.defaults.iter().chain(&system.search_defaults).any(|it| it.gst.is_some()) {
             return Err(SystemError::Malformed(format!(
                 "{origin}: `gst` cannot be a default: give it in a scenario, or as --gst"
@@ -445,7 +448,7 @@ impl System {
         }
     }
 
-    /// The system with its `search_defaults` over its `defaults`.
+    /// Applies `search_defaults` on top of `defaults`.
     pub fn for_search(mut self) -> System {
         if let Some(over) = self.search_defaults.take() {
             self.defaults = Some(Box::new(self.defaults.unwrap_or_default().overlaid_by(*over)));
@@ -453,12 +456,13 @@ impl System {
         self
     }
 
-    /// What scenarios leave open; `name` is how the system was asked for.
+    /// The system's scenario defaults, including the node count that its roles fix. `name` is the
+    /// value of `--system`.
     pub fn scenario(&self, name: &str) -> Option<PartialSettings> {
         let nodes = self.roles.fixed_count();
         let mut defaults = *self.defaults.clone().or_else(|| nodes.map(|_| Box::default()))?;
         defaults.nodes = defaults.nodes.or(nodes);
-        // What is wrong with the system's files is reported when it is prepared.
+        // Errors are ignored here, and reported when the run is prepared.
         if let (Some(workload), Ok(places)) =
             (&mut defaults.workload, Places::default().of_system(name, self))
             && let Ok(filled) = fill(workload, &places)
@@ -468,8 +472,7 @@ impl System {
         Some(defaults)
     }
 
-    /// Whether single messages between peers are visible and may be lost. On TCP they are seen if
-    /// their framing is known.
+    /// Whether the harness may drop single peer messages. On TCP, that needs a known framing.
     pub fn is_lossy(&self, mode: Mode) -> bool {
         let can = self.backend(mode).capabilities();
         self.model.peer_delivery == PeerDelivery::Lossy
@@ -508,7 +511,7 @@ impl System {
             || self.observer.log.iter().any(|pattern| pattern.event == event || event == "start")
     }
 
-    /// The family whose events its traces have. Without one they are Raft's.
+    /// The protocol family of its traces. The default is Raft.
     pub fn family(&self) -> &'static Family {
         families::by_name(&self.model.family).unwrap_or(&families::raft::FAMILY)
     }
@@ -518,17 +521,16 @@ impl System {
         self.observer.decoder.as_ref().is_some_and(|decoder| !decoder.ports.is_empty())
     }
 
-    /// Whether nodes offer an optional part of the node contract, by what the system file and the
-    /// nodes' own description say.
+    /// Whether the system file or `describe` declares an optional part of the node contract.
     pub fn offers(&self, describe: Option<&Describe>, feature: &str) -> bool {
         let described = describe.map(|describe| &describe.features);
         self.features.iter().chain(described).flatten().any(|name| name == feature)
             || (feature == "trace" && !self.trace_events.is_empty())
     }
 
-    /// What nodes may be sent beside Maelstrom's messages. Where the system file lists `features`,
-    /// what it lists. Nodes that speak only `stdio` and declare nothing are plain Maelstrom nodes,
-    /// many of which exit when they get a message that they do not know.
+    /// The extensions that may be sent. If the system file has `features`, they decide. Nodes that
+    /// support only `stdio` and declare nothing get none: many plain Maelstrom nodes exit on an
+    /// unknown message.
     pub fn extensions(&self) -> Extensions {
         if let Some(client) = &self.client {
             let (status, setup) = (client.offers("status"), client.offers("setup"));
@@ -547,19 +549,19 @@ impl System {
         Extensions { hello: !is_plain, status: !is_plain, ..Extensions::NONE }
     }
 
-    /// What clients call their keys: unless the system file says it, plain Maelstrom nodes get integers, as
-    /// from Maelstrom, and all others text.
+    /// The type of the clients' keys. By default, plain Maelstrom nodes get integers, as from
+    /// Maelstrom, and all others get strings.
     pub fn keys(&self) -> Keys {
         let is_plain = self.extensions() == Extensions::NONE && self.client.is_none();
         self.keys.unwrap_or(if is_plain { Keys::Integers } else { Keys::Text })
     }
 
-    /// The names of so many nodes.
+    /// The node ids for a cluster of `count` nodes.
     pub fn nodes(&self, count: u32) -> Vec<NodeId> {
         names(u32::from(!self.maelstrom), count)
     }
 
-    /// The mode, if there is but one.
+    /// The system's mode, if it supports exactly one.
     pub fn only_mode(&self) -> Option<Mode> {
         match self.modes.as_slice() {
             [only] => only.parse().ok(),
@@ -576,7 +578,7 @@ fn parse_toml<T: serde::de::DeserializeOwned>(text: &str, origin: &str) -> Resul
     })
 }
 
-/// Line and column, both from 1, of a byte offset.
+/// The 1-based line and column of a byte offset.
 fn position(text: &str, offset: usize) -> (usize, usize) {
     let before = &text.as_bytes()[..offset.min(text.len())];
     let line = before.iter().filter(|&&byte| byte == b'\n').count() + 1;
@@ -655,13 +657,13 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_name_says_what_there_is() {
+    fn an_unknown_name_lists_the_built_in_systems() {
         let error = System::load("rafd").unwrap_err().to_string();
         assert!(error.contains("raft") && error.contains("./rafd.toml"), "{error}");
     }
 
     #[test]
-    fn a_promise_left_out_is_asked_for() {
+    fn a_missing_model_key_is_reported() {
         let text = "name = \"x\"\ncommand = [\"x\"]\n[model]\nfamily = \"raft\"\n";
         let error = System::parse(text, "x.toml").unwrap_err().to_string();
         assert!(error.contains("x.toml:3") && error.contains("durable"), "{error}");

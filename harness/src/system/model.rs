@@ -16,7 +16,7 @@ pub fn tolerated_failures(formula: &str, nodes: u32) -> Option<u32> {
     u32::try_from(value).ok().filter(|value| rest.is_empty() && *value <= nodes)
 }
 
-/// How many nodes may fail: `tolerates`, but in a Byzantine family no more than leave a quorum.
+/// How many nodes may fail: `tolerates`, capped in a Byzantine family so that a quorum remains.
 pub fn tolerated(model: &SystemModel, nodes: u32) -> Option<u32> {
     let declared = tolerated_failures(&model.tolerates, nodes)?;
     let quorum =
@@ -32,7 +32,7 @@ pub fn tolerated_byzantine(model: &SystemModel, nodes: u32) -> u32 {
     }
 }
 
-/// The quorum of so many members, if the family decides by Byzantine quorums.
+/// The quorum size for `members` nodes, if the family uses Byzantine quorums.
 pub fn byzantine_quorum(family: &Family, members: usize) -> Option<usize> {
     let has_one =
         family.failures == Failures::Byzantine && family.progress != Progress::Convergence;

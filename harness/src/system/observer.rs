@@ -10,7 +10,7 @@ use serde_json::{Map, Value as Json};
 
 use crate::net::{Ports, Protocol};
 
-/// What turns a product's output into trace events.
+/// The log patterns and decoder that turn a product's output into trace events.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -108,7 +108,7 @@ impl Observers {
         self.log.is_empty() && self.decoder.is_none()
     }
 
-    /// Checks what the types do not.
+    /// Checks the constraints that deserialisation cannot.
     pub(super) fn validate(&self, ports: &Ports) -> Result<(), String> {
         for (number, pattern) in (1..).zip(&self.log) {
             let event = &pattern.event;
@@ -139,7 +139,8 @@ impl LogPattern {
         self.expressions().map(Regex::as_str).collect::<Vec<_>>().join(" and ")
     }
 
-    /// Whether a wrong term would accuse the node, so that it must be explicit.
+    /// Whether the pattern must capture the term, because a wrong term would cause a false
+    /// violation.
     pub fn needs_term(&self) -> bool {
         matches!(&*self.event, "leader" | "vote" | "hard" | "commit") && !self.inherits_term
     }

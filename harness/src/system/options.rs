@@ -1,8 +1,8 @@
-//! Options of a system's nodes: which there are, and which values hold in a run.
+//! The tunable options of a system's nodes, and their values in a run.
 //!
-//! They come from `describe` and from the system file, which wins. What a scenario leaves open is
-//! drawn by the seed, so that ordinary runs meet small snapshots, leases and whatever else a
-//! system may be set to; the record of a run names what was drawn.
+//! Options are declared by `describe` and by the system file, which takes precedence. An option
+//! that the scenario does not set is drawn from the seed, so that ordinary runs also test settings
+//! such as small snapshots and leases. The run's record lists the drawn values.
 
 use std::collections::BTreeMap;
 
@@ -12,44 +12,42 @@ use workloads::random::Stream;
 
 use super::System;
 
-/// In a scenario: the option's default, whatever that is.
+/// The scenario value that selects an option's default.
 pub const DEFAULT: &str = "default";
 
-/// What a seed may draw.
+/// Which unset options are drawn from the seed. The others keep their default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Draws {
-    /// Every option that has values to draw from.
+    /// Every option with a `draw` list.
     All,
-    /// Those that make nodes trust each other's clocks keep their default.
+    /// All except the options that assume bounded clock skew (`trusts_clocks`).
     NoTrustInClocks,
-    /// Nothing: what is not given keeps its default.
     Nothing,
 }
 
-/// Values by the names of their options.
+/// Option values, by name.
 pub type Values = BTreeMap<String, Json>;
 
-/// The options that a system's nodes have.
+/// The declared options, by name.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Options(BTreeMap<String, NodeOption>);
 
 impl Options {
-    /// Those of the system file and those that the nodes describe.
+    /// Merges the system file's options over those from `describe`.
     pub fn of(system: &System, describe: Option<&Describe>) -> Options {
         let mut all = describe.map(|describe| describe.options.clone()).unwrap_or_default();
         all.extend(system.options.clone());
         Options(all)
     }
 
-    /// All of them, by name.
     pub fn iter(&self) -> impl Iterator<Item = (&String, &NodeOption)> {
         self.0.iter()
     }
 
-    /// Whether values that somebody gives can be meant.
+    /// Checks that each given option exists, and that its value has the type of its default.
     ///
     /// # Errors
-    /// A sentence that names the first that cannot, and what would be right.
+    /// A message about the first invalid option.
     pub fn check(&self, given: &Values) -> Result<(), String> {
         for (name, value) in given {
             let Some(option) = self.0.get(name) else {
@@ -59,8 +57,9 @@ impl Options {
                     false => format!("no option called `{name}`: there are {}", known.join(", ")),
                 });
             };
-            let is_alike = std::mem::discriminant(value) == std::mem::discriminant(&option.default);
-            if !is_alike && value != DEFAULT {
+            let has_same_type =
+                std::mem::discriminant(value) == std::mem::discriminant(&option.default);
+            if !has_same_type && value != DEFAULT {
                 return Err(format!(
                     "option {name} cannot be {value}: its default is {}",
                     option.default
@@ -70,7 +69,7 @@ impl Options {
         Ok(())
     }
 
-    /// What holds in a run: what is given, else what the seed draws, else the default.
+    /// Resolves each option: the given value, else a drawn one, else the default.
     pub fn settle(&self, given: &Values, seed: u64, draws: Draws) -> Values {
         let settle = |(name, option): (&String, &NodeOption)| {
             let may_draw = match draws {
@@ -98,7 +97,7 @@ impl Options {
         }
     }
 
-    /// Whether nodes with these values trust each other's clocks.
+    /// Whether these values enable an option that assumes bounded clock skew.
     pub fn trust_clocks(&self, values: &Values) -> bool {
         self.0.iter().filter(|(_, option)| option.trusts_clocks).any(|(name, option)| {
             values.get(name).is_some_and(|value| *value != option.default && value != DEFAULT)
@@ -126,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_open_is_drawn_and_one_option_does_not_touch_another() {
+    fn unset_options_are_drawn_independently() {
         let options = options();
         let sizes: std::collections::BTreeSet<u64> = (0..50)
             .map(|seed| options.settle(&Values::new(), seed, Draws::All)["size"].as_u64().unwrap())
@@ -137,13 +136,13 @@ mod tests {
             assert_eq!((&drawn["lease"], &drawn["plain"]), (&json!(5), &json!("x")));
             let given = options.settle(&values(json!({ "lease": "default" })), seed, Draws::All);
             assert_eq!((&given["lease"], &given["size"]), (&json!(0), &drawn["size"]));
-            // What a run's record names gives the same run again.
+            // The recorded values reproduce the run under any seed.
             assert_eq!(options.settle(&drawn, seed + 1, Draws::All), drawn);
         }
     }
 
     #[test]
-    fn clocks_that_err_are_not_trusted_unless_somebody_says_so() {
+    fn options_that_trust_clocks_can_be_excluded_from_the_draw() {
         let options = options();
         let drawn = options.settle(&Values::new(), 1, Draws::NoTrustInClocks);
         assert_eq!(drawn["lease"], json!(0));

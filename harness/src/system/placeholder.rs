@@ -9,7 +9,7 @@ use super::{Options, System, SystemError, cache, split_version};
 use crate::host::stop_signal::StopSignal;
 
 /// Placeholders whose values differ between nodes, or that exist only for nodes.
-const NODE_PLACES: [&str; 11] = [
+const NODE_PLACEHOLDERS: [&str; 11] = [
     "config",
     "id",
     "identity",
@@ -23,19 +23,20 @@ const NODE_PLACES: [&str; 11] = [
     "number",
 ];
 
-/// How system files name the reference node that were written while it was a program beside the
-/// harness. Where there is no such program, they get the one within the harness.
-const FORMER_REFERENCE_NODE: &str = "{bin_dir}/whitewater-raft";
+/// The path of the standalone reference node in older system files. If no such file exists, the
+/// harness's built-in reference node runs instead.
+const LEGACY_REFERENCE_NODE: &str = "{bin_dir}/whitewater-raft";
 
-/// What placeholders stand for.
+/// The values of placeholders, by name.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Places {
     values: BTreeMap<String, String>,
 }
 
 impl Places {
-    /// The places that hold for a whole run: `{whitewater}`, the harness's binary, `{bin_dir}`, its
-    /// folder, and, where that lies in the target folder of its source tree, what building needs.
+    /// The placeholders of the harness itself: its binary `{whitewater}` and its directory
+    /// `{bin_dir}`. A binary in its source tree's target directory also defines those for Cargo
+    /// builds.
     pub fn of_this_binary() -> std::io::Result<Places> {
         let exe = std::env::current_exe()?;
         Ok(Places::of_binary(&exe, Path::new(env!("CARGO_MANIFEST_DIR"))))
@@ -45,7 +46,7 @@ impl Places {
         let mut places = Places::default();
         let mut program = exe.to_owned();
         let mut bin_dir = exe.parent().unwrap_or(Path::new("/"));
-        // Examples of the source tree, such as benchmarks, lie one below the programs.
+        // Cargo puts examples, such as benchmarks, in a subdirectory next to the binaries.
         if bin_dir.ends_with("examples") {
             bin_dir = bin_dir.parent().unwrap_or(bin_dir);
             program = bin_dir.join("whitewater");
@@ -64,8 +65,8 @@ impl Places {
         places
     }
 
-    /// These places and those of a system: the folder that its file lies in (`{system_dir}`), its `{version}`, and
-    /// a folder for what is built (`{cache_dir}`).
+    /// Adds a system's placeholders, such as `{system_dir}` (the directory of its file),
+    /// `{version}`, and `{cache_dir}` (its build directory).
     ///
     /// # Errors
     /// The files of a built-in system cannot be written.
@@ -89,11 +90,11 @@ impl Places {
         Ok(self)
     }
 
-    /// These places and those of a node, empty: to see whether a command's placeholders exist
-    /// before a node is there.
+    /// A copy with dummy values for the per-node placeholders, to validate commands before any node
+    /// exists.
     pub fn with_a_node(&self, system: &System, options: &Options) -> Places {
         let mut places = self.clone();
-        for name in system.node_places() {
+        for name in system.node_placeholders() {
             places.set(name, "");
         }
         places.set("count", "");
@@ -104,23 +105,22 @@ impl Places {
         places
     }
 
-    /// Adds or replaces a place.
     pub fn set(&mut self, name: impl Into<String>, value: impl Into<String>) {
         self.values.insert(name.into(), value.into());
     }
 
-    /// The place of an option's value, `{options.NAME}`.
+    /// Sets `{options.NAME}`.
     pub fn set_option(&mut self, name: &str, value: &Json) {
         self.set(format!("options.{name}"), option_text(value));
     }
 
-    /// Whether this binary lies in the target folder of its own source tree.
+    /// Whether this binary is in the target directory of its own source tree.
     pub fn has_source(&self) -> bool {
         self.values.contains_key("source_dir")
     }
 
-    /// Fills the values of environment variables. Unknown names in braces are literal there, and so
-    /// is `${name}` unless it names an option.
+    /// Expands placeholders in environment values. Unknown names in braces stay literal, and so
+    /// does `${name}` unless it names an option.
     pub fn fill_env(&self, env: &BTreeMap<String, String>) -> BTreeMap<String, String> {
         let fill_value = |text: &str| {
             let mut parts = text.split('{');
@@ -138,22 +138,22 @@ impl Places {
         env.iter().map(|(name, text)| (name.clone(), fill_value(text))).collect()
     }
 
-    /// Fills all parts of a command.
+    /// Expands the placeholders in each word of a command.
     ///
     /// # Errors
-    /// A placeholder that does not exist here.
+    /// An unknown placeholder.
     pub fn fill_all(&self, command: &[String]) -> Result<Vec<String>, SystemError> {
         let mut argv: Vec<String> =
             command.iter().map(|part| fill(part, self)).collect::<Result<_, _>>()?;
-        let is_former = command.first().is_some_and(|program| program == FORMER_REFERENCE_NODE);
-        if is_former && !Path::new(&argv[0]).exists() {
+        let is_legacy = command.first().is_some_and(|program| program == LEGACY_REFERENCE_NODE);
+        if is_legacy && !Path::new(&argv[0]).exists() {
             argv.splice(..1, [fill("{whitewater}", self)?, "reference-node".to_owned()]);
         }
         Ok(argv)
     }
 }
 
-/// Text that [`fill`] does not change.
+/// Escapes a text, so that [`fill`] reproduces it unchanged.
 pub(super) fn literal(text: impl std::fmt::Display) -> String {
     text.to_string().replace('{', "{brace}")
 }
@@ -163,10 +163,10 @@ fn option_text(value: &Json) -> String {
 }
 
 impl System {
-    /// The names of the placeholders that belong to a node.
-    fn node_places(&self) -> impl Iterator<Item = String> {
+    /// The names of the per-node placeholders.
+    fn node_placeholders(&self) -> impl Iterator<Item = String> {
         let role = (!self.roles.is_empty()).then_some("role");
-        let fixed = NODE_PLACES.into_iter().chain(role).map(str::to_owned);
+        let fixed = NODE_PLACEHOLDERS.into_iter().chain(role).map(str::to_owned);
         fixed.chain(self.join.keys().map(|name| format!("join.{name}")))
     }
 
@@ -176,7 +176,8 @@ impl System {
     /// # Errors
     /// An unknown placeholder in `client.env`.
     pub fn client_env(&self, places: &Places) -> Result<BTreeMap<String, String>, SystemError> {
-        let of_node = Places { values: self.node_places().map(|it| (it, String::new())).collect() };
+        let of_node =
+            Places { values: self.node_placeholders().map(|it| (it, String::new())).collect() };
         let (mut env, emptied) = (self.env.clone(), of_node.fill_env(&self.env));
         env.retain(|name, text| emptied[name] == *text);
         let mut env = places.fill_env(&env);
@@ -187,7 +188,8 @@ impl System {
         Ok(env)
     }
 
-    /// Checks `user`, and the placeholders of all that nodes and the client program start with.
+    /// Validates `user`, and the placeholders in the launch settings of nodes and the client
+    /// program.
     ///
     /// # Errors
     /// The first mistake.
@@ -208,7 +210,9 @@ impl System {
         for spec in self.node_specs() {
             self.filled_files(&spec, &places)?;
         }
-        places.values.retain(|name, _| !NODE_PLACES.contains(&name.as_str()) && name != "role");
+        places
+            .values
+            .retain(|name, _| !NODE_PLACEHOLDERS.contains(&name.as_str()) && name != "role");
         self.client_env(&places)?;
         if let Some(commands) = &self.commands {
             places.set("history", "");
@@ -231,7 +235,7 @@ impl System {
     }
 }
 
-/// Where this binary was built from.
+/// The Cargo workspace that this binary was built in.
 struct SourceTree {
     source_dir: PathBuf,
     target_dir: PathBuf,
@@ -239,8 +243,8 @@ struct SourceTree {
 }
 
 impl SourceTree {
-    /// Cargo marks target folders with a `CACHEDIR.TAG`; the binary lies one level below, in a
-    /// folder called after its profile. A copy installed elsewhere fits neither.
+    /// Cargo marks a target directory with `CACHEDIR.TAG`, and puts binaries in a subdirectory
+    /// named after the profile. Returns `None` for an installed copy.
     fn find(bin_dir: &Path, manifest_dir: &Path) -> Option<SourceTree> {
         let source_dir = manifest_dir.parent()?;
         let target_dir = bin_dir.parent()?;
@@ -261,19 +265,18 @@ impl SourceTree {
     }
 }
 
-/// Replaces every `{name}` in `text`. There are: `{config}` (path of `node.json`), `{id}`,
-/// `{data_dir}`, `{node_dir}`, `{client_addr}`, `{peer_addr}`, `{mode}`, `{options.NAME}` for each option,
-/// `{whitewater}`, `{bin_dir}`, and inside the source tree `{cargo}`, `{source_dir}`, `{target_dir}`, `{profile}`.
+/// Expands every `{name}` in `text`, such as `{config}`, `{id}` or `{options.NAME}`. Braces around
+/// text that cannot be a placeholder name stay literal.
 ///
 /// # Errors
-/// A placeholder that does not exist here.
+/// An unknown placeholder.
 pub fn fill(text: &str, places: &Places) -> Result<String, SystemError> {
     let mut out = String::new();
     let mut rest = text;
     while let Some(open) = rest.find('{') {
         let Some(length) = rest[open..].find('}') else { break };
         let name = &rest[open + 1..open + length];
-        if !places.values.contains_key(name) && !looks_like_a_place(name) {
+        if !places.values.contains_key(name) && !is_placeholder_name(name) {
             out.push_str(&rest[..=open]);
             rest = &rest[open + 1..];
             continue;
@@ -298,8 +301,8 @@ pub fn fill(text: &str, places: &Places) -> Result<String, SystemError> {
     Ok(out)
 }
 
-/// Whether braces with this between them are meant to be replaced. Other texts have braces, too.
-fn looks_like_a_place(name: &str) -> bool {
+/// Whether `name` has the syntax of a placeholder. JSON and configuration files contain braces too.
+fn is_placeholder_name(name: &str) -> bool {
     name.starts_with(|first: char| first.is_ascii_lowercase())
         && name
             .chars()
@@ -339,17 +342,17 @@ mod tests {
     }
 
     #[test]
-    fn the_former_program_of_the_reference_node_is_preferred_where_it_exists() {
+    fn a_legacy_reference_node_binary_is_preferred_if_it_exists() {
         let dir = tempfile::tempdir().unwrap();
         let exe = dir.path().join("whitewater");
         let places = Places::of_binary(&exe, Path::new("/gone/harness"));
-        let command = [FORMER_REFERENCE_NODE.to_owned(), "describe".to_owned()];
+        let command = [LEGACY_REFERENCE_NODE.to_owned(), "describe".to_owned()];
         let exe = exe.display().to_string();
         assert_eq!(places.fill_all(&command).unwrap(), [&exe, "reference-node", "describe"]);
-        let former = dir.path().join("whitewater-raft");
-        std::fs::write(&former, "").unwrap();
-        let former = former.display().to_string();
-        assert_eq!(places.fill_all(&command).unwrap(), [&former, "describe"]);
+        let legacy = dir.path().join("whitewater-raft");
+        std::fs::write(&legacy, "").unwrap();
+        let legacy = legacy.display().to_string();
+        assert_eq!(places.fill_all(&command).unwrap(), [&legacy, "describe"]);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! What a system promises of the answers that clients get.
+//! The consistency, durability and availability guarantees that a system claims.
 
 use std::fmt;
 use std::str::FromStr;
@@ -16,17 +16,17 @@ use super::{Options, System};
 /// The bounds of `confirmations` and `block_interval`.
 const CONFIRMATIONS: std::ops::RangeInclusive<u32> = 2..=10_000;
 const BLOCK_INTERVAL_MAX: Duration = Duration::from_hours(1);
-/// No drawn fault is much shorter, so a lower tolerance would put every run outside the promises.
+/// Random faults last about this long or more, so a lower tolerance would void the guarantees in
+/// every run.
 const DISTURBANCE_MIN: Duration = Duration::from_millis(500);
 
 /// The table `[promises]` of a system file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Promises {
-    /// What reads show.
     #[serde(default)]
     pub reads: Reads,
-    /// The isolation level of transactions; `None`: the strongest that such reads allow.
+    /// The isolation level of transactions. `None`: the strongest that `reads` allows.
     #[serde(default, with = "level", skip_serializing_if = "Option::is_none")]
     pub transactions: Option<Isolation>,
     /// Whether acknowledged writes survive the loss of unsynced data.
@@ -35,10 +35,10 @@ pub struct Promises {
     /// Whether a majority makes progress under partial and one-way partitions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partial_partitions: Option<Conditional>,
-    /// The opt-in faults that it tolerates, by name or group.
+    /// The opt-in faults that the system tolerates, by name or group.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub faults: Vec<String>,
-    /// The confirmations at which a block is final.
+    /// The confirmation depth at which a block is final.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub confirmations: Option<u32>,
     /// The time between two blocks of the whole network.
@@ -46,13 +46,13 @@ pub struct Promises {
     pub block_interval: Option<Span>,
 }
 
-/// When a promise holds.
+/// A guarantee that may depend on option values.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged, expecting = "this promise must be a boolean or a table of option values")]
 #[non_exhaustive]
 pub enum Conditional {
     Fixed(bool),
-    /// If the options have all of these values.
+    /// Holds if the options have all of these values.
     With(Values),
 }
 
@@ -110,7 +110,7 @@ impl System {
 }
 
 impl Promises {
-    /// When a block is final, if that is declared.
+    /// The finality rule, if one is declared.
     pub fn confirmation(&self) -> Option<Confirmation> {
         Some(Confirmation::new(self.confirmations?, self.block_interval?.0))
     }
@@ -130,15 +130,15 @@ impl Promises {
     }
 }
 
-/// What reads show.
+/// The consistency of reads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Reads {
-    /// All that was acknowledged before they began.
+    /// A read reflects every write that was acknowledged before it began.
     #[default]
     Linearizable,
-    /// A state that is no older than this.
+    /// Bounded staleness: a read returns a state that is at most this old.
     Within(Span),
-    /// Any earlier state; once nothing changes any more, the latest.
+    /// A read may return any earlier state, but converges to the latest after writes stop.
     Eventual,
 }
 
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn promises_are_words_or_a_time() {
+    fn consistency_levels_and_staleness_bounds_are_parsed() {
         let read = |text: &str| toml::from_str::<Promises>(text).map_err(|error| error.to_string());
         assert_eq!(read("").unwrap(), Promises::default());
         let weak = read("reads = \"5s\"\ntransactions = \"causal\"").unwrap();

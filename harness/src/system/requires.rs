@@ -15,7 +15,7 @@ impl System {
     fn directories(&self, places: &Places) -> Vec<PathBuf> {
         let patterns = self.path.iter().filter_map(|pattern| fill(pattern, places).ok());
         let found = patterns.flat_map(|pattern| expand(&pattern)).filter(|path| path.is_dir());
-        // Each node has another working directory.
+        // Make the paths absolute, because each node has its own working directory.
         found.filter_map(|path| std::path::absolute(path).ok()).collect()
     }
 
@@ -41,7 +41,8 @@ impl System {
     /// Checks that the programs of `requires` are installed.
     ///
     /// # Errors
-    /// All that are missing, each with its advice; or an unknown placeholder in `path`.
+    /// Lists each missing program with its installation advice. Also fails on an unknown
+    /// placeholder in `path`.
     pub fn check_requirements(&self, places: &Places) -> Result<(), SystemError> {
         places.fill_all(&self.path)?;
         let missing = self.requires.iter().filter(|it| self.find_program(it.0, places).is_none());

@@ -49,11 +49,12 @@ pub struct Process {
     pub env: BTreeMap<String, String>,
 }
 
-/// How some nodes differ from the top-level keys. Commands replace them; tables are merged by key.
+/// Overrides of the top-level keys for a group of nodes. Commands are replaced; tables are merged
+/// by key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Role {
-    /// `None` takes the remaining nodes.
+    /// The number of nodes. `None` takes all remaining nodes.
     pub count: Option<u32>,
     pub command: Option<Vec<String>>,
     /// Appended to the command.
@@ -73,12 +74,12 @@ pub struct Role {
     /// The first is the hostname.
     pub hostnames: Vec<String>,
     pub volumes: Vec<super::Volume>,
-    /// Empty to disable the image's.
+    /// An empty list disables the image's health check.
     pub healthcheck: Option<Vec<String>>,
     /// The roles that must be healthy, or have completed, before its command starts.
     pub depends_on: Vec<String>,
     pub expose: Vec<crate::net::Port>,
-    /// Whether its command runs once, and exits with 0.
+    /// Whether its command is a one-shot job, which must exit with 0.
     pub job: bool,
     /// Set by [`System::open_images`].
     #[serde(skip)]
@@ -159,7 +160,7 @@ fn merged<T: Clone>(base: &BTreeMap<String, T>, own: &BTreeMap<String, T>) -> BT
 
 impl System {
     fn spec(&self, role: &Role) -> NodeSpec {
-        // A path has several spellings.
+        // Compare normalised paths: `{data_dir}/a` and `data/a` are the same file.
         let mut shared = self.files.clone();
         shared.retain(|key, _| role.files.keys().all(|own| file_path(own) != file_path(key)));
         NodeSpec {
@@ -185,7 +186,7 @@ impl System {
         self.spec(self.roles.of(node, nodes).map_or(&Role::default(), |(_, role)| role))
     }
 
-    /// The launch settings of each role, or the only ones.
+    /// The launch settings of each role, or the top-level ones if there are no roles.
     pub fn node_specs(&self) -> Vec<NodeSpec> {
         match self.roles.is_empty() {
             true => vec![self.spec(&Role::default())],
@@ -198,7 +199,8 @@ impl System {
         self.node_specs().iter().flat_map(NodeSpec::commands).cloned().collect()
     }
 
-    /// The words, variables, files and directories with which nodes start, unfilled.
+    /// Every string of the nodes' launch settings that can contain placeholders: arguments,
+    /// environment values, file templates and `path`.
     pub fn launch_texts(&self) -> Vec<String> {
         let mut texts = self.path.clone();
         for spec in self.node_specs() {
@@ -235,7 +237,7 @@ impl System {
     /// Checks that the roles fit a cluster of this size.
     ///
     /// # Errors
-    /// A sentence with the size that would fit.
+    /// A message with the required size.
     pub fn check_node_count(&self, count: u32) -> Result<(), String> {
         let (name, counted) = (&self.name, self.roles.counted());
         if self.roles.fixed_count().is_some_and(|fixed| fixed != count) {

@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Sites {
-    /// Prefixes of packages, functions or source paths that count too.
+    /// Prefixes of packages, functions or source paths to add.
     pub include: Vec<String>,
-    /// The same for code that does not count. It takes precedence.
+    /// Prefixes to remove. They take precedence over `include`.
     pub exclude: Vec<String>,
 }
 
 impl Sites {
-    /// The scope of these prefixes, and of the sites that are `named` wherever they are.
+    /// The tracer's scope for these prefixes. Sites in `named` are included regardless of them.
     #[cfg(target_arch = "x86_64")]
     pub fn scope(&self, named: Vec<String>) -> tracer::symbols::Scope {
         let mut scope = tracer::symbols::Scope::default();

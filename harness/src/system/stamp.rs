@@ -64,7 +64,8 @@ impl<'a> Stamp<'a> {
         }
     }
 
-    /// Starts to watch an output that has no stamp. A read-only cache stays usable without one.
+    /// Writes a stamp for an existing output that has none. A read-only cache stays usable without
+    /// one.
     pub(super) fn adopt(&self) {
         if !self.path.exists() {
             let _ = self.record();
@@ -80,8 +81,9 @@ impl<'a> Stamp<'a> {
         results::write_atomically(&self.path, self.text().as_bytes()).map_err(io::Error::other)
     }
 
-    /// Adds the command and the files that it names in `{system_dir}`. These are read after a
-    /// build, because some may be its outputs.
+    /// The stamp's content: a digest of `build_inputs`, the build command, and the files that the
+    /// command names in `{system_dir}`. Those files are hashed after a build, because some may be
+    /// its outputs.
     fn text(&self) -> String {
         let mut hasher = blake3::Hasher::new();
         hasher.update(self.declared.as_bytes());

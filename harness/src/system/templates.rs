@@ -1,4 +1,5 @@
-//! Configuration files of nodes, and lists of all nodes for them: the tables `[files]` and `[join.NAME]`.
+//! The tables `[files]` and `[join.NAME]`: templates of configuration files, and node lists for
+//! them.
 
 use std::path::{Component, Path, PathBuf};
 
@@ -9,13 +10,12 @@ use super::placeholder::{Places, fill};
 use super::{Byzantine, NodeSpec, System, SystemError};
 use crate::net::netns;
 
-/// A text for each node, joined: `{join.NAME}`.
+/// Defines `{join.NAME}`: a template that is expanded for each node, and joined.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Join {
-    /// The text. `{peer}`, `{peer.ip}` and `{peer.number}` stand for each node in turn.
+    /// The template. `{peer}`, `{peer.ip}` and `{peer.number}` refer to the listed node.
     pub each: String,
-    /// What stands between two of them.
     #[serde(default = "comma")]
     pub separator: String,
     /// Whether the node itself is left out.
@@ -76,10 +76,10 @@ fn comma() -> String {
 }
 
 impl System {
-    /// Adds what stands for a node in a network of its own, and the lists of all nodes.
+    /// Sets a node's address, identity and role placeholders, and each `{join.NAME}`.
     ///
     /// # Errors
-    /// A placeholder that does not exist.
+    /// An unknown placeholder in a `[join]` template.
     pub fn set_node_places(
         &self,
         places: &mut Places,
@@ -121,10 +121,10 @@ impl System {
         Ok(())
     }
 
-    /// The files of a node.
+    /// Expands a node's file templates.
     ///
     /// # Errors
-    /// A placeholder that does not exist, or a path that leads out of the folder.
+    /// An unknown placeholder, or a path outside the node's directory.
     pub fn filled_files(
         &self,
         spec: &NodeSpec,

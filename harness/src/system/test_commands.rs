@@ -13,7 +13,7 @@ use super::{Client, Commands, Places, Role, System, fill, is_program};
 use crate::manifest::HistoryModel;
 use crate::net::{Ports, Protocol};
 
-/// The workload of a system file's own `[commands]`.
+/// The workload name that selects a system file's own `[commands]`.
 pub const WORKLOAD: &str = "commands";
 
 /// The features of a client program that are independent of its workloads.
@@ -34,7 +34,8 @@ pub enum Kind {
     /// Runs once, as the only driver of its run.
     Singleton,
     Anytime,
-    /// One `Eventually` or `Finally` command ends a run. This kind kills the drivers first.
+    /// A run ends with one `Eventually` or `Finally` command. Before an `Eventually`, the drivers
+    /// are killed.
     Eventually,
     Finally,
     /// Each of these runs after the last heal.
@@ -164,10 +165,11 @@ impl TestCommands {
         self.timeout.map_or(TIMEOUT, |it| it.0)
     }
 
-    /// The commands at a path. A directory or program keeps the other keys of `own`.
+    /// Loads the commands from a workload file, a directory or a program. For the latter two, the
+    /// other settings come from `own`.
     fn load(name: &str, own: TestCommands, places: &mut Places) -> Result<TestCommands, String> {
         let path = std::path::absolute(name).map_err(|error| format!("{name}: {error}"))?;
-        // The path is one of the host, where commands for an image must not run.
+        // The path is on the host, so drop the settings that were written for the image.
         let own = match own.container {
             None => own,
             Some(_) => TestCommands {
@@ -211,7 +213,7 @@ impl TestCommands {
                 if argv.is_empty() {
                     return Err(format!("`commands.{}` has an empty command", kind.phase()));
                 }
-                // A script says more than its interpreter.
+                // Name the command after its script, not its interpreter.
                 let is_file = |it: &&String| it.contains("dir}/") && !it.contains(' ');
                 let program = argv.iter().take(2).find(is_file).unwrap_or(&argv[0]);
                 let mut name = program.rsplit('/').next().unwrap_or_default().to_owned();
@@ -304,9 +306,9 @@ fn not_executable(path: &Path) -> String {
 }
 
 impl System {
-    /// Sets `commands` to those that the workload selects, if any. Their runner then is the client
-    /// program. Actions and membership changes are dropped, because they may discard data that only
-    /// the system's own workloads account for.
+    /// Sets `commands` to the test commands that the workload selects, if any, and makes their
+    /// runner the client program. Actions and membership changes are disabled, because they may
+    /// discard data, and only the system's own workloads allow for that.
     ///
     /// # Errors
     /// The commands are invalid, or the workload has no way to reach the nodes.
@@ -345,7 +347,8 @@ impl System {
         let mut client = commands.client.clone().unwrap_or_default();
         client.features.retain(|it| KEPT_FEATURES.contains(&it.as_str()));
         client.features.push("after-start".to_owned());
-        // The commands do not know how such an option changes the client protocol.
+        // Do not draw options that configure the client program: test commands would not adapt to
+        // them.
         for (name, option) in &mut self.options {
             let place = format!("{{options.{name}}}");
             if client.command.iter().chain(client.env.values()).any(|it| it.contains(&place)) {
@@ -357,7 +360,7 @@ impl System {
         Ok(())
     }
 
-    /// The TCP ports of which a ready node listens on at least one.
+    /// A node is ready when it listens on one of these TCP ports.
     pub fn ready_ports(&self, has_clients: bool) -> Vec<u16> {
         let tcp = Vec::from_iter(self.ports.of(Protocol::Tcp));
         let client = self.ports.number(Ports::CLIENT).filter(|it| has_clients && tcp.contains(it));

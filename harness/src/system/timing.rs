@@ -1,8 +1,8 @@
-//! The election timeouts that nodes really have, which need not be those they were asked to have.
+//! The nodes' effective election timeouts, which may differ from the requested ones.
 //!
-//! Nodes of this project's contract take them from `node.json`. Others have their own; they can be
-//! declared, in the system file or by `describe`. How long a cluster may go without a leader before
-//! anybody is accused is measured by them.
+//! Nodes that implement the node contract read their timeouts from `node.json`. Other nodes have
+//! fixed timeouts, which the system file or `describe` can declare. The liveness checks derive from
+//! them how long a cluster may be without a leader.
 
 use std::time::Duration;
 
@@ -12,31 +12,30 @@ use serde::{Deserialize, Serialize};
 
 use super::System;
 
-/// What a node may have that neither takes its timeouts from the harness nor declares them: the
-/// longest that the Rafts of etcd and HashiCorp draw if nothing is set.
-const USUAL_MS_MAX: u64 = 2_000;
+/// The assumed maximum for nodes that neither accept nor declare timeouts: the longest default
+/// election timeout of etcd's and HashiCorp's Raft.
+const ASSUMED_TIMEOUT_MS_MAX: u64 = 2_000;
 
 /// The mean duration of faults and their mean interval, in maximum election timeouts.
 const TIMEOUTS_PER_FAULT: u32 = 2;
 /// A run is extended to hold this many faults, up to [`SCALED_RUN_MAX`].
 const FAULTS_PER_RUN: u32 = 15;
 const SCALED_RUN_MAX: Duration = Duration::from_mins(2);
-/// Scaling leaves a run at least this many faults.
+/// The scaled interval is capped, so that at least this many faults fit in a run.
 const FAULTS_MIN: u32 = 5;
 
 /// Election timeouts as a system declares them, in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ElectionTimeouts {
-    /// The shortest.
     pub election_timeout_ms_min: u64,
-    /// The longest.
     pub election_timeout_ms_max: u64,
 }
 
 impl System {
-    /// Lengthens the default pace of an observed system, so that most faults outlast an election.
-    /// `given` holds the settings of the user and of the system file, which are kept.
+    /// Raises the default fault interval, fault duration and time limit of an observed system, so
+    /// that most faults outlast an election. Settings in `given`, from the user or the system file,
+    /// are kept.
     pub fn scale_pace(&self, given: &PartialSettings, run: &mut Settings) {
         let Some(timing) = self.timing.filter(|_| self.is_observed()) else { return };
         let mean = Duration::from_millis(timing.election_timeout_ms_max).min(SCALED_RUN_MAX)
@@ -52,8 +51,7 @@ impl System {
         raise(given.fault_duration, &mut run.fault_duration, mean);
     }
 
-    /// The timing that nodes have when they are asked for this one; `described` is what `describe`
-    /// says of it.
+    /// The effective timing if the harness requests `asked`. `described` comes from `describe`.
     pub fn real_timing(&self, asked: Timing, described: Option<ElectionTimeouts>) -> Timing {
         match self.timing.or(described) {
             Some(real) => Timing {
@@ -62,7 +60,7 @@ impl System {
                 ..asked
             },
             None if self.describe.is_empty() => Timing {
-                election_timeout_ms_max: asked.election_timeout_ms_max.max(USUAL_MS_MAX),
+                election_timeout_ms_max: asked.election_timeout_ms_max.max(ASSUMED_TIMEOUT_MS_MAX),
                 ..asked
             },
             None => asked,
@@ -93,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_declared_counts_and_what_nobody_declares_is_not_taken_for_short() {
+    fn declared_timeouts_win_and_undeclared_ones_are_assumed_long() {
         let max = |keys: &str, described: Option<u64>| {
             let text = format!(
                 "name = \"x\"\ncommand = [\"x\"]\n{keys}\n[model]\nfamily = \"raft\"\ndurable = true\n\
@@ -113,7 +111,7 @@ mod tests {
         };
         let describe = "describe = [\"x\"]";
         let own = "[timing]\nelection_timeout_ms_min = 500\nelection_timeout_ms_max = 900";
-        assert_eq!(max("", None), USUAL_MS_MAX);
+        assert_eq!(max("", None), ASSUMED_TIMEOUT_MS_MAX);
         assert_eq!(max(describe, None), 300);
         assert_eq!(max(describe, Some(5_000)), 5_000);
         assert_eq!(max(&format!("{describe}\n{own}"), Some(5_000)), 900);

@@ -9,7 +9,7 @@ use crate::host::command::Watch;
 /// How an upgraded node starts. All other settings are those of the initial version.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Upgrade {
-    /// The source of its commands.
+    /// The system at the target version, which provides the commands.
     pub system: Box<System>,
     pub places: Places,
     /// The initial and the target version, or their paths.

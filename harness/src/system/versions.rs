@@ -2,7 +2,7 @@
 
 use super::{System, SystemError};
 
-/// The numbers in a name, for comparisons.
+/// The numeric components of a version string, for ordering.
 pub(super) fn numbers(version: &str) -> Vec<u64> {
     version.split(|it: char| !it.is_ascii_digit()).filter_map(|it| it.parse().ok()).collect()
 }
@@ -19,17 +19,17 @@ pub(super) fn release(version: &str) -> Vec<u64> {
 }
 
 impl System {
-    /// Whether its version is this one or a later one.
+    /// Whether the system's version is `since` or later.
     pub fn is_at_least(&self, since: &str) -> bool {
         self.version.as_ref().is_some_and(|version| release(since) <= release(version))
     }
 
-    /// Whether the build of its version has left this file in `{cache_dir}`.
+    /// Whether `{cache_dir}` of the system's version contains this file.
     pub fn has_built(&self, file: &str) -> bool {
         self.version.iter().any(|it| super::cache::folder(&self.name, it).join(file).exists())
     }
 
-    /// The system at the version from `NAME@VERSION`, or else at its own, with `env_since` applied.
+    /// Selects the version `chosen`, by default the file's own, and applies `env_since`.
     pub(super) fn at_version(
         mut self,
         name: &str,

@@ -1,5 +1,5 @@
-//! `lww-kv`: replicas that answer by themselves, and of two writes keep the one with the later
-//! timestamp, whatever that loses.
+//! `lww-kv`: an eventually consistent store. Replicas answer independently, and resolve conflicts
+//! by last-write-wins, which can lose writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use workloads::random::Stream;
 
 use super::register::{Request, answer};
 
-/// The store, with as many replicas as Maelstrom starts.
+/// Two replicas, as in Maelstrom.
 #[derive(Debug)]
 pub(super) struct Eventual {
     replicas: [Replica; 2],
@@ -21,8 +21,8 @@ struct Replica {
     /// A Lamport clock: the timestamp of the next write.
     clock: u64,
     values: BTreeMap<String, (u64, Json)>,
-    /// Keys written here since the other replica last learned from this one.
-    news: BTreeSet<String>,
+    /// The keys written here since the last merge into the other replica.
+    unmerged: BTreeSet<String>,
 }
 
 impl Eventual {
@@ -34,7 +34,8 @@ impl Eventual {
         }
     }
 
-    /// Before each request a replica learns what a replica knows, perhaps from itself.
+    /// Merges one random replica into another (possibly itself), then serves the request from a
+    /// random replica.
     pub(super) fn answer(&mut self, request: &Request) -> Json {
         let mut draw = self.draws.at(self.requests);
         self.requests += 1;
@@ -42,27 +43,26 @@ impl Eventual {
         let (source, target, asked) = (any(), any(), any());
         let [one, other] = &mut self.replicas;
         match (source, target) {
-            (0, 1) => other.learn(one),
-            (1, 0) => one.learn(other),
+            (0, 1) => other.merge_from(one),
+            (1, 0) => one.merge_from(other),
             _ => {}
         }
         let replica = &mut self.replicas[asked];
-        let found = answer(request, replica.values.get(&request.key).map(|(_, value)| value));
-        if let Some(value) = found.change {
+        let applied = answer(request, replica.values.get(&request.key).map(|(_, value)| value));
+        if let Some(value) = applied.change {
             replica.values.insert(request.key.clone(), (replica.clock, value));
-            replica.news.insert(request.key.clone());
+            replica.unmerged.insert(request.key.clone());
             replica.clock += 1;
         }
-        found.reply
+        applied.reply
     }
 }
 
 impl Replica {
-    /// Takes over what the other has and this one has not, or has older. Of two writes with one
-    /// timestamp the other's wins.
-    fn learn(&mut self, other: &mut Replica) {
+    /// Merges the other replica's new writes. The later timestamp wins; on a tie, `other` wins.
+    fn merge_from(&mut self, other: &mut Replica) {
         self.clock = self.clock.max(other.clock);
-        for key in std::mem::take(&mut other.news) {
+        for key in std::mem::take(&mut other.unmerged) {
             let theirs = &other.values[&key];
             if self.values.get(&key).is_none_or(|own| theirs.0 >= own.0) {
                 self.values.insert(key, theirs.clone());
@@ -78,19 +78,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn writes_are_lost_and_replicas_agree_once_nobody_writes() {
+    fn writes_are_lost_and_replicas_converge_when_writes_stop() {
         let mut store = Eventual::new(5);
         let ask = |store: &mut Eventual, body: Json| {
             let body = body.as_object().unwrap().clone();
             store.answer(&Request::parse(body["type"].as_str().unwrap(), &body).unwrap())
         };
         let read = || json!({ "type": "read", "key": 1 });
-        let mut surprises = 0;
+        let mut stale_reads = 0;
         for value in 0..200 {
             ask(&mut store, json!({ "type": "write", "key": 1, "value": value }));
-            surprises += u32::from(ask(&mut store, read())["value"] != value);
+            stale_reads += u32::from(ask(&mut store, read())["value"] != value);
         }
-        assert!(surprises > 20, "{surprises}");
+        assert!(stale_reads > 20, "{stale_reads}");
         for _ in 0..100 {
             ask(&mut store, read());
         }

@@ -1,13 +1,12 @@
-//! Maelstrom's services: small stores that nodes can call, as its `doc/services.md` describes them.
+//! Maelstrom's built-in services, as specified in its `doc/services.md`.
 //!
-//! A node sends `read`, `write` or `cas` to `lin-kv`, `seq-kv` or `lww-kv`, or `ts` to `lin-tso`, as it
-//! would to another node, and gets an answer. What the services do is taken from Maelstrom's
-//! `src/maelstrom/service.clj`. Its random choices are drawn from the run's seed here, so that in
-//! lockstep the same run gets the same answers.
+//! A node sends `read`, `write` or `cas` to `lin-kv`, `seq-kv` or `lww-kv`, or `ts` to `lin-tso`,
+//! as if the service were a peer. The semantics follow Maelstrom's `src/maelstrom/service.clj`, but
+//! random choices come from the run's seed, so lockstep runs stay deterministic.
 //!
-//! Pure: requests come in one by one, in the order in which they arrive. Services are no part of the
-//! system under test: no fault touches them or the way to them, and they keep their state when nodes
-//! are killed.
+//! The module does no I/O, and serves requests one at a time in arrival order. Services are not
+//! part of the system under test: faults affect neither them nor their links, and their state
+//! survives node crashes.
 
 mod eventual;
 mod register;
@@ -16,10 +15,10 @@ mod sequential;
 use serde_json::{Map, Value as Json, json};
 
 use eventual::Eventual;
-use register::{Found, Request, answer};
+use register::{Applied, Request, answer};
 use sequential::Sequential;
 
-/// The names under which nodes reach the services, in the order of their numbers.
+/// The services' node ids. A service is identified by its index here.
 pub const NAMES: [&str; 4] = ["lin-kv", "seq-kv", "lww-kv", "lin-tso"];
 
 /// The services of one run.
@@ -32,7 +31,7 @@ pub struct Services {
 }
 
 impl Services {
-    /// Empty stores; `seed` decides which of the answers that a weak store may give it gives.
+    /// Creates empty stores. `seed` determines the stale reads and lost writes of the weak stores.
     pub fn new(seed: u64) -> Services {
         Services {
             linearizable: Default::default(),
@@ -42,7 +41,7 @@ impl Services {
         }
     }
 
-    /// The body that the service of this number answers to a request of `client`.
+    /// Serves a request from `client`, and returns the reply body. `service` indexes [`NAMES`].
     pub fn answer(&mut self, service: usize, client: &str, body: &Map<String, Json>) -> Json {
         let name = NAMES[service];
         let kind = body.get("type").and_then(Json::as_str).unwrap_or_default();
@@ -52,7 +51,8 @@ impl Services {
                 json!({ "type": "ts_ok", "ts": self.next_timestamp - 1 })
             }
             ("lin-kv", Some(request)) => {
-                let Found { reply, change } = answer(&request, self.linearizable.get(&request.key));
+                let Applied { reply, change } =
+                    answer(&request, self.linearizable.get(&request.key));
                 if let Some(value) = change {
                     self.linearizable.insert(request.key, value);
                 }
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn every_store_reads_writes_and_compares_as_the_lin_kv_workload_does() {
+    fn every_store_supports_read_write_and_cas() {
         for name in ["lin-kv", "seq-kv", "lww-kv"] {
             let mut services = Services::new(3);
             let mut ask = |body| ask(&mut services, name, "n1", body);
@@ -98,17 +98,17 @@ mod tests {
             let mut create = cas(5);
             create["create_if_not_exists"] = true.into();
             assert_eq!(ask(create)["type"], "cas_ok");
-            // A store that forgets to merge for a while is asked until it has.
+            // `lww-kv` may not have merged the write yet, so retry the read.
             let seen = (0..200).map(|_| ask(read())).find(|reply| reply["type"] == "read_ok");
             assert_eq!(seen.unwrap()["value"], 9, "{name}");
             assert_eq!(code(ask(json!({ "type": "append", "key": 1 }))), 10);
-            // A text and a number are two keys.
+            // The string "1" and the number 1 are different keys.
             assert_eq!(code(ask(json!({ "type": "read", "key": "1" }))), 20);
         }
     }
 
     #[test]
-    fn lin_kv_never_answers_what_is_old() {
+    fn lin_kv_has_no_stale_reads() {
         let mut services = Services::new(3);
         for value in 0..200 {
             let client = if value % 2 == 0 { "n1" } else { "n2" };

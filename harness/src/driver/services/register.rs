@@ -1,4 +1,4 @@
-//! What a request means for one key, whichever store holds it.
+//! The semantics of `read`, `write` and `cas` on one key, shared by all stores.
 
 use protocol::error_code;
 use serde_json::{Map, Value as Json, json};
@@ -6,7 +6,7 @@ use serde_json::{Map, Value as Json, json};
 /// A request for one key.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Request {
-    /// The key as JSON text: keys are equal if they are equal as JSON.
+    /// The key, serialised as JSON, so that `1` and `"1"` differ.
     pub(super) key: String,
     kind: Kind,
 }
@@ -18,17 +18,17 @@ enum Kind {
     Cas { from: Json, to: Json, creates: bool },
 }
 
-/// What a request finds and does.
+/// The result of applying a request.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Found {
-    /// The body of the answer.
+pub(super) struct Applied {
+    /// The reply body.
     pub(super) reply: Json,
     /// The key's new value, if the request sets it.
     pub(super) change: Option<Json>,
 }
 
 impl Request {
-    /// The request of this type; `None`: stores do not know it.
+    /// Returns `None` if `kind` is not `read`, `write` or `cas`.
     pub(super) fn parse(kind: &str, body: &Map<String, Json>) -> Option<Request> {
         let field = |name: &str| body.get(name).cloned().unwrap_or_default();
         let kind = match kind {
@@ -45,8 +45,8 @@ impl Request {
     }
 }
 
-/// What the request does where its key has this value.
-pub(super) fn answer(request: &Request, value: Option<&Json>) -> Found {
+/// Applies a request to a key whose current value is `value`.
+pub(super) fn answer(request: &Request, value: Option<&Json>) -> Applied {
     let (reply, change) = match (&request.kind, value) {
         (Kind::Write(new), _) => (json!({ "type": "write_ok" }), Some(new.clone())),
         (Kind::Cas { to, creates: true, .. }, None) => {
@@ -64,7 +64,7 @@ pub(super) fn answer(request: &Request, value: Option<&Json>) -> Found {
             (error(error_code::PRECONDITION_FAILED, text), None)
         }
     };
-    Found { reply, change }
+    Applied { reply, change }
 }
 
 fn error(code: u32, text: String) -> Json {

@@ -1,8 +1,7 @@
-//! `seq-kv`: all operations take effect in one order, but a client may be shown the past.
+//! `seq-kv`: a sequentially consistent store, which allows stale reads.
 //!
-//! A request that changes nothing is answered from any of the latest states that is no older than
-//! the one that its client saw last. One that changes something there is applied to the newest state
-//! instead.
+//! A request is first evaluated in a random recent state, no older than the last state that its
+//! client observed. If it would modify that state, it is applied to the newest state instead.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,18 +10,17 @@ use workloads::random::Stream;
 
 use super::register::{Request, answer};
 
-/// States that can still be seen, the newest included.
+/// The number of readable states, including the newest.
 const STATES: usize = 32;
 
-/// The store.
 #[derive(Debug)]
 pub(super) struct Sequential {
     newest: BTreeMap<String, Json>,
-    /// How the latest states came about, oldest first: the key that was set and its value before.
-    changes: VecDeque<(String, Option<Json>)>,
-    /// Number of the newest state.
+    /// An undo log of the recent states, oldest first: the key written, and its previous value.
+    undo_log: VecDeque<(String, Option<Json>)>,
+    /// The version of the newest state.
     last: u64,
-    /// The state that each client saw last.
+    /// The version that each client last observed.
     seen: BTreeMap<String, u64>,
     draws: Stream,
     requests: u64,
@@ -32,7 +30,7 @@ impl Sequential {
     pub(super) fn new(seed: u64) -> Sequential {
         Sequential {
             newest: BTreeMap::new(),
-            changes: VecDeque::new(),
+            undo_log: VecDeque::new(),
             last: 0,
             seen: BTreeMap::new(),
             draws: Stream::new(seed, "service seq-kv"),
@@ -41,14 +39,14 @@ impl Sequential {
     }
 
     pub(super) fn answer(&mut self, client: &str, request: &Request) -> Json {
-        let oldest = self.last - self.changes.len() as u64;
+        let oldest = self.last - self.undo_log.len() as u64;
         let from = self.seen.get(client).copied().unwrap_or(0).max(oldest);
         let mut draw = self.draws.at(self.requests);
         self.requests += 1;
         let state = from + draw.below(self.last - from + 1);
         let value = self.value_in(state, &request.key);
         let past = answer(request, value);
-        // A change to what is there already is none.
+        // Writing the existing value counts as a read.
         let changes_nothing = past.change.is_none() || past.change.as_ref() == value;
         if changes_nothing {
             self.seen.insert(client.to_owned(), state);
@@ -59,19 +57,19 @@ impl Sequential {
         if let Some(value) = now.change {
             self.newest.insert(request.key.clone(), value);
         }
-        self.changes.push_back((request.key.clone(), before));
-        if self.changes.len() >= STATES {
-            self.changes.pop_front();
+        self.undo_log.push_back((request.key.clone(), before));
+        if self.undo_log.len() >= STATES {
+            self.undo_log.pop_front();
         }
         self.last += 1;
         self.seen.insert(client.to_owned(), self.last);
         now.reply
     }
 
-    /// The key's value in the state of this number.
+    /// The key's value at version `state`.
     fn value_in(&self, state: u64, key: &str) -> Option<&Json> {
         let newer = (self.last - state) as usize;
-        let mut since = self.changes.range(self.changes.len() - newer..);
+        let mut since = self.undo_log.range(self.undo_log.len() - newer..);
         match since.find(|(changed, _)| changed == key) {
             Some((_, before)) => before.as_ref(),
             None => self.newest.get(key),
@@ -91,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_sees_the_past_but_never_goes_back() {
+    fn reads_are_stale_but_monotonic() {
         let mut store = Sequential::new(5);
         let read = request(json!({ "type": "read", "key": "x" }));
         let (mut last, mut stale) = (0, 0);

@@ -1,8 +1,9 @@
-//! The text that tells one crash from another.
+//! Derives the text that identifies a crash, for its signature.
 //!
-//! A product's own message is enough. A runtime has one message for every nil dereference or missing
-//! key, so the place is added: the first function outside the runtime, or else the source line. The
-//! result is the same for a log, for its excerpt, and for the lines that follow an alarm.
+//! A product's own message is distinctive enough. A runtime prints the same message for every nil
+//! dereference or missing key, so the location is added: the first function outside the runtime, or
+//! else the source line. A full log, its excerpt, and the lines after an alarm all give the same
+//! text.
 
 use std::ops::Range;
 
@@ -14,9 +15,9 @@ use super::{
 /// Marks a message that may be unrelated to the exit.
 pub const LAST_LINE: &str = " [last line]";
 
-/// Lines after a message in which its frame is sought.
+/// How many lines are searched for a message's stack frame.
 const TRACE_LINES: usize = 80;
-/// Messages at the end of a log that may explain an exit.
+/// How many of a log's last messages are searched for a diagnostic.
 const FINAL_MESSAGES: usize = 3;
 
 /// Panics that Go's runtime and standard library raise.
@@ -30,7 +31,7 @@ const GO_STOCK: &[&str] = &[
     ": sync: ",
 ];
 const GO_RUNTIME: &[&str] = &["runtime.", "sync.", "internal/"];
-/// Panics of Rust whose text has nothing of the program but numbers.
+/// Rust panics whose message has no program-specific text, apart from numbers.
 const RUST_STOCK: &[&str] = &[
     "on a `None` value",
     "right` failed left:",
@@ -45,7 +46,7 @@ const JAVA_RUNTIME: &[&str] = &["java.", "jdk.", "sun.", "scala.", "kotlin."];
 /// Python separates chained exceptions by one of these.
 const PYTHON_CHAIN: &[&str] =
     &["The above exception was the direct", "During handling of the above"];
-/// Words of a diagnostic, in lower case.
+/// Lower-case words that mark a line as a diagnostic.
 const DIAGNOSTIC: &[&str] = &[
     "abort",
     "assert",
@@ -78,14 +79,15 @@ fn plain(log: &[String]) -> Vec<String> {
     log.iter().map(|line| without_colour(line)).collect()
 }
 
-/// The crash at the end of a log; `None` if the log has no crash message.
+/// Identifies the crash at the end of a log. `None` if the log has no crash message.
 pub fn identify(log: &[String]) -> Option<String> {
     let lines = plain(log);
     Some(identity(&lines, &locate_crash(&lines)?))
 }
 
-/// For a log without a crash message: a diagnostic among its final messages. Failing that, its last
-/// message if the process `has_exited`; one that a signal ends leaves an arbitrary line.
+/// Identifies an exit without a crash message by a diagnostic among the log's last messages. The
+/// fallback is the very last message, but only if the process `has_exited`: after a fatal signal,
+/// that line is arbitrary.
 pub fn identify_plain(log: &[String], has_exited: bool) -> Option<String> {
     let lines = plain(log);
     let mut messages = lines.iter().rev().filter(|line| !is_frame(line));
@@ -101,7 +103,7 @@ pub fn identify_plain(log: &[String], has_exited: bool) -> Option<String> {
     last.find(is_diagnostic).cloned().or_else(marked)
 }
 
-/// The crash whose report begins with the first of these lines, if one does.
+/// Identifies the crash whose report begins at the first line. `None` if no report begins there.
 pub fn identify_first(log: &[String]) -> Option<String> {
     let lines = plain(log);
     let first = lines.first()?;
@@ -119,7 +121,7 @@ pub fn identify_first(log: &[String]) -> Option<String> {
     Some(identity(&lines, &located))
 }
 
-/// Whether a line belongs to the stack trace of the crash whose report so far is given.
+/// Whether `line` continues the stack trace of the partial crash `report`.
 pub fn continues(report: &[String], line: &str) -> bool {
     let Some((first, rest)) = report.split_first() else { return false };
     let is_python = first.contains("Traceback (");
@@ -206,7 +208,7 @@ fn frame(lines: &[String], at: usize) -> Option<(usize, &str)> {
     Some((at, name.rsplit('/').next()?))
 }
 
-/// The innermost frame of the traceback that ends before this line.
+/// The innermost frame of the traceback that precedes line `at`.
 fn python_frame(lines: &[String], at: usize) -> Option<usize> {
     lines[..at]
         .iter()
@@ -225,7 +227,8 @@ fn python_exception(lines: &[String], at: usize) -> String {
     }
 }
 
-/// The lines from the exception that caused the one at `at` to the sentence that says so.
+/// For a chained exception at line `at`: the lines from its cause to the [`PYTHON_CHAIN`]
+/// separator.
 fn python_cause(lines: &[String], at: usize) -> Option<Range<usize>> {
     let is_trace = |line: &String| is_frame(line) || line.starts_with("Traceback (");
     let link = lines[..at].iter().rposition(|line| !is_trace(line))?;

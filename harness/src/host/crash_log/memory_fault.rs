@@ -1,18 +1,18 @@
-//! Tells a memory fault from a deliberate exit.
+//! Distinguishes a memory fault from a deliberate exit.
 //!
-//! A storage fault entitles a node to stop: with an exit code, a fatal log record, a failed assertion
-//! or a panic of its own. It does not entitle it to dereference nil or to index out of bounds,
-//! whether the kernel or the language's runtime detects that.
+//! After a storage fault, a node may stop deliberately: with an exit code, a fatal log record, a
+//! failed assertion or an explicit panic. A nil dereference or an out-of-bounds index is still a
+//! bug, whether the kernel or the language's runtime detects it.
 
 use nix::libc::{SIGBUS, SIGFPE, SIGILL, SIGSEGV};
 
 use super::{ends_traceback, is_exception, is_frame, locate, panic_at};
 use crate::host::guardian::ExitStatus;
 
-/// A shell reports the signal that ended its child as this exit code plus the signal's number.
+/// A shell exits with this plus the signal number if its child died of a signal.
 const SHELL_SIGNAL_BASE: i32 = 128;
 
-/// The messages of runtimes and signal handlers. Programs choose none of these words themselves.
+/// Messages that come from runtimes and signal handlers, not from application code.
 const FAULTS: &[&str] = &[
     // Signal handlers, sanitizers and glibc
     "SIGSEGV",
@@ -62,10 +62,10 @@ const FAULTS: &[&str] = &[
     "TypeError: Cannot set propert",
 ];
 
-/// Whether a memory fault ended a process, given the [excerpt](super::excerpt) of its log.
+/// Whether a process died of a memory fault, given the [excerpt](super::excerpt) of its log.
 ///
-/// With `has_corrupt_files`, SIGBUS is none: it is the kernel's I/O error for a mapped file that
-/// ends too early.
+/// With `has_corrupt_files`, SIGBUS does not count: the kernel raises it for an access beyond the
+/// end of a truncated mapped file.
 pub fn is_memory_fault(status: ExitStatus, log: &[String], has_corrupt_files: bool) -> bool {
     let signal = match status {
         ExitStatus::Signal { signal, .. } => signal,
@@ -77,7 +77,8 @@ pub fn is_memory_fault(status: ExitStatus, log: &[String], has_corrupt_files: bo
     if has_corrupt_files && is_bus_error {
         return false;
     }
-    // Some assertions end the process with an invalid access. Rust's panics end only a thread.
+    // Some assertions abort by a deliberate invalid access. A Rust panic does not explain a signal,
+    // because it only unwinds one thread.
     let has_asserted = cause
         .first()
         .is_some_and(|&at| panic_at(log, at).is_some() && !log[at].contains(" panicked at "));
@@ -93,7 +94,7 @@ fn is_root_cause(line: &str) -> bool {
     line.starts_with("Caused by:")
 }
 
-/// Whether a line names an exception after which the process went on logging.
+/// Whether line `at` is an exception after which the process kept logging.
 fn may_be_survived(log: &[String], at: usize) -> bool {
     (is_exception(&log[at]) || ends_traceback(&log[..at]))
         && !log[at].starts_with("Exception in thread \"main\"")
@@ -137,7 +138,7 @@ mod tests {
         refusal | -11 | === ASSERTION FAILED ===\n==> aof.c:1 'written' is not true";
 
     #[test]
-    fn memory_faults_are_told_from_refusals() {
+    fn memory_faults_are_distinguished_from_deliberate_exits() {
         for row in EXITS.split("\n        ").skip(1) {
             let [verdict, status, log] = Vec::from_iter(row.split('|').map(str::trim))[..] else {
                 panic!("{row}")

@@ -14,10 +14,11 @@ pub use memory_fault::is_memory_fault;
 /// Lines that an excerpt keeps from the cause onwards, and from the end of the log.
 const CAUSE_LINES: usize = 10;
 const TAIL_LINES: usize = 20;
-/// Characters kept of each line of an excerpt, and of the quoted cause.
+/// Length limits for each line of an excerpt, and for the quoted cause.
 const LINE_CHARS_MAX: usize = 4_096;
 const CAUSE_CHARS_MAX: usize = 600;
-/// Servers log exceptions and survive them, so these count only among the last messages.
+/// Servers log exceptions and survive them, so an exception counts only among this many last
+/// messages.
 const RECENT_MESSAGES: usize = 10;
 /// Stands for omitted lines in an excerpt.
 const GAP: &str = "...";
@@ -40,10 +41,10 @@ const PANICS: &[(&str, bool)] = &[
     ("terminate called ", false),
     ("terminating due to uncaught exception", false),
 ];
-/// The same at the start of a line: Go, CPython, Rust's allocator.
+/// Panic markers at the start of a line: Go, CPython, Rust's allocator.
 const PANIC_PREFIXES: &[&str] =
     &["panic: ", "fatal error: ", "Fatal Python error: ", "memory allocation of "];
-/// Rust panics that follow from an earlier one.
+/// Rust panics that are caused by an earlier panic.
 const SECONDARY: &[&str] =
     &["PoisonError", "JoinError::Panic", "Any { .. }", "cannot unwind", "panic in a destructor"];
 /// Reports of sanitizers and signal handlers, which may follow a failed assertion.
@@ -72,8 +73,8 @@ const FRAME_PREFIXES: &[&str] = &[
     "(Use `node ",
 ];
 
-/// Reports of exceptions that ended only a thread or task: Python and Java, asyncio, Ruby, Node.js,
-/// .NET, and Go's HTTP server.
+/// Markers of exceptions that terminate only a thread or task: Python and Java, asyncio, Ruby,
+/// Node.js, .NET, and Go's HTTP server.
 const UNCAUGHT: &[&str] = &[
     "Exception in thread ",
     "Traceback (most recent call last)",
@@ -86,7 +87,7 @@ const UNCAUGHT: &[&str] = &[
     "Segmentation fault",
 ];
 
-/// Whether the line begins a panic of Go or Rust.
+/// Whether the line begins a Go or Rust panic.
 pub fn is_panic(line: &str) -> bool {
     PANIC_PREFIXES.iter().any(|prefix| line.starts_with(prefix)) || line.contains(" panicked at ")
 }
@@ -96,7 +97,7 @@ pub fn is_uncaught(line: &str) -> bool {
     is_panic(line) || UNCAUGHT.iter().any(|marker| line.contains(marker))
 }
 
-/// Why the process ended, on one line: its crash message, or else its last message.
+/// The cause of the exit, on one line: the crash message, or else the last message.
 pub fn cause(log: &[String]) -> Option<String> {
     let lines: Vec<String> = log.iter().map(|line| without_colour(line)).collect();
     let parts: Vec<&str> = locate(&lines).into_iter().map(|at| lines[at].trim()).collect();
@@ -133,7 +134,7 @@ fn locate(lines: &[String]) -> Vec<usize> {
     })
 }
 
-/// The same, if they are a crash message.
+/// Like [`locate`], but `None` unless the log has a crash message.
 fn locate_crash(lines: &[String]) -> Option<Vec<usize>> {
     let backwards = || (0..lines.len()).rev();
     let has = |at: usize, markers: &[&str]| markers.iter().any(|it| lines[at].contains(it));
@@ -143,7 +144,7 @@ fn locate_crash(lines: &[String]) -> Option<Vec<usize>> {
     let is_fatal =
         |&at: &usize| is_exception(&lines[at]) || ends_traceback(&lines[..at]) || has(at, FATAL);
     if let Some(mut panic) = primary.or_else(|| panics().next()) {
-        // A Rust process survives the panic of a thread, and may end for another reason.
+        // A Rust process survives a thread's panic, and may exit later for another reason.
         let is_later = |at: &usize| Some(at) > panic.last() && !has(*at, SECONDARY);
         let fatal = recent.find(is_fatal).filter(is_later);
         let fatal = fatal.filter(|_| has(panic[0], &[" panicked at "]));
@@ -170,7 +171,7 @@ fn with_root_cause(lines: &[String], at: usize) -> Vec<usize> {
 fn panic_at(lines: &[String], at: usize) -> Option<Vec<usize>> {
     let line = &lines[at];
     if PANIC_PREFIXES.iter().any(|prefix| line.starts_with(prefix)) {
-        // Go indents the further lines of a message, and any later panic.
+        // Go indents a message's continuation lines, and any later panic.
         let is_more = |next: &usize| {
             let text = lines[*next].strip_prefix('\t');
             text.is_some_and(|text| !text.starts_with("panic: ") && !text.starts_with('/'))
@@ -208,7 +209,8 @@ fn is_exception(line: &str) -> bool {
         || (!name.contains(' ') && (name.ends_with("Error") || name.ends_with("Exception")))
 }
 
-/// Whether these lines end with the frames of a Python traceback: the exception follows them.
+/// Whether `before` ends with the frames of a Python traceback, so that the next line is the
+/// exception.
 fn ends_traceback(before: &[String]) -> bool {
     let mut frames = before.iter().rev().take_while(|line| line.starts_with(' '));
     frames.any(|line| line.starts_with("  File \""))

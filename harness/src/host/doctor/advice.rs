@@ -1,11 +1,11 @@
 //! How to obtain the privileges for namespaces and ptrace.
 
-/// Docker and Podman take one capability per flag. Their default seccomp and AppArmor profiles deny some of the
-/// system calls even with the capabilities.
+/// Docker and Podman take one capability per flag. Their default seccomp and AppArmor profiles deny
+/// some of the system calls even with the capabilities.
 const CONTAINER_FLAGS: &str = "--cap-add SYS_ADMIN --cap-add NET_ADMIN --cap-add NET_RAW --cap-add SYS_PTRACE \
      --security-opt seccomp=unconfined --security-opt apparmor=unconfined";
 
-/// The reason for a refusal, followed by its remedies.
+/// Appends the remedies to a permission error.
 pub(super) fn with_remedies(why: &str) -> String {
     format!(
         "{why}; run as root, or allow unprivileged user namespaces (Ubuntu 24.04: `sudo sysctl -w \

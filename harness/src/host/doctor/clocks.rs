@@ -1,4 +1,4 @@
-//! Tries whether the clocks of a program can be set while it runs.
+//! Probes whether the clocks of a running program can be offset.
 
 use std::collections::VecDeque;
 use std::io::{self, Read as _};
@@ -15,24 +15,25 @@ use super::PROBE_SUBCOMMAND;
 use crate::host::guardian::{receive_with, send_with};
 use crate::host::machine::unix_ns;
 
-/// The probe that waits for its clock to jump; [`clocks`] starts it.
+/// The name of the helper probe that waits for its clock to jump. [`clocks`] spawns it.
 pub(super) const WATCHED: &str = "watched-clock";
 
-/// How far the clock is set ahead.
-const AHEAD: Duration = Duration::from_hours(1);
-/// How long a program waits for that.
-const WAIT: Duration = Duration::from_secs(5);
+/// The offset to apply.
+const OFFSET: Duration = Duration::from_hours(1);
+/// How long the helper waits for the jump.
+const JUMP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Sets the clock of a program that looks at it.
+/// Spawns the helper, offsets its clock, and checks that it observes the jump.
 pub(super) fn clocks() -> Result<String, String> {
     tracer::check_architecture().map_err(|why| why.to_string())?;
     let failed = |error: io::Error| format!("refused: {error}");
     let (ours, theirs) = UnixStream::pair().map_err(failed)?;
     let mut command = Command::new("/proc/self/exe");
     command.args([PROBE_SUBCOMMAND, WATCHED]).stdin(Stdio::null()).stdout(Stdio::piped());
-    // The clock may be set before the program first reads it, so the reference is taken here.
+    // The offset may apply before the helper first reads its clock, so take the reference time
+    // here.
     command.arg(unix_ns().to_string());
-    // SAFETY: a probe has a single thread, so its child may do anything.
+    // SAFETY: a probe is single-threaded, so its child need not be async-signal-safe.
     unsafe {
         command.pre_exec(move || {
             let calls = tracer::real_time::filter()?;
@@ -42,7 +43,7 @@ pub(super) fn clocks() -> Result<String, String> {
     #[expect(clippy::disallowed_methods, reason = "a probe process has no traced runs")]
     let mut child = command.spawn().map_err(failed)?;
     let seen = set(&ours, &mut child).map_err(failed);
-    // It may have ended by itself.
+    // The helper may have exited already.
     let _ = child.kill();
     let _ = child.wait();
     match seen?.as_str() {
@@ -51,7 +52,7 @@ pub(super) fn clocks() -> Result<String, String> {
     }
 }
 
-/// Takes over the program's clocks and sets them. What the program says.
+/// Serves the helper's seccomp listener and applies the offset. Returns the helper's output.
 fn set(socket: &UnixStream, child: &mut std::process::Child) -> io::Result<String> {
     let mut calls: VecDeque<OwnedFd> = VecDeque::new();
     receive_with(socket.as_fd(), &mut [0], &mut calls)?;
@@ -64,27 +65,27 @@ fn set(socket: &UnixStream, child: &mut std::process::Child) -> io::Result<Strin
         let files = [clocks.as_fd(), output.as_fd()];
         let mut ready = files.map(|fd| PollFd::new(fd, PollFlags::POLLIN));
         poll(&mut ready, PollTimeout::NONE)?;
-        let [_, has_ended] = ready.map(|fd| fd.any().unwrap_or(false));
-        if has_ended {
+        let [_, has_output] = ready.map(|fd| fd.any().unwrap_or(false));
+        if has_output {
             let mut text = String::new();
             output.read_to_string(&mut text)?;
             return Ok(text);
         }
         clocks.answer()?;
         if !is_set {
-            let error = ClockError { ahead_ns: AHEAD.as_nanos() as i64, ..ClockError::default() };
+            let error = ClockError { ahead_ns: OFFSET.as_nanos() as i64, ..ClockError::default() };
             is_set = clocks.set(error, [child.id().cast_signed()]);
         }
     }
 }
 
-/// The program: looks at its clock until that jumps.
+/// The helper: polls its clock until it jumps. Returns an empty string on timeout.
 pub(super) fn watch() -> Result<String, String> {
     let first = std::env::args().nth(3).and_then(|ns| ns.parse().ok());
     let (began, first) = (Instant::now(), first.ok_or("no reference time")?);
-    while began.elapsed() < WAIT {
+    while began.elapsed() < JUMP_TIMEOUT {
         let passed = Duration::from_nanos(unix_ns().saturating_sub(first));
-        if passed > AHEAD / 2 {
+        if passed > OFFSET / 2 {
             return Ok("the clock of a program was set an hour ahead".to_owned());
         }
         std::thread::sleep(Duration::from_millis(5));

@@ -1,4 +1,5 @@
-//! Probes that leave this process as it was. Each says what it found, or what was refused.
+//! Probes without lasting effects, which run in this process. Each returns its finding or its
+//! error.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -11,19 +12,19 @@ use nix::sys::statvfs::statvfs;
 
 use crate::host::guardian::{Process, process_table};
 
-/// Descriptors that a run with default settings may need: nodes times links times two ends.
+/// The descriptors that a run with default settings may need: two for each link of each node.
 const OPEN_FILES_MIN: u64 = 1024;
 
-/// Room below which a run may well fail, in bytes.
+/// With less free space, a run is likely to fail.
 const SPACE_MIN_BYTES: u64 = 1 << 30;
 
-/// How many times a write is synced to learn what it costs.
+/// The number of fsync latency samples.
 const FSYNCS: usize = 20;
 
-/// A median above this makes default election timeouts (300 ms) too short for comfort.
+/// A higher median latency endangers the default election timeout (300 ms).
 const FSYNC_SLOW: Duration = Duration::from_millis(50);
 
-/// Highest port that the kernel must not hand out to outgoing connections.
+/// Node ports lie below this, and the ephemeral port range should not.
 const NODE_PORTS_END: u32 = 10_000;
 
 pub(super) fn proc_files() -> Result<String, String> {
@@ -39,7 +40,7 @@ pub(super) fn proc_files() -> Result<String, String> {
 }
 
 pub(super) fn loopback() -> Result<String, String> {
-    // Runs draw their networks at random; two far apart show that the whole range is local.
+    // Runs use random subnets of 127.0.0.0/8. Two distant addresses show that all of it is local.
     for ip in [Ipv4Addr::new(127, 11, 7, 1), Ipv4Addr::new(127, 250, 250, 254)] {
         TcpListener::bind((ip, 0)).map_err(|error| {
             format!("cannot listen on {ip}: {error}; 127.0.0.0/8 should be on lo")

@@ -1,9 +1,9 @@
-//! What this machine allows, and what a missing permission would unlock.
+//! `whitewater doctor`: probes the host's capabilities, and lists the features that need each.
 //!
-//! Every answer comes from trying the thing itself, never from a version number: containers
-//! refuse what their kernel can do. What changes a process for good (namespaces, mounts,
-//! parent-death signals) is tried in a child that ends right after (`probe`); the rest is tried
-//! here and undone. Nothing is left behind, and nothing outside of a temporary directory written.
+//! Every probe attempts the operation instead of checking a version, because containers deny
+//! operations that their kernel supports. Irreversible operations (namespaces, mounts, parent-death
+//! signals) run in a short-lived child (`probe`); the others run in this process and are undone.
+//! Probes clean up after themselves, and write files only in temporary directories.
 
 mod advice;
 mod clocks;
@@ -18,45 +18,45 @@ use serde::Serialize;
 
 pub use probe::run_probe_if_asked;
 
-/// First argument that makes the program a probe; hidden.
+/// The hidden subcommand that runs one probe.
 pub const PROBE_SUBCOMMAND: &str = "__probe";
 
-/// One thing that a machine may or may not allow.
+/// The result of one probe.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Capability {
     /// Kebab-case name; scripts may rely on it.
     pub name: &'static str,
-    /// Whether it works here, for this user.
+    /// Whether it works on this host, for this user.
     pub available: bool,
-    /// Whether whitewater cannot do its main job without it.
+    /// Whether basic runs need it.
     pub required: bool,
-    /// What was found: a figure, or what was refused and how to allow it.
+    /// A measurement, or the error and its remedy.
     pub detail: String,
-    /// What it is good for, and so what is missing without it.
+    /// The features that need it.
     pub unlocks: &'static str,
     /// Whether this version uses it.
     pub used: bool,
 }
 
-/// Capabilities that faults to come will need, and that no part of this version uses.
+/// Capabilities that are probed for future faults, and that this version does not use.
 const UNUSED: [&str; 3] = ["time-namespace", "cgroup2-freeze", "fuse"];
 
 const OWN_PROGRAM: &str = "/proc/self/exe";
 
-/// Where to look.
+/// The settings of [`examine`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// A `whitewater` binary to run probes with. `None`: the one that is running.
+    /// The `whitewater` binary that runs the probes. `None`: the current executable.
     pub program: Option<PathBuf>,
-    /// Directory that runs would be written to, or its nearest existing parent; its file system is
-    /// the one that is measured.
+    /// The results directory. Disk probes measure its file system, or that of its nearest existing
+    /// ancestor.
     pub dir: PathBuf,
 }
 
-/// Tries everything; takes a fraction of a second. The order is fixed.
+/// Runs all probes in a fixed order, which takes a fraction of a second.
 pub fn examine(options: &Options) -> Vec<Capability> {
     let program = options.program.as_deref().unwrap_or(Path::new(OWN_PROGRAM));
-    let dir = existing(&options.dir);
+    let dir = existing_ancestor(&options.dir);
     let mut found: Vec<Capability> = probe::PROBES
         .iter()
         .map(|probe| {
@@ -107,7 +107,8 @@ pub fn examine(options: &Options) -> Vec<Capability> {
     found
 }
 
-/// Probes the privileges of traced runs, or of runs in network namespaces.
+/// Checks the privileges that traced runs need or, without `is_traced`, those for network
+/// namespaces.
 ///
 /// # Errors
 /// Names the missing privilege, the refused operation and its remedies.
@@ -141,8 +142,8 @@ fn capability(
     Capability { name, available, required, detail, unlocks, used: !UNUSED.contains(&name) }
 }
 
-/// The directory itself, or the nearest one above it that exists.
-fn existing(dir: &Path) -> PathBuf {
+/// The nearest existing ancestor of `dir`, or `dir` itself.
+fn existing_ancestor(dir: &Path) -> PathBuf {
     let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_path_buf());
     dir.ancestors().find(|dir| dir.is_dir()).unwrap_or(Path::new("/")).to_path_buf()
 }

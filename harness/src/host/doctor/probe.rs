@@ -1,7 +1,7 @@
-//! Probes that change a process for good, each tried in a child of its own.
+//! Probes that change a process irreversibly. Each runs in its own child.
 //!
-//! The child is this program with a hidden subcommand; it prints what it found and exits with 0,
-//! or prints what was refused and exits with 1. It is killed when it takes too long.
+//! The child is this binary with a hidden subcommand. It prints its finding and exits with 0, or
+//! prints the error and exits with 1. It is killed after a timeout.
 
 use std::fs;
 use std::io::{self, Read as _};
@@ -25,10 +25,10 @@ use super::advice::with_remedies;
 use super::clocks;
 use crate::host::netns;
 
-/// How long a probe may take, on a machine under heavy load.
-const PROBE_MAX: Duration = Duration::from_secs(30);
+/// Long enough for a heavily loaded host.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A probe: its name, whether the main job needs it, what it unlocks, how to try it.
+/// See [`Capability`](super::Capability) for the fields.
 pub(super) struct Probe {
     pub(super) name: &'static str,
     pub(super) required: bool,
@@ -94,8 +94,7 @@ pub(super) const PROBES: [Probe; 9] = [
     },
 ];
 
-/// Runs a probe if the program's first argument asks for it. To be called before any thread is
-/// started.
+/// Runs a probe if `argv[1]` selects one. Call this before starting any thread.
 pub fn run_probe_if_asked() -> Option<ExitCode> {
     let mut args = std::env::args_os().skip(1);
     if args.next()? != PROBE_SUBCOMMAND {
@@ -115,7 +114,7 @@ pub fn run_probe_if_asked() -> Option<ExitCode> {
     Some(code)
 }
 
-/// Tries a probe in a child.
+/// Runs a probe in a child process.
 pub(super) fn run(program: &Path, name: &str) -> Result<String, String> {
     #[expect(clippy::disallowed_methods, reason = "probes end before the first run starts")]
     let child = Command::new(program)
@@ -128,21 +127,21 @@ pub(super) fn run(program: &Path, name: &str) -> Result<String, String> {
     let Some(mut output) = child.stdout.take() else {
         return Err("the probe has no output".to_owned());
     };
-    // The pipe closes when the probe, and whatever it forked, has ended.
+    // The pipe closes when the probe and all its descendants have exited.
     let mut fds = [PollFd::new(output.as_fd(), PollFlags::POLLIN)];
-    let limit = PollTimeout::try_from(PROBE_MAX).unwrap_or(PollTimeout::MAX);
-    let is_late = poll(&mut fds, limit) == Ok(0);
+    let limit = PollTimeout::try_from(PROBE_TIMEOUT).unwrap_or(PollTimeout::MAX);
+    let timed_out = poll(&mut fds, limit) == Ok(0);
     let mut text = String::new();
-    let read = if is_late {
-        // It may have ended by itself just now.
+    let read = if timed_out {
+        // The probe may have just exited.
         let _ = child.kill();
         Ok(0)
     } else {
         output.read_to_string(&mut text)
     };
     let status = child.wait().map_err(|error| error.to_string())?;
-    match (is_late, read, status.success()) {
-        (true, ..) => Err(format!("no answer within {} s", PROBE_MAX.as_secs())),
+    match (timed_out, read, status.success()) {
+        (true, ..) => Err(format!("no answer within {} s", PROBE_TIMEOUT.as_secs())),
         (_, Err(error), _) => Err(format!("cannot read the probe's answer: {error}")),
         (_, Ok(_), true) => Ok(text),
         (_, Ok(0), false) => Err(format!("the probe ended with {status}")),
@@ -150,26 +149,26 @@ pub(super) fn run(program: &Path, name: &str) -> Result<String, String> {
     }
 }
 
-fn said(what: &str) -> impl Fn(Errno) -> String {
+fn refused(what: &str) -> impl Fn(Errno) -> String {
     move |errno| format!("{what} was refused: {}", errno.desc())
 }
 
-/// Runs `inside` in a forked child and passes on what it found.
+/// Runs `inside` in a forked child, and returns its result.
 fn in_child(inside: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
     let (mut read, write) = io::pipe().map_err(|error| format!("no pipe: {error}"))?;
     // SAFETY: a probe has a single thread.
-    match unsafe { fork() }.map_err(said("fork"))? {
+    match unsafe { fork() }.map_err(refused("fork"))? {
         ForkResult::Child => {
             drop(read);
             let code = match inside() {
                 Ok(()) => 0,
                 Err(why) => {
-                    // Without a reader there is no use for the result.
+                    // The write fails only if the parent has died.
                     let _ = io::Write::write_all(&mut &write, why.as_bytes());
                     1
                 }
             };
-            // SAFETY: ends the child at once; the parent's buffers must not be flushed twice.
+            // SAFETY: `_exit` is always safe, and does not flush the parent's buffers again.
             unsafe { libc::_exit(code) }
         }
         ForkResult::Parent { child } => {
@@ -180,16 +179,16 @@ fn in_child(inside: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
                 Ok(WaitStatus::Exited(_, 0)) => Ok(()),
                 Ok(_) if !why.is_empty() => Err(why),
                 Ok(status) => Err(format!("the attempt ended with {status:?}")),
-                Err(errno) => Err(said("waitpid")(errno)),
+                Err(errno) => Err(refused("waitpid")(errno)),
             }
         }
     }
 }
 
-/// Stops, continues and kills a child, and checks that the kernel says so each time.
+/// Sends SIGSTOP, SIGCONT and SIGKILL to a child, and checks that waitpid reports each.
 fn signals() -> Result<String, String> {
     // SAFETY: a probe has a single thread.
-    let child = match unsafe { fork() }.map_err(said("fork"))? {
+    let child = match unsafe { fork() }.map_err(refused("fork"))? {
         ForkResult::Child => loop {
             nix::unistd::pause();
         },
@@ -197,7 +196,7 @@ fn signals() -> Result<String, String> {
     };
     let seen = stop_continue_kill(child);
     if seen.is_err() {
-        // It may have gone already; the probe's failure is the news.
+        // The child may be dead already. Report the probe's error, not this one.
         let _ = kill(child, Signal::SIGKILL);
     }
     seen.map(|()| "stopped, continued and killed a child, seen by waitpid".to_owned())
@@ -209,23 +208,23 @@ fn stop_continue_kill(child: Pid) -> Result<(), String> {
         Ok(status) => Err(format!("after {what}, waitpid returned {status:?}")),
         Err(errno) => Err(format!("after {what}, waitpid failed: {}", errno.desc())),
     };
-    kill(child, Signal::SIGSTOP).map_err(said("SIGSTOP"))?;
+    kill(child, Signal::SIGSTOP).map_err(refused("SIGSTOP"))?;
     let seen = waitpid(child, Some(WaitPidFlag::WUNTRACED));
     expect("SIGSTOP", seen, WaitStatus::Stopped(child, Signal::SIGSTOP))?;
-    kill(child, Signal::SIGCONT).map_err(said("SIGCONT"))?;
+    kill(child, Signal::SIGCONT).map_err(refused("SIGCONT"))?;
     let seen = waitpid(child, Some(WaitPidFlag::WCONTINUED));
     expect("SIGCONT", seen, WaitStatus::Continued(child))?;
-    kill(child, Signal::SIGKILL).map_err(said("SIGKILL"))?;
+    kill(child, Signal::SIGKILL).map_err(refused("SIGKILL"))?;
     expect("SIGKILL", waitpid(child, None), WaitStatus::Signaled(child, Signal::SIGKILL, false))
 }
 
 fn subreaper() -> Result<String, String> {
-    prctl::set_child_subreaper(true).map_err(said("prctl(PR_SET_CHILD_SUBREAPER)"))?;
-    prctl::set_pdeathsig(Signal::SIGKILL).map_err(said("prctl(PR_SET_PDEATHSIG)"))?;
-    // A grandchild whose parent ends at once must become ours.
+    prctl::set_child_subreaper(true).map_err(refused("prctl(PR_SET_CHILD_SUBREAPER)"))?;
+    prctl::set_pdeathsig(Signal::SIGKILL).map_err(refused("prctl(PR_SET_PDEATHSIG)"))?;
+    // An orphaned grandchild must be reparented to this process.
     in_child(|| {
-        // SAFETY: a probe has a single thread, and so has its child.
-        match unsafe { fork() }.map_err(said("fork"))? {
+        // SAFETY: a probe and its child are single-threaded.
+        match unsafe { fork() }.map_err(refused("fork"))? {
             // SAFETY: as in `in_child`.
             ForkResult::Child => unsafe { libc::_exit(7) },
             ForkResult::Parent { .. } => Ok(()),
@@ -242,7 +241,7 @@ fn subreaper() -> Result<String, String> {
     }
 }
 
-/// Enters namespaces directly, or within a user namespace; says which.
+/// Unshares namespaces, within a new user namespace if necessary. Returns which way worked.
 fn enter(flags: CloneFlags) -> Result<&'static str, String> {
     match unshare(flags) {
         Ok(()) => Ok("directly"),
@@ -260,7 +259,7 @@ fn enter(flags: CloneFlags) -> Result<&'static str, String> {
 fn private_mounts() -> Result<(), String> {
     let none: Option<&str> = None;
     mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none)
-        .map_err(said("making mounts private"))
+        .map_err(refused("making mounts private"))
         .map_err(|why| with_remedies(&why))
 }
 
@@ -273,16 +272,16 @@ fn pid_namespace() -> Result<String, String> {
         private_mounts()?;
         let none: Option<&str> = None;
         mount(Some("proc"), "/proc", Some("proc"), MsFlags::empty(), none)
-            .map_err(said("a fresh /proc"))
+            .map_err(refused("a fresh /proc"))
     })?;
     Ok(format!("with a fresh /proc, {how}"))
 }
 
 fn user_namespace() -> Result<String, String> {
-    unshare(CloneFlags::CLONE_NEWUSER).map_err(said("unshare(CLONE_NEWUSER)"))?;
+    unshare(CloneFlags::CLONE_NEWUSER).map_err(refused("unshare(CLONE_NEWUSER)"))?;
     // Ubuntu 24.04 allows the namespace, but AppArmor denies all capabilities in it.
     unshare(CloneFlags::CLONE_NEWNS)
-        .map_err(said("CAP_SYS_ADMIN in a user namespace"))
+        .map_err(refused("CAP_SYS_ADMIN in a user namespace"))
         .map_err(|why| with_remedies(&why))?;
     Ok("created one".to_owned())
 }
@@ -293,8 +292,8 @@ fn mount_namespace() -> Result<String, String> {
     let dir = tempfile::tempdir().map_err(|error| format!("no temporary directory: {error}"))?;
     let none: Option<&str> = None;
     mount(Some("tmpfs"), dir.path(), Some("tmpfs"), MsFlags::empty(), none)
-        .map_err(said("mounting a tmpfs"))?;
-    umount2(dir.path(), MntFlags::MNT_DETACH).map_err(said("unmounting it"))?;
+        .map_err(refused("mounting a tmpfs"))?;
+    umount2(dir.path(), MntFlags::MNT_DETACH).map_err(refused("unmounting it"))?;
     Ok(format!("with a tmpfs in it, {how}"))
 }
 
@@ -305,24 +304,24 @@ fn network_namespace() -> Result<String, String> {
 }
 
 fn time_namespace() -> Result<String, String> {
-    // Not among nix's flags.
+    // nix has no constant for this flag.
     let new_time = CloneFlags::from_bits_retain(libc::CLONE_NEWTIME);
     let how = enter(new_time)?;
     in_child(|| Ok(()))?;
     Ok(format!("created one, {how}"))
 }
 
-/// Mounts the cgroup2 hierarchy where no other process sees it and freezes a child in a fresh group.
+/// Mounts cgroup2 in a private mount namespace, and freezes a child in a new cgroup.
 fn cgroup2_freeze() -> Result<String, String> {
     let how = enter(CloneFlags::CLONE_NEWNS)?;
     private_mounts()?;
     let dir = tempfile::tempdir().map_err(|error| format!("no temporary directory: {error}"))?;
     let none: Option<&str> = None;
     mount(Some("cgroup2"), dir.path(), Some("cgroup2"), MsFlags::empty(), none)
-        .map_err(said("mounting cgroup2"))?;
+        .map_err(refused("mounting cgroup2"))?;
     let group = dir.path().join(format!("whitewater-probe-{}", std::process::id()));
     let frozen = freeze_in(&group);
-    // The group exists outside of this namespace too and has to go in any case.
+    // The cgroup outlives the mount namespace, so remove it even after a failure.
     let removed = match fs::remove_dir(&group) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             Err(format!("cannot remove the cgroup: {error}"))
@@ -338,7 +337,7 @@ fn freeze_in(group: &Path) -> Result<(), String> {
     let failed = |what: &str, error: io::Error| format!("cannot {what}: {error}");
     fs::create_dir(group).map_err(|error| failed("make a group", error))?;
     // SAFETY: a probe has a single thread.
-    let child = match unsafe { fork() }.map_err(said("fork"))? {
+    let child = match unsafe { fork() }.map_err(refused("fork"))? {
         ForkResult::Child => loop {
             nix::unistd::pause();
         },
@@ -350,7 +349,7 @@ fn freeze_in(group: &Path) -> Result<(), String> {
             fs::write(group.join("cgroup.freeze"), "1")
                 .map_err(|error| failed("freeze a group", error))
         });
-    // Killing works on frozen processes; a child that has gone leaves its group empty.
+    // SIGKILL works on frozen processes. The cgroup is empty once the child is reaped.
     let _ = kill(child, Signal::SIGKILL);
     let _ = waitpid(child, None);
     frozen

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::net::Ipv4Addr;
 use std::path::Path;
 
-/// Runs this very program in a machine, to its end.
+/// Runs `program --version` under the tracer until it exits.
 pub(super) fn probe(program: &Path) -> Result<String, String> {
     const SECOND: u64 = 1_000_000_000;
     let failed = |error: &dyn std::fmt::Display| error.to_string();

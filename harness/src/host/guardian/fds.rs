@@ -1,4 +1,4 @@
-//! Bytes and descriptors together over a socket: how a node's pipes reach the guardian.
+//! Passes descriptors over a Unix socket (SCM_RIGHTS), such as a node's pipes to the guardian.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice, IoSliceMut};
@@ -6,14 +6,14 @@ use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd as _, OwnedFd, RawFd};
 
 use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, recvmsg, sendmsg};
 
-/// Most descriptors that one command travels with.
+/// The most descriptors that one command carries.
 pub(super) const DESCRIPTORS_MAX: usize = 3;
 
-/// Sends the first bytes of a command together with its descriptors; returns how many bytes went.
-/// The descriptors went with the first of them.
+/// Sends bytes with the descriptors attached to the first. Returns the number of bytes sent, which
+/// may be less than all.
 ///
 /// # Errors
-/// As `sendmsg`; with a full socket that does not block nothing was sent.
+/// As sendmsg(2). After `EAGAIN`, neither bytes nor descriptors were sent.
 pub fn send(socket: BorrowedFd<'_>, bytes: &[u8], descriptors: &[OwnedFd]) -> io::Result<usize> {
     let raw: Vec<RawFd> = descriptors.iter().map(AsRawFd::as_raw_fd).collect();
     let rights = [ControlMessage::ScmRights(&raw)];
@@ -22,10 +22,10 @@ pub fn send(socket: BorrowedFd<'_>, bytes: &[u8], descriptors: &[OwnedFd]) -> io
     Ok(sendmsg::<()>(socket.as_raw_fd(), &[IoSlice::new(bytes)], rights, flags, None)?)
 }
 
-/// Reads bytes, and puts descriptors that came with them behind those that are waiting.
+/// Reads bytes, and appends the descriptors that came with them to `descriptors`.
 ///
 /// # Errors
-/// As `recvmsg`.
+/// As recvmsg(2).
 pub fn receive(
     socket: BorrowedFd<'_>,
     buffer: &mut [u8],

@@ -1,5 +1,5 @@
-//! The harness's side of the guardian: starts it, sends commands, receives events, notices its
-//! death.
+//! The harness's handle to the guardian: spawns it, sends commands, receives events, and detects
+//! its death.
 
 use std::io;
 use std::os::fd::{AsFd as _, OwnedFd};
@@ -19,64 +19,50 @@ use super::fds;
 use super::message::{GuardianCommand, GuardianEvent, Mode, StartNode};
 use super::process::Process;
 use super::spawn::absolute;
-use super::sweep::{SweepReport, become_subreaper, forget, register, sweep};
+use super::sweep::{SweepReport, become_subreaper, register, sweep, unregister};
 use super::{MODE_VARIABLE, SUBCOMMAND};
 
-/// Commands that may wait to be written. The guardian reads as fast as it can act.
+/// The capacity of the command queue.
 const COMMANDS_MAX: usize = 1024;
 
-/// Events that may wait to be received; beyond them the guardian is made to wait.
+/// The capacity of the event queue. When it is full, the guardian blocks.
 const EVENTS_MAX: usize = 1024;
 
-/// How long a guardian may take to come up, on a machine under heavy load.
-const READY_MAX: Duration = Duration::from_secs(60);
+/// The startup timeout, long enough for a heavily loaded host.
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How to start a guardian.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Options {
-    /// Forces a mode. `None`: as [`MODE_VARIABLE`] says, else a namespace where that is allowed.
+    /// Forces a mode. `None`: use [`MODE_VARIABLE`], or else a namespace if permitted.
     pub mode: Option<Mode>,
-    /// A `whitewater` binary to execute. `None`: the one that is running. Tests and other
-    /// programs that only link this library must name one.
+    /// The `whitewater` binary to execute. `None`: the current executable. Tests and other programs
+    /// that only link this library must set it.
     pub program: Option<PathBuf>,
 }
 
-/// Why there is no guardian.
+/// A failure to start or reach the guardian.
 #[derive(Debug, thiserror::Error)]
 pub enum GuardianError {
-    /// The environment asks for a mode that does not exist.
+    /// [`MODE_VARIABLE`] names an unknown mode.
     #[error("read the environment variable {MODE_VARIABLE}: {0}")]
     Mode(String),
-    /// The kernel does not let this process be a subreaper, or make a socket.
+    /// Becoming a subreaper, or creating a socket or pipe, failed.
     #[error("prepare for a guardian: {0}")]
     Prepare(#[source] io::Error),
-    /// Its program could not be executed.
+    /// The guardian's binary could not be executed.
     #[error("start the guardian {program}: {source}")]
-    Spawn {
-        /// What was executed.
-        program: PathBuf,
-        /// Why it could not be.
-        source: io::Error,
-    },
-    /// It ended, or stayed silent, before it was ready.
+    Spawn { program: PathBuf, source: io::Error },
+    /// The guardian exited, timed out or violated the protocol before it was ready.
     #[error("start the guardian {program}: {why}")]
-    NotReady {
-        /// What was executed.
-        program: PathBuf,
-        /// What happened instead.
-        why: String,
-    },
-    /// The mode asked for is not possible here.
+    NotReady { program: PathBuf, why: String },
+    /// The kernel denied an operation that the requested mode needs.
     #[error("start the guardian in {mode} mode: {why}")]
-    Refused {
-        mode: Mode,
-        /// What the kernel refused.
-        why: String,
-    },
-    /// It has ended; the events say how.
+    Refused { mode: Mode, why: String },
+    /// The guardian has exited. Its last event gives the cause.
     #[error("reach the guardian: it has exited")]
     Gone,
-    /// More commands wait than it could ever lag behind: it is not being scheduled.
+    /// The command queue is full, which means that the guardian is not being scheduled.
     #[error("reach the guardian: {COMMANDS_MAX} commands are queued")]
     Overrun,
     /// A command holds a path that is not UTF-8.
@@ -87,25 +73,25 @@ pub enum GuardianError {
 /// The harness's ends of a node's pipes.
 #[derive(Debug)]
 pub struct NodePipes {
-    /// What is written here the node reads from its standard input.
+    /// The node's stdin.
     pub input: std::io::PipeWriter,
-    /// What the node writes to its standard output.
+    /// The node's stdout.
     pub output: std::io::PipeReader,
 }
 
-/// A command on its way, and the descriptors that travel with it.
+/// An encoded command and its attached descriptors.
 #[derive(Debug)]
-struct Order {
+struct QueuedCommand {
     line: Vec<u8>,
     descriptors: Vec<OwnedFd>,
 }
 
-/// A living guardian. Dropping it ends the guardian and all that runs under it.
+/// A running guardian. Dropping it terminates the guardian and all its descendants.
 #[derive(Debug)]
 pub struct Guardian {
-    commands: mpsc::Sender<Order>,
+    commands: mpsc::Sender<QueuedCommand>,
     mode: Mode,
-    /// The child that was spawned; in a namespace it is the parent of the guardian proper.
+    /// The spawned child. In namespace mode, the guardian itself is a fork of that child.
     child_pid: i32,
     host_pid: i32,
     note: String,
@@ -114,13 +100,13 @@ pub struct Guardian {
 }
 
 impl Guardian {
-    /// Starts a guardian and waits until it serves. Needs a tokio runtime with I/O and time.
+    /// Starts a guardian and waits until it is ready. Needs a tokio runtime with I/O and time.
     ///
-    /// Events arrive in the order in which things happened, `Ready` first; the last one is
-    /// `Finished` or `Died`. The channel closes when the guardian's process has been reaped.
+    /// Events arrive in order: `Ready` first, `Finished` or `Died` last. The channel closes after
+    /// the guardian has been reaped.
     ///
     /// # Errors
-    /// When no guardian could be started in any allowed mode.
+    /// No guardian could be started in any allowed mode.
     pub async fn spawn(
         options: Options,
     ) -> Result<(Guardian, mpsc::Receiver<GuardianEvent>), GuardianError> {
@@ -139,31 +125,31 @@ impl Guardian {
         }
     }
 
-    /// Sends a command. Commands are carried out in the order in which they are sent.
+    /// Queues a command. The guardian executes commands in order.
     ///
     /// # Errors
     /// [`GuardianError::Gone`], [`GuardianError::Overrun`], [`GuardianError::Encode`].
     pub fn send(&self, command: GuardianCommand) -> Result<(), GuardianError> {
-        self.order(command, Vec::new())
+        self.enqueue(command, Vec::new())
     }
 
-    /// Starts a node whose standard input and output are pipes; their other ends come back. Its
-    /// end of the input closes with the handle, its output ends when the node and all who
-    /// inherited it have ended.
+    /// Starts a node with pipes as stdin and stdout, and returns their other ends. The node reads
+    /// EOF when `input` is dropped; `output` reaches EOF when the node and all processes that
+    /// inherited the pipe have exited.
     ///
     /// # Errors
-    /// As [`Guardian::send`], and [`GuardianError::Prepare`] when no pipe can be made.
+    /// As [`Guardian::send`], and [`GuardianError::Prepare`] if a pipe cannot be created.
     pub fn start_piped(&self, mut start: StartNode) -> Result<NodePipes, GuardianError> {
         start.is_piped = true;
         let (node_input, input) = std::io::pipe().map_err(GuardianError::Prepare)?;
         let (output, node_output) = std::io::pipe().map_err(GuardianError::Prepare)?;
         let descriptors = vec![OwnedFd::from(node_input), OwnedFd::from(node_output)];
-        self.order(GuardianCommand::Start(start), descriptors)?;
+        self.enqueue(GuardianCommand::Start(start), descriptors)?;
         Ok(NodePipes { input, output })
     }
 
-    /// Starts a node with descriptors that its command speaks of: standard input and output if it is piped, and
-    /// its network namespace if it has one.
+    /// Starts a node with the descriptors that `start` announces: stdin and stdout if it is piped,
+    /// then its network namespace if it has one.
     ///
     /// # Errors
     /// As [`Guardian::send`].
@@ -172,10 +158,10 @@ impl Guardian {
         start: StartNode,
         descriptors: Vec<OwnedFd>,
     ) -> Result<(), GuardianError> {
-        self.order(GuardianCommand::Start(start), descriptors)
+        self.enqueue(GuardianCommand::Start(start), descriptors)
     }
 
-    fn order(
+    fn enqueue(
         &self,
         mut command: GuardianCommand,
         descriptors: Vec<OwnedFd>,
@@ -187,37 +173,36 @@ impl Guardian {
         let mut line = serde_json::to_vec(&command)
             .map_err(|error| GuardianError::Encode(error.to_string()))?;
         line.push(b'\n');
-        self.commands.try_send(Order { line, descriptors }).map_err(|error| match error {
+        self.commands.try_send(QueuedCommand { line, descriptors }).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => GuardianError::Overrun,
             mpsc::error::TrySendError::Closed(_) => GuardianError::Gone,
         })
     }
 
-    /// How strongly it holds what it starts.
     pub fn mode(&self) -> Mode {
         self.mode
     }
 
-    /// Its pid, as this process sees it.
+    /// The guardian's pid in the harness's pid namespace.
     pub fn host_pid(&self) -> i32 {
         self.host_pid
     }
 
-    /// Why it is not in the stronger mode, or empty.
+    /// Why the guardian fell back to subreaper mode, or empty.
     pub fn note(&self) -> &str {
         &self.note
     }
 
-    /// Kills the guardian itself, for when it does not end when asked: stopped or stuck. Only to be
-    /// called while its events are still open, because then its process has not been reaped.
+    /// Sends SIGKILL to a guardian that is stopped or stuck. Call this only while the event channel
+    /// is open: afterwards the process has been reaped, and its pid may be reused.
     pub fn kill(&self) {
-        // In a namespace the guardian proper dies with its parent.
+        // In namespace mode, the forked guardian then gets its parent-death signal.
         let pid = nix::unistd::Pid::from_raw(self.child_pid);
         let _ = nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGKILL);
     }
 
-    /// Kills what the guardian left behind and waits, without yielding, until it has gone. Done
-    /// already before `Died` is reported; harmless to do again, and while the guardian lives.
+    /// Kills the processes that a dead guardian left behind, and blocks until they have exited. A
+    /// sweep already precedes `Died`. It is safe to repeat, also while the guardian lives.
     pub fn sweep(&self) -> SweepReport {
         sweep(&self.run_tag, self.since_ticks)
     }
@@ -230,8 +215,8 @@ fn forced_by_environment() -> Result<Option<Mode>, GuardianError> {
     }
 }
 
-/// Marks what one guardian starts: unlike that of any other guardian on this machine, dead or
-/// alive, because pid and start time name this process and the counter the guardian.
+/// A tag that is unique among all guardians of this host, dead or alive: the pid and start time
+/// identify this process, and the counter identifies the guardian.
 fn new_run_tag() -> String {
     static COUNTER: AtomicU64 = AtomicU64::new(0);
     let pid = std::process::id();
@@ -264,7 +249,7 @@ async fn launch(
     let (read, write) = UnixStream::from_std(ours).map_err(GuardianError::Prepare)?.into_split();
     let mut lines = BufReader::new(read);
 
-    let first = tokio::time::timeout(READY_MAX, next_event(&mut lines)).await;
+    let first = tokio::time::timeout(READY_TIMEOUT, next_event(&mut lines)).await;
     let not_ready = |why: String| GuardianError::NotReady { program: program.clone(), why };
     let host_pid = match first {
         Ok(Ok(Some(GuardianEvent::Ready { host_pid, .. }))) => host_pid,
@@ -276,14 +261,17 @@ async fn launch(
             return Err(not_ready(format!("unexpected first message {other:?}")));
         }
         Ok(Ok(None)) => {
-            let how = reaper.wait().await;
-            return Err(not_ready(format!("it exited before it was ready ({how})")));
+            let exit = reaper.wait().await;
+            return Err(not_ready(format!("it exited before it was ready ({exit})")));
         }
         Ok(Err(error)) => {
             return Err(not_ready(format!("protocol error: {error}")));
         }
         Err(_) => {
-            return Err(not_ready(format!("it was not ready within {} s", READY_MAX.as_secs())));
+            return Err(not_ready(format!(
+                "it was not ready within {} s",
+                READY_TIMEOUT.as_secs()
+            )));
         }
     };
 
@@ -297,10 +285,10 @@ async fn launch(
     Ok((Guardian { commands, mode, child_pid, host_pid, note, run_tag, since_ticks }, events))
 }
 
-/// Writes commands until the handle is dropped or the guardian has gone; closing the socket's
-/// sending half is then what tells the guardian to end everything.
-async fn write_commands(mut socket: OwnedWriteHalf, mut commands: mpsc::Receiver<Order>) {
-    while let Some(Order { line, descriptors }) = commands.recv().await {
+/// Writes commands until the handle is dropped or the guardian exits. Returning shuts down the
+/// socket's write half, and that EOF makes the guardian kill all nodes and exit.
+async fn write_commands(mut socket: OwnedWriteHalf, mut commands: mpsc::Receiver<QueuedCommand>) {
+    while let Some(QueuedCommand { line, descriptors }) = commands.recv().await {
         let sent = match descriptors.is_empty() {
             true => Ok(0),
             false => send_descriptors(&socket, &line, &descriptors).await,
@@ -312,7 +300,7 @@ async fn write_commands(mut socket: OwnedWriteHalf, mut commands: mpsc::Receiver
     }
 }
 
-/// Sends descriptors with the first bytes of `line`; how many went.
+/// Sends the descriptors with a prefix of `line`, and returns the length of that prefix.
 async fn send_descriptors(
     socket: &OwnedWriteHalf,
     line: &[u8],
@@ -330,38 +318,38 @@ async fn send_descriptors(
     }
 }
 
-/// Passes events on until the guardian ends; reaps it, and sweeps if it had not finished.
+/// Forwards events until the guardian exits, then reaps it. Sweeps unless it sent `Finished`.
 async fn read_events(
     mut lines: BufReader<OwnedReadHalf>,
     events: mpsc::Sender<GuardianEvent>,
     reaper: Reaper,
 ) {
     let mut finished = None;
-    let mut complaint = None;
-    // A receiver that was dropped does not matter: the guardian must be reaped all the same.
+    let mut protocol_error = None;
+    // Continue even if the receiver was dropped, because the guardian must still be reaped.
     loop {
         match next_event(&mut lines).await {
             Ok(Some(event @ GuardianEvent::Finished { .. })) => finished = Some(event),
             Ok(Some(event)) => drop(events.send(event).await),
             Ok(None) => break,
             Err(error) => {
-                complaint = Some(error.to_string());
+                protocol_error = Some(error.to_string());
                 break;
             }
         }
     }
-    // Unread bytes would keep a guardian that writes alive; without the socket it ends.
+    // Close the socket, or a guardian that is still writing would block forever.
     drop(lines);
     let (run_tag, since_ticks) = (reaper.run_tag.clone(), reaper.since_ticks);
-    let how = reaper.wait().await;
+    let exit = reaper.wait().await;
     let last = match finished {
         Some(finished) => finished,
         None => {
             let swept = tokio::task::spawn_blocking(move || sweep(&run_tag, since_ticks)).await;
             let swept = swept.unwrap_or_default();
-            let why = match complaint {
-                Some(complaint) => format!("{complaint}; {how}"),
-                None => how,
+            let why = match protocol_error {
+                Some(protocol_error) => format!("{protocol_error}; {exit}"),
+                None => exit,
             };
             GuardianEvent::Died { why, swept: swept.killed, lingering: swept.lingering }
         }
@@ -369,19 +357,19 @@ async fn read_events(
     drop(events.send(last).await);
 }
 
-/// The next event; `None` at the end. A reset means that the guardian died with commands unread.
+/// The next event, or `None` at EOF. ECONNRESET means that the guardian died with unread commands.
 async fn next_event(lines: &mut BufReader<OwnedReadHalf>) -> io::Result<Option<GuardianEvent>> {
     let mut line = Vec::new();
     match lines.read_until(b'\n', &mut line).await {
         Ok(_) if line.ends_with(b"\n") => Ok(Some(serde_json::from_slice(&line)?)),
-        // Nothing, or a line cut short by its death.
+        // EOF, possibly after a partial line.
         Ok(_) => Ok(None),
         Err(error) if error.kind() == io::ErrorKind::ConnectionReset => Ok(None),
         Err(error) => Err(error),
     }
 }
 
-/// The guardian's process, from the outside.
+/// Owns the guardian's child process until it is reaped.
 struct Reaper {
     child: Child,
     run_tag: String,
@@ -396,12 +384,12 @@ impl Reaper {
         Reaper { child, run_tag, since_ticks }
     }
 
-    /// Waits for its end, and says how it ended.
+    /// Reaps the guardian, and returns its exit status as text.
     async fn wait(mut self) -> String {
         let pid = self.child.id().cast_signed();
         let waited = tokio::task::spawn_blocking(move || {
             let status = self.child.wait();
-            forget(pid);
+            unregister(pid);
             status
         });
         match waited.await {

@@ -1,4 +1,4 @@
-//! The guardian process from its first instruction to its loop: descriptors, signals, namespaces.
+//! The guardian's startup: sets up descriptors, signals and namespaces, then enters the event loop.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -22,11 +22,10 @@ use super::message::{GuardianEvent, Mode};
 use super::signals;
 use super::supervise::Supervisor;
 
-/// First argument that makes the program a guardian. Hidden: only the harness itself uses it.
+/// The hidden subcommand.
 pub const SUBCOMMAND: &str = "__guardian";
 
-/// Runs the guardian if the program's first argument asks for it. To be called before any thread
-/// is started.
+/// Runs the guardian if `argv[1]` selects it. Call this before starting any thread.
 pub fn run_if_asked() -> Option<ExitCode> {
     let mut args = std::env::args_os().skip(1);
     if args.next()? != SUBCOMMAND {
@@ -36,19 +35,19 @@ pub fn run_if_asked() -> Option<ExitCode> {
     Some(main(&args))
 }
 
-/// The guardian: `args` are the arguments after [`SUBCOMMAND`], a mode and a tag. Descriptor 0 is
-/// its end of the socket.
+/// The guardian's entry point. `args` are the mode and the run tag; stdin is the socket to the
+/// harness.
 pub fn main(args: &[String]) -> ExitCode {
     let (mode, tag) = match args {
         [mode, tag] => match mode.parse::<Mode>() {
             Ok(mode) => (mode, tag.clone()),
-            Err(why) => return complain(&why),
+            Err(why) => return usage_error(&why),
         },
-        _ => return complain("the guardian is started by whitewater itself, not by hand"),
+        _ => return usage_error("the guardian is started by whitewater itself, not by hand"),
     };
     let socket = match take_socket() {
         Ok(socket) => socket,
-        Err(error) => return complain(&format!("the guardian has no socket on stdin: {error}")),
+        Err(error) => return usage_error(&format!("the guardian has no socket on stdin: {error}")),
     };
     if let Err(error) = detach() {
         return refuse(&socket, &format!("cannot set up its signals: {error}"));
@@ -62,7 +61,7 @@ pub fn main(args: &[String]) -> ExitCode {
     }
 }
 
-fn complain(why: &str) -> ExitCode {
+fn usage_error(why: &str) -> ExitCode {
     eprintln!("whitewater: {why}");
     ExitCode::from(2)
 }
@@ -70,21 +69,21 @@ fn complain(why: &str) -> ExitCode {
 fn refuse(mut socket: &UnixStream, why: &str) -> ExitCode {
     let event = GuardianEvent::Refused { why: why.to_owned() };
     if let Ok(line) = serde_json::to_string(&event) {
-        // If the harness has gone, this is not read, and need not be.
+        // The write fails only if the harness has exited.
         let _ = writeln!(socket, "{line}");
     }
     ExitCode::from(4)
 }
 
-/// Moves the socket away from descriptor 0, and closes what the harness inherited from its own
-/// parent: a pipe held open here would keep someone waiting for its end.
+/// Moves the socket off stdin, and closes the descriptors that the harness inherited from its own
+/// parent. A pipe left open here would keep its reader from seeing EOF.
 fn take_socket() -> io::Result<UnixStream> {
     let inherited: Vec<i32> = std::fs::read_dir("/proc/self/fd")?
         .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
         .filter(|&fd| fd > 2)
         .collect();
     for fd in inherited {
-        // One of them was the directory's own and is closed already.
+        // One of these belonged to `read_dir`, and is already closed.
         let _ = nix::unistd::close(fd);
     }
     let socket = io::stdin().as_fd().try_clone_to_owned()?;
@@ -94,7 +93,7 @@ fn take_socket() -> io::Result<UnixStream> {
     Ok(socket)
 }
 
-/// A session of its own, and signals that do not end it.
+/// Starts a new session, and blocks the termination signals.
 fn detach() -> nix::Result<()> {
     match setsid() {
         Ok(_) | Err(Errno::EPERM) => {}
@@ -103,7 +102,7 @@ fn detach() -> nix::Result<()> {
     signals::block()
 }
 
-/// Becomes two processes: this one waits outside, its child is init inside.
+/// Forks. The child is init of the new pid namespace; the parent stays outside and waits for it.
 fn enter_namespace(socket: UnixStream, tag: String) -> ExitCode {
     if let Err(why) = unshare_pid_and_mounts() {
         return refuse(&socket, &why);
@@ -112,7 +111,7 @@ fn enter_namespace(socket: UnixStream, tag: String) -> ExitCode {
         Ok(ends) => ends,
         Err(errno) => return refuse(&socket, &format!("cannot create a pipe: {errno}")),
     };
-    // SAFETY: this process has a single thread, so the child finds no lock held by another.
+    // SAFETY: this process is single-threaded, so no lock is held across the fork.
     match unsafe { fork() } {
         Err(errno) => refuse(&socket, &format!("cannot fork into the new pid namespace: {errno}")),
         Ok(ForkResult::Parent { child }) => {
@@ -140,8 +139,7 @@ fn enter_namespace(socket: UnixStream, tag: String) -> ExitCode {
     }
 }
 
-/// New pid and mount namespaces for this process's children and itself; with a user namespace
-/// around them where that alone is allowed.
+/// Unshares the pid and mount namespaces, within a new user namespace if necessary.
 fn unshare_pid_and_mounts() -> Result<(), String> {
     let wanted = CloneFlags::CLONE_NEWPID | CloneFlags::CLONE_NEWNS;
     unshare_as_allowed(wanted).map_err(|[errno, user]| {
@@ -153,8 +151,8 @@ fn unshare_pid_and_mounts() -> Result<(), String> {
     })
 }
 
-/// In the first process of the namespace: ties its life to the process outside and mounts a
-/// `/proc` that shows this namespace. Returns the harness's `/proc`, to translate pids with.
+/// Runs as pid 1 of the namespace: sets the parent-death signal, and mounts a new `/proc`. Returns
+/// the harness's `/proc`, which is needed to translate pids.
 fn become_init(outer_alive: &OwnedFd) -> Result<File, String> {
     prctl::set_pdeathsig(Signal::SIGKILL)
         .map_err(|errno| format!("prctl(PR_SET_PDEATHSIG): {errno}"))?;
@@ -185,7 +183,8 @@ fn supervise(socket: UnixStream, mode: Mode, tag: String, host_proc: Option<File
     match Supervisor::new(socket, mode, tag, host_proc).and_then(Supervisor::run) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            // In namespace mode the kernel now kills the nodes, else their parent-death signal.
+            // The nodes die with this process: with its pid namespace, or by their parent-death
+            // signal.
             eprintln!("whitewater: the guardian failed: {error}");
             ExitCode::from(4)
         }

@@ -14,21 +14,21 @@ use tracer::mounts::{NamedPaths, make_private, mount_private_shm};
 use super::message::StartNode;
 
 const HOSTS: &str = "/etc/hosts";
-/// A tmpfs is mounted here for a moment, to hold a generated file.
+/// A tmpfs is briefly mounted here, to hold the generated hosts file.
 const STAGING: &str = "/dev";
 const NONE: Option<&str> = None;
 
 pub(super) struct Isolation {
-    /// Its network namespace, and the hosts file for it.
+    /// The node's network namespace and hosts file.
     network: Option<(OwnedFd, PathBuf)>,
-    /// `None` for the harness's helpers, whose names are no host names.
+    /// `None` for the harness's helper processes, whose ids are not valid host names.
     hostname: Option<String>,
     named: NamedPaths,
     cwd: PathBuf,
 }
 
 impl Isolation {
-    /// `scratch` lists directories of the run that the node learns of later.
+    /// `scratch` lists run directories that must stay visible although `start` does not name them.
     pub(super) fn new(start: &StartNode, network: Option<OwnedFd>, scratch: &[PathBuf]) -> Self {
         let name = start.node.as_str();
         let is_hostname = name.chars().all(|it| it.is_ascii_alphanumeric() || it == '-');
@@ -50,13 +50,13 @@ impl Isolation {
             setns(network, CloneFlags::CLONE_NEWNET)?;
             unshare_mounts()?;
             match bind_hosts(hosts) {
-                // A machine without that file: names cannot be found, addresses can.
+                // The host has no `/etc/hosts`. Node names will not resolve, but addresses work.
                 Ok(()) | Err(Errno::ENOENT) => {}
                 Err(errno) => return Err(errno.into()),
             }
         }
         let Some(hostname) = &self.hostname else { return Ok(()) };
-        // Without namespaces, a plain node shares all this with the machine.
+        // If namespaces are denied, a node without its own network runs without isolation.
         if self.network.is_none() && unshare_mounts().is_err() {
             return Ok(());
         }
@@ -65,7 +65,7 @@ impl Isolation {
         if resolves && unshare(CloneFlags::CLONE_NEWUTS).is_ok() {
             sethostname(hostname)?;
         }
-        // The kernel may be built without it.
+        // The kernel may be built without IPC namespaces.
         let _ = unshare(CloneFlags::CLONE_NEWIPC);
         match mount_private_shm(&self.named) {
             // A security module may forbid mounts although it allows the namespace.

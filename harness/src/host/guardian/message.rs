@@ -1,4 +1,4 @@
-//! What harness and guardian say to each other: one JSON object a line, in order, each way.
+//! The protocol between harness and guardian: one JSON object per line, in both directions.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,72 +12,69 @@ use crate::host::time::ClockSetting;
 
 use crate::host::stop_signal::StopSignal;
 
-/// How strongly the guardian holds what it starts.
+/// How the guardian ensures that no process outlives it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Mode {
-    /// Init of a pid and mount namespace: the kernel kills everything inside when it ends.
+    /// It is init of a pid namespace, so the kernel kills all processes inside when it exits.
     Namespace,
-    /// A subreaper: orphans become its children, and it kills them.
+    /// It is a subreaper: orphans are reparented to it, and it kills them.
     Subreaper,
 }
 
-/// Asks something of the guardian.
+/// A request from the harness.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum GuardianCommand {
     /// Starts a node; answered with `Started` or `StartFailed`.
     Start(StartNode),
-    /// Signals a node and all its descendants; answered with `Stopped`, `Continued` or `Exited`
-    /// once the kernel confirms it, or with `SignalFailed`. A stop overtaken by a continue is
-    /// answered only as the continue.
+    /// Signals a node and all its descendants. Answered with `Stopped`, `Continued` or `Exited`
+    /// once the kernel confirms it, or with `SignalFailed`. If a continue overtakes a stop, only
+    /// the continue is answered.
     Signal {
         node: NodeId,
-        /// The incarnation meant: a late signal never hits its successor.
+        /// The target incarnation, so that a late signal never hits its successor.
         incarnation: u32,
-        /// What to do.
         signal: NodeSignal,
     },
-    /// Sets the clocks of a node, which was started with [`StartNode::sets_clocks`]: of the processes that it has, and of those
-    /// that it gets until the next such command, after a restart, too. Answered with `ClockSet`, or with `ClockFailed`.
+    /// Sets the clocks of a node that was started with [`StartNode::sets_clocks`]. The setting
+    /// applies to its current and future processes, across restarts, until the next `SetClock`.
+    /// Answered with `ClockSet` or `ClockFailed`.
     SetClock { node: NodeId, clock: ClockSetting },
-    /// Removes this directory, with all that is in it, when everything below the guardian has
-    /// ended: what a run keeps in memory-backed storage is gone then, even if the harness was
-    /// killed. Not answered.
+    /// Removes a directory tree after all the guardian's descendants have exited. This frees a
+    /// run's tmpfs storage even if the harness is killed. Not answered.
     RemoveAtEnd {
         /// An absolute path.
         directory: PathBuf,
     },
-    /// Kills everything, reports it, and ends.
+    /// Kills all descendants, reports their exits, and exits.
     Shutdown,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StartNode {
     pub node: NodeId,
-    /// 0 at its first start in a run, one more at each restart.
+    /// 0 for the node's first start; incremented by each restart.
     pub incarnation: u32,
-    /// The program. With a `/` in it a path (relative ones from the harness's working directory),
-    /// else looked up in `PATH`.
+    /// A path if it contains `/` (relative to the harness's working directory); otherwise a name to
+    /// look up in `PATH`.
     pub program: PathBuf,
-    /// Its arguments, without the program itself.
+    /// Excludes `argv[0]`.
     pub args: Vec<String>,
     /// Added to the inherited environment.
     pub env: BTreeMap<String, String>,
-    /// Its working directory.
     pub cwd: PathBuf,
-    /// Standard error is appended here, and so is standard output unless `is_piped`; created if
-    /// absent.
+    /// Stderr is appended to this file, and so is stdout unless `is_piped`. Created if absent.
     pub log_path: PathBuf,
-    /// Whether the command travels with two descriptors, which become the node's standard input
-    /// and output. Set by [`super::Guardian::start_piped`].
+    /// Whether the command carries two descriptors, which become the node's stdin and stdout. Set
+    /// by [`super::Guardian::start_piped`].
     #[serde(default)]
     pub is_piped: bool,
     /// Set if it runs in its own network namespace. The command then carries the namespace's
     /// descriptor, after those of the pipes.
     #[serde(default)]
     pub network: Option<NodeNetwork>,
-    /// Whether its clocks can be set.
+    /// Whether its clocks are intercepted, as `SetClock` requires.
     #[serde(default)]
     pub sets_clocks: bool,
     /// The signal of [`NodeSignal::Terminate`].
@@ -92,7 +89,7 @@ pub struct NodeNetwork {
     pub hosts: PathBuf,
 }
 
-/// What can be done to a running node.
+/// A signal for a running node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum NodeSignal {
@@ -102,81 +99,73 @@ pub enum NodeSignal {
     Stop,
     /// SIGCONT to the node and all its descendants.
     Continue,
-    /// The node's stop signal, to its process group; the node may take its time.
+    /// The node's stop signal, to its process group: a graceful shutdown.
     Terminate,
 }
 
-/// How a process ended, as the kernel tells it.
+/// A process's wait status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "how")]
 pub enum ExitStatus {
-    /// It called exit.
     Code {
-        /// Its exit code, 0 to 255.
+        /// 0 to 255.
         code: i32,
     },
-    /// A signal ended it.
     Signal {
-        /// The signal's number.
         signal: i32,
-        /// Whether it dumped core.
+        /// Whether the process dumped core.
         core: bool,
     },
 }
 
-/// A node has ended, and with it all its descendants.
+/// The exit of a node and all its descendants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Exited {
     pub node: NodeId,
     pub incarnation: u32,
-    /// Its pid as the guardian saw it.
+    /// The pid in the guardian's namespace.
     pub pid: i32,
-    /// How it ended.
     pub status: ExitStatus,
-    /// Whether it ended as we asked: by SIGKILL after `Kill` or `Shutdown`, or anyhow after
-    /// `Terminate`. An exit with a code of its own stays its own even after a `Kill` was sent,
-    /// because SIGKILL leaves no process the time to exit.
+    /// Whether the harness caused the exit: death by SIGKILL after `Kill` or `Shutdown`, or any
+    /// exit after `Terminate`. An exit code after `Kill` does not count: a process cannot call
+    /// exit(2) after SIGKILL, so it was already exiting.
     pub by_us: bool,
-    /// Descendants that were still alive and were killed, with the node or after it.
+    /// The descendants that were killed with the node or after its exit.
     pub descendants_killed: u32,
-    /// Descendants that were killed and still had not gone after `super::supervise`'s limit
-    /// (asleep in the kernel); 0 in all but broken machines.
+    /// The descendants that still existed `LINGER_MAX` after SIGKILL, in uninterruptible sleep. 0
+    /// on a healthy host.
     pub descendants_lingering: u32,
 }
 
-/// What the guardian reports.
+/// A report from the guardian.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum GuardianEvent {
-    /// It serves; always the first event.
+    /// The guardian accepts commands. Always the first event.
     Ready {
-        /// How strongly it holds what it starts.
         mode: Mode,
-        /// Its pid as the harness sees it.
+        /// The guardian's pid in the harness's namespace.
         host_pid: i32,
-        /// Why it is not the stronger mode, or empty.
+        /// Why the guardian fell back to subreaper mode, or empty.
         note: String,
     },
-    /// It cannot serve in the mode asked for, and ends. Never reaches the user of
-    /// [`super::Guardian`]: spawning falls back or fails.
+    /// The kernel denied the requested mode, and the guardian exits. [`super::Guardian::spawn`]
+    /// consumes this event, and falls back or fails.
     Refused {
-        /// What the kernel refused.
         why: String,
     },
-    /// A node runs its program.
+    /// A node has executed its program.
     Started {
         node: NodeId,
         incarnation: u32,
-        /// Its pid as guardian and node see it.
+        /// The pid in the guardian's namespace.
         pid: i32,
-        /// Its pid as the harness and people see it, where that could be learned.
+        /// The pid in the harness's namespace, if known.
         host_pid: Option<i32>,
     },
-    /// A node could not be started.
     StartFailed {
         node: NodeId,
         incarnation: u32,
-        /// What was wrong, and where.
         why: String,
     },
     /// All threads of a node's process are stopped.
@@ -185,57 +174,54 @@ pub enum GuardianEvent {
         incarnation: u32,
         /// Its state in `/proc/<pid>/stat`: `T`.
         state: char,
-        /// Whether we had asked for it.
+        /// Whether the harness requested the stop.
         by_us: bool,
-        /// Descendants signalled along with it.
+        /// The number of descendants that were also signalled.
         descendants: u32,
     },
-    /// A node's process runs again (or already ran).
+    /// A node's process has resumed, or was not stopped.
     Continued {
         node: NodeId,
         incarnation: u32,
         /// Its state in `/proc/<pid>/stat`: anything but `T`.
         state: char,
-        /// Whether we had asked for it.
+        /// Whether the harness requested it.
         by_us: bool,
     },
-    /// The clocks of a node err as was asked, for all of its processes that run.
+    /// The setting applies to all running processes of the node.
     ClockSet {
         node: NodeId,
-        /// What was asked.
         clock: ClockSetting,
     },
-    /// Some process of a node reads other clocks than those that can be set.
-    ClockFailed { node: NodeId },
-    /// A node has ended.
+    /// Some process of the node reads clocks that the guardian does not control.
+    ClockFailed {
+        node: NodeId,
+    },
     Exited(Exited),
     /// A signal could not be sent, or had no effect.
     SignalFailed {
         node: NodeId,
-        /// The incarnation meant.
         incarnation: u32,
-        /// What was asked.
         signal: NodeSignal,
-        /// What was wrong.
         why: String,
     },
-    /// The guardian did not understand a command.
+    /// The guardian could not parse a command.
     BadCommand {
-        /// What was wrong with it.
         why: String,
     },
-    /// Answer to `Shutdown`: the kernel says that the guardian has no child left. The last event.
+    /// The answer to `Shutdown`, once the guardian has no children. The last event.
     Finished {
-        /// Processes killed that belonged to no node that was running.
+        /// The number of killed processes that belonged to no running node.
         orphans_killed: u32,
     },
-    /// The guardian ended without being asked; what it left behind was swept. The last event.
+    /// The guardian died unexpectedly, and the harness has swept up its descendants. The last
+    /// event.
     Died {
-        /// How it ended.
+        /// Its exit status, after the protocol error if there was one.
         why: String,
-        /// Processes it left behind, killed by the sweep.
+        /// The number of processes that the sweep killed.
         swept: u32,
-        /// Processes that could not be made to go.
+        /// The number of processes that survived the sweep.
         lingering: u32,
     },
 }

@@ -1,29 +1,28 @@
-//! The guardian: one small process under which all nodes of a run live and die.
+//! The guardian: the parent process of a run's nodes, unless they run under the tracer.
 //!
-//! It is the harness's own binary, executed again as a child in a session of its own, single
-//! threaded, with one end of a socket pair in hand. It starts nodes, signals them, reports what
-//! the kernel says became of them, and when the other end of the socket closes, for whatever
-//! reason, kills everything below it until the kernel says that nothing is left.
+//! It is the harness's own binary, executed as a single-threaded child in its own session and
+//! connected by a socket pair. It starts and signals nodes, and reports their state changes. When
+//! the socket closes, for any reason, it kills its descendants until it has no children left.
 //!
 //! Guarantees:
-//! - **Evidence is the kernel's.** `Stopped`, `Continued` and `Exited` are sent only after
-//!   `waitid` or `/proc/<pid>/stat` said so.
-//! - **No stranger is signalled.** A node's own pid cannot be reused before the guardian reaps it;
-//!   any other process is signalled through a pidfd whose start time was compared first.
-//! - **Nothing of an incarnation survives its `Exited`**, the next start therefore finds no port
-//!   taken by a grandchild (an exception is counted in `descendants_lingering`).
-//! - **Nothing outlives the harness.** In [`Mode::Namespace`] the guardian is init of its own pid
-//!   namespace and the kernel itself kills what is inside. In [`Mode::Subreaper`] every orphan
-//!   becomes the guardian's child and is killed by it; if the guardian is killed, nodes die of
-//!   their parent-death signal and the harness, a subreaper too, sweeps the rest.
+//! - **Events are confirmed by the kernel.** `Stopped`, `Continued` and `Exited` are sent only
+//!   after `waitid` or `/proc/<pid>/stat` has shown the change.
+//! - **Pid reuse is harmless.** A node's pid cannot be reused before the guardian reaps it. Any
+//!   other process is signalled through a pidfd, after a check of its start time.
+//! - **No process of an incarnation survives its `Exited`**, so no grandchild holds a port at the
+//!   next start. Exceptions are counted in `descendants_lingering`.
+//! - **No node outlives the harness.** In [`Mode::Namespace`], the guardian is init of a pid
+//!   namespace, so the kernel kills all processes inside when it exits. In [`Mode::Subreaper`],
+//!   orphans are reparented to the guardian, which kills them. If that guardian is killed, the
+//!   nodes get their parent-death signal, and the harness, also a subreaper, kills the rest.
 //!
-//! Left out: in [`Mode::Subreaper`], a node's descendant that called `setsid` survives if harness
-//! *and* guardian are killed with SIGKILL in the same instant; and a descendant that forked twice,
-//! called `setsid` *and* cleared its environment cannot be distinguished from other nodes' orphans, so it
-//! is killed at the end of the run, not with its node.
+//! Limits: in [`Mode::Subreaper`], a node's descendant that called `setsid` survives if both
+//! harness and guardian get SIGKILL at once. A descendant that forked twice, called `setsid` and
+//! cleared its environment cannot be attributed to a node, so it is killed only at the end of the
+//! run.
 //!
-//! Environment: [`MODE_VARIABLE`] set to `namespace` or `subreaper` forces a mode; by default the
-//! namespace is tried first.
+//! Setting [`MODE_VARIABLE`] to `namespace` or `subreaper` forces a mode. By default, the namespace
+//! is tried first.
 
 mod family;
 mod fds;

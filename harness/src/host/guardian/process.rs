@@ -1,46 +1,44 @@
 //! Reads the process table, and signals processes that are not our direct children.
 //!
-//! Such a process may end at any moment and its pid be given to a stranger; therefore a pidfd is
-//! opened first, then the start time is compared with the one seen in the table, then the signal
-//! goes through the pidfd, which cannot move to another process.
+//! Such a process can exit at any time, and its pid can be reused. So we open a pidfd, check that
+//! the start time still matches the table, and then signal through the pidfd, which always refers
+//! to the same process.
 
 use std::fs;
 use std::io;
 
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
-/// A row of the process table. Pids are those of the `/proc` that this process sees.
+/// An entry of the process table. Pids belong to the namespace of the mounted `/proc`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Process {
-    /// The process.
     pub pid: i32,
-    /// Its parent; 0 if that is outside of the namespace.
+    /// 0 if the parent is outside the namespace.
     pub parent: i32,
-    /// Its process group.
+    /// The process group id.
     pub group: i32,
     pub session: i32,
     /// One letter, as in `/proc/<pid>/stat`: `R`, `S`, `D`, `T`, `Z`, …
     pub state: char,
-    /// Its start, in clock ticks since boot; with the pid it identifies a process.
+    /// The start time in clock ticks since boot. Together with the pid, it identifies a process.
     pub start_ticks: u64,
-    /// Threads, the dead main one of a process with living threads included.
+    /// The thread count, which includes a zombie main thread.
     threads: u32,
 }
 
 impl Process {
-    /// Reads one process; `None` when there is none (or no `/proc`).
+    /// `None` if the process does not exist, or `/proc` is not mounted.
     pub fn read(pid: i32) -> Option<Process> {
         parse_stat(&fs::read(format!("/proc/{pid}/stat")).ok()?)
     }
 
-    /// Whether it can still do anything. A process whose main thread alone has ended is shown as a
-    /// zombie while its other threads run on.
+    /// Whether any thread is alive. `/proc` shows a zombie as soon as the main thread has exited,
+    /// even while other threads run.
     pub fn is_alive(&self) -> bool {
         !matches!(self.state, 'Z' | 'X' | 'x') || self.threads > 1
     }
 
-    /// The value of a variable in the environment that its program was started with; `None` also
-    /// when that may not be read.
+    /// A variable from `/proc/<pid>/environ`. `None` if it is unset, or the file is unreadable.
     pub fn variable(&self, name: &str) -> Option<String> {
         let environ = fs::read(format!("/proc/{}/environ", self.pid)).ok()?;
         environ.split(|&byte| byte == 0).find_map(|entry| {
@@ -49,10 +47,11 @@ impl Process {
         })
     }
 
-    /// Sends `signal` if this very process still exists. True: it was sent.
+    /// Sends `signal` unless the process has exited or its pid was reused. Returns whether it was
+    /// sent.
     ///
     /// # Errors
-    /// What the kernel refused; a process that has gone is not an error.
+    /// Any error of the system calls except ESRCH.
     pub fn signal(&self, signal: Signal) -> io::Result<bool> {
         let Some(pid) = Pid::from_raw(self.pid) else { return Ok(false) };
         let pidfd = match pidfd_open(pid, PidfdFlags::empty()) {
@@ -72,8 +71,8 @@ impl Process {
     }
 }
 
-/// All processes that this process can see, in no particular order. Not a snapshot: processes
-/// that come and go while it is read may be missing; callers repeat until nothing new appears.
+/// All visible processes, in no particular order. The scan is not atomic, and can miss a process
+/// that is forked meanwhile, so callers repeat it until it finds nothing new.
 pub fn process_table() -> Vec<Process> {
     let Ok(entries) = fs::read_dir("/proc") else { return Vec::new() };
     entries
@@ -82,8 +81,8 @@ pub fn process_table() -> Vec<Process> {
         .collect()
 }
 
-/// Adds to `found` (indexes into `table`) every process whose parent is in it, and theirs.
-pub(super) fn close_over_children(table: &[Process], found: &mut Vec<usize>) {
+/// Extends `found`, a list of indexes into `table`, with all descendants of its processes.
+pub(super) fn add_descendants(table: &[Process], found: &mut Vec<usize>) {
     let mut next = 0;
     while next < found.len() {
         let parent = table[found[next]].pid;
@@ -96,19 +95,19 @@ pub(super) fn close_over_children(table: &[Process], found: &mut Vec<usize>) {
     }
 }
 
-/// The processes below `ancestor`, itself not included.
+/// Excludes `ancestor` itself.
 pub fn descendants_of(ancestor: i32) -> Vec<Process> {
     let table = process_table();
     let mut found: Vec<usize> =
         (0..table.len()).filter(|&index| table[index].parent == ancestor).collect();
-    close_over_children(&table, &mut found);
+    add_descendants(&table, &mut found);
     found.into_iter().map(|index| table[index].clone()).collect()
 }
 
-/// Kills a child of ours and everything below it.
+/// Kills a child process and all its descendants.
 pub fn kill_tree(pid: i32) {
-    // What is stopped starts nothing more while the rest is looked for; and parents must not be
-    // gone before their children have been found.
+    // Stop the whole tree first. A stopped process cannot fork, and killing a parent early would
+    // hide its children from the scan.
     let mut stopped: Vec<Process> = Vec::new();
     loop {
         let living = Process::read(pid).into_iter().chain(descendants_of(pid));
@@ -123,7 +122,7 @@ pub fn kill_tree(pid: i32) {
             break;
         }
         for process in &fresh {
-            // One that cannot be stopped is killed all the same.
+            // If SIGSTOP fails, SIGKILL is still tried below.
             let _ = process.signal(Signal::STOP);
         }
         stopped.extend(fresh);
@@ -133,8 +132,8 @@ pub fn kill_tree(pid: i32) {
     }
 }
 
-/// Reads a line of `/proc/<pid>/stat` (proc_pid_stat(5)). The second field is the program's name
-/// in parentheses and may itself hold spaces, parentheses and bytes that are no UTF-8.
+/// Parses `/proc/<pid>/stat`; see proc_pid_stat(5). The second field, `comm`, is in parentheses,
+/// and may itself contain spaces, parentheses and invalid UTF-8.
 fn parse_stat(line: &[u8]) -> Option<Process> {
     let open = line.iter().position(|&byte| byte == b'(')?;
     let close = line.iter().rposition(|&byte| byte == b')')?;
@@ -168,14 +167,14 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_is_no_utf8_is_read() {
+    fn a_name_with_invalid_utf8_is_parsed() {
         let mut line = STAT.as_bytes().to_vec();
         line[3] = 0xff;
         assert_eq!(parse_stat(&line).unwrap().start_ticks, 555);
     }
 
     #[test]
-    fn a_cut_line_is_no_process() {
+    fn a_truncated_line_is_rejected() {
         for len in 0..STAT.find("555").unwrap() {
             assert_eq!(parse_stat(&STAT.as_bytes()[..len]), None, "{}", &STAT[..len]);
         }
@@ -185,7 +184,7 @@ mod tests {
     fn a_process_is_not_signalled_under_another_start_time() {
         let mut me = Process::read(std::process::id().cast_signed()).unwrap();
         me.start_ticks += 1;
-        // SIGKILL to ourselves would be noticed.
+        // If the signal were sent, it would kill this test.
         assert!(!me.signal(Signal::KILL).unwrap());
     }
 }

@@ -2,8 +2,8 @@
 
 use nix::sys::signal::{SigHandler, SigSet, Signal, signal};
 
-/// Signals that the guardian reads from a descriptor instead of dying of them: a Ctrl-C, a closed
-/// terminal or a `kill` meant for the harness is the harness's business.
+/// The guardian blocks these and reads them from a signalfd. It must survive a Ctrl-C, a hangup or
+/// a `kill` that is meant for the harness.
 const BLOCKED: [Signal; 5] =
     [Signal::SIGCHLD, Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGQUIT];
 
@@ -12,8 +12,8 @@ pub(super) fn blocked_signals() -> SigSet {
     BLOCKED.into_iter().collect()
 }
 
-/// Blocks them and, for the nodes' sake, restores their default actions: a harness started by
-/// `nohup`, or by a parent that ignores SIGCHLD, hands its ignoring down.
+/// Blocks the signals, and resets them to SIG_DFL. Otherwise nodes would inherit SIG_IGN from a
+/// harness that runs under `nohup`, or whose parent ignores SIGCHLD.
 pub(super) fn block() -> nix::Result<()> {
     for blocked in BLOCKED {
         // SAFETY: no handler is installed, only the default action restored.

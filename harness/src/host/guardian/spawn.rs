@@ -1,4 +1,4 @@
-//! Starts a node's process: session, parent-death signal, output, environment; explains failures.
+//! Spawns a node's process, and diagnoses exec failures.
 
 use std::collections::VecDeque;
 use std::fs::{File, OpenOptions};
@@ -22,12 +22,12 @@ use super::message::StartNode;
 use super::{MODE_VARIABLE, NODE_VARIABLE};
 use crate::host::environment;
 
-/// Starts a node and returns its pid. The node leads a session and a process group of its own;
-/// `tag` marks it and its descendants in their environment. `pipes` become its standard input and
-/// output, and it runs in the namespace `network`. What comes back beside its pid are its clocks, if they can be set.
+/// Spawns a node as the leader of a new session, in the namespace `network`, with `pipes` as stdin
+/// and stdout. `tag` is the value of [`NODE_VARIABLE`], which its descendants inherit. Returns the
+/// pid and, with `sets_clocks`, the handle to its clocks.
 ///
 /// # Errors
-/// What was wrong, where, for people.
+/// A diagnosis for the user.
 pub(super) fn spawn(
     start: &StartNode,
     tag: &str,
@@ -65,13 +65,13 @@ pub(super) fn spawn(
         Ok(pair) => pair.unzip(),
         Err(error) => return Err(format!("cannot create a socket: {error}")),
     };
-    // SAFETY: the closure runs in the forked child of a single-threaded process, so nothing can
-    // be locked, and it starts no thread.
+    // SAFETY: the closure runs in the forked child of a single-threaded process, so no lock is
+    // held. It starts no thread.
     unsafe {
         command.pre_exec(move || {
             isolation.enter()?;
             prepare(guardian)?;
-            theirs.as_ref().map_or(Ok(()), hand_over_clocks)
+            theirs.as_ref().map_or(Ok(()), send_clock_listener)
         });
     }
     #[expect(clippy::disallowed_methods, reason = "the guardian process has no traced runs")]
@@ -79,11 +79,11 @@ pub(super) fn spawn(
     match spawned {
         // Dropping a std child neither waits for it nor kills it; the supervisor does both.
         Ok(child) => {
-            let clocks = ours.map(|ours| take_clocks(&ours)).transpose()?.flatten();
+            let clocks = ours.map(|ours| receive_clock_listener(&ours)).transpose()?.flatten();
             Ok((child.id().cast_signed(), clocks))
         }
         Err(error) => {
-            ours.map(|ours| take_clocks(&ours)).transpose()?;
+            ours.map(|ours| receive_clock_listener(&ours)).transpose()?;
             Err(explain(start, &error))
         }
     }
@@ -93,44 +93,45 @@ pub(super) fn spawn(
 fn prepare(guardian: Pid) -> io::Result<()> {
     setsid()?;
     prctl::set_pdeathsig(Signal::SIGKILL)?;
-    // The guardian may have died before the line above; then the signal would never be sent.
+    // If the guardian died before the prctl, the signal would never be sent.
     if getppid() != guardian {
         return Err(io::Error::from(Errno::ESRCH));
     }
-    // The guardian blocks what it reads from its signalfd, and a mask survives exec.
+    // Clear the guardian's signal mask, which would survive exec.
     SigSet::empty().thread_set_mask()?;
     Ok(())
 }
 
-/// Hands the program's clocks over to the guardian, which has the other end of the socket. This comes last before exec: from
-/// here on some system calls wait until the guardian answers them, and it does so only when the program runs.
-fn hand_over_clocks(socket: &UnixStream) -> io::Result<()> {
-    let handed = tracer::real_time::filter()
+/// Installs the seccomp filter for clock calls, and sends its listener to the guardian. This must
+/// be the last step before exec: the filtered calls block until the guardian answers them, and the
+/// guardian is blocked in `spawn` until the exec.
+fn send_clock_listener(socket: &UnixStream) -> io::Result<()> {
+    let sent = tracer::real_time::filter()
         .and_then(|calls| fds::send(socket.as_fd(), b"clocks", &[calls]).map(drop));
-    if let Err(error) = &handed {
+    if let Err(error) = &sent {
         (&*socket).write_all(error.to_string().as_bytes())?;
     }
-    handed
+    sent
 }
 
-/// The clocks that the child handed over before it became the program; `None` if it did not come to that.
-fn take_clocks(socket: &UnixStream) -> Result<Option<Clocks>, String> {
-    let (mut said, mut descriptors) = ([0; 256], VecDeque::new());
+/// Receives the seccomp listener from the child. `None` if the child failed before sending it.
+fn receive_clock_listener(socket: &UnixStream) -> Result<Option<Clocks>, String> {
+    let (mut message, mut descriptors) = ([0; 256], VecDeque::new());
     let received = socket
         .set_nonblocking(true)
-        .and_then(|()| fds::receive(socket.as_fd(), &mut said, &mut descriptors));
+        .and_then(|()| fds::receive(socket.as_fd(), &mut message, &mut descriptors));
     match (received, descriptors.pop_front()) {
         (_, Some(calls)) => Ok(Some(Clocks::new(calls))),
         (Ok(length @ 1..), None) => {
-            let why = String::from_utf8_lossy(&said[..length]);
+            let why = String::from_utf8_lossy(&message[..length]);
             Err(format!("cannot intercept its clocks: {why}"))
         }
         _ => Ok(None),
     }
 }
 
-/// Says in words why exec failed. The kernel answers `ENOENT` alike for a missing program, a
-/// missing working directory and a missing interpreter, which are repaired in different places.
+/// Diagnoses a failed exec. The errno is not enough: `ENOENT` can mean a missing program, working
+/// directory or interpreter.
 fn explain(start: &StartNode, error: &io::Error) -> String {
     let program = start.program.display();
     if !start.cwd.is_dir() {
@@ -140,7 +141,7 @@ fn explain(start: &StartNode, error: &io::Error) -> String {
     let metadata = std::fs::metadata(&start.program);
     let is_refused = error.raw_os_error() == Some(nix::libc::EPERM);
     match (error.kind(), &metadata) {
-        // A program that may not be executed is EACCES.
+        // A program without execute permission gives EACCES, so EPERM comes from the namespace.
         _ if is_refused && start.network.is_some() => {
             "cannot enter its network namespace: that requires root, or a guardian in namespace \
              mode"
@@ -173,8 +174,8 @@ fn explain(start: &StartNode, error: &io::Error) -> String {
     }
 }
 
-/// Makes a program that is named by a path absolute, so that the node's working directory does
-/// not change its meaning. A bare name is left to `PATH`.
+/// Makes a program's path absolute, because the node has another working directory. A bare name is
+/// left for the `PATH` lookup.
 pub(super) fn absolute(program: &Path) -> io::Result<std::path::PathBuf> {
     if program.components().count() > 1 || program.is_absolute() {
         std::path::absolute(program)

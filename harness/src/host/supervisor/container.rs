@@ -24,9 +24,9 @@ use tracer::rootfs::{self, Rootfs};
 use super::{ExitCause, Process, cannot, command, exit_status, spawn};
 use crate::host::guardian::{ExitStatus, NODE_VARIABLE};
 
-/// The hidden subcommand that enters an image in real time. The tracer does so itself.
+/// The hidden subcommand that enters an image in real-time runs. In lockstep, the tracer enters it.
 pub const SUBCOMMAND: &str = "__container";
-/// A directory of the run. Containers see it in [`RECORDS`].
+/// A subdirectory of the run directory. Containers see it below [`RECORDS`].
 pub const READY: &str = "ready";
 pub const RECORDS: &str = "/.whitewater";
 /// The suffix of a node's file in [`READY`] that holds the output of its latest health check.
@@ -39,7 +39,7 @@ const HEALTH_POLLS: u32 = 120;
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Lifecycle {
     pub workdir: PathBuf,
-    /// The files in [`READY`] that it waits for, and those that it creates.
+    /// The files in [`READY`] that the container waits for. It creates `signals` when it is ready.
     pub awaits: Vec<String>,
     pub signals: Vec<String>,
     pub healthcheck: Vec<String>,
@@ -60,8 +60,9 @@ pub(super) fn enter(mut args: impl Iterator<Item = String>) -> Result<Infallible
     Err(format!("cannot execute the supervisor in the image: {error}"))
 }
 
-/// Forks. The child returns `None`, and writes to a pipe as under Docker: `>/dev/stderr` would
-/// truncate a log file. The parent copies that pipe to the log, and returns the child's status.
+/// Forks a log relay. The child returns `None`, with its output on a pipe as under Docker:
+/// `>/dev/stderr` would truncate a log file. The parent copies the pipe to the log, and returns the
+/// child's exit status.
 fn relay_output(keeps_stdout: bool) -> io::Result<Option<ExitStatus>> {
     let (mut output, writer) = io::pipe()?;
     let mask = SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
@@ -83,7 +84,7 @@ fn relay_output(keeps_stdout: bool) -> io::Result<Option<ExitStatus>> {
         let [has_output, has_signal] = fds.map(|it| it.any() == Some(true));
         if has_output {
             let length = output.read(&mut buffer)?;
-            // The harness notices a full disk by its own records.
+            // The harness detects a full disk when its own writes fail.
             let _ = io::stderr().write_all(&buffer[..length]);
         }
         if status.is_some() {
@@ -126,8 +127,8 @@ impl Lifecycle {
         self.signals.iter().try_for_each(create).map_err(cannot("signal readiness"))
     }
 
-    /// Signals readiness, or forks a health checker that will. A job runs `main` first, and returns
-    /// only on failure.
+    /// Signals readiness, or forks a health checker that signals it later. For a job, runs `main`,
+    /// signals its completion and sleeps forever; it returns only on failure.
     pub(super) fn begin(&self, main: &Process) -> Result<(), ExitCause> {
         if self.is_job {
             let status = spawn(command(&main.command).envs(&main.env))?.wait();
@@ -143,7 +144,7 @@ impl Lifecycle {
         if self.healthcheck.is_empty() {
             return self.signal();
         }
-        // Forks twice, because servers such as PostgreSQL take an unknown child's exit for a crash.
+        // Fork twice, because servers such as PostgreSQL treat an unknown child's exit as a crash.
         // SAFETY: the supervisor has a single thread.
         let fork = || unsafe { fork() }.map_err(cannot("fork"));
         if let ForkResult::Parent { child } = fork()? {

@@ -2,7 +2,7 @@
 //!
 //! It is the harness's own binary, single-threaded, and runs inside the node's namespaces; in
 //! lockstep it is traced like the product. It switches the user, runs `init`, and execs the main
-//! command. Only a node with an image or several processes keeps it as their parent.
+//! command. It stays alive as a parent only for a node with an image or several processes.
 
 pub mod container;
 mod processes;
@@ -31,12 +31,13 @@ pub const DIRECTORY: &str = "supervisor";
 pub const SPEC: &str = "spec.json";
 /// Not empty once the node is initialised.
 pub const INITIALIZED: &str = "initialized";
-/// The output of the latest `init`. In the node's log it would reach observers and `alarms`.
+/// The output of the latest `init`. It is kept out of the node's log, which observers and `alarms`
+/// match.
 pub const INIT_LOG: &str = "init.log";
 /// The [`ExitCause`] of the latest incarnation as JSON, or empty.
 pub const EXIT_CAUSE: &str = "exit-cause.json";
 
-/// What the supervisor runs.
+/// The supervisor's configuration.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Spec {
     /// The uid and gid to switch to.
@@ -69,10 +70,10 @@ pub enum ExitCause {
     Launch(String),
     /// A command of `init` failed.
     Init { command: String, status: ExitStatus },
-    /// A process exited unprompted.
+    /// A process exited unexpectedly.
     Process { name: String, status: ExitStatus },
-    /// All processes exited after SIGTERM, the main one with this status; or a container's
-    /// command ended so.
+    /// The main process's status after the stop signal, once all processes have exited. Also the
+    /// status of a container's command that was killed, or of a failed job.
     Terminated(ExitStatus),
 }
 
@@ -152,8 +153,8 @@ fn initialize(spec: &Spec, directory: &Path) -> Result<(), ExitCause> {
             return Err(ExitCause::Init { command, status: exit_status(status) });
         }
     }
-    // Only the tracer simulates power loss, and it emulates sync(2). A real one would flush the
-    // whole machine.
+    // Only the tracer simulates power loss, and it emulates sync(2). A real sync would flush all
+    // the host's file systems.
     if spec.is_traced {
         nix::unistd::sync();
     }

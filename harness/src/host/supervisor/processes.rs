@@ -1,6 +1,6 @@
 //! Supervises the processes of a node: takes [`Request`]s on stdin, and prints [`Report`]s.
 //!
-//! The first unprompted exit ends the supervisor, and with it the node.
+//! The first unexpected exit terminates the supervisor, and with it the node.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write as _};
@@ -24,7 +24,7 @@ use crate::host::guardian::{ExitStatus, descendants_of};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Operation {
     Kill,
-    /// Starts a killed process again, once all its descendants are gone.
+    /// Restarts a killed process, once all its descendants have exited.
     Start,
     Stop,
     Continue,
@@ -51,11 +51,11 @@ pub enum Report {
 /// The state of one configured process.
 struct Slot<'a> {
     process: &'a Process,
-    /// Until it is reaped. It leads its own process group.
+    /// `None` once reaped. The process leads its own process group.
     pid: Option<Pid>,
-    /// Whether it is to run.
+    /// Whether the process should be running.
     is_wanted: bool,
-    /// The targets of the latest SIGKILL that still exist. A negative one is a process group.
+    /// The targets of the latest SIGKILL that still exist. A negative pid is a process group.
     victims: BTreeSet<Pid>,
     /// Requests whose effect has not been seen yet.
     unconfirmed: Vec<Request>,
@@ -69,8 +69,8 @@ struct Supervisor<'a> {
     main_status: ExitStatus,
 }
 
-/// Runs until a process exits unprompted, or all have exited after the stop signal. The error says
-/// which.
+/// Runs until a process exits unexpectedly, or all have exited after the stop signal. Returns the
+/// cause as the error.
 pub(super) fn supervise(spec: &Spec) -> Result<std::convert::Infallible, ExitCause> {
     let stop = spec.stop_signal.signal();
     let mask = SigSet::from_iter([Signal::SIGCHLD, stop]);
@@ -107,7 +107,7 @@ pub(super) fn supervise(spec: &Spec) -> Result<std::convert::Infallible, ExitCau
                 this.terminate(stop);
             }
         }
-        // An earlier crash must not be credited to the next request.
+        // Reap first, so that an earlier crash is not attributed to the next request.
         this.reap()?;
         if fds.get(1).and_then(PollFd::any) == Some(true) {
             let mut buffer = [0; 4096];
@@ -142,7 +142,7 @@ impl Supervisor<'_> {
 
     fn terminate(&mut self, signal: Signal) {
         self.is_terminating = true;
-        // The tracer signals every process itself, the guardian only our process group.
+        // The tracer signals every process itself, but the guardian signals only our process group.
         for pid in self.slots.iter().filter_map(|slot| slot.pid).filter(|_| !self.is_traced) {
             let _ = killpg(pid, signal);
         }
@@ -188,7 +188,7 @@ impl Supervisor<'_> {
         match operation {
             Operation::Start => {}
             Operation::Kill => {
-                // Stopped processes cannot fork, nor react to each other's death.
+                // Stop all first, so that none can fork or react to another's death.
                 slot.victims = signal_family(pid, Signal::SIGSTOP);
                 for victim in &slot.victims {
                     let _ = kill(*victim, Signal::SIGKILL);
@@ -225,8 +225,8 @@ fn start(process: &Process) -> Result<Pid, ExitCause> {
     Ok(Pid::from_raw(spawn(&mut command)?.id().cast_signed()))
 }
 
-/// Signals the process group of a child, and the descendants that have left it. Returns the
-/// arguments of kill(2).
+/// Signals a child's process group, and the descendants that have left it. Returns the targets as
+/// kill(2) takes them.
 fn signal_family(child: Pid, signal: Signal) -> BTreeSet<Pid> {
     // In some containers /proc shows the pids of an outer namespace.
     let is_own_proc = std::fs::read_link("/proc/self")
@@ -251,6 +251,6 @@ fn signal_family(child: Pid, signal: Signal) -> BTreeSet<Pid> {
 
 fn report(report: &Report) {
     let line = serde_json::to_string(report).expect("a report is JSON") + "\n";
-    // If the harness has gone, the node is about to be killed.
+    // The write fails only if the harness has exited, and then the node is about to be killed.
     let _ = io::stdout().write_all(line.as_bytes());
 }

@@ -47,7 +47,8 @@ struct Service {
     role: Json,
 }
 
-/// `variable` is the process environment, and `has_tests` says whether an image has test commands.
+/// Translates a Compose file. `variable` reads the process environment, and `has_tests` checks
+/// whether an image has test commands.
 ///
 /// # Errors
 /// A mistake in a file, or a key that cannot be honoured.
@@ -84,7 +85,8 @@ fn printable(text: &str) -> String {
 }
 
 impl Project {
-    /// Finds the directory and the name. Returns the variables that precede the environment.
+    /// Determines the project's directory and name. Returns the variables that take precedence over
+    /// the process environment.
     fn open(&mut self, path: &Path, top: &mut Json, variable: Lookup) -> Result<Env> {
         self.keys = toml::from_str(include_str!("keys.toml")).expect("keys.toml is valid");
         ensure!(top.get("services").is_some_and(Json::is_object), "expected a mapping `services`");
@@ -110,7 +112,7 @@ impl Project {
         Ok(env)
     }
 
-    /// The side file, merged over `x-whitewater`.
+    /// whitewater's own settings: [`SIDE_FILE`], merged over `x-whitewater`.
     fn settings(&mut self, top: &Json) -> Result<Json> {
         let mut extra = json!({ "commands": { "container": {} }, "roles": {}, "images": {} });
         merge(&mut extra, top["x-whitewater"].clone(), false);
@@ -130,7 +132,7 @@ impl Project {
         Ok(extra)
     }
 
-    /// The enabled services. Consumes the keys of `extra` that are no system-file keys.
+    /// The enabled services. Removes the keys from `extra` that are not system-file keys.
     fn services(&mut self, top: &Json, extra: &mut Json, get: Lookup) -> Result<Vec<Service>> {
         let [spare, jobs, omit] = ["spare", "jobs", "omit"].map(|key| extra[key].take());
         let images = extra["images"].take();
@@ -173,7 +175,8 @@ impl Project {
         Ok(all)
     }
 
-    /// Sets `depends_on` and `job`. A service inherits the waits of those that must only start first.
+    /// Sets `depends_on` and `job`. A `service_started` dependency is not awaited, but its own
+    /// dependencies are inherited.
     fn dependencies(&mut self, top: &Json, all: &mut [Service], test: &str) -> Result<()> {
         let mut pending = BTreeSet::from_iter(0..all.len());
         while !pending.is_empty() {
@@ -208,7 +211,8 @@ impl Project {
         Ok(())
     }
 
-    /// Names the bind sources that are mounted several times, unless all mounts are read-only.
+    /// Turns each bind source with several mounts into a named, shared volume, unless all its
+    /// mounts are read-only.
     fn share_binds(&mut self, all: &mut [Service]) {
         let mut sources = BTreeMap::<String, (usize, bool)>::new();
         for Service { role, .. } in &*all {
@@ -234,7 +238,7 @@ impl Project {
         }
     }
 
-    /// Applies the user's `roles`, and then all that depends on the order and number of nodes.
+    /// Applies the user's `roles`, then the settings that depend on the order and number of nodes.
     fn arrange(&mut self, top: &Json, all: &mut [Service], test: &str, roles: &Json) -> Result<()> {
         for (name, over) in entries(roles)? {
             let service = all.iter_mut().find(|it| it.name == *name && name != test);
@@ -286,7 +290,7 @@ fn is_empty(value: &Json) -> bool {
     *value == json!([]) || value.as_object().is_some_and(|map| map.values().all(Json::is_null))
 }
 
-/// The name of the test service, or an empty one.
+/// The name of the test service, or an empty string.
 fn test_service(all: &[Service], chosen: &Json, in_image: &dyn Fn(&str) -> bool) -> Result<String> {
     let overlaps = |target| Path::new(target).iter().zip(Path::new(TEST_DIR)).all(|(a, b)| a == b);
     let candidates = all.iter().filter(|Service { name, role, .. }| {

@@ -18,7 +18,7 @@ fn addresses(service: &Service) -> impl Iterator<Item = &str> {
     networks.filter_map(|(_, network)| network["ipv4_address"].as_str())
 }
 
-/// Splits a text so that each IPv4 address is a token, followed by its delimiter.
+/// Splits a text into (token, delimiter) pairs, such that each IPv4 address is one token.
 fn tokens(text: &str) -> impl Iterator<Item = (&str, &str)> {
     let is_delimiter = |c: char| !c.is_ascii_digit() && c != '.';
     let parts = text.split_inclusive(is_delimiter);
@@ -28,7 +28,7 @@ fn tokens(text: &str) -> impl Iterator<Item = (&str, &str)> {
 impl Project {
     pub fn hostnames(&mut self, top: &Json, own: &Service, all: &[Service]) -> Result<Json> {
         let Service { name, spec, role } = own;
-        // A name that derives from the directory counts only if the project spells it out.
+        // A name derived from the project's directory is added only if some service uses it.
         let roles = String::from_iter(all.iter().map(|it| it.role.to_string()));
         let used = |derived: &String| roles.contains(derived);
         let replica = if role["count"] == 1 { "1" } else { "{replica}" };
@@ -120,7 +120,7 @@ impl Project {
                     let children = path.read_dir().into_iter().flatten().flatten();
                     pending.extend(BTreeSet::from_iter(children.map(|child| child.path())));
                     let content = read(&path).unwrap_or_default();
-                    // Compose files are often within a mounted directory.
+                    // Skip the Compose files themselves, which often lie in a mounted directory.
                     let is_input = content.contains("ipv4_address") || self.files.contains(&path);
                     if let Some((ip, _)) = tokens(&content).find(|it| !is_input && is_stale(it.0)) {
                         return Err(format!("{name} mounts {}: {}", path.display(), refusal(ip)));

@@ -1,4 +1,4 @@
-//! The keys of a role that follow from its own service.
+//! Translates one Compose service to the keys of a role.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -60,7 +60,8 @@ impl Interpolator {
         Ok(out + rest)
     }
 
-    /// Adds the variables of an env file. In their values, `get` precedes earlier lines.
+    /// Adds the variables of an env file to `env`. In interpolation, `get` takes precedence over
+    /// earlier lines.
     pub fn env_file(&mut self, text: &str, get: Lookup, env: &mut Env) -> Result<(), String> {
         let mut rest = text.trim_start();
         while let Some(line) = rest.lines().next() {
@@ -110,8 +111,9 @@ fn unquote(text: &str) -> Option<(String, &str)> {
     }
 }
 
-/// The words of a command, and the rest from a shell operator on, which Compose drops. Unlike in a
-/// shell, a backslash escapes any character within double quotes, and `\n` and `\t` are as in C.
+/// Splits a command into words. Also returns the rest from the first shell operator, which Compose
+/// drops. Unlike in a shell, a backslash escapes any character within double quotes, and `\n` and
+/// `\t` are as in C.
 pub fn split(command: &str) -> Result<(Vec<String>, &str), String> {
     let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
     let (mut chars, mut dropped) = (command.char_indices(), "");
@@ -138,7 +140,8 @@ pub fn split(command: &str) -> Result<(Vec<String>, &str), String> {
     Ok((words.into_iter().chain(word).collect(), dropped))
 }
 
-/// Protects braces from `fill`, or with `is_env` from `fill_env`, where `${name}` is literal.
+/// Escapes the braces that `fill` would take for placeholders. With `is_env`, escapes for
+/// `fill_env`, which already treats `${name}` as literal.
 pub fn escape(text: &str, is_env: bool) -> String {
     let mut parts = text.split('{');
     let mut out = parts.next().unwrap_or_default().to_owned();

@@ -1,7 +1,7 @@
 //! YAML as Compose reads it, with anchors and merge keys.
 //!
-//! Like Compose's parser, ours derives from libyaml. Strict YAML 1.2 parsers refuse common files,
-//! such as those with a closing `]` below its key.
+//! Like Compose's parser, ours derives from libyaml. Strict YAML 1.2 parsers reject common files,
+//! such as those with a closing `]` at the indentation of its key.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -10,7 +10,7 @@ use libyaml_safer::{EventData as Event, Mark, Parser, ScalarStyle::Plain};
 use serde_json::{Map, Value as Json};
 
 pub const MAX_DEPTH: usize = 64;
-/// Limits the growth by aliases, and that by variables.
+/// Limits the expansion of aliases and, separately, of variables.
 pub const MAX_EXPANDED_BYTES: usize = 16 << 20;
 
 /// The document, and its services in file order. An error begins with `LINE:COLUMN:`.
@@ -41,7 +41,7 @@ struct Reader<'a> {
 impl Reader<'_> {
     /// The next value, or `None` at the end of a collection or of the file.
     fn node(&mut self, depth: usize, key: &str) -> Result<Option<Json>, String> {
-        // It also panics on a tag before a comma.
+        // The parser panics on a tag before a comma.
         let next = catch_unwind(AssertUnwindSafe(|| self.events.next())).or(Err("invalid YAML"))?;
         let Some(next) = next else { return Ok(None) };
         let next = next.inspect_err(|error| self.at = error.problem_mark().unwrap_or(self.at));
@@ -106,7 +106,8 @@ fn height(value: &Json) -> usize {
     values.chain(value.as_array().into_iter().flatten()).map(height).max().map_or(0, |it| it + 1)
 }
 
-/// A plain scalar that is no string. As in Go, `010` is octal and `yes` is a string.
+/// Parses a plain scalar as null, a boolean or a number. As in Go, `010` is octal and `yes` is a
+/// string.
 fn typed(text: &str) -> Option<Json> {
     let number = text.replace('_', "");
     let (digits, radix) = match (text, number.split_at_checked(2)) {
@@ -135,7 +136,7 @@ pub fn text(value: &Json) -> Result<String, String> {
     }
 }
 
-/// The items of a list. Another value is a list of one, and null is empty.
+/// The items of a list. Any other value counts as a single item, and null as none.
 pub fn items(value: &Json) -> &[Json] {
     let single = if value.is_null() { &[] } else { std::slice::from_ref(value) };
     value.as_array().map_or(single, Vec::as_slice)
@@ -160,7 +161,7 @@ pub fn flag(value: &Json, default: bool) -> Result<bool, String> {
     }
 }
 
-/// Replaces all strings but keys.
+/// Applies `change` to every string value, recursively. Keys are unchanged.
 pub fn map_strings<F>(value: &mut Json, change: &mut F) -> Result<(), String>
 where
     F: FnMut(&str) -> Result<String, String>,

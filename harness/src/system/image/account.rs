@@ -10,8 +10,9 @@ const TEXT_BYTES_MAX: u64 = 1 << 20;
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 impl Image {
-    /// The uid, gid and home of `user[:group]`, by default the image's user. A container has a single
-    /// uid, so if that user is root and the entrypoint script switches to another, it is the other.
+    /// The uid, gid and home of `user[:group]`, by default the image's user. A container has a
+    /// single uid, so if the image's user is root and its entrypoint script drops privileges, the
+    /// result is the script's target user.
     ///
     /// # Errors
     /// The image does not define the user or the group.

@@ -13,7 +13,8 @@ use super::tree::{Node, Tree};
 /// Limits an entry's extended headers, which are held in memory.
 const HEADER_BYTES_MAX: u64 = 4 << 20;
 
-/// Hashes a stream, and fails once it has used up the allowance in the cell.
+/// A reader that hashes its stream. The cell holds the remaining byte allowance; exceeding it is an
+/// error.
 pub(super) struct Hashed<'a, R>(pub R, pub &'a mut Sha256, pub &'a Cell<u64>);
 
 impl<R: Read> Read for Hashed<'_, R> {
@@ -26,7 +27,7 @@ impl<R: Read> Read for Hashed<'_, R> {
     }
 }
 
-/// Returns the hash of the uncompressed stream.
+/// Unpacks an archive into `tree`. Returns the hash of the uncompressed stream.
 pub(super) fn apply(tree: &mut Tree, source: impl Read) -> Result<String> {
     let mut source = BufReader::with_capacity(1 << 16, source);
     let source: Box<dyn Read> = match source.fill_buf()? {

@@ -19,7 +19,7 @@ pub(super) const ARCHITECTURE: &str = match std::env::consts::ARCH.as_bytes() {
 
 pub(super) struct Manifest {
     pub config: Vec<u8>,
-    /// Files and their diff_ids, lowest first.
+    /// The layer files and their diff_ids, base layer first.
     pub layers: Vec<(PathBuf, String)>,
 }
 

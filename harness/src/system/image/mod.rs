@@ -1,8 +1,8 @@
 //! The image store: flattens container images into a cache, without root.
 //!
-//! The cache has a directory for each digest, with `config.json` and `root`, which appears by one
-//! rename and never changes. Symlinks in `index` map fingerprints of sources to digests. Readers
-//! take no lock. A writer holds `lock`, and works in `unpacking`.
+//! The cache has a directory for each digest, with `config.json` and `root`. It is published by an
+//! atomic rename, and never changes. Symlinks in `index` map the fingerprints of sources to
+//! digests. Readers take no lock. A writer holds `lock`, and works in `unpacking`.
 
 mod account;
 mod directory;
@@ -139,7 +139,8 @@ impl Store {
         if let Some(image) = self.cached(key) {
             return Ok(image);
         }
-        // Removes the files of a killed writer. Its export may still run, hence the unique name.
+        // Remove the leftovers of a killed writer. Its export process may still be running, so the
+        // new directory gets a unique name.
         _ = fs::remove_dir_all(&unpacking);
         let work = fs::create_dir_all(&unpacking).and_then(|()| tempfile::tempdir_in(&unpacking));
         let work = work.with_context(unwritable)?;

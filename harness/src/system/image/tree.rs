@@ -39,7 +39,7 @@ pub(super) enum Node<'a> {
     Symlink(PathBuf),
     HardLink(PathBuf),
     Fifo,
-    /// Hides a lower file, but is not created.
+    /// A device node. It hides a lower layer's file, but is not created.
     Device,
 }
 
@@ -139,7 +139,7 @@ impl Tree {
         Ok(())
     }
 
-    /// Comes last, because each new file changes the mtime of its directory.
+    /// Call this last, because creating a file changes the mtime of its directory.
     pub fn set_directory_times(&self, path: &Path) -> Result<()> {
         for child in children(path)?.iter().filter(|it| is_directory(it)) {
             self.set_directory_times(child)?;

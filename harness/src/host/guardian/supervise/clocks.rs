@@ -1,4 +1,4 @@
-//! Clocks of nodes: keeps them, and sets them when asked to.
+//! Serves the nodes' intercepted clock calls, and applies `SetClock`.
 
 use std::os::fd::{AsFd as _, BorrowedFd};
 
@@ -10,30 +10,31 @@ use super::Supervisor;
 use crate::host::guardian::GuardianEvent;
 use crate::host::time::ClockSetting;
 
-/// Calls of nodes that are answered in a row, before commands and signals have their turn.
+/// The most calls of one node that are answered in a batch, so that commands and signals are not
+/// starved.
 const ANSWERS_MAX: usize = 64;
 
 impl Supervisor {
-    /// What to wait for, beside everything else: a call of a node that concerns its clocks.
+    /// The seccomp listeners of the running nodes, for `poll`.
     pub(super) fn clock_calls(&self) -> Vec<BorrowedFd<'_>> {
         let clocks = self.clocks.iter().filter(|(node, _)| self.is_running(node));
         clocks.map(|(_, clocks)| clocks.as_fd()).collect()
     }
 
     fn is_running(&self, node: &NodeId) -> bool {
-        self.nodes.get(node).is_some_and(|running| running.ended.is_none())
+        self.nodes.get(node).is_some_and(|running| running.reaped.is_none())
     }
 
     /// All living processes of a node.
     fn processes(&self, node: &NodeId) -> Vec<i32> {
-        let main = self.nodes.get(node).filter(|running| running.ended.is_none());
+        let main = self.nodes.get(node).filter(|running| running.reaped.is_none());
         let descendants = self.with_family(node, |family| family.descendants()).unwrap_or_default();
         let descendants = descendants.iter().map(|process| process.pid);
         main.map(|running| running.pid).into_iter().chain(descendants).collect()
     }
 
-    /// The node begins anew: its clocks go on.
-    pub(super) fn take_clocks(&mut self, node: &NodeId, clocks: Option<Clocks>) {
+    /// Registers the clocks of a new incarnation, which continue from those of the previous one.
+    pub(super) fn register_clocks(&mut self, node: &NodeId, clocks: Option<Clocks>) {
         let Some(clocks) = clocks else { return };
         let clocks = match self.clocks.remove(node) {
             Some(before) => clocks.after(&before),
@@ -42,19 +43,19 @@ impl Supervisor {
         self.clocks.insert(node.clone(), clocks);
     }
 
-    /// Answers the calls that wait. Returns whether there were any.
+    /// Answers the pending clock calls. Returns whether there were any.
     pub(super) fn answer_clock_calls(&mut self) -> bool {
         let mut has_answered = false;
         for clocks in self.clocks.values_mut() {
             for _ in 0..ANSWERS_MAX {
                 let mut waits = [PollFd::new(clocks.as_fd(), PollFlags::POLLIN)];
-                let is_asked = poll(&mut waits, PollTimeout::ZERO) == Ok(1)
+                let is_pending = poll(&mut waits, PollTimeout::ZERO) == Ok(1)
                     && waits[0].revents().is_some_and(|events| events.contains(PollFlags::POLLIN));
-                if !is_asked {
+                if !is_pending {
                     break;
                 }
                 has_answered = true;
-                // The node waits on; it is killed in the end, and its log shows where it stands.
+                // After an error, the node stays blocked until it is killed. Its log shows where.
                 let Ok(()) = clocks.answer() else { break };
             }
         }
@@ -67,7 +68,7 @@ impl Supervisor {
             rate_ppb: clock.rate_ppb.max(ClockSetting::RATE_PPB_MIN),
             most_ns: clock.error_max_ns,
         };
-        // A program that is just being started asks for its clocks first.
+        // A process that is starting up has pending calls. Answer them, and retry.
         let is_set = loop {
             let processes = self.processes(&node);
             let Some(clocks) = self.clocks.get_mut(&node) else { break false };

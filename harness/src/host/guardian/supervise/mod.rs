@@ -1,7 +1,7 @@
-//! The guardian's loop: commands in, signals out, evidence back, and the end of everything.
+//! The guardian's event loop: executes commands, reaps children, reports events, and shuts down.
 //!
-//! One thread, two descriptors: the socket to the harness and a signalfd. Nothing blocks but
-//! `poll`, starting a program, and a harness that does not read.
+//! One thread polls the socket to the harness, a signalfd, and the nodes' seccomp listeners. It
+//! blocks only in `poll`, while spawning a node, and if the harness stops reading.
 
 mod clocks;
 
@@ -33,61 +33,60 @@ use super::process::{Process, descendants_of, process_table};
 use super::signals::blocked_signals;
 use super::spawn::spawn;
 
-/// How long a killed descendant may take to go before its node's exit is reported without it.
+/// How long a node's `Exited` is delayed for killed descendants that have not exited yet.
 const LINGER_MAX: Duration = Duration::from_secs(2);
 
-/// How often waiting is interrupted to look again, while something is on its way out.
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+/// The poll timeout while killed processes are exiting.
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// A node's main process and what is known of it.
+/// The state of one incarnation.
 struct Running {
     incarnation: u32,
     pid: i32,
-    /// Value of [`NODE_VARIABLE`] in its environment and its descendants'.
+    /// The value of `NODE_VARIABLE` in its environment, which its descendants inherit.
     tag: String,
     /// Whether SIGKILL was sent.
     killed: bool,
     stop_signal: Signal,
-    /// Whether that was sent.
+    /// Whether `stop_signal` was sent.
     terminated: bool,
-    /// A stop was sent and not confirmed yet; the descendants that got it too.
+    /// Set while a SIGSTOP is unconfirmed: the descendants that were also signalled.
     stopping: Option<BTreeSet<ProcessId>>,
-    /// The kernel will report a continue that has been reported to the harness already.
-    continue_known: bool,
+    /// `Continued` has been sent, so the next WCONTINUED status must not be reported again.
+    continue_reported: bool,
     /// Descendants that were sent SIGKILL, by pid and start time.
     victims: BTreeSet<ProcessId>,
     /// Set once the main process has been reaped.
-    ended: Option<Ended>,
+    reaped: Option<Reaped>,
 }
 
-struct Ended {
+struct Reaped {
     status: ExitStatus,
     at: Instant,
 }
 
-/// The guardian's state.
 pub(super) struct Supervisor {
     socket: UnixStream,
     signals: SignalFd,
     decoder: FrameDecoder,
     nodes: BTreeMap<NodeId, Running>,
-    /// This run's part of every node's tag.
+    /// The prefix of every node's tag.
     run_tag: String,
     mode: Mode,
-    /// `/proc` as the harness sees it, when that is not our own.
+    /// The harness's `/proc`, in namespace mode.
     host_proc: Option<File>,
     own_pid: i32,
     orphans_killed: BTreeSet<ProcessId>,
-    /// Descriptors that came with commands not yet carried out.
+    /// Received descriptors whose commands have not been executed yet.
     descriptors: VecDeque<OwnedFd>,
-    /// Clocks that can be set, by node; those of nodes that have ended, too.
+    /// The intercepted clocks. An entry outlives its incarnation, so that the next one inherits the
+    /// setting.
     clocks: BTreeMap<NodeId, Clocks>,
-    /// Removed when all has ended.
+    /// The directories to remove at shutdown.
     scratch: Vec<PathBuf>,
 }
 
 impl Supervisor {
-    /// A guardian without nodes.
     pub(super) fn new(
         socket: UnixStream,
         mode: Mode,
@@ -111,27 +110,27 @@ impl Supervisor {
         })
     }
 
-    /// Serves until the harness asks for the end or has gone; then nothing is left below.
+    /// Serves commands until `Shutdown` or EOF, then kills all descendants.
     pub(super) fn run(mut self) -> io::Result<()> {
         let host_pid = self.own_host_pid().unwrap_or(self.own_pid);
         self.emit(&GuardianEvent::Ready { mode: self.mode, host_pid, note: String::new() });
         loop {
-            let (readable, signalled) = self.wait(self.waiting_limit())?;
+            let (readable, signalled) = self.wait(self.poll_timeout())?;
             if signalled {
                 self.drain_signals();
             }
             self.answer_clock_calls();
-            // Always first: what has happened must not be credited to the commands read next.
+            // Reap first, so that an earlier exit is not attributed to the next command.
             self.reap();
-            self.report_ended();
+            self.report_exits();
             if readable {
                 match self.read_commands()? {
-                    Turn::Continue => {}
-                    Turn::End => break,
+                    Flow::Continue => {}
+                    Flow::End => break,
                 }
             }
         }
-        self.end_everything()?;
+        self.kill_all()?;
         for directory in &self.scratch {
             // The harness removes it as well.
             let _ = fs::remove_dir_all(directory);
@@ -140,15 +139,15 @@ impl Supervisor {
         Ok(())
     }
 
-    fn waiting_limit(&self) -> PollTimeout {
-        if self.nodes.values().any(|node| node.ended.is_some()) {
-            PollTimeout::try_from(LOOK_AGAIN).unwrap_or(PollTimeout::ZERO)
+    fn poll_timeout(&self) -> PollTimeout {
+        if self.nodes.values().any(|node| node.reaped.is_some()) {
+            PollTimeout::try_from(EXIT_POLL_INTERVAL).unwrap_or(PollTimeout::ZERO)
         } else {
             PollTimeout::NONE
         }
     }
 
-    /// Waits for the socket and for signals: (socket readable or closed, signals pending).
+    /// Polls all descriptors. Returns whether the socket is ready, and whether signals are pending.
     fn wait(&self, limit: PollTimeout) -> io::Result<(bool, bool)> {
         let mut fds = vec![
             PollFd::new(self.socket.as_fd(), PollFlags::POLLIN),
@@ -163,14 +162,14 @@ impl Supervisor {
         }
     }
 
-    /// Empties the signalfd. SIGCHLD only says that it is time to look; the others are ignored.
+    /// Empties the signalfd. SIGCHLD only wakes the loop, and the other signals are ignored.
     fn drain_signals(&self) {
         while let Ok(Some(_)) = self.signals.read_signal() {}
     }
 
     fn emit(&mut self, event: &GuardianEvent) {
-        // Events hold text and numbers only, so this cannot fail. A harness that cannot be
-        // written to has gone, which the next read will say.
+        // Serialising text and numbers cannot fail. A failed write means that the harness has
+        // exited, which the next read detects.
         if let Ok(mut line) = serde_json::to_vec(event) {
             line.push(b'\n');
             let _ = self.socket.write_all(&line);
@@ -178,29 +177,29 @@ impl Supervisor {
     }
 }
 
-/// What comes after a batch of commands.
-enum Turn {
+/// Whether the loop continues after a batch of commands.
+enum Flow {
     Continue,
-    /// Shutdown, or the harness has gone.
+    /// `Shutdown`, or the harness has exited.
     End,
 }
 
-/// Commands.
+/// Command handling.
 impl Supervisor {
-    fn read_commands(&mut self) -> io::Result<Turn> {
+    fn read_commands(&mut self) -> io::Result<Flow> {
         let mut buffer = [0; 1 << 16];
         let read = match fds::receive(self.socket.as_fd(), &mut buffer, &mut self.descriptors) {
-            Ok(0) => return Ok(Turn::End),
+            Ok(0) => return Ok(Flow::End),
             Ok(read) => read,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => return Ok(Turn::Continue),
-            // A reset: the harness died with events unread.
-            Err(_) => return Ok(Turn::End),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => return Ok(Flow::Continue),
+            // ECONNRESET: the harness died with unread events.
+            Err(_) => return Ok(Flow::End),
         };
         self.decoder.push(&buffer[..read]);
         loop {
             let command = match self.decoder.next_frame() {
                 Ok(Some(line)) => serde_json::from_slice(line),
-                Ok(None) => return Ok(Turn::Continue),
+                Ok(None) => return Ok(Flow::Continue),
                 Err(error) => return Err(io::Error::other(format!("a command of {error}"))),
             };
             match command {
@@ -213,7 +212,7 @@ impl Supervisor {
                 }
                 Ok(GuardianCommand::SetClock { node, clock }) => self.set_clock(node, clock),
                 Ok(GuardianCommand::RemoveAtEnd { directory }) => self.scratch.push(directory),
-                Ok(GuardianCommand::Shutdown) => return Ok(Turn::End),
+                Ok(GuardianCommand::Shutdown) => return Ok(Flow::End),
                 Err(error) => self.emit(&GuardianEvent::BadCommand { why: error.to_string() }),
             }
         }
@@ -222,7 +221,7 @@ impl Supervisor {
     fn start(&mut self, start: StartNode) {
         let (node, incarnation) = (start.node.clone(), start.incarnation);
         let tag = format!("{}/{node}/{incarnation}", self.run_tag);
-        // Taken whatever becomes of the start, so that the next one finds its own.
+        // Dequeue the descriptors even if the start fails, or the next command would get them.
         let pipes = match start.is_piped {
             true => match (self.descriptors.pop_front(), self.descriptors.pop_front()) {
                 (Some(input), Some(output)) => Ok(Some((input, output))),
@@ -249,7 +248,7 @@ impl Supervisor {
         };
         match started {
             Ok((pid, clocks)) => {
-                self.take_clocks(&node, clocks);
+                self.register_clocks(&node, clocks);
                 let host_pid = self.host_pid(pid);
                 let running = Running {
                     incarnation,
@@ -260,9 +259,9 @@ impl Supervisor {
                         .unwrap_or(Signal::TERM),
                     terminated: false,
                     stopping: None,
-                    continue_known: false,
+                    continue_reported: false,
                     victims: BTreeSet::new(),
-                    ended: None,
+                    reaped: None,
                 };
                 self.nodes.insert(node.clone(), running);
                 self.emit(&GuardianEvent::Started { node, incarnation, pid, host_pid });
@@ -271,7 +270,8 @@ impl Supervisor {
         }
     }
 
-    /// Signals a node; the answer is sent here only if the kernel has nothing more to report.
+    /// Signals a node. The event is sent at once for a continue, and for a node that was already
+    /// stopped; otherwise it follows when `waitid` reports the change.
     fn signal(
         &mut self,
         node: &NodeId,
@@ -281,7 +281,7 @@ impl Supervisor {
         let Some(running) = self.nodes.get_mut(node) else {
             return Err(format!("{node} is not running"));
         };
-        if running.incarnation != incarnation || running.ended.is_some() {
+        if running.incarnation != incarnation || running.reaped.is_some() {
             return Err(format!("incarnation {incarnation} of {node} is not running"));
         }
         let was_stopped = is_stopped(running.pid);
@@ -306,7 +306,7 @@ impl Supervisor {
                 if let Some(running) = self.nodes.get_mut(node) {
                     running.stopping = Some(signalled);
                 }
-                // Stopped before: the kernel reports a stop only once.
+                // `waitid` reports a stop only once, so confirm a repeated stop here.
                 if was_stopped {
                     self.confirm_stop(node);
                 }
@@ -321,7 +321,7 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Signals all living descendants of a node; which.
+    /// Signals all living descendants of a node, and returns those that were signalled.
     fn signal_descendants(&self, node: &NodeId, signal: Signal) -> BTreeSet<ProcessId> {
         self.with_family(node, |family| family.signal(signal)).unwrap_or_default()
     }
@@ -331,12 +331,12 @@ impl Supervisor {
         let mains: BTreeSet<i32> = self
             .nodes
             .values()
-            .filter(|running| running.ended.is_none())
+            .filter(|running| running.reaped.is_none())
             .map(|running| running.pid)
             .collect();
         let family = Family {
             main: running.pid,
-            main_is_here: running.ended.is_none(),
+            main_is_unreaped: running.reaped.is_none(),
             tag: &running.tag,
             guardian: self.own_pid,
             mains: &mains,
@@ -354,9 +354,9 @@ impl Supervisor {
     /// SIGCONT takes effect before `kill` returns, so the state can be read at once.
     fn confirm_continue(&mut self, node: &NodeId) -> Result<(), String> {
         let Some(running) = self.nodes.get_mut(node) else { return Ok(()) };
-        // Even if it did not look stopped: the kernel also reports a stop cut short. If it reports
-        // nothing, the next stop forgets this again.
-        running.continue_known = true;
+        // Set this even if the node did not appear stopped: the kernel also reports a continue
+        // after an incomplete stop. If it reports none, the next stop clears the flag.
+        running.continue_reported = true;
         let incarnation = running.incarnation;
         let Some(process) = Process::read(running.pid) else {
             return Err("cannot read its state in /proc".to_owned());
@@ -370,7 +370,7 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Reports a stop if `/proc` agrees.
+    /// Sends `Stopped` if `/proc` shows the node as stopped.
     fn confirm_stop(&mut self, node: &NodeId) {
         let Some(running) = self.nodes.get(node) else { return };
         let Some(process) = Process::read(running.pid) else { return };
@@ -379,13 +379,13 @@ impl Supervisor {
         }
         let incarnation = running.incarnation;
         let by_us = running.stopping.is_some();
-        // A child may have been forked between the listing and the parent's own stop.
+        // A child may have been forked after the scan, and before its parent stopped.
         let late =
             if by_us { self.signal_descendants(node, Signal::STOP) } else { BTreeSet::new() };
         let Some(running) = self.nodes.get_mut(node) else { return };
         let mut signalled = running.stopping.take().unwrap_or_default();
         signalled.extend(late);
-        running.continue_known = false;
+        running.continue_reported = false;
         self.emit(&GuardianEvent::Stopped {
             node: node.clone(),
             incarnation,
@@ -396,45 +396,46 @@ impl Supervisor {
     }
 }
 
-/// Evidence.
+/// Reaping and exit reports.
 impl Supervisor {
-    /// Takes every change of state that the kernel has to report: nodes one by one, then orphans.
+    /// Collects all pending state changes: first those of nodes, then the exits of orphans.
     fn reap(&mut self) {
         loop {
             let nodes: Vec<(NodeId, i32)> = self
                 .nodes
                 .iter()
-                .filter(|(_, running)| running.ended.is_none())
+                .filter(|(_, running)| running.reaped.is_none())
                 .map(|(node, running)| (node.clone(), running.pid))
                 .collect();
             for (node, pid) in &nodes {
                 self.reap_node(node, *pid);
             }
-            match next_dead_child() {
-                // A node that ended while we looked at another.
+            match next_zombie() {
+                // This node exited after its check above. The next iteration reaps it.
                 Some(pid) if self.is_main(pid) => {}
-                Some(pid) => take(pid, WaitIdOptions::EXITED),
+                Some(pid) => consume_status(pid, WaitIdOptions::EXITED),
                 None => return,
             }
         }
     }
 
     fn is_main(&self, pid: i32) -> bool {
-        self.nodes.values().any(|running| running.ended.is_none() && running.pid == pid)
+        self.nodes.values().any(|running| running.reaped.is_none() && running.pid == pid)
     }
 
     fn reap_node(&mut self, node: &NodeId, pid: i32) {
         let Some(id) = Pid::from_raw(pid) else { return };
-        let look =
+        let try_wait =
             |options| waitid(WaitId::Pid(id), options | WaitIdOptions::NOHANG).unwrap_or_default();
-        if look(WaitIdOptions::STOPPED).is_some() {
+        if try_wait(WaitIdOptions::STOPPED).is_some() {
             self.confirm_stop(node);
         }
-        if look(WaitIdOptions::CONTINUED).is_some() {
-            self.note_continue(node);
+        if try_wait(WaitIdOptions::CONTINUED).is_some() {
+            self.on_continued(node);
         }
-        // Looked at without reaping: while it is a zombie its pid, group and session are its own.
-        let Some(status) = look(WaitIdOptions::EXITED | WaitIdOptions::NOWAIT) else { return };
+        // WNOWAIT keeps the zombie, so its pid, pgid and sid stay reserved while the rest is
+        // killed.
+        let Some(status) = try_wait(WaitIdOptions::EXITED | WaitIdOptions::NOWAIT) else { return };
         let status = match (status.exit_status(), status.terminating_signal()) {
             (Some(code), _) => ExitStatus::Code { code },
             (None, Some(signal)) => ExitStatus::Signal { signal, core: status.dumped() },
@@ -442,16 +443,16 @@ impl Supervisor {
         };
         let _ = signal_group(pid, Signal::KILL);
         self.kill_descendants(node);
-        take(pid, WaitIdOptions::EXITED);
+        consume_status(pid, WaitIdOptions::EXITED);
         if let Some(running) = self.nodes.get_mut(node) {
-            running.ended = Some(Ended { status, at: Instant::now() });
+            running.reaped = Some(Reaped { status, at: Instant::now() });
         }
     }
 
-    /// The kernel says that a node was continued.
-    fn note_continue(&mut self, node: &NodeId) {
+    /// Handles a WCONTINUED status.
+    fn on_continued(&mut self, node: &NodeId) {
         let Some(running) = self.nodes.get_mut(node) else { return };
-        if std::mem::take(&mut running.continue_known) {
+        if std::mem::take(&mut running.continue_reported) {
             return;
         }
         let incarnation = running.incarnation;
@@ -462,30 +463,31 @@ impl Supervisor {
         }
     }
 
-    /// Reports nodes that have ended, once their descendants have gone as well.
-    fn report_ended(&mut self) {
-        let ended: Vec<NodeId> = self
+    /// Sends `Exited` for each reaped node whose descendants have exited or exceeded
+    /// [`LINGER_MAX`].
+    fn report_exits(&mut self) {
+        let reaped: Vec<NodeId> = self
             .nodes
             .iter()
-            .filter(|(_, running)| running.ended.is_some())
+            .filter(|(_, running)| running.reaped.is_some())
             .map(|(node, _)| node.clone())
             .collect();
-        for node in ended {
+        for node in reaped {
             self.kill_descendants(&node);
             let Some(running) = self.nodes.get(&node) else { continue };
-            let Some(ended) = &running.ended else { continue };
+            let Some(reaped) = &running.reaped else { continue };
             let remaining = running.victims.iter().filter(|&&victim| still_alive(victim)).count();
-            if remaining > 0 && ended.at.elapsed() < LINGER_MAX {
+            if remaining > 0 && reaped.at.elapsed() < LINGER_MAX {
                 continue;
             }
             let killed_by_us = running.killed
-                && matches!(ended.status, ExitStatus::Signal { signal, .. }
+                && matches!(reaped.status, ExitStatus::Signal { signal, .. }
                     if signal == Signal::KILL.as_raw());
             let event = Exited {
                 node: node.clone(),
                 incarnation: running.incarnation,
                 pid: running.pid,
-                status: ended.status,
+                status: reaped.status,
                 by_us: killed_by_us || running.terminated,
                 descendants_killed: count(&running.victims),
                 descendants_lingering: u32::try_from(remaining).unwrap_or(u32::MAX),
@@ -495,11 +497,11 @@ impl Supervisor {
         }
     }
 
-    /// Kills everything below this process and waits until the kernel says that nothing is left.
-    fn end_everything(&mut self) -> io::Result<()> {
+    /// Kills all descendants, and waits until this process has no children.
+    fn kill_all(&mut self) -> io::Result<()> {
         loop {
             let mut mains = BTreeSet::new();
-            for running in self.nodes.values_mut().filter(|running| running.ended.is_none()) {
+            for running in self.nodes.values_mut().filter(|running| running.reaped.is_none()) {
                 running.killed = true;
                 mains.insert(running.pid);
                 let _ = signal_group(running.pid, Signal::KILL);
@@ -518,12 +520,12 @@ impl Supervisor {
                 }
             }
             self.reap();
-            self.report_ended();
+            self.report_exits();
             if has_no_child() && self.nodes.is_empty() {
                 return Ok(());
             }
             let mut fds = [PollFd::new(self.signals.as_fd(), PollFlags::POLLIN)];
-            let limit = PollTimeout::try_from(LOOK_AGAIN).unwrap_or(PollTimeout::ZERO);
+            let limit = PollTimeout::try_from(EXIT_POLL_INTERVAL).unwrap_or(PollTimeout::ZERO);
             match poll(&mut fds, limit) {
                 Ok(_) | Err(Errno::EINTR) => {}
                 Err(errno) => return Err(errno.into()),
@@ -533,12 +535,12 @@ impl Supervisor {
     }
 }
 
-/// Pids as the harness sees them.
+/// Translation of pids to the harness's namespace.
 impl Supervisor {
     fn host_pid(&self, pid: i32) -> Option<i32> {
         let Some(host_proc) = &self.host_proc else { return Some(pid) };
         let pidfd = pidfd_open(Pid::from_raw(pid)?, PidfdFlags::empty()).ok()?;
-        // A pidfd's description shows the pid in the namespace of the `/proc` it is read through.
+        // A pidfd's fdinfo shows the pid in the namespace of the procfs through which it is read.
         let path =
             format!("/proc/self/fd/{}/self/fdinfo/{}", host_proc.as_raw_fd(), pidfd.as_raw_fd());
         let info = fs::read_to_string(path).ok()?;
@@ -553,11 +555,12 @@ impl Supervisor {
     }
 }
 
-/// Signals the process group of a child that has not been reaped, so that its pid is its own.
+/// Signals a child's process group. The child must be unreaped, so that the pgid cannot have been
+/// reused.
 fn signal_group(pid: i32, signal: Signal) -> io::Result<()> {
     let Some(pid) = Pid::from_raw(pid) else { return Ok(()) };
     match kill_process_group(pid, signal) {
-        // A group of zombies.
+        // ESRCH: only zombies are left in the group.
         Ok(()) | Err(rustix::io::Errno::SRCH) => Ok(()),
         Err(errno) => Err(errno.into()),
     }
@@ -572,13 +575,13 @@ fn still_alive((pid, start_ticks): ProcessId) -> bool {
         .is_some_and(|process| process.start_ticks == start_ticks && process.is_alive())
 }
 
-/// A child that has ended and was not reaped; it is left as it is.
-fn next_dead_child() -> Option<i32> {
+/// The pid of any zombie child, without reaping it.
+fn next_zombie() -> Option<i32> {
     let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
     match nix::sys::wait::waitid(Id::All, flags) {
         Ok(WaitStatus::StillAlive) => None,
         Ok(status) => status.pid().map(nix::unistd::Pid::as_raw),
-        // A real-time signal ended it, for which that function has no name; look for it.
+        // nix cannot represent death by a real-time signal, so search the process table.
         Err(Errno::EINVAL) => {
             let own_pid = std::process::id().cast_signed();
             process_table()
@@ -590,14 +593,14 @@ fn next_dead_child() -> Option<i32> {
     }
 }
 
-/// Whether the kernel says that this process has no child at all, living or dead.
+/// Whether this process has no children, not even zombies.
 fn has_no_child() -> bool {
     let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
     nix::sys::wait::waitid(Id::All, flags) == Err(Errno::ECHILD)
 }
 
-/// Takes a child's change of state from the kernel.
-fn take(pid: i32, change: WaitIdOptions) {
+/// Consumes a child's pending wait status.
+fn consume_status(pid: i32, change: WaitIdOptions) {
     if let Some(pid) = Pid::from_raw(pid) {
         let _ = waitid(WaitId::Pid(pid), change | WaitIdOptions::NOHANG);
     }
