@@ -182,17 +182,15 @@ impl System {
         if self.image.is_some() && self.roles.is_empty() {
             self.roles.0.push(("node".to_owned(), Role::default()));
         }
-        let notes = self.compose.iter().flat_map(|it| &it.notes);
-        let builds = String::from_iter(
-            notes.filter(|it| it.starts_with("first run")).map(|it| format!("\n{it}")),
-        );
+        let hint = self.compose.as_ref().and_then(|it| it.build_hint.as_ref());
+        let hint = hint.map_or_else(String::new, |it| format!("\n{it}"));
         for (name, role) in &mut self.roles.0 {
             role.image = role.image.take().or_else(|| self.image.clone());
             if role.image.is_some() {
                 role.user = role.user.take().or_else(|| self.user.clone());
                 role.command =
                     role.command.take().or(Some(self.command.clone()).filter(|it| !it.is_empty()));
-                role.open_image(places).map_err(|why| format!("{name}: {why}{builds}"))?;
+                role.open_image(places).map_err(|why| format!("{name}: {why}{hint}"))?;
                 if role.command.iter().flatten().chain(&role.args).next().is_none() {
                     return Err(format!(
                         "{name}: its image has no entrypoint, so it needs a `command`"

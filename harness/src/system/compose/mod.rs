@@ -32,10 +32,12 @@ const SIDE_FILE: &str = "whitewater.toml";
 /// The system file that is equivalent to a Compose file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Translation {
-    /// TOML, with the notes as comments.
+    /// TOML, with `notes` and `build_hint` as comments.
     pub text: String,
     /// Ignored keys and other differences from Compose, grouped by reason.
     pub notes: Vec<String>,
+    /// How to build the images of services with `build`. Shown if an image cannot be opened.
+    pub build_hint: Option<String>,
     /// The other files that were read.
     pub files: Vec<PathBuf>,
 }
@@ -73,11 +75,20 @@ pub fn translate(
     });
     let body = body.map_err(|error| located(format!(" {error}")))?;
     project.notes.insert("unset variables, taken as empty".into(), project.interpolator.unset);
-    let notes = project.notes.into_iter().filter(|(_, subjects)| !subjects.is_empty());
-    let notes = notes.map(|(message, of)| message + ": " + &Vec::from_iter(of).join(", "));
-    let notes = Vec::from_iter(notes.map(|note| printable(&note)));
-    let text = notes.iter().flat_map(|note| ["# ", note, "\n"]).chain([&*body]).collect();
-    Ok(Translation { text, notes, files: Vec::from_iter(project.files) })
+    let file = project.file.replace('\'', r"'\''");
+    let build = format!("first run `docker compose -f '{file}' build` for");
+    let build_hint = format_note(&build, &project.services_to_build);
+    let notes = project.notes.iter().filter_map(|(message, of)| format_note(message, of));
+    let notes = Vec::from_iter(notes);
+    let comments = BTreeSet::from_iter(notes.iter().chain(&build_hint));
+    let text = comments.into_iter().flat_map(|note| ["# ", note, "\n"]).chain([&*body]).collect();
+    Ok(Translation { text, notes, build_hint, files: Vec::from_iter(project.files) })
+}
+
+/// `message: a, b`, or `None` without subjects.
+fn format_note(message: &str, subjects: &BTreeSet<String>) -> Option<String> {
+    let list = Vec::from_iter(subjects.iter().map(String::as_str)).join(", ");
+    (!subjects.is_empty()).then(|| printable(&format!("{message}: {list}")))
 }
 
 fn printable(text: &str) -> String {
@@ -160,8 +171,7 @@ impl Project {
             let image = image.or(built).ok_or(within("it needs `image` or `build`".into()))?;
             unused.remove(&image);
             if spec.get("build").is_some() && images.get(&image).is_none() {
-                let file = self.file.replace('\'', r"'\''");
-                self.note(&format!("first run `docker compose -f '{file}' build` for"), name);
+                self.services_to_build.insert(name.clone());
             }
             role["image"] = match images.get(&image).map_or(Ok(image), text)? {
                 path if path.starts_with(['.', '/']) => self.host_path(&path.into())?,

@@ -26,6 +26,8 @@ pub struct Project {
     pub files: BTreeSet<PathBuf>,
     /// Services whose profiles are not active.
     pub inactive: BTreeSet<String>,
+    /// Services with `build` whose image has no entry in `images`.
+    pub services_to_build: BTreeSet<String>,
     /// The subjects of each note, by its message.
     pub notes: BTreeMap<String, BTreeSet<String>>,
     pub interpolator: Interpolator,

@@ -137,7 +137,9 @@ fn other_files_are_merged() {
     assert_eq!(json!([built["image"], built["spared"]]), json!(["p-built", true]));
     assert_eq!(system["commands"]["container"]["image"], "{system_dir}/i.tar");
     assert!(system["commands"]["directory"].is_null());
-    assert!(translation.text.contains("docker compose -f 'c.yml' build"));
+    let hint = translation.build_hint.unwrap();
+    assert_eq!(hint, "first run `docker compose -f 'c.yml' build` for: built");
+    assert!(translation.text.contains(&hint) && !translation.notes.contains(&hint));
     assert_eq!(translation.files.len(), 4);
 }
 
