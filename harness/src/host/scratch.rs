@@ -17,7 +17,7 @@ const LOCK: &str = "in-use";
 /// A tmpfs.
 const SHM: &str = "/dev/shm";
 
-/// A temporary directory; removed when dropped, or by the next [`Scratch::new`] of the same purpose.
+/// A temporary directory. It is removed on drop, or by a later [`Scratch::new`] if its owner died.
 #[derive(Debug)]
 pub struct Scratch {
     dir: TempDir,

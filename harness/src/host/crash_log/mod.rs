@@ -1,7 +1,7 @@
 //! Finds the panic message, failed assertion or uncaught exception in a crashed process's log.
 //!
-//! Findings quote the result and take their signatures from it. A verdict depends on it only after a
-//! storage fault, where [`is_memory_fault`] separates crashes from deliberate exits.
+//! Findings quote the result and take their signatures from it. A verdict depends on it only after
+//! a storage fault, where [`is_memory_fault`] separates crashes from deliberate exits.
 
 mod identity;
 mod memory_fault;

@@ -151,9 +151,7 @@ pub enum GuardianEvent {
     },
     /// The kernel denied the requested mode, and the guardian exits. [`super::Guardian::spawn`]
     /// consumes this event, and falls back or fails.
-    Refused {
-        why: String,
-    },
+    Refused { why: String },
     /// A node has executed its program.
     Started {
         node: NodeId,
@@ -163,11 +161,8 @@ pub enum GuardianEvent {
         /// The pid in the harness's namespace, if known.
         host_pid: Option<i32>,
     },
-    StartFailed {
-        node: NodeId,
-        incarnation: u32,
-        why: String,
-    },
+    /// A node could not be spawned.
+    StartFailed { node: NodeId, incarnation: u32, why: String },
     /// All threads of a node's process are stopped.
     Stopped {
         node: NodeId,
@@ -189,26 +184,15 @@ pub enum GuardianEvent {
         by_us: bool,
     },
     /// The setting applies to all running processes of the node.
-    ClockSet {
-        node: NodeId,
-        clock: ClockSetting,
-    },
+    ClockSet { node: NodeId, clock: ClockSetting },
     /// Some process of the node reads clocks that the guardian does not control.
-    ClockFailed {
-        node: NodeId,
-    },
+    ClockFailed { node: NodeId },
+    /// A node has exited, and has been reaped.
     Exited(Exited),
     /// A signal could not be sent, or had no effect.
-    SignalFailed {
-        node: NodeId,
-        incarnation: u32,
-        signal: NodeSignal,
-        why: String,
-    },
+    SignalFailed { node: NodeId, incarnation: u32, signal: NodeSignal, why: String },
     /// The guardian could not parse a command.
-    BadCommand {
-        why: String,
-    },
+    BadCommand { why: String },
     /// The answer to `Shutdown`, once the guardian has no children. The last event.
     Finished {
         /// The number of killed processes that belonged to no running node.

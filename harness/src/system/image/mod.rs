@@ -59,8 +59,8 @@ impl Image {
 }
 
 /// Opens an image, and unpacks it into `cache` on first use. A reference that begins with `/` or
-/// `.` is the `PATH[:TAG]` of an OCI layout, an archive or a root directory. `sha256:ID` is a cached
-/// image. Anything else is a name that docker, podman or skopeo has locally.
+/// `.` is the `PATH[:TAG]` of an OCI layout, an archive or a root directory. `sha256:ID` is a
+/// cached image. Anything else is a name in the local storage of docker, podman or skopeo.
 ///
 /// # Errors
 /// The image is missing, damaged, too large or for another platform, or the cache is unwritable.
