@@ -32,10 +32,12 @@ const SIDE_FILE: &str = "whitewater.toml";
 /// The system file that is equivalent to a Compose file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Translation {
-    /// TOML, with the notes as comments.
+    /// TOML, with `notes` and `build_hint` as comments.
     pub text: String,
     /// Ignored keys and other differences from Compose, grouped by reason.
     pub notes: Vec<String>,
+    /// How to build the images of services with `build`. Shown if an image cannot be opened.
+    pub build_hint: Option<String>,
     /// The other files that were read.
     pub files: Vec<PathBuf>,
 }
@@ -47,7 +49,8 @@ struct Service {
     role: Json,
 }
 
-/// `variable` is the process environment, and `has_tests` says whether an image has test commands.
+/// Translates a Compose file. `variable` reads the process environment, and `has_tests` checks
+/// whether an image has test commands.
 ///
 /// # Errors
 /// A mistake in a file, or a key that cannot be honoured.
@@ -72,11 +75,20 @@ pub fn translate(
     });
     let body = body.map_err(|error| located(format!(" {error}")))?;
     project.notes.insert("unset variables, taken as empty".into(), project.interpolator.unset);
-    let notes = project.notes.into_iter().filter(|(_, subjects)| !subjects.is_empty());
-    let notes = notes.map(|(message, of)| message + ": " + &Vec::from_iter(of).join(", "));
-    let notes = Vec::from_iter(notes.map(|note| printable(&note)));
-    let text = notes.iter().flat_map(|note| ["# ", note, "\n"]).chain([&*body]).collect();
-    Ok(Translation { text, notes, files: Vec::from_iter(project.files) })
+    let file = project.file.replace('\'', r"'\''");
+    let build = format!("first run `docker compose -f '{file}' build` for");
+    let build_hint = format_note(&build, &project.services_to_build);
+    let notes = project.notes.iter().filter_map(|(message, of)| format_note(message, of));
+    let notes = Vec::from_iter(notes);
+    let comments = BTreeSet::from_iter(notes.iter().chain(&build_hint));
+    let text = comments.into_iter().flat_map(|note| ["# ", note, "\n"]).chain([&*body]).collect();
+    Ok(Translation { text, notes, build_hint, files: Vec::from_iter(project.files) })
+}
+
+/// `message: a, b`, or `None` without subjects.
+fn format_note(message: &str, subjects: &BTreeSet<String>) -> Option<String> {
+    let list = Vec::from_iter(subjects.iter().map(String::as_str)).join(", ");
+    (!subjects.is_empty()).then(|| printable(&format!("{message}: {list}")))
 }
 
 fn printable(text: &str) -> String {
@@ -84,7 +96,8 @@ fn printable(text: &str) -> String {
 }
 
 impl Project {
-    /// Finds the directory and the name. Returns the variables that precede the environment.
+    /// Determines the project's directory and name. Returns the variables that take precedence over
+    /// the process environment.
     fn open(&mut self, path: &Path, top: &mut Json, variable: Lookup) -> Result<Env> {
         self.keys = toml::from_str(include_str!("keys.toml")).expect("keys.toml is valid");
         ensure!(top.get("services").is_some_and(Json::is_object), "expected a mapping `services`");
@@ -110,7 +123,7 @@ impl Project {
         Ok(env)
     }
 
-    /// The side file, merged over `x-whitewater`.
+    /// whitewater's own settings: [`SIDE_FILE`], merged over `x-whitewater`.
     fn settings(&mut self, top: &Json) -> Result<Json> {
         let mut extra = json!({ "commands": { "container": {} }, "roles": {}, "images": {} });
         merge(&mut extra, top["x-whitewater"].clone(), false);
@@ -130,7 +143,7 @@ impl Project {
         Ok(extra)
     }
 
-    /// The enabled services. Consumes the keys of `extra` that are no system-file keys.
+    /// The enabled services. Removes the keys from `extra` that are not system-file keys.
     fn services(&mut self, top: &Json, extra: &mut Json, get: Lookup) -> Result<Vec<Service>> {
         let [spare, jobs, omit] = ["spare", "jobs", "omit"].map(|key| extra[key].take());
         let images = extra["images"].take();
@@ -158,8 +171,7 @@ impl Project {
             let image = image.or(built).ok_or(within("it needs `image` or `build`".into()))?;
             unused.remove(&image);
             if spec.get("build").is_some() && images.get(&image).is_none() {
-                let file = self.file.replace('\'', r"'\''");
-                self.note(&format!("first run `docker compose -f '{file}' build` for"), name);
+                self.services_to_build.insert(name.clone());
             }
             role["image"] = match images.get(&image).map_or(Ok(image), text)? {
                 path if path.starts_with(['.', '/']) => self.host_path(&path.into())?,
@@ -173,7 +185,8 @@ impl Project {
         Ok(all)
     }
 
-    /// Sets `depends_on` and `job`. A service inherits the waits of those that must only start first.
+    /// Sets `depends_on` and `job`. A `service_started` dependency is not awaited, but its own
+    /// dependencies are inherited.
     fn dependencies(&mut self, top: &Json, all: &mut [Service], test: &str) -> Result<()> {
         let mut pending = BTreeSet::from_iter(0..all.len());
         while !pending.is_empty() {
@@ -208,7 +221,8 @@ impl Project {
         Ok(())
     }
 
-    /// Names the bind sources that are mounted several times, unless all mounts are read-only.
+    /// Turns each bind source with several mounts into a named, shared volume, unless all its
+    /// mounts are read-only.
     fn share_binds(&mut self, all: &mut [Service]) {
         let mut sources = BTreeMap::<String, (usize, bool)>::new();
         for Service { role, .. } in &*all {
@@ -234,7 +248,7 @@ impl Project {
         }
     }
 
-    /// Applies the user's `roles`, and then all that depends on the order and number of nodes.
+    /// Applies the user's `roles`, then the settings that depend on the order and number of nodes.
     fn arrange(&mut self, top: &Json, all: &mut [Service], test: &str, roles: &Json) -> Result<()> {
         for (name, over) in entries(roles)? {
             let service = all.iter_mut().find(|it| it.name == *name && name != test);
@@ -286,7 +300,7 @@ fn is_empty(value: &Json) -> bool {
     *value == json!([]) || value.as_object().is_some_and(|map| map.values().all(Json::is_null))
 }
 
-/// The name of the test service, or an empty one.
+/// The name of the test service, or an empty string.
 fn test_service(all: &[Service], chosen: &Json, in_image: &dyn Fn(&str) -> bool) -> Result<String> {
     let overlaps = |target| Path::new(target).iter().zip(Path::new(TEST_DIR)).all(|(a, b)| a == b);
     let candidates = all.iter().filter(|Service { name, role, .. }| {

@@ -1,8 +1,8 @@
 //! The image store: flattens container images into a cache, without root.
 //!
-//! The cache has a directory for each digest, with `config.json` and `root`, which appears by one
-//! rename and never changes. Symlinks in `index` map fingerprints of sources to digests. Readers
-//! take no lock. A writer holds `lock`, and works in `unpacking`.
+//! The cache has a directory for each digest, with `config.json` and `root`. It is published by an
+//! atomic rename, and never changes. Symlinks in `index` map the fingerprints of sources to
+//! digests. Readers take no lock. A writer holds `lock`, and works in `unpacking`.
 
 mod account;
 mod directory;
@@ -59,8 +59,8 @@ impl Image {
 }
 
 /// Opens an image, and unpacks it into `cache` on first use. A reference that begins with `/` or
-/// `.` is the `PATH[:TAG]` of an OCI layout, an archive or a root directory. `sha256:ID` is a cached
-/// image. Anything else is a name that docker, podman or skopeo has locally.
+/// `.` is the `PATH[:TAG]` of an OCI layout, an archive or a root directory. `sha256:ID` is a
+/// cached image. Anything else is a name in the local storage of docker, podman or skopeo.
 ///
 /// # Errors
 /// The image is missing, damaged, too large or for another platform, or the cache is unwritable.
@@ -139,7 +139,8 @@ impl Store {
         if let Some(image) = self.cached(key) {
             return Ok(image);
         }
-        // Removes the files of a killed writer. Its export may still run, hence the unique name.
+        // Remove the leftovers of a killed writer. Its export process may still be running, so the
+        // new directory gets a unique name.
         _ = fs::remove_dir_all(&unpacking);
         let work = fs::create_dir_all(&unpacking).and_then(|()| tempfile::tempdir_in(&unpacking));
         let work = work.with_context(unwritable)?;
