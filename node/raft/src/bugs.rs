@@ -1,20 +1,19 @@
-//! The registry of seeded bugs: deliberate, switchable mistakes that real implementations made.
+//! The registry of seeded bugs: defects of real implementations that can be switched on.
 //!
-//! Each bug is one visible switch, asked through [`Bugs::has`] at the one place where the mistake
-//! would be made. Without bugs the code takes the other branch everywhere, and nothing in this
-//! module is more than a set of names. The registry also tells `describe` what there is.
+//! Each bug is a [`Bugs::has`] test at the place where the mistake would be made. With no bug
+//! enabled, the code takes the correct branch everywhere. `describe` prints this registry.
 //!
-//! The faults of a bug are the groups that provoke it. `lose-unsynced` means that a kill loses
-//! what was not yet synced; SIGKILL alone keeps the page cache and does not show these bugs.
-//! `corrupt` means that bits on the disk are flipped.
+//! Each bug lists the fault groups that provoke it. With `lose-unsynced`, a kill discards unsynced
+//! writes; SIGKILL alone keeps the page cache and does not expose those bugs. `corrupt` flips bits
+//! on disk.
 
 use protocol::describe;
 
-/// Writes the enum, the list and the table that they share.
+/// Generates [`Bug`], [`Bug::ALL`] and each bug's [`Row`] from one table.
 macro_rules! bugs {
     ($($bug:ident = $name:literal, $property:literal, [$($fault:literal),*], $seen:literal:
         $summary:literal;)*) => {
-        /// A deliberate mistake.
+        /// A seeded bug.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
         pub enum Bug {
             $(#[doc = $summary] $bug,)*
@@ -208,17 +207,17 @@ impl Bug {
         self.row().name
     }
 
-    /// The issues, papers or tutorials that had it.
+    /// The issues, papers or tutorials that report this bug.
     pub fn seen(self) -> &'static str {
         self.row().seen
     }
 
-    /// The check that it breaks.
+    /// The check that this bug violates.
     pub fn property(self) -> &'static str {
         self.row().property
     }
 
-    /// What `describe` says of it: summary, the check that it breaks, fault groups that provoke it.
+    /// This bug's entry in the output of `describe`.
     pub fn describe(self) -> describe::Bug {
         let Row { name, summary, seen, property, faults } = self.row();
         describe::Bug {
@@ -237,11 +236,10 @@ impl Bug {
     Bug::ALL.iter().map(|bug| bug.name()).collect::<Vec<_>>().join(", ")
 )]
 pub struct UnknownBug {
-    /// The name given.
     pub name: String,
 }
 
-/// The set of bugs that are switched on; empty by default.
+/// The set of enabled bugs; empty by default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Bugs(u64);
 
@@ -266,7 +264,6 @@ impl Bugs {
         })
     }
 
-    /// Whether this bug is switched on.
     pub fn has(self, bug: Bug) -> bool {
         self.0 & Bugs::only(bug).0 != 0
     }
@@ -277,7 +274,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_select_bugs_and_unknown_names_list_the_known() {
+    fn names_enable_bugs_and_an_unknown_name_lists_the_valid_ones() {
         let set = Bugs::from_names(&["quorum-one-short".into(), "apply-on-append".into()]).unwrap();
         let on: Vec<Bug> = Bug::ALL.iter().copied().filter(|&bug| set.has(bug)).collect();
         assert_eq!(on, [Bug::QuorumOneShort, Bug::ApplyOnAppend]);
@@ -286,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn every_bug_has_a_bit_and_a_name_of_its_own() {
+    fn bugs_fit_the_bitset_and_have_unique_names() {
         assert!(Bug::ALL.len() <= 64);
         let names: std::collections::BTreeSet<_> = Bug::ALL.iter().map(|bug| bug.name()).collect();
         assert_eq!(names.len(), Bug::ALL.len());

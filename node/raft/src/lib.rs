@@ -1,9 +1,8 @@
-//! The reference Raft: a core without I/O, a storage, and a thin shell around them.
+//! The reference Raft: a sans-IO core, its storage, and a thin shell around them.
 //!
-//! [`core`] is the algorithm, [`storage`] its write-ahead log, [`shell`] runs both
-//! as a process: over TCP, over stdio, or in lockstep.
-//! [`program`] is the command line of that process.
-//! [`bugs`] are deliberate mistakes that can be switched on to see whether a harness finds them.
+//! [`core`] is the algorithm and [`storage`] its write-ahead log. [`shell`] runs both as a process,
+//! over TCP, over stdio or in lockstep, and [`program`] is its command line. [`bugs`] lists the
+//! seeded bugs that a harness should find.
 
 #![forbid(unsafe_code)]
 #![expect(missing_docs, reason = "nothing but the program and its tests uses this library")]

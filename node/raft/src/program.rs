@@ -1,7 +1,7 @@
-//! The command line of a node: one process of the reference Raft.
+//! The command line of a reference Raft node.
 //!
-//! Two programs offer it: `whitewater-raft`, and `whitewater reference-node`, which spares users of
-//! the harness a second program to build and install.
+//! It is shared by `whitewater-raft` and `whitewater reference-node`, so that users of the harness
+//! need only one binary.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -15,9 +15,9 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::shell::{self, NodeError, NodeLaunch};
 
-/// Exit code when a node cannot go on: a damaged log, a failed write, an address in use.
+/// Exit code for a fatal error, such as a corrupt log, a failed write or an address in use.
 const EXIT_FAILED: u8 = 1;
-/// Exit code for mistakes in the command line or in node.json.
+/// Exit code for an invalid command line or node.json.
 const EXIT_USAGE: u8 = 2;
 
 /// One node of the reference Raft.
@@ -27,11 +27,11 @@ struct Cli {
     /// How clients, peers and the harness reach the node.
     #[arg(long, value_enum, default_value_t = Mode::Tcp)]
     mode: Mode,
-    /// The launch file, node.json; on stdio and in lockstep it comes inside `init`, and a file
-    /// named here is not read.
+    /// The launch file, node.json. Ignored on stdio and in lockstep, where `init` carries its
+    /// content.
     #[arg(long, value_name = "PATH", required_if_eq("mode", "tcp"))]
     config: Option<PathBuf>,
-    /// On stdio, if `init` carries no launch (as Maelstrom's does): where the log is kept.
+    /// The log directory on stdio, if `init` carries no launch (Maelstrom's does not).
     #[arg(long, value_name = "PATH")]
     data_dir: Option<PathBuf>,
     #[command(subcommand)]
@@ -40,21 +40,21 @@ struct Cli {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Mode {
-    /// Connections, in real time.
+    /// TCP connections, in real time.
     Tcp,
-    /// Messages on standard input and output, in real time, as Maelstrom has it.
+    /// Maelstrom-style messages on standard input and output, in real time.
     Stdio,
-    /// Steps on standard input, effects on standard output, in the harness's time.
+    /// Steps on standard input and effects on standard output, in virtual time.
     Lockstep,
 }
 
 #[derive(Debug, Subcommand)]
 enum CliCommand {
-    /// Print what this node offers, as one JSON object.
+    /// Print the node's capabilities as one JSON object.
     Describe,
 }
 
-/// Runs a node, or prints what it offers. The first of `args` is the program's name.
+/// Runs a node, or prints its capabilities. `args` begins with the program name.
 pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let cli = Cli::parse_from(args);
     if let Some(CliCommand::Describe) = cli.command {
@@ -62,13 +62,13 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         println!("{}", json.expect("a description has string keys"));
         return ExitCode::SUCCESS;
     }
-    start_log();
+    init_logging();
     let result = match cli.mode {
         Mode::Tcp => {
             let path = cli.config.expect("clap demands --config for TCP");
             match NodeLaunch::read(&path) {
                 Ok(launch) => in_runtime(shell::run_tcp(launch)),
-                Err(error) => return complain(&format!("{}: {error}", path.display()), EXIT_USAGE),
+                Err(error) => return fail(&format!("{}: {error}", path.display()), EXIT_USAGE),
             }
         }
         Mode::Stdio => in_runtime(shell::run_stdio(cli.data_dir.as_deref())),
@@ -76,14 +76,14 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error @ NodeError::Launch(_)) => complain(&error.to_string(), EXIT_USAGE),
-        Err(error) => complain(&error.to_string(), EXIT_FAILED),
+        Err(error @ NodeError::Launch(_)) => fail(&error.to_string(), EXIT_USAGE),
+        Err(error) => fail(&error.to_string(), EXIT_FAILED),
     }
 }
 
-/// Logs to standard error what `RUST_LOG` names: a level, or `TARGET=LEVEL`, or several with commas
-/// between them; `info` by default.
-fn start_log() {
+/// Logs to stderr. `RUST_LOG` is a comma-separated list of `LEVEL` or `TARGET=LEVEL`, and defaults
+/// to `info`.
+fn init_logging() {
     let filter = std::env::var("RUST_LOG").ok().and_then(|filter| filter.parse().ok());
     let filter: Targets = filter.unwrap_or_else(|| Targets::new().with_default(Level::INFO));
     let lines = tracing_subscriber::fmt::layer()
@@ -99,7 +99,7 @@ fn in_runtime(node: impl Future<Output = Result<(), NodeError>>) -> Result<(), N
     runtime.map_err(|source| NodeError::System { what, source })?.block_on(node)
 }
 
-fn complain(error: &str, code: u8) -> ExitCode {
+fn fail(error: &str, code: u8) -> ExitCode {
     eprintln!("error: {error}");
     ExitCode::from(code)
 }

@@ -1,4 +1,4 @@
-//! What a log entry carries: a client's command, or nothing.
+//! Log entries and their payloads: client commands, configurations and no-ops.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,52 +12,56 @@ use serde_json::{Value as Json, json};
 use super::configuration::Configuration;
 use super::types::Term;
 
-/// A change of the state machine that a client asked for.
+/// A client's request to change the state machine.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Command {
-    /// Who asked: the `src` of the request.
+    /// The request's `src`.
     pub client: NodeId,
     /// The request's `msg_id`.
     pub msg_id: u64,
-    /// What is to be done.
     pub change: Change,
-    /// The command as JSON text, made once: the log's bytes and what the chain hash covers.
+    /// The cached JSON encoding, which the log stores and the chain hash covers.
     text: String,
 }
 
-/// The changes that the state machine knows.
+/// A state machine operation.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Change {
-    /// Set a key.
-    Write { key: Json, value: Json },
-    /// Set a key if it has a certain value.
+    Write {
+        key: Json,
+        value: Json,
+    },
+    /// Compare-and-set.
     Cas {
         key: Json,
-        /// The value that must be there.
+        /// The expected value.
         from: Json,
-        /// The value to put in its place.
+        /// The new value.
         to: Json,
     },
-    /// Whatever else clients can do.
+    /// A transaction, or an operation on a set, counter, log, queue or lock.
     Object(ObjectChange),
 }
 
-/// The answer of a state machine to a command, decided when it is applied.
+/// The result of applying a command.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// The value was written.
     Written,
-    /// The comparison held and the value was written.
+    /// A compare-and-set succeeded.
     Swapped,
     /// A compare-and-set found no such key.
     Absent,
     /// A compare-and-set found another value.
-    Mismatch { found: Json },
-    /// It was done, and this is the answer's body.
-    Done { reply: Json },
+    Mismatch {
+        found: Json,
+    },
+    /// An object operation completed, with this reply body.
+    Done {
+        reply: Json,
+    },
 }
 
-/// Bytes or JSON that are not a command.
+/// The error of [`Command::parse`].
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "not a command: {text:.200}; expected [\"write\",client,msg_id,key,value], \
@@ -78,33 +82,34 @@ impl Command {
         Command { client, msg_id, change, text }
     }
 
-    /// The command as a JSON array in one line of text.
+    /// The command as a single-line JSON array.
     pub fn as_text(&self) -> &str {
         &self.text
     }
 
-    /// Reads what [`Command::as_text`] gave. The text is kept as it is: it is what was hashed.
+    /// The inverse of [`Command::as_text`]. Keeps `text` verbatim, because the chain hash covers
+    /// it.
     ///
     /// # Errors
-    /// The text is no command.
+    /// The text is not a command.
     pub fn parse(text: &str) -> Result<Command, NotACommand> {
-        let refuse = || NotACommand { text: text.to_owned() };
+        let invalid = || NotACommand { text: text.to_owned() };
         let Parts { kind, client, msg_id, first, rest } =
-            serde_json::from_str(text).map_err(|_| refuse())?;
+            serde_json::from_str(text).map_err(|_| invalid())?;
         let change = match (kind.as_str(), rest) {
             ("write", (Some(value), None)) => Change::Write { key: first, value },
             ("cas", (Some(from), Some(to))) => Change::Cas { key: first, from, to },
             ("object", (None, None)) => {
-                Change::Object(serde_json::from_value(first).map_err(|_| refuse())?)
+                Change::Object(serde_json::from_value(first).map_err(|_| invalid())?)
             }
-            _ => return Err(refuse()),
+            _ => return Err(invalid()),
         };
         Ok(Command { client, msg_id, change, text: text.to_owned() })
     }
 }
 
-/// The array of a command, read without a tree in between: there is one for each entry that
-/// comes from a leader.
+/// A command's JSON array. Followers parse one per replicated entry, so it is deserialised without
+/// an intermediate `Value`.
 struct Parts {
     kind: String,
     client: NodeId,
@@ -140,22 +145,20 @@ impl<'de> Deserialize<'de> for Parts {
     }
 }
 
-/// What an entry is for.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Payload {
-    /// Nothing: a new leader's first entry, with which it commits what came before (section 8).
+    /// A new leader's first entry, which commits the entries of earlier terms (section 8).
     Noop,
-    /// A client's command.
     Command(Arc<Command>),
-    /// A configuration, in force from here on (section 6).
+    /// A configuration, which takes effect when it is appended (section 6).
     Members(Arc<Members>),
 }
 
-/// A configuration as an entry carries it.
+/// The payload of a configuration entry.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Members {
     pub configuration: Arc<Configuration>,
-    /// It as a JSON object, made once: the log's bytes and what the chain hash covers.
+    /// The cached JSON encoding, which the log stores and the chain hash covers.
     text: String,
 }
 
@@ -165,23 +168,23 @@ impl Members {
         Members { configuration: Arc::new(configuration), text }
     }
 
-    /// The configuration as a JSON object in one line of text.
+    /// The configuration as a single-line JSON object.
     pub fn as_text(&self) -> &str {
         &self.text
     }
 
-    /// Reads what [`Members::as_text`] gave.
+    /// The inverse of [`Members::as_text`].
     ///
     /// # Errors
-    /// The text is no configuration.
+    /// The text is not a configuration.
     pub fn parse(text: &str) -> Result<Members, NotAConfiguration> {
-        let refuse = |_| NotAConfiguration { text: text.to_owned() };
-        let configuration = Arc::new(serde_json::from_str(text).map_err(refuse)?);
+        let invalid = |_| NotAConfiguration { text: text.to_owned() };
+        let configuration = Arc::new(serde_json::from_str(text).map_err(invalid)?);
         Ok(Members { configuration, text: text.to_owned() })
     }
 }
 
-/// Text that is not a configuration.
+/// The error of [`Members::parse`].
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "not a configuration: {text:.200}; expected an object with voters, voters_old and learners"
@@ -191,7 +194,7 @@ pub struct NotAConfiguration {
 }
 
 impl Payload {
-    /// The word that traces use.
+    /// The entry kind in traces.
     pub fn kind(&self) -> &'static str {
         match self {
             Payload::Noop => "noop",
@@ -219,10 +222,10 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// The chain hash of this entry when the entry before it has the hash `before`.
+    /// This entry's chain hash, given its predecessor's.
     ///
-    /// FNV-1a over the fields, lengths included, finished with the mixer of splitmix64 (Steele,
-    /// Lea & Flood 2014) so that all bits depend on all fields. Not meant to resist forgery.
+    /// FNV-1a over the fields and the payload length, finished with the splitmix64 mixer (Steele,
+    /// Lea & Flood 2014) for avalanche. Not cryptographic.
     pub fn chain_hash(&self, before: ChainHash) -> ChainHash {
         let text = self.payload.text();
         let mut hash = fold(FNV_OFFSET, &before.0.to_le_bytes());
@@ -246,36 +249,50 @@ fn finish(hash: u64) -> u64 {
     hash ^ (hash >> 31)
 }
 
-/// The hash of a snapshot's text, by the same functions as an entry's.
+/// Hashes a snapshot's serialised state, with the hash function of entries.
 pub fn text_hash(text: &str) -> u64 {
     finish(fold(FNV_OFFSET, text.as_bytes()))
 }
 
-/// A request that changes objects, as clients send it and as the log holds it.
+/// An object operation. Client requests and log entries share this encoding.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum ObjectChange {
-    /// Steps that happen at one instant. The answer has them with what the reads found.
-    Txn { txn: Vec<Step> },
+    /// An atomic transaction. The reply repeats the steps, with the read values filled in.
+    Txn {
+        txn: Vec<Step>,
+    },
     /// Puts an element into a set, or adds a number to a counter.
     Add {
         key: Json,
         #[serde(flatten)]
         what: Addend,
     },
-    /// Adds to the end of a log. The answer has the index, from 0.
-    Append { key: Json, value: Json },
-    /// Adds to the end of a queue.
-    Enqueue { key: Json, value: Json },
-    /// Takes the first element out of a queue; null if there is none.
-    Dequeue { key: Json },
-    /// Takes a lock that is free. The answer has a token, greater than all before it.
-    Acquire { key: Json },
-    /// Gives a lock back that is held under this token.
-    Release { key: Json, token: u64 },
+    /// Appends to a log object. The reply has the element's 0-based index.
+    Append {
+        key: Json,
+        value: Json,
+    },
+    Enqueue {
+        key: Json,
+        value: Json,
+    },
+    /// Removes the head of a queue; returns null if the queue is empty.
+    Dequeue {
+        key: Json,
+    },
+    /// Acquires a lock if it is free. The reply has a strictly increasing fencing token.
+    Acquire {
+        key: Json,
+    },
+    /// Releases a lock if it is held with this token.
+    Release {
+        key: Json,
+        token: u64,
+    },
 }
 
-/// What is added.
+/// The operand of [`ObjectChange::Add`]: a set element or a counter delta.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Addend {
@@ -283,11 +300,11 @@ pub enum Addend {
     Delta { delta: i64 },
 }
 
-/// A step of a transaction: what, which key, and the value (null where it is read).
+/// A micro-operation of a transaction: kind, key and value (null for a read).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Step(pub StepKind, pub Json, pub Json);
 
-/// The steps that Maelstrom's transactions have, and one that adds to a number.
+/// Maelstrom's micro-operations, plus numeric addition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum StepKind {
@@ -322,8 +339,8 @@ mod tests {
     }
 
     proptest! {
-        /// Followers and restarted nodes compute the hash from text that was parsed again, so
-        /// parsing and printing must be each other's inverse, for every float too.
+        /// Followers and restarted nodes hash re-parsed text, so printing and parsing must
+        /// round-trip, including every float.
         #[test]
         fn text_and_hash_survive_parsing(key in json(), from in json(), to in json()) {
             let command = Command::new("c1".into(), 7, Change::Cas { key, from, to });
@@ -338,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn the_chain_hash_depends_on_everything() {
+    fn the_chain_hash_covers_predecessor_term_and_payload() {
         let write = |value: u64| {
             let change = Change::Write { key: "k".into(), value: value.into() };
             Payload::Command(Arc::new(Command::new("c1".into(), 1, change)))
@@ -352,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_command_is_refused() {
+    fn malformed_commands_are_rejected() {
         for text in ["", "{}", "[]", r#"["write","c",1,"k"]"#, r#"["cas","c",-1,"k",1,2]"#] {
             assert!(Command::parse(text).is_err(), "{text}");
         }

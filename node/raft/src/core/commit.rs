@@ -1,4 +1,4 @@
-//! The commit index (sections 5.3 and 5.4.2) and applying what is committed.
+//! Advancing the commit index (sections 5.3 and 5.4.2) and applying committed entries.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,14 +16,14 @@ use super::state_machine::Applied;
 use super::types::Index;
 use super::{Raft, Role};
 
-/// Most commands that a leader has in its log without having committed them.
+/// The limit on a leader's uncommitted entries.
 const UNCOMMITTED_MAX: u64 = 4096;
 
 impl Raft {
-    /// A client's command: into the log if we lead, otherwise refused without having proposed it.
+    /// Appends a client's command if this node leads, and otherwise rejects it.
     pub(super) fn on_propose(&mut self, token: RequestToken, command: Command) {
         if !matches!(self.role, Role::Leader(_)) {
-            return self.refuse(token);
+            return self.reject_not_leader(token);
         }
         if let Role::Leader(leadership) = &self.role
             && let Some(transfer) = &leadership.transfer
@@ -34,43 +34,42 @@ impl Raft {
         if self.log.last_index().0.saturating_sub(self.commit.0) >= UNCOMMITTED_MAX {
             return self.effects.push(Effect::Reply { token, answer: Answer::Overloaded });
         }
-        // The proposal is noted first: a cluster of one may commit within the append.
+        // Register the proposal first: a single-node cluster may commit during the append.
         let index = self.log.last_index().next();
         self.proposals.insert(index, token);
         self.append_as_leader(Payload::Command(Arc::new(command)));
     }
 
-    /// Not the leader: says so, and who is.
-    pub(super) fn refuse(&mut self, token: RequestToken) {
+    /// Replies `NotLeader`, with a leader hint.
+    pub(super) fn reject_not_leader(&mut self, token: RequestToken) {
         let answer = Answer::NotLeader { leader: self.leader.clone() };
         self.effects.push(Effect::Reply { token, answer });
     }
 
     /// Figure 2, leaders: "if there exists an N such that N > commitIndex, a majority of
-    /// matchIndex[i] >= N, and log[N].term == currentTerm: set commitIndex = N". The last clause
-    /// is section 5.4.2: an older term's entry is committed only along with one of our own
-    /// (figure 8 shows why).
+    /// `matchIndex[i]` >= N, and `log[N].term` == currentTerm: set commitIndex = N". The last
+    /// condition is section 5.4.2: entries of earlier terms commit only indirectly (see figure 8).
     pub(super) fn advance_commit_as_leader(&mut self) {
         let Role::Leader(leadership) = &self.role else { return };
-        let vouched = self.vouched_index();
+        let own_match = self.ackable_index();
         let matched = |id: &NodeId| match *id == self.id {
-            true => vouched.0,
-            false => leadership.followers.get(id).map_or(0, |known| known.matched.0),
+            true => own_match.0,
+            false => leadership.followers.get(id).map_or(0, |progress| progress.matched.0),
         };
         let configuration = self.configurations.latest();
         let shared = Index(Quorum::of(configuration, self.bugs).highest_shared(matched));
-        let is_own = self.log.term_at(shared) == Some(self.term);
-        if shared <= self.commit || !(is_own || self.bugs.has(Bug::CommitOlderTerm)) {
+        let is_current_term = self.log.term_at(shared) == Some(self.term);
+        if shared <= self.commit || !(is_current_term || self.bugs.has(Bug::CommitOlderTerm)) {
             return;
         }
         let voters = configuration.all_voters().into_iter();
         let matched = voters.map(|id| (id.clone(), matched(&id))).collect();
         self.advance_commit(shared, self.id.clone(), matched);
         self.begin_read_round();
-        self.go_on_with_change();
+        self.advance_change();
     }
 
-    /// Moves the commit index forward, never back, and applies what it passes.
+    /// Raises the commit index to `to` and applies the newly committed entries.
     pub(super) fn advance_commit(
         &mut self,
         to: Index,
@@ -104,9 +103,10 @@ impl Raft {
                     (Some(req), Some(self.state.apply(command, self.bugs)))
                 }
             };
-            let result = applied.as_ref().map_or(Json::Null, |applied| word(applied).into());
+            let result =
+                applied.as_ref().map_or(Json::Null, |applied| trace_result(applied).into());
             self.trace(Apply { idx: index.0, entry_term: entry.term.0, ch: hash, req, result });
-            // An entry that is replaced takes its proposal with it, so this is the one proposed.
+            // Truncation removes an entry's proposal, so this is the entry that was proposed.
             if let Some(token) = self.proposals.remove(&index) {
                 let answer = match applied {
                     Some(Applied::New(outcome) | Applied::Again(outcome)) => {
@@ -120,8 +120,8 @@ impl Raft {
     }
 }
 
-/// How traces name what became of a command.
-fn word(applied: &Applied) -> &'static str {
+/// The `result` of an `apply` trace event.
+fn trace_result(applied: &Applied) -> &'static str {
     match applied {
         Applied::New(Outcome::Written) => "write_ok",
         Applied::New(Outcome::Swapped) => "cas_ok",

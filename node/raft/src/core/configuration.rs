@@ -1,10 +1,9 @@
-//! Who votes and who only listens, and how that changes: joint consensus (section 6;
-//! dissertation 4.3), pure.
+//! Cluster configurations: voters, learners and joint consensus (section 6; dissertation 4.3).
 //!
-//! A change of the voters takes two entries: C_old,new, under which everything needs a majority of
-//! the old and one of the new voters, then C_new. A change of the learners takes one, for it
-//! touches no quorum. A node uses the latest configuration in its log, committed or not; so the
-//! configurations of a log lie on a stack, and an entry that is cut takes its own with it.
+//! Changing the voters takes two entries: C_old,new, which requires majorities of both the old and
+//! the new voters, then C_new. Changing the learners affects no quorum and takes one. A node uses
+//! the latest configuration in its log, committed or not, so configurations form a stack that log
+//! truncation pops.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -15,24 +14,22 @@ use serde::{Deserialize, Serialize};
 
 use super::types::Index;
 
-/// The members of a cluster; each list sorted and without repetitions.
+/// The members of a cluster. Each list is sorted and has no duplicates.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Configuration {
-    /// The voters; in joint consensus the new ones.
+    /// The voters, or the new voters in joint consensus.
     pub voters: Vec<NodeId>,
-    /// In joint consensus the old voters, else empty.
+    /// The old voters in joint consensus; otherwise empty.
     pub voters_old: Vec<NodeId>,
-    /// Members that get the log and do not vote.
+    /// Non-voting members, which receive the log.
     pub learners: Vec<NodeId>,
 }
 
-/// Why a change of the members makes no sense.
+/// An invalid target configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
-    /// There would be no voters.
     #[error("a cluster needs a voter")]
     NoVoter,
-    /// A node in both roles.
     #[error("{0} cannot be voter and learner at once")]
     Both(NodeId),
 }
@@ -43,10 +40,10 @@ impl Configuration {
         Configuration { voters: sorted(voters), ..Configuration::default() }
     }
 
-    /// Voters and learners that someone asks for.
+    /// Validates the target configuration of a membership change.
     ///
     /// # Errors
-    /// Why they make no sense.
+    /// There is no voter, or a node is both voter and learner.
     pub fn wanted(
         voters: impl IntoIterator<Item = NodeId>,
         learners: impl IntoIterator<Item = NodeId>,
@@ -66,22 +63,22 @@ impl Configuration {
         !self.voters_old.is_empty()
     }
 
-    /// Whether a node votes, under either side.
+    /// Whether `id` is an old or a new voter.
     pub fn is_voter(&self, id: &NodeId) -> bool {
         self.voters.contains(id) || self.voters_old.contains(id)
     }
 
-    /// Everybody who gets the log, sorted.
+    /// All voters and learners, sorted.
     pub fn members(&self) -> Vec<NodeId> {
         sorted(self.voters.iter().chain(&self.voters_old).chain(&self.learners).cloned())
     }
 
-    /// Everybody who votes, sorted.
+    /// The old and new voters, sorted.
     pub fn all_voters(&self) -> Vec<NodeId> {
         sorted(self.voters.iter().chain(&self.voters_old).cloned())
     }
 
-    /// The first configuration on the way from this one, which is not joint, to `wanted`.
+    /// The next configuration on the way to `wanted`. `self` must not be joint.
     pub fn towards(&self, wanted: &Configuration) -> Configuration {
         match self.voters == wanted.voters {
             true => wanted.clone(),
@@ -89,12 +86,12 @@ impl Configuration {
         }
     }
 
-    /// C_new after this C_old,new.
+    /// Leaves joint consensus: the C_new of this C_old,new.
     pub fn left(&self) -> Configuration {
         Configuration { voters_old: Vec::new(), ..self.clone() }
     }
 
-    /// This configuration with further learners: those of `nodes` that are no members yet.
+    /// Adds each of `nodes` that is not yet a member as a learner.
     pub fn with_learners<'a>(&self, nodes: impl IntoIterator<Item = &'a NodeId>) -> Configuration {
         let members = self.members();
         let new = nodes.into_iter().filter(|id| !members.contains(id)).cloned();
@@ -123,39 +120,37 @@ fn sorted(ids: impl IntoIterator<Item = NodeId>) -> Vec<NodeId> {
 /// The configurations of a log, by the index of their entries.
 #[derive(Clone, Debug)]
 pub struct Configurations {
-    /// From the beginning, or from the snapshot's end; never empty.
+    /// Starts with the initial configuration or the snapshot's. Never empty.
     stack: Vec<(Index, Arc<Configuration>)>,
 }
 
 impl Configurations {
-    /// What is in force before any entry changes it.
     pub fn new(index: Index, first: Arc<Configuration>) -> Configurations {
         Configurations { stack: vec![(index, first)] }
     }
 
-    /// The one in force: the latest in the log, committed or not.
+    /// The latest configuration in the log, committed or not.
     pub fn latest(&self) -> &Arc<Configuration> {
         &self.stack[self.stack.len() - 1].1
     }
 
-    /// Where it came into force.
+    /// The index of the latest configuration's entry.
     pub fn latest_index(&self) -> Index {
         self.stack[self.stack.len() - 1].0
     }
 
-    /// The one that the log up to `index` leads to, and where it came into force.
+    /// The configuration as of `index`, and the index of its entry.
     pub fn at(&self, index: Index) -> (Index, &Arc<Configuration>) {
         let found = self.stack.iter().rev().find(|(from, _)| *from <= index);
         let (from, configuration) = found.unwrap_or(&self.stack[0]);
         (*from, configuration)
     }
 
-    /// An entry at `index` changes it.
     pub fn push(&mut self, index: Index, configuration: Arc<Configuration>) {
         self.stack.push((index, configuration));
     }
 
-    /// The log was cut before `from`; true if a configuration went with it.
+    /// Drops the configurations at or after `from`. Returns whether any were dropped.
     pub fn truncate(&mut self, from: Index) -> bool {
         let before = self.stack.len();
         let first = self.stack[0].clone();
@@ -166,7 +161,7 @@ impl Configurations {
         self.stack.len() < before
     }
 
-    /// What came into force before the one at `to` is not needed any more.
+    /// Drops the configurations that are superseded as of `to`.
     pub fn compact(&mut self, to: Index) {
         let superseded = self.stack.iter().rposition(|(index, _)| *index <= to).unwrap_or(0);
         self.stack.drain(..superseded);
@@ -198,16 +193,15 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_refused() {
+    fn invalid_configurations_are_rejected() {
         assert_eq!(Configuration::wanted([], ["a".into()]), Err(ChangeError::NoVoter));
         let both = Configuration::wanted(["a".into()], ["a".into()]);
         assert_eq!(both, Err(ChangeError::Both("a".into())));
     }
 
     proptest! {
-        /// The stack gives what a scan of the log from the beginning would.
         #[test]
-        fn the_stack_is_the_logs(steps in prop::collection::vec((0u8..4, 0u64..12), 0..40)) {
+        fn the_stack_matches_a_scan_of_the_log(steps in prop::collection::vec((0u8..4, 0u64..12), 0..40)) {
             let mut log: Vec<Option<u64>> = Vec::new();
             let root = Arc::new(Configuration::of_voters(["root".into()]));
             let mut stack = Configurations::new(Index(0), root);

@@ -1,4 +1,4 @@
-//! A snapshot on its way to the disk: what takes long of it is done apart from the core.
+//! Snapshot serialisation and parsing, which are slow and run outside the core.
 
 use std::sync::Arc;
 
@@ -6,21 +6,19 @@ use super::command::text_hash;
 use super::restored::Snapshot;
 use super::state_machine::{NotAState, StateMachine};
 
-/// A snapshot that is still to be written down.
+/// A snapshot that has not been saved yet.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Draft {
-    /// Everything but the state's text and its hash.
+    /// The metadata. [`Draft::finish`] fills in `state` and `state_hash`.
     pub(super) header: Snapshot,
-    /// The state.
     pub(super) content: Content,
 }
 
-/// A state, or its text.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Content {
-    /// A clone, which shares its memory with the state that goes on changing.
+    /// A copy-on-write clone of the live state machine.
     State(StateMachine),
-    /// What a leader sent.
+    /// A serialised state received from the leader.
     Text(String),
 }
 
@@ -28,16 +26,16 @@ pub(super) enum Content {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Finished {
     pub snapshot: Arc<Snapshot>,
-    /// What its text stands for, if that is news to this node.
+    /// The parsed state, if the snapshot came from the leader.
     pub(super) state: Option<StateMachine>,
 }
 
 impl Draft {
-    /// Writes the state down, or reads what a leader wrote. That takes long if the state is large,
-    /// and may be done on any thread.
+    /// Serialises a local state, or parses one from the leader. This is slow for a large state, and
+    /// may run on any thread.
     ///
     /// # Errors
-    /// The leader's text is no state that this program knows.
+    /// The leader's state cannot be parsed.
     pub fn finish(self) -> Result<Finished, NotAState> {
         let (text, state) = match self.content {
             Content::State(state) => (state.to_text(), None),

@@ -1,14 +1,13 @@
-//! What may leave the node only once something is durable.
+//! Defers messages until the state that they depend on is durable.
 //!
-//! Figure 2: term, vote and log are "updated on stable storage before responding to RPCs". The
-//! core goes on working while the disk writes; what depends on a write waits here under its
-//! ticket. What waits belongs to a term: once the node is in a later term, it is void and dropped,
-//! which is always safe, for a message may be lost anyway.
+//! Figure 2: term, vote and log are "updated on stable storage before responding to RPCs". The core
+//! does not block on the disk. An action that depends on a write is queued here under the write's
+//! ticket, and dropped if the term has changed by then. That is safe, because any message may be
+//! lost.
 //!
-//! Guarantee: a message leaves only after the term and vote it was made under are durable, and an
-//! acknowledgement of entries only after these are, too. A leader's own entries are the
-//! exception that the dissertation allows (10.2.1): it may send them while it still writes them
-//! itself, because it counts itself only when they are durable.
+//! Invariant: a message is sent only after its term and vote are durable, and an acknowledgement
+//! only after its entries are. A leader may replicate entries while it is still writing them
+//! (dissertation 10.2.1), because it counts itself towards a quorum only once they are durable.
 
 use std::collections::VecDeque;
 
@@ -22,10 +21,10 @@ use super::message::{AppendResult, Campaign, Effect, Message, MessageBody};
 use super::restored::Record;
 use super::types::{Index, Term, Ticket};
 
-/// Which writes are durable, and what waits for those that are not.
+/// Tracks durable writes and the actions that wait for pending ones.
 #[derive(Debug, Default)]
 pub(super) struct Durability {
-    /// The last ticket given out.
+    /// The last ticket issued.
     issued: Ticket,
     /// Everything up to this ticket is durable.
     synced: Ticket,
@@ -37,7 +36,7 @@ pub(super) struct Durability {
     hard_state: Ticket,
     /// The log is durable up to here.
     log: Index,
-    /// Writes of the log under way: once the ticket is durable, so is the log up to the index.
+    /// Pending log writes: once the ticket is durable, so is the log up to the index.
     log_writes: VecDeque<(Ticket, Index)>,
     waiting: Vec<Waiting>,
 }
@@ -49,25 +48,24 @@ struct Waiting {
     action: Action,
 }
 
-/// What can wait for a ticket.
+/// An action deferred until a ticket is durable.
 #[derive(Debug)]
 pub(super) enum Action {
-    /// Trace or send something.
     Emit(Effect),
-    /// The vote for oneself is durable: count it and ask the others.
+    /// Count the node's own vote and request the others.
     Campaign(Campaign),
 }
 
 impl Durability {
-    /// Everything that was found at start is durable.
+    /// The recovered log, up to `last`, is already durable.
     pub(super) fn restored(last: Index) -> Durability {
         Durability { log: last, ..Durability::default() }
     }
 }
 
 impl Raft {
-    /// The last index this node may vouch for: to the leader, or to itself if it leads.
-    pub(super) fn vouched_index(&self) -> Index {
+    /// The highest index that this node may acknowledge, or count for itself as leader.
+    pub(super) fn ackable_index(&self) -> Index {
         let is_single = self.configurations.latest().all_voters() == [self.id.clone()];
         if self.bugs.has(Bug::AckBeforeWrite)
             || self.bugs.has(Bug::AckBeforeSync)
@@ -78,12 +76,12 @@ impl Raft {
         self.durability.log
     }
 
-    /// Term or vote changed in memory.
+    /// Marks term and vote as dirty.
     pub(super) fn hard_state_changed(&mut self) {
         self.durability.hard_state_changed = true;
     }
 
-    /// Writes term and vote if they changed; returns the ticket under which they are durable.
+    /// Writes term and vote if they are dirty. Returns the ticket of their latest write.
     pub(super) fn persist_hard_state(&mut self) -> Ticket {
         if std::mem::take(&mut self.durability.hard_state_changed) {
             let ticket = self.next_ticket();
@@ -97,44 +95,43 @@ impl Raft {
         self.durability.hard_state
     }
 
-    /// A durable snapshot covers the log up to here.
+    /// Records that a durable snapshot covers the log up to `index`.
     pub(super) fn durable_to(&mut self, index: Index) {
         self.durability.log = self.durability.log.max(index);
     }
 
-    /// Writes a record of the log.
     pub(super) fn persist_log(&mut self, record: Record) {
-        // Entries belong to a term that the disk must know no later than them.
+        // An entry's term must be durable no later than the entry.
         self.persist_hard_state();
         if self.bugs.has(Bug::AckBeforeWrite) {
-            return self.seeded_hold(record);
+            return self.seeded_buffer(record);
         }
         self.effects.push(Effect::Persist(record));
         self.log_written();
     }
 
-    /// The log as it is now will be durable with the next sync.
+    /// Records that the next sync makes the current log durable.
     pub(super) fn log_written(&mut self) {
         let write = (self.next_ticket(), self.log.last_index());
         self.durability.log_writes.push_back(write);
     }
 
-    /// The log was cut: what was durable from `from` on is gone.
-    pub(super) fn durable_log_cut(&mut self, from: Index) {
+    /// Lowers the durable index, and those of pending writes, to before `from`.
+    pub(super) fn truncate_durable_log(&mut self, from: Index) {
         self.durability.log = self.durability.log.min(from.prev());
         for (_, index) in &mut self.durability.log_writes {
             *index = (*index).min(from.prev());
         }
     }
 
-    /// Something was written, to be synced by the end of this step.
+    /// Issues a ticket for a write, and schedules a sync for the end of this step.
     pub(super) fn next_ticket(&mut self) -> Ticket {
         self.durability.needs_sync = true;
         self.durability.issued.0 += 1;
         self.durability.issued
     }
 
-    /// At the end of a step: asks for whatever was written to be made durable.
+    /// Ends a step by requesting one sync for all its writes.
     pub(super) fn request_sync(&mut self) {
         self.persist_hard_state();
         if std::mem::take(&mut self.durability.needs_sync) {
@@ -142,23 +139,23 @@ impl Raft {
         }
     }
 
-    /// Sends a message once the term and vote it was made under are durable.
+    /// Sends a message once the current term and vote are durable.
     pub(super) fn send(&mut self, to: NodeId, body: MessageBody) {
         let ticket = self.persist_hard_state();
         let message = Message { term: self.term, body };
         self.after(ticket, Action::Emit(Effect::Send { to, message }));
     }
 
-    /// Answers the leader once the log is durable up to `matched`.
+    /// Acknowledges AppendEntries once the log is durable up to `matched`.
     pub(super) fn acknowledge(&mut self, to: NodeId, matched: Index, round: u64) {
         let mut ticket = self.persist_hard_state();
-        if matched > self.vouched_index() {
+        if matched > self.ackable_index() {
             ticket = self.durability.issued;
         }
         let result = AppendResult::Matched(matched);
         let message = Message { term: self.term, body: MessageBody::AppendReply { round, result } };
-        // A leader that hears nothing repeats itself; while the disk is slow, one answer to the
-        // latest is enough.
+        // The leader retransmits while a slow disk delays our reply. Keep only the latest
+        // acknowledgement.
         self.durability.waiting.retain(|waiting| {
             !matches!(&waiting.action, Action::Emit(Effect::Send { to: other, message: Message {
                 body: MessageBody::AppendReply { round: old, result: AppendResult::Matched(index) },
@@ -168,13 +165,13 @@ impl Raft {
         self.after(ticket, Action::Emit(Effect::Send { to, message }));
     }
 
-    /// Traces something once a write is durable.
+    /// Emits a trace event once `ticket` is durable.
     pub(super) fn trace_after(&mut self, ticket: Ticket, kind: impl Into<TraceKind>) {
         let effect = Effect::Trace { term: self.term, kind: kind.into() };
         self.after(ticket, Action::Emit(effect));
     }
 
-    /// Does something once a write is durable, unless the term has passed by then.
+    /// Runs `action` once `ticket` is durable, unless the term has changed by then.
     pub(super) fn after(&mut self, ticket: Ticket, action: Action) {
         if ticket <= self.durability.synced {
             return self.act(action);
@@ -189,7 +186,7 @@ impl Raft {
         }
     }
 
-    /// [`super::message::Input::Synced`]: releases what waited for it.
+    /// Handles [`super::message::Input::Synced`] by running the actions that waited for `ticket`.
     pub(super) fn on_synced(&mut self, ticket: Ticket) {
         let durability = &mut self.durability;
         durability.synced = durability.synced.max(ticket.min(durability.issued));
@@ -206,7 +203,7 @@ impl Raft {
             .partition(|waiting| waiting.ticket <= ticket);
         durability.waiting = waiting;
         let mut ready: Vec<Waiting> = ready;
-        // Term and vote first: the events that follow stand on them.
+        // Trace term and vote first, because the other events depend on them.
         ready.sort_by_key(|waiting| !waiting.is_hard_state());
         let hard_states = ready.iter().take_while(|waiting| waiting.is_hard_state()).count();
         let rest = ready.split_off(hard_states);

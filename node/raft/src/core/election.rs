@@ -1,11 +1,12 @@
 //! Leader election (section 5.2) and the election restriction (section 5.4.1).
 //!
-//! Before a node campaigns it asks whether it could win (pre-vote, dissertation 9.6), so that one
-//! that was cut off, or that is no member any more, does not drive terms up. A node that has heard
-//! from a leader within the shortest election timeout gives no vote and takes no term from a
-//! candidate (section 6; dissertation 4.2.3), unless the leader itself asked for the campaign;
-//! leases stand on that, too. A leader that hears from no quorum for the longest election timeout
-//! steps down (check-quorum, dissertation 6.2).
+//! - Pre-vote (dissertation 9.6): a node asks whether it could win before it starts an election, so
+//!   a partitioned or removed node does not raise the term.
+//! - Leader stickiness (section 6; dissertation 4.2.3): a node that has heard from a leader within
+//!   the minimum election timeout neither grants a vote nor adopts a candidate's term, except
+//!   during a leadership transfer. Leases depend on this.
+//! - Check-quorum (dissertation 6.2): a leader steps down if it has not heard from a quorum within
+//!   the maximum election timeout.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -33,7 +34,7 @@ impl Raft {
         let (min, max) = (self.timing.election_timeout_min, self.timing.election_timeout_max);
         let span = u64::try_from(max.saturating_sub(min).as_nanos()).unwrap_or(u64::MAX);
         // The high half of the 128-bit product maps 64 random bits to 0..span.
-        let bits = match self.steady_timeouts {
+        let bits = match self.per_term_timeout_seed {
             Some(seed) => ChaCha8Rng::seed_from_u64(seed ^ self.term.0.rotate_left(32)).next_u64(),
             None => self.random_bits(),
         };
@@ -41,39 +42,39 @@ impl Raft {
         self.election_due = self.now + min + Duration::from_nanos(ahead as u64);
     }
 
-    /// The configuration that elections go by: the latest in the log, committed or not (section
-    /// 6: "a server always uses the latest configuration in its log").
-    pub(super) fn electorate(&self) -> &Configuration {
+    /// The configuration for elections: the latest in the log, committed or not (section 6: "a
+    /// server always uses the latest configuration in its log").
+    pub(super) fn election_configuration(&self) -> &Configuration {
         if self.bugs.has(Bug::MembershipWhenApplied) {
             return self.configurations.at(self.applied).1;
         }
         self.configurations.latest()
     }
 
-    /// The leader of this term has been heard.
+    /// Records contact with the leader of the current term.
     pub(super) fn heard_leader(&mut self) {
         self.reset_election_timer();
-        self.loyal_until = self.now + self.timing.election_timeout_min;
+        self.leader_alive_until = self.now + self.timing.election_timeout_min;
     }
 
-    /// Whether there is a leader, so that no other node is to be helped into its place.
-    fn is_loyal(&self) -> bool {
+    /// Whether this node leads, or has heard from a leader within the minimum election timeout.
+    fn has_live_leader(&self) -> bool {
         if self.bugs.has(Bug::LeaseNeverEnds) && !matches!(self.role, Role::Leader(_)) {
-            return self.seeded.ever_led_by.is_some();
+            return self.seeded.last_leader.is_some();
         }
-        matches!(self.role, Role::Leader(_)) || self.now < self.loyal_until
+        matches!(self.role, Role::Leader(_)) || self.now < self.leader_alive_until
     }
 
-    /// Whether this node is needed as a candidate: it votes, or did before a change that is not
-    /// known to be committed, of which perhaps only it has the entry (dissertation 4.2.2).
+    /// Whether this node is a voter, or was removed by a change that is not known to be committed.
+    /// It may then be the only node with that entry, and must be electable (dissertation 4.2.2).
     fn may_campaign(&self) -> bool {
         let changed = self.configurations.latest_index();
-        self.electorate().is_voter(&self.id)
+        self.election_configuration().is_voter(&self.id)
             || (changed > self.commit
                 && self.configurations.at(changed.prev()).1.is_voter(&self.id))
     }
 
-    /// The election timer has run out: a voter asks whether it could win.
+    /// Starts a pre-vote, if this node may campaign.
     pub(super) fn on_election_timeout(&mut self) {
         self.reset_election_timer();
         if !self.may_campaign() {
@@ -82,12 +83,12 @@ impl Raft {
         self.leader = None;
         self.role = Role::PreCandidate { votes: BTreeSet::new() };
         self.trace_step("election timeout");
-        self.ask_for_votes(Campaign::PreVote);
+        self.request_votes(Campaign::PreVote);
         self.count_vote(self.id.clone());
     }
 
     /// Figure 2, candidates: "increment currentTerm, vote for self, reset election timer, send
-    /// RequestVote RPCs to all other servers". The last waits until the vote is durable.
+    /// RequestVote RPCs to all other servers". The RPCs wait until the vote is durable.
     pub(super) fn start_election(&mut self, campaign: Campaign, reason: &str) {
         self.term = self.term.next();
         self.vote = Some(self.id.clone());
@@ -100,7 +101,7 @@ impl Raft {
         self.after(ticket, Action::Campaign(campaign));
     }
 
-    /// The vote for oneself is durable: it counts, and the others are asked.
+    /// Counts the node's own vote, now durable, and requests the others.
     pub(super) fn campaign(&mut self, campaign: Campaign) {
         self.trace(Vote {
             cand: self.id.clone(),
@@ -113,31 +114,31 @@ impl Raft {
             // Another candidate won this term while the vote was being written.
             return;
         }
-        self.ask_for_votes(campaign);
+        self.request_votes(campaign);
         self.count_vote(self.id.clone());
     }
 
-    fn ask_for_votes(&mut self, kind: Campaign) {
+    fn request_votes(&mut self, kind: Campaign) {
         let (last_index, last_term) = (self.log.last_index(), self.log.last_term());
-        let mut voters = self.electorate().all_voters();
+        let mut voters = self.election_configuration().all_voters();
         voters.retain(|id| *id != self.id);
         for to in voters {
             self.send(to, MessageBody::RequestVote { kind, last_index, last_term });
         }
     }
 
-    /// Whether a request for a vote is left alone, its term not even looked at. A question whether
-    /// one could win is answered if its term is ours, for the answer may carry a later term.
+    /// Whether to drop a RequestVote without adopting its term. A pre-vote with a term up to ours
+    /// is always answered, because the reply may tell the sender of a later term.
     pub(super) fn ignores_campaign(&self, kind: Campaign, term: Term) -> bool {
         match kind {
-            Campaign::PreVote => term > self.term && self.is_loyal(),
-            Campaign::Election => self.is_loyal(),
+            Campaign::PreVote => term > self.term && self.has_live_leader(),
+            Campaign::Election => self.has_live_leader(),
             Campaign::Transfer => false,
         }
     }
 
-    /// Figure 2, RequestVote RPC, receiver implementation. The request's term is not above ours:
-    /// the caller has seen to that.
+    /// Figure 2, RequestVote RPC, receiver implementation. The caller has already adopted a higher
+    /// term, so `term <= self.term`.
     pub(super) fn on_request_vote(
         &mut self,
         candidate: NodeId,
@@ -145,19 +146,21 @@ impl Raft {
         kind: Campaign,
         (last_index, last_term): (Index, Term),
     ) {
-        if self.bugs.has(Bug::LearnerRefusesVote) && !self.electorate().is_voter(&self.id) {
+        if self.bugs.has(Bug::LearnerRefusesVote)
+            && !self.election_configuration().is_voter(&self.id)
+        {
             return;
         }
         let pre = kind == Campaign::PreVote;
-        let free = match pre {
-            // The vote would be given in the next term, in which it is still free.
-            true => !self.is_loyal(),
+        let may_vote = match pre {
+            // A pre-vote is for the next term, in which this node has not voted.
+            true => !self.has_live_leader(),
             false => {
                 let follows = matches!(self.role, Role::Follower | Role::PreCandidate { .. });
                 follows && self.vote.as_ref().is_none_or(|vote| *vote == candidate)
             }
         };
-        let granted = term == self.term && free && self.is_up_to_date(last_index, last_term);
+        let granted = term == self.term && may_vote && self.is_up_to_date(last_index, last_term);
         if granted && !pre {
             self.reset_election_timer();
             if self.vote.is_none() {
@@ -189,7 +192,7 @@ impl Raft {
         (last_term, last_index) >= (self.log.last_term(), self.log.last_index())
     }
 
-    /// The answer to our RequestVote, of our term.
+    /// Handles a RequestVote reply of the current term.
     pub(super) fn on_vote(&mut self, from: NodeId, granted: bool, pre: bool) {
         if granted && pre == matches!(self.role, Role::PreCandidate { .. }) {
             self.count_vote(from);
@@ -202,7 +205,8 @@ impl Raft {
         };
         votes.insert(voter);
         let votes = votes.clone();
-        if !Quorum::of(self.electorate(), self.bugs).is_reached(|id| votes.contains(id)) {
+        if !Quorum::of(self.election_configuration(), self.bugs).is_reached(|id| votes.contains(id))
+        {
             return;
         }
         match self.role {
@@ -211,12 +215,12 @@ impl Raft {
         }
     }
 
-    /// Figure 2, leaders: "upon election: send initial empty AppendEntries RPCs"; ours carry the
-    /// no-op of section 8, with which the leader learns what is committed.
+    /// Figure 2, leaders: "upon election: send initial empty AppendEntries RPCs". Here they carry
+    /// the no-op of section 8, whose commit establishes the leader's commit index.
     fn become_leader(&mut self, granted_by: Vec<NodeId>) {
         let last = self.log.last_index();
         self.leader = Some(self.id.clone());
-        self.settle_awaited(&self.id.clone());
+        self.resolve_pending_transfer(&self.id.clone());
         let others = self.others();
         self.role = Role::Leader(Box::new(Leadership::begin(others, last, self.now)));
         self.trace_step("won the election");
@@ -240,8 +244,8 @@ impl Raft {
             self.vote = None;
         }
         if let Some(leader) = &leader {
-            self.seeded.ever_led_by = Some(leader.clone());
-            self.settle_awaited(leader);
+            self.seeded.last_leader = Some(leader.clone());
+            self.resolve_pending_transfer(leader);
         }
         self.leader = leader;
         let role = std::mem::replace(&mut self.role, Role::Follower);
@@ -256,10 +260,10 @@ impl Raft {
         self.trace_step(reason);
     }
 
-    /// Answers what only a leader could have done.
+    /// Resolves the requests that were pending at a leader that steps down.
     fn resign(&mut self, leadership: Leadership) {
-        // A read that was not released had no effect: saying so is safe. Commands stay: their
-        // entries may yet be committed and applied here.
+        // A pending read has had no effect, so it can fail definitely. Proposals stay pending,
+        // because their entries may still be committed and applied here.
         for token in leadership.reads.into_tokens() {
             let answer = Answer::NotLeader { leader: self.leader.clone() };
             self.effects.push(Effect::Reply { token, answer });
@@ -268,17 +272,17 @@ impl Raft {
             let answer = Answer::Lost;
             self.effects.push(Effect::Reply { token: change.token, answer });
         }
-        // Whether the leadership went where it should is seen once someone leads.
-        self.awaited = leadership.transfer;
+        // The transfer's outcome is unknown until a new leader is known.
+        self.pending_transfer = leadership.transfer;
     }
 
-    /// Check-quorum: whether a quorum has answered within the longest election timeout.
-    pub(super) fn hears_quorum(&self) -> bool {
+    /// Check-quorum: whether a quorum has replied within the maximum election timeout.
+    pub(super) fn has_active_quorum(&self) -> bool {
         let Role::Leader(leadership) = &self.role else { return false };
         let since = self.now.saturating_sub(self.timing.election_timeout_max);
         Quorum::of(self.configurations.latest(), self.bugs).is_reached(|id| {
             *id == self.id
-                || leadership.followers.get(id).is_some_and(|known| known.heard_at >= since)
+                || leadership.followers.get(id).is_some_and(|progress| progress.heard_at >= since)
         })
     }
 

@@ -1,8 +1,9 @@
-//! The log (Figure 2, `log[]`): entries without holes, each with its chain hash, behind a base.
+//! The in-memory log (Figure 2, `log[]`): contiguous entries after a base, each with its chain
+//! hash.
 //!
-//! The base is the entry before the first one held: index 0 at first; once a snapshot covers the
-//! log's beginning (section 7; dissertation 5.1), a later one. Of the base only index, term and
-//! hash are left, which is what AppendEntries has to compare.
+//! The base is the entry before the first retained one. It is index 0 until a snapshot compacts the
+//! log (section 7; dissertation 5.1). Only its index, term and hash are kept, which is enough for
+//! the consistency check of AppendEntries.
 
 use std::collections::VecDeque;
 
@@ -11,32 +12,31 @@ use protocol::trace::{self, ChainHash};
 use super::command::Entry;
 use super::types::{Index, Term};
 
-/// The entry before the first that a log holds.
+/// The entry that precedes a log's first retained entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Base {
-    /// Its index, 0 before the first of all.
+    /// 0 if the log was never compacted.
     pub index: Index,
     pub term: Term,
     pub hash: ChainHash,
 }
 
 impl Default for Base {
-    /// Before the first entry of all.
     fn default() -> Base {
         Base { index: Index(0), term: Term(0), hash: ChainHash(0) }
     }
 }
 
-/// What becomes of the log when a snapshot is taken or installed.
+/// The effect on the log of taking or installing a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogAfter {
-    /// Where it begins.
+    /// The new base.
     pub base: Base,
-    /// Whether the entries behind that stay.
+    /// Whether the entries after the new base are retained.
     pub keeps_tail: bool,
 }
 
-/// Entries behind a base, without holes.
+/// Contiguous entries after a base.
 #[derive(Debug, Default)]
 pub struct Log {
     base: Base,
@@ -44,7 +44,6 @@ pub struct Log {
 }
 
 impl Log {
-    /// A log with these entries, the first of which comes after the base.
     pub fn new(base: Base, entries: impl IntoIterator<Item = Entry>) -> Log {
         let mut log = Log { base, entries: VecDeque::new() };
         for entry in entries {
@@ -53,22 +52,21 @@ impl Log {
         log
     }
 
-    /// What comes before the first entry.
     pub fn base(&self) -> Base {
         self.base
     }
 
-    /// Index of the first entry held, or of the next one if there is none.
+    /// The index after the base, even if the log is empty.
     pub fn first_index(&self) -> Index {
         self.base.index.next()
     }
 
-    /// Index of the last entry, the base's if there is none.
+    /// The last entry's index, or the base's if the log is empty.
     pub fn last_index(&self) -> Index {
         self.base.index.plus(self.entries.len() as u64)
     }
 
-    /// Term of the last entry, the base's if there is none.
+    /// The last entry's term, or the base's if the log is empty.
     pub fn last_term(&self) -> Term {
         self.entries.back().map_or(self.base.term, |(entry, _)| entry.term)
     }
@@ -78,12 +76,12 @@ impl Log {
         self.entries.get(self.position(index)?)
     }
 
-    /// Where the entry at `index` lies; `None` before the first.
+    /// The offset of `index` in `entries`, or `None` if it is at or before the base.
     fn position(&self, index: Index) -> Option<usize> {
         usize::try_from(index.0.checked_sub(self.base.index.0)?.checked_sub(1)?).ok()
     }
 
-    /// The term at `index`, also at the base; `Some(0)` at index 0, `None` where nothing is held.
+    /// The term at `index`, which may be the base or 0. `None` if the entry is compacted or absent.
     pub fn term_at(&self, index: Index) -> Option<Term> {
         if index == Index(0) {
             return Some(Term(0));
@@ -115,19 +113,20 @@ impl Log {
         self.entries.truncate(self.position(from).unwrap_or(0));
     }
 
-    /// The log begins behind `base`, with what it holds there or without.
+    /// Moves the base. Discards all entries unless `keeps_tail` is set and the log contains the new
+    /// base.
     pub fn rebase(&mut self, LogAfter { base, keeps_tail }: LogAfter) {
         let covered = base.index.0.saturating_sub(self.base.index.0) as usize;
-        let reaches = base.index >= self.base.index && covered <= self.entries.len();
-        match keeps_tail && reaches {
+        let contains_base = base.index >= self.base.index && covered <= self.entries.len();
+        match keeps_tail && contains_base {
             true => drop(self.entries.drain(..covered)),
             false => self.entries.clear(),
         }
         self.base = base;
     }
 
-    /// Copies of entries from `from` on: at most `count_max`, and no more than `bytes_max` bytes
-    /// of payload unless the first alone is longer.
+    /// Clones up to `count_max` entries starting at `from`, with at most `bytes_max` bytes of
+    /// payload. The first entry is exempt from the byte limit.
     pub fn batch(&self, from: Index, count_max: usize, bytes_max: usize) -> Vec<Entry> {
         let start = self.position(from).unwrap_or(usize::MAX).min(self.entries.len());
         let mut bytes = 0;
@@ -143,8 +142,8 @@ impl Log {
             .collect()
     }
 
-    /// The first index of the run of entries that ends at `index` and shares its term: what a
-    /// follower hints at when it rejects (section 5.3, "the first index it stores for that term").
+    /// The first retained index with the same term as `index`: a follower's conflict hint (section
+    /// 5.3, "the first index it stores for that term").
     pub fn first_of_term_run(&self, index: Index) -> Index {
         let term = self.term_at(index);
         let mut first = index;
@@ -160,7 +159,7 @@ impl Log {
         while index > Index(0) {
             match self.term_at(index) {
                 Some(found) if found == term => return Some(index),
-                // Terms rise along a log.
+                // Terms never decrease along the log.
                 Some(found) if found > term => index = index.prev(),
                 _ => return None,
             }
@@ -168,7 +167,7 @@ impl Log {
         None
     }
 
-    /// The entries from `from` to the end as traces name them.
+    /// The entries starting at `from`, in trace format.
     pub fn traced(&self, from: Index) -> Vec<trace::Entry> {
         let mut index = from.max(self.first_index());
         let mut traced = Vec::new();
@@ -203,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_truncated_log_hashes_as_if_the_rest_had_never_been() {
+    fn truncated_entries_do_not_affect_later_hashes() {
         let mut cut = log(&[1, 1, 2, 2]);
         cut.truncate(Index(3));
         cut.append(Entry { term: Term(5), payload: Payload::Noop });
@@ -213,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_compacted_log_goes_on_as_before() {
+    fn compaction_preserves_indexes_and_hashes() {
         let mut short = log(&[1, 1, 2, 2]);
         let base = short.base_at(Index(3)).unwrap();
         short.rebase(LogAfter { base, keeps_tail: true });
@@ -230,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn hints() {
+    fn conflict_hints_find_term_boundaries() {
         let log = log(&[1, 1, 3, 3, 3, 4]);
         assert_eq!(log.first_of_term_run(Index(5)), Index(3));
         assert_eq!(log.first_of_term_run(Index(2)), Index(1));

@@ -1,4 +1,4 @@
-//! What nodes say to each other, and what goes into and comes out of the core.
+//! Peer messages, and the inputs and effects of the core.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,36 +12,33 @@ use super::draft::{Draft, Finished};
 use super::restored::{Record, Snapshot};
 use super::types::{Index, Term, Ticket};
 
-/// A message between nodes: Figure 2's two RPCs as four messages, figure 13's InstallSnapshot as
-/// two, and the dissertation's TimeoutNow.
+/// A peer message: a request or reply of RequestVote, AppendEntries (Figure 2) or InstallSnapshot
+/// (figure 13), or the dissertation's TimeoutNow.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Message {
-    /// The sender's term when it sent this.
+    /// The sender's current term.
     pub term: Term,
-    /// What it says.
     pub body: MessageBody,
 }
 
-/// The kinds of messages.
 #[derive(Clone, Debug, PartialEq)]
 pub enum MessageBody {
-    /// RequestVote: the sender is a candidate, or would like to be.
+    /// From a candidate or pre-candidate.
     RequestVote {
-        /// Why it asks.
         kind: Campaign,
         /// Index of the candidate's last entry.
         last_index: Index,
         /// Term of that entry.
         last_term: Term,
     },
-    /// The answer to RequestVote.
+    /// The reply to RequestVote.
     Vote {
-        /// Whether the sender votes for the addressee in `term`; with `pre`: would do so.
+        /// Whether the vote is granted in `term`, or, with `pre`, would be in the next term.
         granted: bool,
-        /// Whether a pre-vote was asked for.
+        /// Whether the request was a pre-vote.
         pre: bool,
     },
-    /// AppendEntries: the sender leads `term`.
+    /// From the leader of `term`.
     AppendEntries {
         /// Index of the entry before `entries`.
         prev_index: Index,
@@ -51,75 +48,72 @@ pub enum MessageBody {
         entries: Vec<Entry>,
         /// The leader's commit index.
         commit: Index,
-        /// The leader's latest round of asking who still follows it; to be echoed.
+        /// The leader's latest heartbeat round, which the reply echoes.
         round: u64,
     },
-    /// The answer to AppendEntries.
+    /// The reply to AppendEntries.
     AppendReply {
-        /// The round that the request named.
+        /// The request's round.
         round: u64,
-        /// Whether the logs matched.
         result: AppendResult,
     },
-    /// InstallSnapshot: a part of a snapshot, from the leader of `term`.
+    /// One chunk of a snapshot, from the leader of `term`.
     InstallSnapshot {
-        /// The snapshot, with an empty state.
+        /// The snapshot's metadata; its `state` is empty.
         snapshot: Arc<Snapshot>,
-        /// Length of the state's text, in bytes.
+        /// The length of the serialised state.
         total_bytes: usize,
-        /// Where `chunk` begins in it.
+        /// The byte offset of `chunk` in the serialised state.
         offset: usize,
-        /// This part of the text.
         chunk: String,
         /// As in AppendEntries.
         round: u64,
     },
-    /// The answer to InstallSnapshot while there is more to come. A snapshot that is complete is
-    /// acknowledged as entries are.
+    /// The reply to InstallSnapshot while chunks are missing. A complete snapshot is acknowledged
+    /// with `AppendReply`.
     SnapshotReply {
-        /// The round that the request named.
+        /// The request's round.
         round: u64,
         /// The snapshot's last index.
         index: Index,
-        /// How much of the text the sender has, in bytes: where to go on.
+        /// The bytes received so far, which is the offset of the next chunk.
         received: usize,
     },
-    /// The leader of `term` hands its leadership over: the addressee is to campaign at once.
+    /// Leadership transfer: the recipient must start an election immediately.
     TimeoutNow,
 }
 
-/// Why a vote is asked for.
+/// The kind of a RequestVote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Campaign {
-    /// To find out whether a campaign could succeed (dissertation 9.6). Changes nothing.
+    /// Asks whether an election could succeed, without changing any state (dissertation 9.6).
     PreVote,
     Election,
-    /// To be elected, asked to by the leader (dissertation 3.10): its lease need not be respected.
+    /// An election that the leader requested (dissertation 3.10). It overrides the leader's lease.
     Transfer,
 }
 
-/// A follower's answer to AppendEntries.
+/// A follower's result for AppendEntries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendResult {
-    /// The logs agree up to here, and the follower's is durable up to here.
+    /// The logs match up to this index, and the follower has it durably.
     Matched(Index),
     /// The follower has no entry that matches `prev_index` and `prev_term`.
     Conflict {
         /// The request's `prev_index`.
         prev_index: Index,
-        /// Where to try next: the first index of the conflicting term, or the log's end.
+        /// The next index to try: the first of the conflicting term, or the one after the
+        /// follower's last entry.
         hint_index: Index,
         /// The term that the follower has at `prev_index`, if any.
         hint_term: Option<Term>,
     },
 }
 
-/// Names a client's request until it is answered. The shell chooses them; the core only hands
-/// them back.
+/// Identifies a pending client request. Chosen by the shell and opaque to the core.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestToken(pub u64);
 
-/// What a client asks for.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ClientRequest {
     /// A linearizable read of a key.
@@ -130,47 +124,43 @@ pub enum ClientRequest {
         voters: Vec<NodeId>,
         learners: Vec<NodeId>,
     },
-    /// Hand the leadership over.
     TransferLeader {
-        /// To this voter.
+        /// The voter that is to become leader.
         to: NodeId,
     },
-    /// The changes of a log that the client has not seen; any node answers by itself.
+    /// Fetches the unseen elements of a log object. Any node serves it locally.
     Watch {
         key: Json,
-        /// How many it has seen.
+        /// The number of elements that the client has seen.
         after: u64,
     },
 }
 
-/// The answer to a client.
+/// The reply to a client.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Answer {
-    /// A read's result; `None`: never written.
+    /// A read's result, or `None` if the key was never written.
     Read(Option<Json>),
-    /// Changes of a log, each with its number.
+    /// Elements of a log object, each with its sequence number.
     Changes(Vec<(u64, Json)>),
     /// A command's result, decided when it was applied.
     Applied(Outcome),
     /// Not the leader; nothing was proposed.
     NotLeader {
-        /// Who leads, as far as this node knows.
+        /// The leader, if known.
         leader: Option<NodeId>,
     },
-    /// The leader has too much in flight; nothing was proposed.
+    /// The leader has too many pending requests; nothing was proposed.
     Overloaded,
-    /// The leader is handing its leadership over; nothing was proposed.
-    Transferring {
-        /// To whom.
-        to: NodeId,
-    },
-    /// The request makes no sense here, or not now; nothing was done.
+    /// A leadership transfer is in progress; nothing was proposed.
+    Transferring { to: NodeId },
+    /// The request is invalid, or not allowed in the current state. It had no effect.
     Refused(String),
-    /// The members are those that were asked for.
+    /// The requested configuration is committed.
     MembersChanged,
-    /// The node asked for leads.
+    /// The requested node is the leader.
     LeaderTransferred,
-    /// It did not come about in time, but may yet.
+    /// The change or transfer did not complete in time, but still may.
     TimedOut,
     /// The command was proposed, but its entry was replaced in this node's log; other nodes may
     /// still hold and commit it, so the outcome is unknown.
@@ -181,63 +171,52 @@ pub enum Answer {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Input {
     /// A message from another node.
-    Message {
-        /// The sender.
-        from: NodeId,
-        message: Message,
-    },
+    Message { from: NodeId, message: Message },
     /// A client's request.
     Request {
-        /// Comes back with the answer.
+        /// Returned with the reply.
         token: RequestToken,
-        /// What is asked.
         request: ClientRequest,
     },
-    /// All that was written under this ticket or an earlier one is durable.
+    /// All writes up to this ticket are durable.
     Synced(Ticket),
-    /// The snapshot that was to be saved is durable.
+    /// Completes [`Effect::SaveSnapshot`]: the snapshot is durable.
     SnapshotSaved(Finished),
-    /// Time has passed; look at the timers.
+    /// Checks the timers.
     Tick,
-    /// The node is to stop soon: a leader hands over.
+    /// The node is shutting down. A leader transfers its leadership.
     Retire,
 }
 
-/// What the core wants done, in this order.
+/// An action for the shell. Effects must be executed in order.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
     /// Write a record; it need not be durable yet.
     Persist(Record),
-    /// Make all records so far durable, then say [`Input::Synced`] with this ticket. Other inputs
-    /// may be given meanwhile.
+    /// Make all records so far durable, then deliver [`Input::Synced`] with this ticket. Other
+    /// inputs may be delivered meanwhile.
     Sync(Ticket),
-    /// Make a snapshot durable in the place of the one before, atomically, then say
-    /// [`Input::SnapshotSaved`]. That may take long: records are to be written and synced
-    /// meanwhile, and other inputs given. The next is asked for when this one is saved.
+    /// Durably and atomically replace the previous snapshot, then deliver [`Input::SnapshotSaved`].
+    /// This can be slow, and must not block log writes, syncs or other inputs. At most one is
+    /// outstanding.
     SaveSnapshot(Box<Draft>),
     /// Write a trace event, before any later `Send` or `Reply`.
     Trace {
-        /// The node's term when it happened.
+        /// The node's term at the time of the event.
         term: Term,
-        /// The event.
         kind: TraceKind,
     },
     /// Send a message. It may be lost.
-    Send {
-        /// The addressee.
-        to: NodeId,
-        message: Message,
-    },
+    Send { to: NodeId, message: Message },
     /// Answer a client's request.
     Reply { token: RequestToken, answer: Answer },
 }
 
-/// Raft's timing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// Shortest election timeout.
+    /// The inclusive lower bound of election timeouts.
     pub election_timeout_min: Duration,
-    /// End (exclusive) of the range of election timeouts.
+    /// The exclusive upper bound of election timeouts.
     pub election_timeout_max: Duration,
     /// Interval between a leader's heartbeats.
     pub heartbeat: Duration,

@@ -1,75 +1,74 @@
-//! Raft as in Figure 2 of "In Search of an Understandable Consensus Algorithm (Extended
-//! Version)" (Ongaro & Ousterhout 2014) and with what Ongaro's dissertation, "Consensus: Bridging
-//! Theory and Practice" (2014), adds for production, without I/O.
+//! A sans-IO implementation of Figure 2 of "In Search of an Understandable Consensus Algorithm
+//! (Extended Version)" (Ongaro & Ousterhout 2014), with the extensions of Ongaro's dissertation,
+//! "Consensus: Bridging Theory and Practice" (2014).
 //!
-//! [`Raft::handle`] takes the time and an input; what must be done comes out of
-//! [`Raft::take_effects`], in order. The core opens no file or socket, reads no clock, starts no
-//! thread and draws only from the seed it was given: equal inputs give equal effects. Inputs that
-//! are handled before effects are taken share their messages and one sync (batching, dissertation
-//! 10.2).
+//! [`Raft::handle`] takes the time and an input, and [`Raft::take_effects`] returns the resulting
+//! effects in order. The core is deterministic: it uses no files, sockets, clocks or threads, and
+//! all its randomness comes from its seed. Inputs handled between two calls of `take_effects` are
+//! batched: they share messages and one fsync (dissertation 10.2).
 //!
-//! | file | what | paper | dissertation |
+//! | file | subject | paper | dissertation |
 //! |---|---|---|---|
 //! | `log.rs` | the log, its base, its chain hashes | 5.3 | 3.5 |
 //! | `election.rs` | terms, votes, roles; pre-vote, check-quorum | 5.1, 5.2, 5.4.1 | 3.4, 6.2, 9.6 |
 //! | `replication.rs` | AppendEntries, both sides; batching, pipelining | 5.3 | 3.5, 10.2 |
-//! | `progress.rs` | what a leader knows of a follower; flow control | Figure 2, leaders | 10.2 |
-//! | `commit.rs` | the commit index, applying | 5.3, 5.4.2 | 3.6 |
+//! | `progress.rs` | per-follower progress, flow control | Figure 2, leaders | 10.2 |
+//! | `commit.rs` | the commit index, applying entries | 5.3, 5.4.2 | 3.6 |
 //! | `read.rs` | reads by ReadIndex and by lease | 8 | 6.4 |
 //! | `snapshot.rs` | compaction, InstallSnapshot, both sides | 7, figure 13 | 5.1, figure 5.3 |
-//! | `membership.rs` | changing who the members are | 6 | 4.2, 4.3 |
-//! | `configuration.rs` | configurations, the stack of a log's | 6 | 4.1, 4.3 |
-//! | `transfer.rs` | handing the leadership over | | 3.10 |
-//! | `sessions.rs` | retries take effect once | 8 | 6.3 |
-//! | `durability.rs` | durable before sent | Figure 2, "persistent state" | 3.8, 10.2.1 |
-//! | `restored.rs` | what a restart finds | | 3.8, 5.1 |
-//! | `quorum.rs` | counting | 5.2, 6 | 4.3 |
+//! | `membership.rs` | membership changes | 6 | 4.2, 4.3 |
+//! | `configuration.rs` | configurations and their stack | 6 | 4.1, 4.3 |
+//! | `transfer.rs` | leadership transfer | | 3.10 |
+//! | `sessions.rs` | deduplication of retries | 8 | 6.3 |
+//! | `durability.rs` | persisting before sending | Figure 2, "persistent state" | 3.8, 10.2.1 |
+//! | `restored.rs` | recovery from stable storage | | 3.8, 5.1 |
+//! | `quorum.rs` | quorum arithmetic | 5.2, 6 | 4.3 |
 //! | `state_machine.rs` | keys, values and sessions | | 6.3 |
 //! | `objects.rs` | transactions, sets, counters, logs, queues, locks | | |
-//! | `seeded.rs` | bugs on purpose; nothing without them | | |
+//! | `seeded.rs` | hooks for seeded bugs | | |
 //!
-//! # Where each rule of Figure 2 is
+//! # The rules of Figure 2
 //!
 //! | rule | file | function |
 //! |---|---|---|
-//! | persistent state is on disk before an answer | `durability.rs` | `send`, `acknowledge` |
-//! | AppendEntries 1: an old term | `mod.rs` | `reject_old_term` |
+//! | persistent state is durable before a reply | `durability.rs` | `send`, `acknowledge` |
+//! | AppendEntries 1: a stale term | `mod.rs` | `reject_old_term` |
 //! | AppendEntries 2: no match at `prevLogIndex` | `replication.rs` | `on_append_entries` |
 //! | AppendEntries 3 and 4: conflicts, new entries | `replication.rs` | `store` |
 //! | AppendEntries 5: the follower's commit index | `commit.rs` | `advance_commit` |
 //! | RequestVote 1 and 2 | `election.rs` | `on_request_vote`, `is_up_to_date` |
-//! | all servers: apply what is committed | `commit.rs` | `apply_up_to` |
+//! | all servers: apply committed entries | `commit.rs` | `apply_up_to` |
 //! | all servers: a higher term | `election.rs` | `enter_term` |
 //! | followers and candidates: the election timeout | `election.rs` | `on_election_timeout` |
 //! | candidates: begin, win, lose | `election.rs` | `start_election`, `count_vote`, `become_follower` |
-//! | leaders: at the beginning, and when idle | `election.rs` | `become_leader` |
+//! | leaders: upon election, and when idle | `election.rs` | `become_leader` |
 //! | leaders: a client's command | `commit.rs` | `on_propose` |
 //! | leaders: `nextIndex`, `matchIndex` | `replication.rs` | `append_entries`, `on_append_reply` |
 //! | leaders: the commit index | `commit.rs` | `advance_commit_as_leader` |
 //!
-//! # Where each safety argument of the dissertation is carried out
+//! # The safety arguments of the dissertation
 //!
 //! | argument | file | function |
 //! |---|---|---|
-//! | 3.10: a transfer only to a complete log, and no lease after it | `transfer.rs` | `go_on_with_transfer` |
-//! | 4.1: a configuration counts from its entry on, and goes with it | `replication.rs` | `append`, `truncate` |
-//! | 4.1: votes and entries are taken from nodes that are no members here | `election.rs` | `on_request_vote` |
-//! | 4.2.1: newcomers learn before they vote | `membership.rs` | `next_step` |
-//! | 4.2.2: a leader that leaves does so when that is committed | `membership.rs` | `go_on_with_change` |
-//! | 4.2.3: no node disturbs a leader that is heard | `election.rs` | `ignores_campaign` |
-//! | 4.3: quorums of old and new voters | `quorum.rs` | `is_reached`, `highest_shared` |
-//! | Ongaro, raft-dev 2015: no change before an own entry is committed | `membership.rs` | `on_change_members` |
-//! | 5.1: a snapshot covers what is committed, with its configuration | `snapshot.rs` | `take_snapshot` |
-//! | 5.1.1: nothing waits for a snapshot that is being written | `snapshot.rs` | `take_snapshot`, `compact` |
-//! | 5.1.2: when one is worth its writing | `snapshot.rs` | `take_snapshot_if_due` |
-//! | figure 5.3 (the paper's 13): a snapshot that comes in, and the log beside it | `snapshot.rs` | `install` |
-//! | the same after a crash between the two | `restored.rs` | `reconcile` |
-//! | 6.2: a leader without a quorum of followers steps down | `election.rs` | `hears_quorum` |
-//! | 6.3: all replicas agree which command is a repetition | `state_machine.rs` | `apply` |
-//! | 6.3: and which session ends | `sessions.rs` | `remember` |
-//! | 6.4: a read sees all that was acknowledged before it | `read.rs` | `begin_read_round`, `release_confirmed` |
-//! | 6.4.1: a lease ends before another can lead | `read.rs` | `holds_lease` |
-//! | 9.6: no node raises the term that could not win | `election.rs` | `on_election_timeout` |
+//! | 3.10: the target has the whole log; no lease afterwards | `transfer.rs` | `advance_transfer` |
+//! | 4.1: a configuration applies from append until truncation | `replication.rs` | `append`, `truncate` |
+//! | 4.1: RPCs from outside the configuration are processed | `election.rs` | `on_request_vote` |
+//! | 4.2.1: new voters first catch up as learners | `membership.rs` | `next_step` |
+//! | 4.2.2: a removed leader steps down once C_new commits | `membership.rs` | `advance_change` |
+//! | 4.2.3: disruptive servers cannot depose a live leader | `election.rs` | `ignores_campaign` |
+//! | 4.3: joint quorums | `quorum.rs` | `is_reached`, `highest_shared` |
+//! | Ongaro, raft-dev 2015: no change before a current-term commit | `membership.rs` | `on_change_members` |
+//! | 5.1: a snapshot holds committed state and its configuration | `snapshot.rs` | `take_snapshot` |
+//! | 5.1.1: snapshots are written concurrently | `snapshot.rs` | `take_snapshot`, `compact` |
+//! | 5.1.2: when to snapshot | `snapshot.rs` | `take_snapshot_if_due` |
+//! | figure 5.3 (the paper's 13): installing a snapshot over a log | `snapshot.rs` | `install` |
+//! | the same, after a crash during installation | `restored.rs` | `reconcile` |
+//! | 6.2: a leader that loses its quorum steps down | `election.rs` | `has_active_quorum` |
+//! | 6.3: duplicate detection is deterministic | `state_machine.rs` | `apply` |
+//! | 6.3: session expiry is deterministic | `sessions.rs` | `remember` |
+//! | 6.4: a read sees all earlier acknowledged writes | `read.rs` | `begin_read_round`, `release_confirmed` |
+//! | 6.4.1: a lease expires before a new leader is elected | `read.rs` | `holds_lease` |
+//! | 9.6: a node that cannot win does not raise the term | `election.rs` | `on_election_timeout` |
 
 mod command;
 mod commit;
@@ -129,25 +128,22 @@ use seeded::Seeded;
 use snapshot::{Incoming, Saving};
 use transfer::Transfer;
 
-/// What does not change while a node runs.
+/// A node's static configuration.
 #[derive(Clone, Debug)]
 pub struct Setup {
     pub id: NodeId,
-    /// The voters that the cluster began with, this node included or not. They count until the
-    /// log or a snapshot says otherwise.
+    /// The cluster's initial voters, which need not include this node. A configuration in the log
+    /// or in a snapshot supersedes them.
     pub voters: Vec<NodeId>,
-    /// Timeouts and intervals.
     pub timing: Timing,
-    /// When snapshots are taken.
     pub compaction: Compaction,
-    /// Whether reads may be served by lease, and how far clocks may drift then: in a thousand
-    /// units of one node's time, any other's may advance by this many more or less.
+    /// Enables lease reads, with this bound on the clock drift between any two nodes, in parts per
+    /// thousand.
     pub lease_drift_permille: Option<u32>,
-    /// Bugs to exhibit.
     pub bugs: Bugs,
     /// Seed of all random choices; differs between nodes and incarnations.
     pub seed: u64,
-    /// Whether election timeouts are drawn once a term instead of each time.
+    /// Whether the election timeout is drawn once per term instead of at every reset.
     pub has_steady_timeouts: bool,
 }
 
@@ -156,9 +152,8 @@ pub struct Setup {
 pub struct Status {
     /// `leader`, `candidate`, `pre-candidate` or `follower`.
     pub role: &'static str,
-    /// The current term.
     pub term: Term,
-    /// Who leads it, if known.
+    /// The leader of the current term, if known.
     pub leader: Option<NodeId>,
     pub commit: Index,
     /// Index of the last entry applied.
@@ -174,9 +169,9 @@ pub struct Raft {
     lease_drift_permille: Option<u32>,
     bugs: Bugs,
     rng: ChaCha8Rng,
-    /// Seeds the draw of each term, if election timeouts are drawn once a term.
-    steady_timeouts: Option<u64>,
-    /// The time of the input in hand.
+    /// The seed of per-term election timeouts, if they are enabled.
+    per_term_timeout_seed: Option<u64>,
+    /// The time of the current input.
     now: Duration,
 
     // Persistent state.
@@ -191,29 +186,29 @@ pub struct Raft {
     role: Role,
     leader: Option<NodeId>,
     election_due: Duration,
-    /// Until then a leader is about, as far as this node knows.
-    loyal_until: Duration,
+    /// Until this time the node assumes that its leader is alive, and grants no votes.
+    leader_alive_until: Duration,
     commit: Index,
     applied: Index,
     state: StateMachine,
     /// Payload bytes applied since the last snapshot was taken.
     applied_bytes: usize,
-    /// A snapshot that is coming in.
+    /// A partly received snapshot.
     incoming: Option<Incoming>,
-    /// A snapshot that is being saved, and what for.
+    /// The purpose of the snapshot that is being saved, if any.
     saving: Option<Saving>,
-    /// Commands proposed here that wait to be applied, so that their clients can be answered.
+    /// The clients to answer when the commands proposed here are applied.
     proposals: BTreeMap<Index, RequestToken>,
-    /// A transfer that this node has begun, until someone leads.
-    awaited: Option<Transfer>,
-    /// Whether there may be entries to send that have not been.
+    /// A transfer that this node began before it stepped down. Resolved when a leader is known.
+    pending_transfer: Option<Transfer>,
+    /// Whether there may be unsent entries.
     replication_due: bool,
 
     seeded: Seeded,
     effects: Vec<Effect>,
 }
 
-/// What a node is in its term (section 5.1).
+/// The server states of section 5.1, plus pre-candidate.
 #[derive(Debug)]
 enum Role {
     Follower,
@@ -234,7 +229,7 @@ impl Role {
 }
 
 impl Raft {
-    /// A node that starts with what its storage held. Its first effect is the trace's `start`.
+    /// Starts a node from its recovered state. Its first effect is the trace event `start`.
     pub fn new(setup: Setup, mut restored: Restored, now: Duration) -> Raft {
         let bugs = setup.bugs;
         let after = match bugs.has(Bug::InstallInTwoSteps) {
@@ -255,7 +250,7 @@ impl Raft {
             lease_drift_permille: setup.lease_drift_permille,
             bugs,
             rng: ChaCha8Rng::seed_from_u64(setup.seed),
-            steady_timeouts: setup.has_steady_timeouts.then_some(setup.seed),
+            per_term_timeout_seed: setup.has_steady_timeouts.then_some(setup.seed),
             now,
             term,
             vote,
@@ -266,7 +261,7 @@ impl Raft {
             role: Role::Follower,
             leader: None,
             election_due: now,
-            loyal_until: now,
+            leader_alive_until: now,
             commit: Index(0),
             applied: Index(0),
             state: StateMachine::default(),
@@ -274,7 +269,7 @@ impl Raft {
             incoming: None,
             saving: None,
             proposals: BTreeMap::new(),
-            awaited: None,
+            pending_transfer: None,
             replication_due: false,
             seeded: Seeded::default(),
             effects: Vec::new(),
@@ -291,8 +286,8 @@ impl Raft {
         raft.find_configurations(from.next());
         raft.reset_election_timer();
         if raft.lease_reads() {
-            // It may have been loyal to a leader, whose lease stands on it, until it went down.
-            raft.loyal_until = now + raft.timing.election_timeout_min;
+            // A leader's lease may rest on a round that this node acknowledged before it crashed.
+            raft.leader_alive_until = now + raft.timing.election_timeout_min;
         }
         raft.trace_start();
         if bugs.has(Bug::CommitAheadOfLog) {
@@ -324,7 +319,7 @@ impl Raft {
         }
     }
 
-    /// Takes an input. `now` is the time since any fixed moment and never falls.
+    /// Handles an input. `now` is monotonic time since an arbitrary epoch.
     pub fn handle(&mut self, now: Duration, input: Input) {
         self.now = self.now.max(now);
         if self.seeded.is_stuck {
@@ -340,7 +335,7 @@ impl Raft {
         }
     }
 
-    /// What must be done now, in this order.
+    /// Drains the pending effects, which must be executed in order.
     pub fn take_effects(&mut self) -> Vec<Effect> {
         if std::mem::take(&mut self.replication_due) {
             self.replicate();
@@ -349,7 +344,7 @@ impl Raft {
         std::mem::take(&mut self.effects)
     }
 
-    /// When [`Input::Tick`] is due at the latest.
+    /// The deadline for the next [`Input::Tick`].
     pub fn wake_at(&self) -> Duration {
         if self.seeded.is_stuck {
             return self.now + Duration::from_secs(3600);
@@ -358,10 +353,9 @@ impl Raft {
             Role::Leader(leadership) => leadership.heartbeat_due,
             _ => self.election_due,
         };
-        self.seeded.held_until.map_or(timer, |held| held.min(timer))
+        self.seeded.flush_at.map_or(timer, |flush_at| flush_at.min(timer))
     }
 
-    /// The node's view of itself.
     pub fn status(&self) -> Status {
         Status {
             role: self.role.name(),
@@ -376,14 +370,14 @@ impl Raft {
         &self.log
     }
 
-    /// The configuration in force.
+    /// The latest configuration in the log.
     pub fn configuration(&self) -> &Configuration {
         self.configurations.latest()
     }
 
     fn on_tick(&mut self) {
-        if self.seeded.held_until.is_some_and(|due| due <= self.now) {
-            self.seeded_write_held();
+        if self.seeded.flush_at.is_some_and(|due| due <= self.now) {
+            self.seeded_flush();
         }
         match &self.role {
             Role::Leader(leadership) if leadership.heartbeat_due <= self.now => {
@@ -391,7 +385,7 @@ impl Raft {
             }
             Role::Leader(_) => {}
             _ if self.election_due <= self.now => {
-                self.give_up_awaiting();
+                self.abandon_pending_transfer();
                 self.on_election_timeout();
             }
             _ => {}
@@ -406,7 +400,7 @@ impl Raft {
                 self.on_change_members(token, voters, learners);
             }
             ClientRequest::TransferLeader { to } => self.on_transfer_leader(token, to),
-            // What is committed stays so: each node shows what it has applied.
+            // Committed entries never change, so any node can serve a watch from applied state.
             ClientRequest::Watch { key, after } => {
                 let answer = Answer::Changes(self.state.changes(&key, after));
                 self.effects.push(Effect::Reply { token, answer });
@@ -425,8 +419,8 @@ impl Raft {
             return;
         }
         if term > self.term {
-            let is_answer = matches!(body, MessageBody::AppendReply { .. });
-            if self.bugs.has(Bug::LateAnswerBumpsTerm) && is_answer && self.leads() {
+            let is_reply = matches!(body, MessageBody::AppendReply { .. });
+            if self.bugs.has(Bug::LateAnswerBumpsTerm) && is_reply && self.is_leader() {
                 self.term = term;
                 self.hard_state_changed();
             } else {
@@ -437,8 +431,8 @@ impl Raft {
             MessageBody::RequestVote { kind, last_index, last_term } => {
                 self.on_request_vote(from, term, kind, (last_index, last_term));
             }
-            // Figure 2, AppendEntries RPC: "reply false if term < currentTerm". The answer
-            // carries our term, which is all that the deposed leader needs.
+            // Figure 2, AppendEntries RPC: "reply false if term < currentTerm". The reply carries
+            // our term, which makes the deposed leader step down.
             MessageBody::AppendEntries { prev_index, round, .. } if term < self.term => {
                 self.reject_old_term(from, prev_index, round);
             }
@@ -451,7 +445,7 @@ impl Raft {
             MessageBody::InstallSnapshot { snapshot, total_bytes, offset, chunk, round } => {
                 self.on_install_snapshot(from, &snapshot, total_bytes, (offset, &chunk), round);
             }
-            // An answer of an earlier term answers nothing that we still ask.
+            // Replies from an earlier term are stale.
             _ if term < self.term && !self.bugs.has(Bug::OldAnswersCount) => {}
             MessageBody::Vote { granted, pre } => self.on_vote(from, granted, pre),
             MessageBody::AppendReply { round, result } => self.on_append_reply(from, round, result),
@@ -467,7 +461,7 @@ impl Raft {
         self.send(from, MessageBody::AppendReply { round, result });
     }
 
-    fn leads(&self) -> bool {
+    fn is_leader(&self) -> bool {
         matches!(self.role, Role::Leader(_))
     }
 

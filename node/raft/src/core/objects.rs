@@ -1,8 +1,8 @@
-//! What clients can do beside reading and writing a key: transactions, sets, counters, logs, queues, locks.
+//! The key-value store and its objects: transactions, sets, counters, logs, queues and locks.
 //!
-//! Every object is the value of a key, and one that was never touched is empty. So all of them share one
-//! store, snapshots hold them like any value, and `read` shows them. A request that meets a value of
-//! another kind changes nothing and says what it found.
+//! Each object is the value of a key, and an absent key is an empty object. Snapshots and `read`
+//! therefore need no special cases. An operation on a value of the wrong type changes nothing and
+//! returns that value.
 
 use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
@@ -11,19 +11,20 @@ use serde_json::{Value as Json, json};
 use super::command::{Addend, Change, ObjectChange, Outcome, Step, StepKind};
 use crate::bugs::{Bug, Bugs};
 
-/// A lock as its key holds it.
+/// The stored form of a lock.
 #[derive(Default, Serialize, Deserialize)]
 struct Lock {
-    /// The latest token.
+    /// The latest fencing token.
     token: u64,
     is_held: bool,
 }
 
-/// Where steps are kept that are still to be done ([`Bug::TxnInTwoSteps`]). No key's text is this.
-const OWED_STEPS: &str = "owed steps";
+/// The key of the writes that [`Bug::TxnInTwoSteps`] defers. It is not valid JSON, so no client key
+/// collides with it.
+const DEFERRED_STEPS: &str = "owed steps";
 
 impl ObjectChange {
-    /// The keys and values that a client gave.
+    /// The keys and values in the request.
     pub fn parts(&self) -> Vec<&Json> {
         match self {
             ObjectChange::Txn { txn } => txn.iter().flat_map(|step| [&step.1, &step.2]).collect(),
@@ -38,7 +39,6 @@ impl ObjectChange {
         }
     }
 
-    /// Carries it out.
     pub fn apply(&self, store: &mut Store, bugs: Bugs) -> Outcome {
         let reply = match self {
             ObjectChange::Txn { txn } => return apply_txn(txn, store, bugs),
@@ -87,13 +87,13 @@ impl ObjectChange {
         }
     }
 
-    /// It was asked for again, and had had this outcome: what a node with a bug does then.
+    /// The hook for seeded bugs that mishandle a duplicate request. `before` is its cached outcome.
     pub fn seeded_again(&self, before: &Outcome, store: &mut Store, bugs: Bugs) {
         match (self, before) {
             (ObjectChange::Add { key, what: Addend::Delta { delta } }, Outcome::Done { .. })
                 if bugs.has(Bug::CounterAddsAgain) =>
             {
-                // What was added once can be added twice, unless it is too much.
+                // An overflow is ignored.
                 let _ = store.add(key, *delta);
             }
             (ObjectChange::Dequeue { key }, Outcome::Done { reply })
@@ -107,8 +107,8 @@ impl ObjectChange {
 }
 
 fn apply_txn(txn: &[Step], store: &mut Store, bugs: Bugs) -> Outcome {
-    let owed = store.take_owed(OWED_STEPS);
-    // All or nothing: the copy shares what does not change.
+    let deferred = store.take_deferred(DEFERRED_STEPS);
+    // Apply to a copy-on-write clone, for atomicity.
     let mut after = store.clone();
     let done: Result<Vec<Step>, Json> = txn.iter().map(|step| step.apply(&mut after)).collect();
     let outcome = match done {
@@ -119,21 +119,22 @@ fn apply_txn(txn: &[Step], store: &mut Store, bugs: Bugs) -> Outcome {
         *store = after;
         return outcome;
     }
-    // The first write now, the others after the transaction that comes next.
+    // Apply the first write now, and defer the others until after the next transaction.
     let mut writes: Vec<&Step> = txn.iter().filter(|step| step.0 != StepKind::R).collect();
     let later = writes.split_off(writes.len().min(1));
     for step in writes {
         let _ = step.apply(store);
     }
-    for step in owed.iter().filter_map(|step| serde_json::from_value::<Step>(step.clone()).ok()) {
+    for step in deferred.iter().filter_map(|step| serde_json::from_value::<Step>(step.clone()).ok())
+    {
         let _ = step.apply(store);
     }
-    store.owe(OWED_STEPS, later.into_iter().map(|step| json!(step)).collect());
+    store.defer(DEFERRED_STEPS, later.into_iter().map(|step| json!(step)).collect());
     outcome
 }
 
 impl Step {
-    /// Carries it out, and gives it back with what it read.
+    /// Executes the step and returns it, with the value filled in for a read.
     fn apply(&self, store: &mut Store) -> Result<Step, Json> {
         let Step(kind, key, value) = self;
         let value = match kind {
@@ -157,7 +158,7 @@ impl Step {
 }
 
 impl Store {
-    /// Does something to the list that a key holds. If it holds anything else, that comes back.
+    /// Runs `change` on the list at `key`. Fails with the stored value if that is not a list.
     fn with_list<T>(
         &mut self,
         key: &Json,
@@ -169,7 +170,7 @@ impl Store {
         }
     }
 
-    /// Adds to the number that a key holds.
+    /// Adds `delta` to the number at `key`.
     fn add(&mut self, key: &Json, delta: i64) -> Result<(), Json> {
         let number = self.entry(key, || json!(0));
         let sum = number.as_i64().and_then(|number| number.checked_add(delta));
@@ -177,7 +178,8 @@ impl Store {
         Ok(())
     }
 
-    /// Does something to the lock that a key holds; `None` refuses, and the lock comes back.
+    /// Runs `change` on the lock at `key`. Fails with the stored value if that is not a lock, or if
+    /// `change` returns `None`.
     fn with_lock(
         &mut self,
         key: &Json,
@@ -191,7 +193,7 @@ impl Store {
         Ok(reply)
     }
 
-    /// The changes of a log behind its first `after`, each with its number, counted from 1.
+    /// A log object's elements after the first `after`, each with its 1-based sequence number.
     pub fn changes(&self, key: &Json, after: u64) -> Vec<(u64, Json)> {
         let log = self.read(key).and_then(Json::as_array).map(Vec::as_slice).unwrap_or_default();
         let numbered = (1..).zip(log.iter().cloned());
@@ -199,14 +201,14 @@ impl Store {
     }
 }
 
-/// Keys and values. A key is known by its JSON text.
+/// The key-value store, indexed by each key's JSON text.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Store {
     pub(super) values: RedBlackTreeMapSync<String, Json>,
 }
 
 impl Store {
-    /// Carries out a committed change.
+    /// Applies a committed change.
     pub fn apply(&mut self, change: &Change, bugs: Bugs) -> Outcome {
         match change {
             Change::Write { key, value } => {
@@ -225,12 +227,11 @@ impl Store {
         }
     }
 
-    /// Sets a key.
     pub(super) fn write(&mut self, key: &Json, value: Json) {
         self.values.insert_mut(key.to_string(), value);
     }
 
-    /// The value of a key, after it was given its first one if it had none.
+    /// The value at `key`, initialised with `first` if absent.
     pub(super) fn entry(&mut self, key: &Json, first: impl FnOnce() -> Json) -> &mut Json {
         let name = key.to_string();
         if !self.values.contains_key(&name) {
@@ -239,15 +240,15 @@ impl Store {
         self.values.get_mut(&name).expect("it is there now")
     }
 
-    /// Takes out what a node with a bug still has to do.
-    pub(super) fn take_owed(&mut self, name: &str) -> Vec<Json> {
-        let owed = self.values.get(name).and_then(Json::as_array).cloned().unwrap_or_default();
+    /// Removes and returns the deferred writes of [`Bug::TxnInTwoSteps`].
+    pub(super) fn take_deferred(&mut self, name: &str) -> Vec<Json> {
+        let deferred = self.values.get(name).and_then(Json::as_array).cloned().unwrap_or_default();
         self.values.remove_mut(name);
-        owed
+        deferred
     }
 
-    /// Keeps what a node with a bug still has to do.
-    pub(super) fn owe(&mut self, name: &str, steps: Vec<Json>) {
+    /// Stores the deferred writes of [`Bug::TxnInTwoSteps`].
+    pub(super) fn defer(&mut self, name: &str, steps: Vec<Json>) {
         self.values.insert_mut(name.to_owned(), steps.into());
     }
 
@@ -265,7 +266,7 @@ mod tests {
         serde_json::from_value(body).unwrap()
     }
 
-    /// What these requests are answered with, one after the other.
+    /// Applies the requests in order to an empty store, and returns the replies.
     fn answers(bodies: &[Json], bugs: Bugs) -> Vec<Json> {
         let mut store = Store::default();
         let answer = |body: &Json| match change(body.clone()).apply(&mut store, bugs) {
@@ -277,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_happens_as_a_whole_or_not_at_all() {
+    fn a_transaction_is_atomic() {
         let txn = |steps: Json| json!({ "type": "txn", "txn": steps });
         let answers = answers(
             &[
@@ -294,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn with_the_bug_others_see_half_a_transaction() {
+    fn txn_in_two_steps_exposes_a_partial_transaction() {
         let append = json!({ "type": "txn", "txn": [["append", "x", 1], ["append", "y", 1]] });
         let read = json!({ "type": "txn", "txn": [["r", "x", null], ["r", "y", null]] });
         let all = [append, read.clone(), read];
@@ -305,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_has_one_holder_and_rising_tokens() {
+    fn a_lock_has_one_holder_and_increasing_tokens() {
         let acquire = json!({ "type": "acquire", "key": "l" });
         let release = |token: u64| json!({ "type": "release", "key": "l", "token": token });
         let all =

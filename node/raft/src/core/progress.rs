@@ -1,17 +1,16 @@
-//! What a leader knows of a follower, and how much it may send (Figure 2, volatile state on
-//! leaders: `nextIndex`, `matchIndex`; pipelining and flow control as in the dissertation's
-//! 10.2), pure.
+//! Per-follower replication state: `nextIndex` and `matchIndex` (Figure 2), pipelining and flow
+//! control (dissertation 10.2).
 //!
 //! ```text
-//!            conflict                      the log does not reach back
-//! Replicate ----------> Probe <---------+  to `next` any more
-//!     ^                   |  \           \
-//!     +--- matched -------+   +---------> Snapshot --- installed ---> Probe
+//!           --- conflict -->       --- `next` is compacted -->
+//! Replicate                  Probe                             Snapshot
+//!           <-- matched ----       <-------- installed -------
 //! ```
 //!
-//! A probe looks for where the logs agree: one message with entries, then none but heartbeats
-//! until it is answered. Once they are known to agree, messages are sent ahead of their answers,
-//! up to a window. A lost message makes the next one conflict, and the leader probes again.
+//! In `Probe`, the leader searches for the last matching entry: it sends one message with entries,
+//! then only heartbeats until the reply. In `Replicate`, it pipelines messages up to the window. A
+//! lost message makes the next one conflict, which returns the follower to `Probe`.
+//! `Replicate` also moves to `Snapshot` if the entry at `next` is compacted.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,53 +19,52 @@ use std::time::Duration;
 use super::restored::Snapshot;
 use super::types::Index;
 
-/// How much may be under way to one follower.
+/// The in-flight limit for one follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
-    /// Most messages with entries.
+    /// The limit on messages that carry entries.
     pub messages_max: usize,
-    /// No further message once this much payload is under way, in bytes.
+    /// Sending pauses once this many payload bytes are in flight.
     pub bytes_max: usize,
 }
 
-/// A leader's knowledge of a follower.
+/// The leader's view of one follower.
 #[derive(Clone, Debug)]
 pub struct Progress {
     /// `nextIndex`: the next entry to send.
     pub next: Index,
-    /// `matchIndex`: the follower is known to have the log durably up to here.
+    /// `matchIndex`: the highest index known to be durable on the follower.
     pub matched: Index,
-    /// What may be sent.
     pub state: State,
-    /// The latest round that the follower has answered.
+    /// The latest round that the follower has acknowledged.
     pub round: u64,
-    /// When it answered anything last.
+    /// The time of the follower's last reply.
     pub heard_at: Duration,
 }
 
-/// What a leader may send to a follower.
+/// A follower's replication mode.
 #[derive(Clone, Debug, PartialEq)]
 pub enum State {
-    /// The logs are not yet known to agree at `next`.
+    /// The logs are not yet known to match before `next`.
     Probe {
-        /// Whether entries are under way, so that only heartbeats may follow.
+        /// Whether a probe is in flight, so that only heartbeats may be sent.
         is_sent: bool,
     },
-    /// The logs agree; what is under way, oldest first: last index and bytes.
+    /// The logs match, and entries are pipelined.
     Replicate(Inflight),
-    /// The follower gets a snapshot: the same to the end, also if there is a newer one by then.
+    /// A snapshot is being sent. It is not replaced if the leader takes a newer one meanwhile.
     Snapshot {
         snapshot: Arc<Snapshot>,
-        /// Where its next chunk begins, in bytes.
+        /// The byte offset of the current chunk.
         offset: usize,
-        /// How much of it the follower had, in bytes, by its latest answer.
+        /// The bytes received, according to the follower's latest reply.
         received: usize,
-        /// When that chunk is to be repeated; `None`: it has not been sent.
+        /// When to retransmit the current chunk, or `None` if it is unsent.
         retry_at: Option<Duration>,
     },
 }
 
-/// Messages under way, oldest first.
+/// The last index and payload size of each unacknowledged message, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Inflight {
     messages: VecDeque<(Index, usize)>,
@@ -74,18 +72,17 @@ pub struct Inflight {
 }
 
 impl Inflight {
-    /// A message whose last entry is `last` was sent.
+    /// Records a sent message whose last entry is `last`.
     pub fn add(&mut self, last: Index, bytes: usize) {
         self.messages.push_back((last, bytes));
         self.bytes += bytes;
     }
 
-    /// Whether nothing more may be sent.
     pub fn is_full(&self, window: Window) -> bool {
         self.messages.len() >= window.messages_max || self.bytes >= window.bytes_max
     }
 
-    /// Everything up to `matched` has arrived.
+    /// Removes the messages that `matched` acknowledges.
     pub fn free(&mut self, matched: Index) {
         while let Some(&(last, bytes)) = self.messages.front()
             && last <= matched
@@ -97,8 +94,7 @@ impl Inflight {
 }
 
 impl Progress {
-    /// What a new leader knows: the follower might have everything before `next`, and certainly
-    /// has nothing.
+    /// Starts probing at `next`, with `matchIndex` 0.
     pub fn new(next: Index, now: Duration) -> Progress {
         let state = State::Probe { is_sent: false };
         Progress { next, matched: Index(0), state, round: 0, heard_at: now }
@@ -113,7 +109,7 @@ impl Progress {
         }
     }
 
-    /// Entries up to `last` were sent. While the logs agree, the next follow without waiting.
+    /// Records that entries up to `last` were sent. In `Replicate`, advances `next` optimistically.
     pub fn sent(&mut self, last: Index, bytes: usize) {
         match &mut self.state {
             State::Probe { is_sent } => *is_sent = true,
@@ -125,7 +121,7 @@ impl Progress {
         }
     }
 
-    /// The follower has the log up to `index`.
+    /// Records an acknowledgement up to `index`.
     pub fn matched(&mut self, index: Index) {
         self.matched = self.matched.max(index);
         self.next = self.next.max(self.matched.next());
@@ -137,28 +133,28 @@ impl Progress {
             State::Snapshot { snapshot, .. } if snapshot.last.index <= self.matched => {
                 self.state = State::Probe { is_sent: false };
             }
-            // The answer is older than the probe, or than the snapshot.
+            // The reply predates the probe or the snapshot.
             State::Probe { .. } | State::Snapshot { .. } => {}
         }
     }
 
-    /// The follower does not have the entry at `prev`; the logs may agree before `next`. False if
-    /// the answer is old: it proves nothing about what was sent since.
+    /// Handles a conflict at `prev` by probing from the hint `next`. Returns false, and changes
+    /// nothing, if the rejection is stale.
     pub fn rejected(&mut self, prev: Index, next: Index) -> bool {
         let next = next.min(prev).max(self.matched.next());
-        let is_news = match &self.state {
+        let is_current = match &self.state {
             State::Probe { .. } => prev.next() == self.next && next < self.next,
             State::Replicate(_) => prev > self.matched && prev < self.next,
             State::Snapshot { .. } => false,
         };
-        if is_news {
+        if is_current {
             self.next = next;
             self.state = State::Probe { is_sent: false };
         }
-        is_news
+        is_current
     }
 
-    /// The log does not reach back to `next`: only a snapshot helps.
+    /// Switches to sending `snapshot`, because the entry at `next` is compacted.
     pub fn needs(&mut self, snapshot: Arc<Snapshot>) {
         self.state = State::Snapshot { snapshot, offset: 0, received: 0, retry_at: None };
     }
@@ -174,7 +170,7 @@ mod tests {
     const WINDOW: Window = Window { messages_max: 3, bytes_max: 100 };
 
     #[test]
-    fn a_probe_waits_for_its_answer_and_then_the_window_opens() {
+    fn the_window_opens_once_the_probe_is_acknowledged() {
         let mut progress = Progress::new(Index(5), Duration::ZERO);
         assert!(progress.may_send(WINDOW));
         progress.sent(Index(6), 10);
@@ -192,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn old_rejections_change_nothing() {
+    fn stale_rejections_are_ignored() {
         let mut progress = Progress::new(Index(9), Duration::ZERO);
         assert!(progress.rejected(Index(8), Index(4)));
         assert!(!progress.rejected(Index(8), Index(2)));
@@ -204,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_ends_with_what_it_brought() {
+    fn snapshot_mode_ends_when_its_last_index_matches() {
         let mut progress = Progress::new(Index(5), Duration::ZERO);
         let last = Base { index: Index(20), ..Base::default() };
         progress.needs(Arc::new(Snapshot {
@@ -222,9 +218,9 @@ mod tests {
     }
 
     proptest! {
-        /// A window is as full as the list of what was sent and has not yet been matched.
+        /// Compares `Inflight` with a plain list of unacknowledged messages.
         #[test]
-        fn the_window_is_the_naive_twins(steps in prop::collection::vec((any::<bool>(), 1u64..40), 1..60)) {
+        fn the_window_matches_a_naive_model(steps in prop::collection::vec((any::<bool>(), 1u64..40), 1..60)) {
             let mut inflight = Inflight::default();
             let mut naive: Vec<(u64, usize)> = Vec::new();
             let mut last = 0;

@@ -1,5 +1,5 @@
-//! Quorum arithmetic, pure (section 5.2: a majority; section 6: in joint consensus a majority of
-//! the old voters and a majority of the new ones, each counted by itself).
+//! Quorum arithmetic. A quorum is a majority of the voters (section 5.2), or, in joint consensus,
+//! separate majorities of the old and the new voters (section 6).
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use crate::bugs::{Bug, Bugs};
 
 use super::configuration::Configuration;
 
-/// What a quorum of a configuration is: a majority of each of these sets.
+/// A configuration's quorum rule: a majority of each of `sets`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Quorum<'a> {
     sets: Vec<Vec<&'a NodeId>>,
@@ -30,7 +30,7 @@ impl<'a> Quorum<'a> {
         Quorum { sets: sets.map(|set| set.iter().collect()).collect(), bugs }
     }
 
-    /// How many of `voters` are enough.
+    /// The quorum size for a set of `voters` nodes.
     fn size(&self, voters: usize) -> usize {
         let majority = voters / 2 + 1;
         match self.bugs.has(Bug::QuorumOneShort) {
@@ -39,15 +39,15 @@ impl<'a> Quorum<'a> {
         }
     }
 
-    /// Whether the nodes for which `holds` are a quorum.
+    /// Whether the voters that satisfy `holds` form a quorum.
     pub fn is_reached(&self, holds: impl Fn(&NodeId) -> bool) -> bool {
         self.sets
             .iter()
             .all(|set| set.iter().filter(|voter| holds(voter)).count() >= self.size(set.len()))
     }
 
-    /// The highest number that a quorum has reached, given each voter's (Figure 2, rules for
-    /// leaders: "a majority of `matchIndex[i]` >= N").
+    /// The highest N such that `number(voter) >= N` for a quorum (Figure 2, leaders: "a majority of
+    /// `matchIndex[i]` >= N").
     pub fn highest_shared(&self, number: impl Fn(&NodeId) -> u64) -> u64 {
         let shared_by = |set: &Vec<&NodeId>| {
             let mut numbers: Vec<u64> = set.iter().map(|voter| number(voter)).collect();
@@ -77,7 +77,7 @@ mod tests {
         Configuration { voters: ids(voters), voters_old: ids(voters_old), learners: Vec::new() }
     }
 
-    /// The definition, taken literally.
+    /// A naive reference implementation.
     fn is_quorum(configuration: &Configuration, of: &[NodeId]) -> bool {
         let majority =
             |set: &[NodeId]| 2 * set.iter().filter(|id| of.contains(id)).count() > set.len();
@@ -87,7 +87,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn reached_is_the_naive_twins(voters in 1u8..64, old in 0u8..64, holders in 0u8..64) {
+        fn is_reached_matches_a_naive_model(voters in 1u8..64, old in 0u8..64, holders in 0u8..64) {
             let (configuration, holders) = (configuration(voters, old), ids(holders));
             let quorum = Quorum::of(&configuration, Bugs::NONE);
             prop_assert_eq!(
@@ -97,7 +97,7 @@ mod tests {
         }
 
         #[test]
-        fn the_shared_number_is_the_naive_twins(
+        fn highest_shared_matches_a_naive_model(
             voters in 1u8..64,
             old in 0u8..64,
             numbers in prop::collection::vec(0u64..20, 6),
@@ -113,9 +113,9 @@ mod tests {
             prop_assert_eq!(fast, naive.unwrap_or(0));
         }
 
-        /// Section 6: no two disjoint quorums, also not of a joint configuration and either side.
+        /// Section 6: a joint quorum intersects every quorum of C_old, C_new and C_old,new.
         #[test]
-        fn quorums_meet(voters in 1u8..64, old in 1u8..64, some in 0u8..64) {
+        fn quorums_intersect(voters in 1u8..64, old in 1u8..64, some in 0u8..64) {
             let joint = configuration(voters, old);
             let rest: Vec<NodeId> = ids(!some & 63);
             for side in [configuration(voters, 0), configuration(old, 0), joint.clone()] {
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn bugs_count_less() {
+    fn quorum_bugs_accept_too_few_voters() {
         let joint = configuration(0b000_111, 0b111_000);
         let has = |bits: u8| move |id: &NodeId| ids(bits).contains(id);
         assert!(!Quorum::of(&joint, Bugs::NONE).is_reached(has(0b001_111)));

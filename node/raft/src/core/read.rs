@@ -1,20 +1,22 @@
 //! Linearizable reads without log entries: by ReadIndex (section 8; dissertation 6.4) or by lease
 //! (dissertation 6.4.1).
 //!
-//! A read is answered from the leader's state once (1) the leader has committed an entry of its
-//! own term, so that its commit index covers all that was ever acknowledged, (2) a quorum has
-//! answered a message that was sent after the read arrived, so that no other node led by then, and
-//! (3) the state machine has applied the commit index noted at the round's beginning. Every
-//! heartbeat to all begins a round; rounds are numbered within a term, messages name the latest
-//! and answers echo it. So an answer to a later round confirms an earlier one, too, which makes
-//! up for lost messages, and a late or doubled answer cannot be taken for one of a newer round.
-//! The reads of one round run at a time; what arrives meanwhile shares the next.
+//! The leader serves a read from its state machine once:
 //!
-//! A lease spares (2): a node that has answered a round helps no other to lead before the shortest
-//! election timeout is over (`election.rs`, `is_loyal`), counted from when it got the message; so
-//! for that long from when the round was *sent* no other leads, if clocks drift no further than
-//! was said. A node that restarts is loyal for that long, too. Leases are off unless a bound is
-//! given.
+//! 1. it has committed an entry of its own term, so its commit index covers every acknowledged
+//!    write;
+//! 2. a quorum has acknowledged a message sent after the read arrived, so it was not yet deposed;
+//! 3. it has applied the read index, which is the commit index at the start of the round.
+//!
+//! Every heartbeat broadcast starts a round. Rounds are numbered within a term; requests carry the
+//! latest number and replies echo it. A reply therefore also confirms all earlier rounds, which
+//! tolerates message loss, and a delayed or duplicated reply cannot confirm a later round. One
+//! batch of reads is in flight at a time, and reads that arrive meanwhile form the next.
+//!
+//! A lease replaces (2). A node that acknowledges a round grants no vote for the minimum election
+//! timeout after receiving it (`has_live_leader` in `election.rs`), or after restarting. So no
+//! other leader is elected within that time of the round being *sent*, provided that clock drift
+//! stays within the configured bound. Leases are disabled unless a bound is configured.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -30,23 +32,23 @@ use super::quorum::Quorum;
 use super::types::Index;
 use super::{Raft, Role};
 
-/// Most reads that wait at a time.
+/// The limit on pending reads.
 const READS_MAX: usize = 20_000;
-/// Most rounds of which it is remembered when they were sent.
+/// The number of recent rounds whose send time is kept.
 const ROUNDS_MAX: usize = 64;
 
-/// The reads of one leadership.
+/// A leader's pending reads.
 #[derive(Debug, Default)]
 pub(super) struct Reads {
-    /// The round that confirms those in it.
+    /// The round that confirms `in_round`.
     round: u64,
-    /// The commit index when that began.
+    /// The commit index at the start of that round.
     read_index: Index,
-    /// What it will release.
+    /// The batch in flight.
     in_round: Vec<PendingRead>,
-    /// What waits for the next.
+    /// The next batch.
     queued: Vec<PendingRead>,
-    /// When the latest rounds were sent.
+    /// The send times of recent rounds.
     sent: VecDeque<(u64, Duration)>,
 }
 
@@ -57,12 +59,12 @@ struct PendingRead {
 }
 
 impl Reads {
-    /// Everything that waits.
+    /// The tokens of all pending reads.
     pub(super) fn into_tokens(self) -> impl Iterator<Item = RequestToken> {
         self.in_round.into_iter().chain(self.queued).map(|read| read.token)
     }
 
-    /// A round is sent to all.
+    /// Records a round's send time.
     pub(super) fn sent(&mut self, round: u64, now: Duration) {
         self.sent.push_back((round, now));
         if self.sent.len() > ROUNDS_MAX {
@@ -72,10 +74,9 @@ impl Reads {
 }
 
 impl Raft {
-    /// A client's read.
     pub(super) fn on_read(&mut self, token: RequestToken, key: Json) {
         let holds_lease = self.holds_lease();
-        let Role::Leader(leadership) = &mut self.role else { return self.refuse(token) };
+        let Role::Leader(leadership) = &mut self.role else { return self.reject_not_leader(token) };
         let round = leadership.round;
         if self.bugs.has(Bug::ReadWithoutQuorum) {
             let reads = vec![PendingRead { token, key }];
@@ -93,13 +94,14 @@ impl Raft {
         self.begin_read_round();
     }
 
-    /// Begins a round if reads wait, none runs, and an entry of our own term is committed.
+    /// Starts a round for the queued reads, if no batch is in flight and an entry of the current
+    /// term is committed.
     pub(super) fn begin_read_round(&mut self) {
         let Role::Leader(leadership) = &mut self.role else { return };
-        let is_established =
+        let has_committed_in_term =
             self.commit >= leadership.term_start || self.bugs.has(Bug::ReadBeforeOwnCommit);
         let reads = &mut leadership.reads;
-        if reads.queued.is_empty() || !reads.in_round.is_empty() || !is_established {
+        if reads.queued.is_empty() || !reads.in_round.is_empty() || !has_committed_in_term {
             return;
         }
         reads.in_round = std::mem::take(&mut reads.queued);
@@ -111,8 +113,8 @@ impl Raft {
         self.release_confirmed();
     }
 
-    /// A follower has answered a message that named this round: it still followed us then.
-    pub(super) fn on_round_answer(&mut self, from: &NodeId, round: u64) {
+    /// Records that a follower acknowledged this node's leadership in `round`.
+    pub(super) fn on_round_ack(&mut self, from: &NodeId, round: u64) {
         let Role::Leader(leadership) = &mut self.role else { return };
         let Some(progress) = leadership.followers.get_mut(from) else { return };
         if round > leadership.round {
@@ -128,7 +130,7 @@ impl Raft {
         }
     }
 
-    /// Releases the reads of the round under way if a quorum has confirmed it.
+    /// Serves the batch in flight if a quorum has confirmed its round.
     pub(super) fn release_confirmed(&mut self) {
         let Role::Leader(leadership) = &mut self.role else { return };
         if leadership.reads.in_round.is_empty() {
@@ -136,12 +138,12 @@ impl Raft {
         }
         let due = leadership.reads.round;
         let followers = &leadership.followers;
-        let only_its_own = self.bugs.has(Bug::ReadAnswerLost);
+        let needs_exact_round = self.bugs.has(Bug::ReadAnswerLost);
         let has_confirmed = |id: &NodeId| {
             *id == self.id
-                || followers.get(id).is_some_and(|known| match only_its_own {
-                    true => known.round == due,
-                    false => known.round >= due,
+                || followers.get(id).is_some_and(|progress| match needs_exact_round {
+                    true => progress.round == due,
+                    false => progress.round >= due,
                 })
         };
         let configuration = self.configurations.latest();
@@ -163,7 +165,7 @@ impl Raft {
         read_index: Index,
         acks: Vec<NodeId>,
     ) {
-        // What is committed is applied at once, so the state covers the read index.
+        // Entries are applied as soon as they commit, so the state covers the read index.
         self.trace(Read { mode: mode.to_owned(), ctx: round.into(), idx: read_index.0, acks });
         for PendingRead { token, key } in reads {
             let answer = Answer::Read(self.state.read(&key).cloned());
@@ -171,14 +173,14 @@ impl Raft {
         }
     }
 
-    /// Whether reads may be served by lease at all.
+    /// Whether lease reads are enabled.
     pub(super) fn lease_reads(&self) -> bool {
         self.lease_drift_permille.is_some()
             || self.bugs.has(Bug::LeaseOutlivesLeadership)
             || self.bugs.has(Bug::LeaseDuringTransfer)
     }
 
-    /// Whether no other node can lead at this moment.
+    /// Whether this node holds a lease, so that no other node can be leader now.
     fn holds_lease(&self) -> bool {
         let Role::Leader(leadership) = &self.role else { return false };
         let may_be_deposed = leadership.has_transferred && !self.bugs.has(Bug::LeaseDuringTransfer);
@@ -191,10 +193,10 @@ impl Raft {
         let quorum = Quorum::of(self.configurations.latest(), self.bugs);
         let confirmed = quorum.highest_shared(|id| match *id == self.id {
             true => leadership.round,
-            false => leadership.followers.get(id).map_or(0, |known| known.round),
+            false => leadership.followers.get(id).map_or(0, |progress| progress.round),
         });
         let sent = leadership.reads.sent.iter().find(|(round, _)| *round == confirmed);
-        // Ours may be slow and a voter's fast.
+        // Our clock may run slow and a voter's fast.
         let drift = 2 * self.lease_drift_permille.unwrap_or(0);
         let length = self.timing.election_timeout_min * 1000_u32.saturating_sub(drift) / 1000;
         sent.is_some_and(|(_, sent_at)| self.now < *sent_at + length)

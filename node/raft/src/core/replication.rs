@@ -1,9 +1,8 @@
-//! Log replication (section 5.3), with the faster backtracking that its end describes, and with
-//! batching and pipelining (dissertation 10.2).
+//! Log replication (section 5.3), with that section's fast backtracking, and with batching and
+//! pipelining (dissertation 10.2).
 //!
-//! What a leader may send to a follower is decided in `progress.rs`: the memory and traffic that a
-//! slow one costs are bounded. New entries go out when effects are taken, so that all that were
-//! proposed until then share messages.
+//! Flow control is in `progress.rs`, and bounds the memory and traffic that a slow follower costs.
+//! New entries are sent when effects are taken, so that a batch of proposals shares messages.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,36 +22,33 @@ use super::transfer::Transfer;
 use super::types::{Index, Term};
 use super::{Raft, Role};
 
-/// Most entries in one message.
 const BATCH_ENTRIES_MAX: usize = 512;
-/// Most payload bytes in one message, unless a single entry is longer.
+/// The payload limit per message. A single larger entry is sent alone.
 const BATCH_BYTES_MAX: usize = 256 << 10;
-/// What may be under way to one follower.
+/// The in-flight limit per follower.
 const WINDOW: Window = Window { messages_max: 64, bytes_max: 2 << 20 };
 
-/// What a leader keeps beyond what every node does (Figure 2, volatile state on leaders).
+/// Figure 2, volatile state on leaders.
 #[derive(Debug)]
 pub(super) struct Leadership {
-    /// The first index of this term: the no-op's.
+    /// The index of this term's first entry, the no-op.
     pub(super) term_start: Index,
-    /// When the next heartbeat goes out.
     pub(super) heartbeat_due: Duration,
-    /// How often all were asked whether they still follow; messages name the latest round.
+    /// The number of heartbeat broadcasts in this term. Every request carries the latest.
     pub(super) round: u64,
-    /// What is known of each follower.
     pub(super) followers: BTreeMap<NodeId, Progress>,
     /// Reads that wait for a quorum.
     pub(super) reads: Reads,
-    /// A change of the members that a client waits for.
+    /// The pending membership change.
     pub(super) change: Option<Change>,
-    /// A transfer under way.
+    /// The leadership transfer in progress.
     pub(super) transfer: Option<Transfer>,
     /// Whether a transfer has ever begun in this term.
     pub(super) has_transferred: bool,
 }
 
 impl Leadership {
-    /// A new leader's view: each follower might have everything up to `last`, none certainly has.
+    /// Initialises each follower's `nextIndex` to `last + 1` and its `matchIndex` to 0.
     pub(super) fn begin(others: Vec<NodeId>, last: Index, now: Duration) -> Leadership {
         let mut leadership = Leadership {
             term_start: last.next(),
@@ -68,7 +64,7 @@ impl Leadership {
         leadership
     }
 
-    /// Follows these nodes: new ones from `next` on.
+    /// Tracks exactly `others`. New followers start with `nextIndex = next`.
     pub(super) fn set_followers(&mut self, others: &[NodeId], next: Index, now: Duration) {
         self.followers.retain(|id, _| others.contains(id));
         for id in others {
@@ -78,19 +74,19 @@ impl Leadership {
 }
 
 impl Raft {
-    /// The heartbeat timer has run out: whatever a leader does from time to time.
+    /// Runs the leader's periodic tasks.
     pub(super) fn on_heartbeat_due(&mut self) {
-        if !self.hears_quorum() {
+        if !self.has_active_quorum() {
             return self.become_follower(None, "heard from no quorum");
         }
-        self.go_on_with_transfer();
-        self.go_on_with_change();
+        self.advance_transfer();
+        self.advance_change();
         self.heartbeat();
-        // The nodes that had to confirm a round may be voters no longer.
+        // A configuration change may have removed the voters that a read was waiting for.
         self.release_confirmed();
     }
 
-    /// Sends everyone an AppendEntries: due every heartbeat interval, and to begin a round.
+    /// Starts a new round by broadcasting AppendEntries.
     pub(super) fn heartbeat(&mut self) {
         let Role::Leader(leadership) = &mut self.role else { return };
         leadership.heartbeat_due = self.now + self.timing.heartbeat;
@@ -101,9 +97,9 @@ impl Raft {
         }
     }
 
-    /// Sends entries to every follower that lacks some and may be sent some.
+    /// Sends each follower its missing entries, subject to flow control.
     pub(super) fn replicate(&mut self) {
-        if self.leads() {
+        if self.is_leader() {
             for to in self.others() {
                 self.append_entries(to, false);
             }
@@ -111,8 +107,8 @@ impl Raft {
     }
 
     /// Figure 2, leaders: "if last log index >= nextIndex for a follower: send AppendEntries RPC
-    /// with log entries starting at nextIndex"; as many as its window has room for. With
-    /// `heartbeat` also if there is none to send.
+    /// with log entries starting at nextIndex", until the window is full. With `heartbeat`, sends a
+    /// message even if there are no entries.
     fn append_entries(&mut self, to: NodeId, heartbeat: bool) {
         let mut must_send = heartbeat;
         loop {
@@ -127,7 +123,7 @@ impl Raft {
             }
             if is_snapshot {
                 if !self.send_chunk(&to) && must_send {
-                    // Nothing that the follower could lack, so that it knows who leads.
+                    // A heartbeat with `prev_index` 0 matches any log.
                     let body = MessageBody::AppendEntries {
                         prev_index: Index(0),
                         prev_term: Term(0),
@@ -172,9 +168,8 @@ impl Raft {
         leader_commit: Index,
         round: u64,
     ) {
-        if self.leads() {
-            // Two leaders of one term: Election Safety rules it out, and a cluster that broke it
-            // cannot be mended from here.
+        if self.is_leader() {
+            // Two leaders in one term violate Election Safety, and there is no recovery from that.
             return;
         }
         self.become_follower(Some(from.clone()), "found the leader");
@@ -182,7 +177,7 @@ impl Raft {
         let (mut prev_index, mut prev_term) = prev;
         let base = self.log.base();
         if prev_index < base.index && !self.bugs.has(Bug::PurgedPrevIsConflict) {
-            // What lies before our log is committed, so it agrees: the request begins behind it.
+            // Compacted entries are committed and therefore match. Skip them.
             let covered = base.index.0 - prev_index.0;
             if (entries.len() as u64) < covered {
                 return self.acknowledge(from, prev_index.plus(entries.len() as u64), round);
@@ -223,8 +218,8 @@ impl Raft {
         AppendResult::Conflict { prev_index, hint_index, hint_term }
     }
 
-    /// Steps 3 and 4 of the receiver: entries that we have stay, also those behind them (the
-    /// request may be old); from the first that differs on, the log is replaced.
+    /// Receiver steps 3 and 4: truncates at the first conflict and appends the new entries. Without
+    /// a conflict nothing is removed, because the request may be stale.
     fn store(&mut self, from: &NodeId, prev_index: Index, entries: Vec<Entry>) {
         let mut index = prev_index;
         let mut new = entries.into_iter().peekable();
@@ -250,39 +245,39 @@ impl Raft {
     /// Appends entries at the end of the log; returns the index of the last.
     pub(super) fn append(&mut self, src: NodeId, entries: Vec<Entry>) -> Index {
         let first = self.log.last_index().next();
-        let mut is_configured = false;
+        let mut has_configuration = false;
         for entry in entries {
             let index = self.log.append(entry.clone());
             if let Payload::Members(members) = &entry.payload {
-                is_configured = true;
+                has_configuration = true;
                 self.configurations.push(index, members.configuration.clone());
             }
             self.persist_log(Record::Append { index, entry });
         }
         self.trace(Append { src, ents: self.log.traced(first) });
-        if is_configured {
-            // In force from here on, committed or not.
+        if has_configuration {
+            // A configuration takes effect when it is appended, not when it commits.
             self.trace_configuration();
-            self.follow_members();
+            self.update_followers();
         }
         self.log.last_index()
     }
 
-    /// Removes the entry at `from` and what follows it.
+    /// Removes the entries starting at `from`.
     pub(super) fn truncate(&mut self, from: Index, reason: &str) {
         if from > self.log.last_index() {
             return;
         }
         self.log.truncate(from);
-        self.durable_log_cut(from);
+        self.truncate_durable_log(from);
         self.persist_log(Record::Truncate { from });
         self.trace(Trunc { from_idx: from.0, reason: reason.to_owned() });
         let is_rolled_back = !self.bugs.has(Bug::MembershipNotRolledBack);
         if is_rolled_back && self.configurations.truncate(from) {
             self.trace_configuration();
         }
-        // In a correct cluster no committed or applied entry is ever cut. In one that has a
-        // seeded bug it happens, and the node goes on with what replaces them, without undoing.
+        // Only a seeded bug truncates committed or applied entries. The node then applies their
+        // replacements without rolling the state machine back.
         self.commit = self.commit.min(from.prev());
         self.applied = self.applied.min(from.prev());
         for (_, token) in self.proposals.split_off(&from) {
@@ -290,7 +285,7 @@ impl Raft {
         }
     }
 
-    /// A follower's answer to our AppendEntries, of our term.
+    /// Handles an AppendEntries reply of the current term.
     pub(super) fn on_append_reply(&mut self, from: NodeId, round: u64, result: AppendResult) {
         let last = self.log.last_index();
         let Role::Leader(leadership) = &mut self.role else { return };
@@ -309,8 +304,8 @@ impl Raft {
         }
         self.replication_due = true;
         self.advance_commit_as_leader();
-        self.on_round_answer(&from, round);
-        self.go_on_with_transfer();
-        self.go_on_with_change();
+        self.on_round_ack(&from, round);
+        self.advance_transfer();
+        self.advance_change();
     }
 }

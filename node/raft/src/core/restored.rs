@@ -1,9 +1,8 @@
-//! What stable storage holds: the latest snapshot, and the outcome of all records, replayed in
-//! order.
+//! The state recovered from stable storage: the latest snapshot and the replayed log records.
 //!
-//! Snapshots are saved beside the log, and neither waits for the other; so the snapshot that is
-//! found may be newer than the log. [`Restored::reconcile`] puts that right by the rule by which an
-//! InstallSnapshot is carried out (section 7, figure 13, steps 6 and 7).
+//! Snapshots and the log are written independently, so the recovered snapshot may be ahead of the
+//! log. [`Restored::reconcile`] then applies the InstallSnapshot rule (section 7, figure 13, steps
+//! 6 and 7).
 
 use std::sync::Arc;
 
@@ -14,22 +13,22 @@ use super::configuration::Configuration;
 use super::log::{Base, LogAfter};
 use super::types::{Index, Term};
 
-/// The state at an index, in place of the log up to there (section 7; dissertation 5.1).
+/// The state at an index, which replaces the log up to that index (section 7; dissertation 5.1).
 #[derive(Clone, Debug, PartialEq)]
 pub struct Snapshot {
     /// The last entry that it covers.
     pub last: Base,
-    /// The configuration that the log up to there leads to,
+    /// The configuration as of `last`.
     pub configuration: Arc<Configuration>,
-    /// and where that came into force.
+    /// The index of that configuration's entry.
     pub configuration_index: Index,
-    /// The state machine's content, as text.
+    /// The serialised state machine.
     pub state: String,
-    /// The hash of that text.
+    /// The hash of `state`.
     pub state_hash: u64,
 }
 
-/// A record for stable storage. Replaying them in order gives back all that a node needs to know.
+/// A write-ahead log record. Replaying the records in order restores term, vote and log.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Record {
     /// The current term and the vote in it.
@@ -40,30 +39,28 @@ pub enum Record {
     },
     /// An entry at the end of the log.
     Append { index: Index, entry: Entry },
-    /// The log ends before this index.
+    /// Removes a suffix of the log.
     Truncate {
         /// First index removed.
         from: Index,
     },
-    /// The log begins elsewhere.
+    /// Moves the log's base.
     Rebase(LogAfter),
-    /// A note of the commit index. A correct node writes none.
+    /// The commit index. Written only by seeded bugs.
     Commit { index: Index },
 }
 
-/// What stable storage held at start.
+/// The contents of stable storage at startup.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Restored {
-    /// The current term.
     pub term: Term,
     pub vote: Option<NodeId>,
     /// The latest snapshot.
     pub snapshot: Option<Arc<Snapshot>>,
-    /// What comes before the log's first entry.
     pub base: Base,
-    /// The log, behind the base.
+    /// The entries after `base`.
     pub entries: Vec<Entry>,
-    /// The commit index that was noted; a correct node notes none.
+    /// The persisted commit index, which only seeded bugs write.
     pub commit: Index,
 }
 
@@ -73,10 +70,10 @@ impl Restored {
         self.base.index.plus(self.entries.len() as u64)
     }
 
-    /// Carries out a record.
+    /// Applies a record.
     ///
     /// # Errors
-    /// The record does not fit what was there, in words.
+    /// Describes why the record is inconsistent with the preceding ones.
     pub fn replay(&mut self, record: Record) -> Result<(), String> {
         let (base, last) = (self.base.index, self.last_index());
         match record {
@@ -106,16 +103,16 @@ impl Restored {
 
     fn rebase(&mut self, LogAfter { base, keeps_tail }: LogAfter) {
         let covered = base.index.0.saturating_sub(self.base.index.0) as usize;
-        let reaches = base.index >= self.base.index && covered <= self.entries.len();
-        match keeps_tail && reaches {
+        let contains_base = base.index >= self.base.index && covered <= self.entries.len();
+        match keeps_tail && contains_base {
             true => drop(self.entries.drain(..covered)),
             false => self.entries.clear(),
         }
         self.base = base;
     }
 
-    /// Whether the log holds the snapshot's last entry, so that what follows it belongs to the
-    /// same history.
+    /// Whether the log contains the snapshot's last entry, so that its later entries extend the
+    /// snapshot.
     pub fn log_matches(&self, snapshot: &Snapshot) -> bool {
         let last = snapshot.last;
         if last.index == self.base.index {
@@ -126,8 +123,9 @@ impl Restored {
         held.is_some_and(|entry| entry.term == last.term)
     }
 
-    /// The term in which the snapshot's last entry was made may be known from there alone. No vote
-    /// was given in it: that would have been durable first. Whether the term is another now.
+    /// Adopts the snapshot's last term if it is newer than the persisted term, and returns whether
+    /// it was. The node cannot have voted in that term, because a vote is persisted before it is
+    /// sent.
     pub fn learn_term(&mut self) -> bool {
         let known = self.snapshot.as_ref().map_or(self.term, |snapshot| snapshot.last.term);
         let is_new = known > self.term;
@@ -137,8 +135,8 @@ impl Restored {
         is_new
     }
 
-    /// Puts right what a crash between snapshot and log left behind; says what has to become of
-    /// the log, if anything.
+    /// Completes a snapshot installation that a crash interrupted. Returns the rebase to persist,
+    /// if any.
     pub fn reconcile(&mut self) -> Option<LogAfter> {
         let snapshot = self.snapshot.clone()?;
         if snapshot.last.index < self.base.index || self.log_matches(&snapshot) {
@@ -149,8 +147,8 @@ impl Restored {
         Some(after)
     }
 
-    /// What a node does that trusts the log to fit a newer snapshot: it keeps whatever lies
-    /// behind the snapshot's end.
+    /// The buggy [`Restored::reconcile`] of `install-in-two-steps`: keeps the entries after the
+    /// snapshot although the log conflicts with it.
     pub fn put_side_by_side(&mut self) -> Option<LogAfter> {
         let snapshot = self.snapshot.clone()?;
         let last = snapshot.last;

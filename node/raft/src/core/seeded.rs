@@ -1,7 +1,7 @@
-//! Seeded bugs that take more than a switch: what a node with one of them does as well.
+//! Hooks for the seeded bugs that need extra state or extra steps.
 //!
-//! Without bugs every function here does nothing, and a reader of the algorithm can pass over its
-//! calls. Bugs that are one wrong decision stand where that is made.
+//! With no bug enabled these hooks have no effect, and a reader of the algorithm can skip their
+//! calls. Bugs that only change a condition are inline at that condition.
 
 use std::time::Duration;
 
@@ -16,30 +16,29 @@ use super::restored::Record;
 use super::types::Index;
 use super::{Raft, Role};
 
-/// With [`Bug::AckBeforeWrite`]: the buffer is written out when it holds this much,
-const HELD_BYTES_MAX: usize = 16 << 10;
-/// or when its oldest record is this old.
-const HELD_FOR_MAX: Duration = Duration::from_secs(1);
+/// [`Bug::AckBeforeWrite`]: the buffer is flushed when it exceeds this size.
+const BUFFER_BYTES_MAX: usize = 16 << 10;
+/// [`Bug::AckBeforeWrite`]: the buffer is flushed when its oldest record reaches this age.
+const BUFFER_AGE_MAX: Duration = Duration::from_secs(1);
 
-/// What nodes with bugs remember beyond what correct ones do.
+/// State that only seeded bugs use.
 #[derive(Debug, Default)]
 pub(super) struct Seeded {
-    /// [`Bug::LeaseNeverEnds`]: the last leader that it had.
-    pub(super) ever_led_by: Option<NodeId>,
-    /// [`Bug::BootDemandsCommit`]: it does nothing any more.
+    /// [`Bug::LeaseNeverEnds`]: the last leader that this node followed.
+    pub(super) last_leader: Option<NodeId>,
+    /// [`Bug::BootDemandsCommit`]: the node ignores all input.
     pub(super) is_stuck: bool,
-    /// [`Bug::RollbackAfterRejection`]: it has rejected a request and accepted none since.
+    /// [`Bug::RollbackAfterRejection`]: the last AppendEntries was rejected.
     has_rejected: bool,
     /// [`Bug::VoteAfterTerm`]: the vote is still to be written.
-    owes_vote: bool,
-    /// [`Bug::AckBeforeWrite`]: records not yet handed to the operating system, their bytes, and
-    /// when they must be.
-    held: (Vec<Record>, usize),
-    pub(super) held_until: Option<Duration>,
+    is_vote_deferred: bool,
+    /// [`Bug::AckBeforeWrite`]: the unwritten records, and their size in bytes.
+    buffer: (Vec<Record>, usize),
+    pub(super) flush_at: Option<Duration>,
 }
 
 impl Raft {
-    /// An AppendEntries is rejected.
+    /// Called when an AppendEntries is rejected.
     pub(super) fn seeded_at_rejection(&mut self, prev_index: Index) {
         self.seeded.has_rejected = true;
         if self.bugs.has(Bug::PurgedPrevIsConflict) && prev_index < self.log.base().index {
@@ -47,13 +46,13 @@ impl Raft {
         }
     }
 
-    /// The entries of an AppendEntries, up to `matched`, are about to be stored.
+    /// Called before the entries of an AppendEntries, up to `matched`, are stored.
     pub(super) fn seeded_before_storing(&mut self, prev: Index, matched: Index, commit: Index) {
-        let notes_commit =
+        let persists_commit =
             self.bugs.has(Bug::CommitAheadOfLog) || self.bugs.has(Bug::BootDemandsCommit);
         let index = commit.min(matched);
-        if notes_commit && index > self.log.last_index() {
-            // Synced by itself, before the entries are even written.
+        if persists_commit && index > self.log.last_index() {
+            // The commit index is synced before the entries are written.
             self.effects.push(Effect::Persist(Record::Commit { index }));
             let ticket = self.next_ticket();
             self.effects.push(Effect::Sync(ticket));
@@ -63,7 +62,7 @@ impl Raft {
         }
     }
 
-    /// They are stored.
+    /// Called after the entries of an AppendEntries are stored.
     pub(super) fn seeded_after_storing(&mut self, matched: Index) {
         let has_rejected = std::mem::take(&mut self.seeded.has_rejected);
         if has_rejected && self.bugs.has(Bug::RollbackAfterRejection) {
@@ -74,20 +73,21 @@ impl Raft {
         }
     }
 
-    /// [`Bug::CommitAheadOfLog`]: takes nothing while the log lacks what is said to be committed.
+    /// [`Bug::CommitAheadOfLog`]: whether to reject entries because the log ends before the commit
+    /// index.
     pub(super) fn seeded_refusal(&self) -> bool {
         self.bugs.has(Bug::CommitAheadOfLog) && self.log.last_index() < self.commit
     }
 
-    /// [`Bug::VoteAfterTerm`]: the vote to write with the term: none, it comes later.
+    /// The vote to persist with the term. [`Bug::VoteAfterTerm`] defers it to a second write.
     pub(super) fn seeded_vote(&mut self, vote: Option<NodeId>) -> Option<NodeId> {
-        self.seeded.owes_vote = self.bugs.has(Bug::VoteAfterTerm) && vote.is_some();
-        vote.filter(|_| !self.seeded.owes_vote)
+        self.seeded.is_vote_deferred = self.bugs.has(Bug::VoteAfterTerm) && vote.is_some();
+        vote.filter(|_| !self.seeded.is_vote_deferred)
     }
 
-    /// Something was synced: [`Bug::VoteAfterTerm`] takes the second of its two steps.
+    /// Called after a sync. [`Bug::VoteAfterTerm`] now writes the deferred vote.
     pub(super) fn seeded_after_sync(&mut self) {
-        if std::mem::take(&mut self.seeded.owes_vote) {
+        if std::mem::take(&mut self.seeded.is_vote_deferred) {
             let ticket = self.next_ticket();
             let (term, vote) = (self.term, self.vote.clone());
             self.effects.push(Effect::Persist(Record::HardState { term, vote: vote.clone() }));
@@ -95,32 +95,32 @@ impl Raft {
         }
     }
 
-    /// [`Bug::AckBeforeWrite`]: keeps a record of the log in a buffer.
-    pub(super) fn seeded_hold(&mut self, record: Record) {
-        let (records, bytes) = &mut self.seeded.held;
+    /// [`Bug::AckBeforeWrite`]: buffers a log record instead of writing it.
+    pub(super) fn seeded_buffer(&mut self, record: Record) {
+        let (records, bytes) = &mut self.seeded.buffer;
         *bytes += match &record {
             Record::Append { entry, .. } => 32 + entry.payload.text().len(),
             _ => 32,
         };
         records.push(record);
-        let is_full = *bytes > HELD_BYTES_MAX;
-        self.seeded.held_until.get_or_insert(self.now + HELD_FOR_MAX);
+        let is_full = *bytes > BUFFER_BYTES_MAX;
+        self.seeded.flush_at.get_or_insert(self.now + BUFFER_AGE_MAX);
         if is_full {
-            self.seeded_write_held();
+            self.seeded_flush();
         }
     }
 
-    /// [`Bug::AckBeforeWrite`]: writes the buffer out.
-    pub(super) fn seeded_write_held(&mut self) {
-        let (records, _) = std::mem::take(&mut self.seeded.held);
-        self.seeded.held_until = None;
+    /// [`Bug::AckBeforeWrite`]: flushes the buffer.
+    pub(super) fn seeded_flush(&mut self) {
+        let (records, _) = std::mem::take(&mut self.seeded.buffer);
+        self.seeded.flush_at = None;
         if !records.is_empty() {
             self.effects.extend(records.into_iter().map(Effect::Persist));
             self.log_written();
         }
     }
 
-    /// [`Bug::LeaseOutlivesLeadership`]: whether a quorum was heard within the longest election
+    /// [`Bug::LeaseOutlivesLeadership`]: whether a quorum has replied within the maximum election
     /// timeout.
     pub(super) fn seeded_lease(&self) -> bool {
         let Role::Leader(leadership) = &self.role else { return false };

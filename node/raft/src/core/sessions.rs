@@ -1,13 +1,13 @@
 //! Client sessions: a command that is delivered twice is applied once (section 8; dissertation
 //! 6.3).
 //!
-//! A session begins with a client's first command. It remembers the outcomes of the client's
-//! latest commands by their `msg_id`, so that commands may overtake each other; of a command that
-//! is older than all it remembers it cannot tell, and the command is then left out. When there
-//! are too many sessions, the one whose latest command lies furthest back in the log ends: all
-//! replicas apply the same commands in the same order, so they end the same ones. A command that
-//! is sent again after its session has ended counts as new; [`SESSIONS_MAX`] other clients must
-//! have been served in between.
+//! A client's first command opens its session. The session caches the outcomes of recent commands
+//! by `msg_id`, so commands may arrive out of order. A command older than the cache may be a
+//! duplicate, and is not applied.
+//!
+//! Beyond [`SESSIONS_MAX`] sessions, the least recently used one expires. Recency is measured in
+//! log order, so all replicas expire the same session. A retry after its session has expired is
+//! applied as a new command.
 
 use std::collections::BTreeMap;
 
@@ -17,30 +17,28 @@ use serde::{Deserialize, Serialize};
 
 use super::command::Outcome;
 
-/// Most sessions at a time.
 pub const SESSIONS_MAX: usize = 10_000;
-/// Most outcomes that a session remembers.
+/// The number of outcomes cached per session.
 pub const OUTCOMES_MAX: usize = 64;
 
-/// What is known of a command.
+/// Whether a command has been applied before.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Seen {
-    /// It has not been applied.
     Never,
-    /// It has been, with this outcome.
+    /// Applied, with this outcome.
     Before(Outcome),
-    /// It may have been.
+    /// Unknown: the command is older than the cached outcomes.
     TooOld,
 }
 
-/// All sessions. Written down, they go into snapshots; equal ones give equal text.
+/// The session table. It is part of snapshots, and serialises deterministically.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Sessions {
     by_client: RedBlackTreeMapSync<NodeId, Session>,
-    /// Clients by when their latest command was applied; follows from the rest.
+    /// The LRU index, derived from `by_client`.
     #[serde(skip)]
     by_use: RedBlackTreeMapSync<u64, NodeId>,
-    /// Commands applied so far: the clock by which sessions age.
+    /// The number of commands applied: the logical clock of `last_use`.
     applied: u64,
 }
 
@@ -48,12 +46,11 @@ pub struct Sessions {
 struct Session {
     last_use: u64,
     outcomes: BTreeMap<u64, Outcome>,
-    /// Message ids up to this one may have been forgotten.
+    /// The highest `msg_id` evicted from `outcomes`.
     forgotten: Option<u64>,
 }
 
 impl Sessions {
-    /// Whether a command has been applied.
     pub fn look_up(&self, client: &NodeId, msg_id: u64) -> Seen {
         let Some(session) = self.by_client.get(client) else { return Seen::Never };
         match session.outcomes.get(&msg_id) {
@@ -63,7 +60,7 @@ impl Sessions {
         }
     }
 
-    /// A command was applied.
+    /// Caches the outcome of an applied command.
     pub fn remember(&mut self, client: &NodeId, msg_id: u64, outcome: Outcome) {
         self.applied += 1;
         if !self.by_client.contains_key(client) {
@@ -87,7 +84,7 @@ impl Sessions {
         }
     }
 
-    /// The sessions as they were when these were written down.
+    /// Rebuilds the LRU index after deserialisation.
     pub fn restored(mut self) -> Sessions {
         let by_use = self.by_client.iter().map(|(client, it)| (it.last_use, client.clone()));
         self.by_use = by_use.collect();
@@ -102,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_may_overtake_each_other_and_very_old_ones_are_left_out() {
+    fn commands_may_be_reordered_within_the_cache() {
         let mut sessions = Sessions::default();
         let client = NodeId::new("c1");
         for msg_id in (1..=OUTCOMES_MAX as u64 + 2).filter(|id| *id != 3) {
@@ -116,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn the_idlest_session_ends_first() {
+    fn the_least_recently_used_session_expires_first() {
         let mut sessions = Sessions::default();
         let client = |nth: usize| NodeId::new(format!("c{nth}"));
         for nth in 0..SESSIONS_MAX {
@@ -126,10 +123,10 @@ mod tests {
         sessions.remember(&client(SESSIONS_MAX), 1, Outcome::Absent);
         assert_eq!(sessions.look_up(&client(1), 1), Seen::Never, "it has ended");
         assert_eq!(sessions.look_up(&client(0), 1), Seen::Before(Outcome::Absent));
-        assert_eq!(written_and_read(&sessions), sessions);
+        assert_eq!(round_trip(&sessions), sessions);
     }
 
-    fn written_and_read(sessions: &Sessions) -> Sessions {
+    fn round_trip(sessions: &Sessions) -> Sessions {
         let text = serde_json::to_string(sessions).unwrap();
         serde_json::from_str::<Sessions>(&text).unwrap().restored()
     }
@@ -141,6 +138,6 @@ mod tests {
         for (id, outcome) in [Outcome::Written, Outcome::Absent, mismatch].into_iter().enumerate() {
             sessions.remember(&"c1".into(), id as u64, outcome);
         }
-        assert_eq!(written_and_read(&sessions), sessions);
+        assert_eq!(round_trip(&sessions), sessions);
     }
 }

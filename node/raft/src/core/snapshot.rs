@@ -1,21 +1,18 @@
-//! Snapshots in place of the log's beginning (section 7; dissertation 5.1).
+//! Log compaction and InstallSnapshot (section 7; dissertation 5.1).
 //!
-//! Each node takes its own, of what it has applied, so of what is committed. A leader sends its
-//! snapshot to a follower that needs entries which the log does not hold any more: in chunks, each
-//! after the answer to the one before, which says where to go on. A follower that was interrupted
-//! goes on where it was, also under another leader if that has the same snapshot: equal logs give
-//! equal text.
+//! Each node snapshots its own applied state. If a follower needs compacted entries, the leader
+//! sends its snapshot in chunks, one at a time; each reply gives the next offset. An interrupted
+//! transfer resumes, even under a new leader with the same snapshot, because serialisation is
+//! deterministic.
 //!
-//! Only an answer that shows progress is followed by the next chunk. A second copy of an answer shows
-//! none, so duplicated messages never start a second stream of chunks beside the first. A follower
-//! that has less than was sent (a chunk was lost, or it restarted) gets what it lacks when the
-//! chunk's retry is due.
+//! Only a reply that advances the offset triggers the next chunk, so a duplicated reply cannot
+//! start a second stream. If a chunk was lost or the follower restarted, the retransmission timer
+//! resends from the follower's last reported offset.
 //!
-//! Saving one, its own or one that has come in, takes as long as the state is large, and holds up
-//! nothing: the core hands out a [`Draft`], which is written down or read elsewhere, and goes on. Once
-//! the snapshot is durable, it drops the log that this covers (dissertation 5.1.1). A crash in between is put right at the next
-//! start by the rule for snapshots that come in (`restored.rs`, `reconcile`): a log that holds the
-//! snapshot's last entry goes on behind it, any other is dropped (figure 13, steps 6 and 7).
+//! Saving a snapshot does not block the core, which emits a [`Draft`] and continues. Once the
+//! snapshot is durable, the core discards the log prefix that it covers (dissertation 5.1.1). After
+//! a crash between the two steps, `reconcile` in `restored.rs` keeps the log if it contains the
+//! snapshot's last entry, and otherwise discards it (figure 13, steps 6 and 7).
 
 use std::sync::Arc;
 
@@ -35,21 +32,20 @@ use super::state_machine::StateMachine;
 use super::types::{Index, Term};
 use super::{Raft, Role};
 
-/// A chunk that stays unanswered is repeated after this many heartbeats.
+/// An unacknowledged chunk is retransmitted after this many heartbeat intervals.
 const RETRY_HEARTBEATS: u32 = 4;
 
 /// When snapshots are taken, and how they are sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Compaction {
-    /// A snapshot is taken once this many entries have been applied since the last one,
+    /// The minimum number of entries applied between snapshots.
     pub entries: u64,
-    /// and once their payload is this many times the last snapshot's size, so that a large state
-    /// is not written again and again (dissertation 5.1.2).
+    /// The minimum payload applied between snapshots, as a multiple of the last snapshot's size.
+    /// Bounds write amplification for a large state (dissertation 5.1.2).
     pub growth: usize,
-    /// This many entries before the snapshot's end stay in the log, for followers that are only a
-    /// little behind.
+    /// The number of entries up to the snapshot's last index that stay in the log, for slightly
+    /// lagging followers.
     pub keep: u64,
-    /// Longest chunk of a snapshot in one message, in bytes.
     pub chunk_bytes_max: usize,
 }
 
@@ -59,22 +55,22 @@ impl Default for Compaction {
     }
 }
 
-/// A snapshot that is coming in.
+/// A partly received snapshot.
 #[derive(Debug)]
 pub(super) struct Incoming {
-    /// Everything but its state's text.
+    /// The metadata; `state` is empty.
     header: Snapshot,
     total_bytes: usize,
-    /// What has come of the text.
+    /// The prefix received so far.
     text: String,
 }
 
-/// What a snapshot is being saved for.
+/// The purpose of a snapshot that is being saved.
 #[derive(Debug)]
 pub(super) enum Saving {
-    /// To make the log shorter.
+    /// A local snapshot.
     Compaction,
-    /// To take the place of the log. The leader waits for an answer.
+    /// A snapshot from the leader, which awaits an acknowledgement.
     Installation { from: NodeId, round: u64, term: Term },
 }
 
@@ -90,7 +86,7 @@ impl Raft {
         }
     }
 
-    /// Has the state at the last applied entry written down.
+    /// Starts saving a snapshot at the applied index.
     fn take_snapshot(&mut self) {
         let Some(last) = self.log.base_at(self.applied) else { return };
         let covers = match self.bugs.has(Bug::SnapshotWithUncommittedMembership) {
@@ -110,12 +106,12 @@ impl Raft {
         self.save(Draft { header, content }, Saving::Compaction);
     }
 
-    fn save(&mut self, draft: Draft, what_for: Saving) {
-        self.saving = Some(what_for);
+    fn save(&mut self, draft: Draft, purpose: Saving) {
+        self.saving = Some(purpose);
         self.effects.push(Effect::SaveSnapshot(Box::new(draft)));
     }
 
-    /// [`super::message::Input::SnapshotSaved`].
+    /// Handles [`super::message::Input::SnapshotSaved`].
     pub(super) fn on_snapshot_saved(&mut self, Finished { snapshot, state }: Finished) {
         match self.saving.take() {
             Some(Saving::Compaction) => self.compact(snapshot),
@@ -130,8 +126,8 @@ impl Raft {
         }
     }
 
-    /// A durable snapshot of this node's own takes the place of the log that it covers, but for a
-    /// few entries.
+    /// Discards the log prefix that a durable local snapshot covers, except for its last
+    /// [`Compaction::keep`] entries.
     fn compact(&mut self, snapshot: Arc<Snapshot>) {
         let last = snapshot.last.index;
         let kept = Index(last.0.saturating_sub(self.compaction.keep));
@@ -148,7 +144,7 @@ impl Raft {
         self.persist_log(Record::Rebase(after));
     }
 
-    /// A follower needs entries that the log does not hold any more.
+    /// Starts sending the snapshot to a follower that needs compacted entries.
     pub(super) fn begin_snapshot(&mut self, to: &NodeId) {
         let Role::Leader(leadership) = &mut self.role else { return };
         let (Some(progress), Some(snapshot)) =
@@ -161,7 +157,7 @@ impl Raft {
         self.trace(event);
     }
 
-    /// Sends the next chunk to a follower that gets a snapshot, if it is due; whether it was.
+    /// Sends a follower its next snapshot chunk if one is due, and returns whether it did.
     pub(super) fn send_chunk(&mut self, to: &NodeId) -> bool {
         let Role::Leader(leadership) = &mut self.role else { return false };
         let Some(progress) = leadership.followers.get_mut(to) else { return false };
@@ -191,7 +187,7 @@ impl Raft {
         true
     }
 
-    /// The answer to a chunk, of our term.
+    /// Handles an InstallSnapshot reply of the current term.
     pub(super) fn on_snapshot_reply(
         &mut self,
         from: NodeId,
@@ -202,18 +198,19 @@ impl Raft {
         let Role::Leader(leadership) = &mut self.role else { return };
         let Some(progress) = leadership.followers.get_mut(&from) else { return };
         progress.heard_at = self.now;
-        if let State::Snapshot { snapshot, offset, received: known, retry_at } = &mut progress.state
+        if let State::Snapshot { snapshot, offset, received: reported, retry_at } =
+            &mut progress.state
             && snapshot.last.index == index
             && snapshot.state.is_char_boundary(received)
         {
-            *known = received;
+            *reported = received;
             if received > *offset {
                 *offset = received;
                 *retry_at = None;
                 self.send_chunk(&from);
             }
         }
-        self.on_round_answer(&from, round);
+        self.on_round_ack(&from, round);
     }
 
     /// Figure 13, InstallSnapshot RPC, receiver implementation, from the leader of our term.
@@ -225,25 +222,25 @@ impl Raft {
         (offset, chunk): (usize, &str),
         round: u64,
     ) {
-        if self.leads() {
+        if self.is_leader() {
             return;
         }
         self.become_follower(Some(from.clone()), "found the leader");
         self.heard_leader();
         let index = header.last.index;
         if index <= self.commit && !self.bugs.has(Bug::OldSnapshotInstalled) {
-            // All of it is here: what is committed agrees.
+            // Our committed log already covers the snapshot.
             self.incoming = None;
             return self.acknowledge(from, index, round);
         }
         if self.saving.is_some() {
-            // One at a time. The leader will repeat what it sent.
+            // Only one snapshot is saved at a time. The leader will retransmit.
             return;
         }
-        let goes_on = self.incoming.as_ref().is_some_and(|incoming| {
+        let is_same_snapshot = self.incoming.as_ref().is_some_and(|incoming| {
             incoming.header == **header && incoming.total_bytes == total_bytes
         });
-        if !goes_on {
+        if !is_same_snapshot {
             let header = (**header).clone();
             self.incoming = Some(Incoming { header, total_bytes, text: String::new() });
         }
@@ -257,15 +254,15 @@ impl Raft {
         }
         let Some(Incoming { header, text, .. }) = self.incoming.take() else { return };
         if text_hash(&text) != header.state_hash {
-            // Damaged on its way: from the beginning.
+            // Corrupted in transit: restart from offset 0.
             return self.send(from, MessageBody::SnapshotReply { round, index, received: 0 });
         }
-        let what_for = Saving::Installation { from, round, term: self.term };
-        self.save(Draft { header, content: Content::Text(text) }, what_for);
+        let purpose = Saving::Installation { from, round, term: self.term };
+        self.save(Draft { header, content: Content::Text(text) }, purpose);
     }
 
-    /// A durable snapshot that has come in takes the place of the log, unless all of it has been
-    /// committed here meanwhile.
+    /// Installs a received snapshot that is now durable, unless the commit index has reached it
+    /// meanwhile.
     fn install(&mut self, snapshot: &Arc<Snapshot>, state: StateMachine) {
         let last = snapshot.last;
         if last.index <= self.commit && !self.bugs.has(Bug::OldSnapshotInstalled) {
@@ -280,11 +277,11 @@ impl Raft {
         }
         let keeps_tail = after.keeps_tail;
         if !keeps_tail {
-            self.durable_log_cut(last.index.next());
+            self.truncate_durable_log(last.index.next());
         }
         self.rebase_log(after);
         self.durable_to(last.index);
-        // Whether what was proposed here came to be applied elsewhere is not known.
+        // The outcome of a proposal whose entry is discarded is unknown.
         let kept = match keeps_tail {
             true => self.proposals.split_off(&last.index.next()),
             false => Default::default(),
@@ -305,7 +302,7 @@ impl Raft {
         self.trace_configuration();
     }
 
-    /// The state machine goes on from a snapshot's state.
+    /// Replaces the state machine with a snapshot's.
     pub(super) fn adopt_state(&mut self, applied: Index, state: StateMachine) {
         self.state = state;
         self.applied = applied;
@@ -313,7 +310,7 @@ impl Raft {
         self.commit = self.commit.max(applied);
     }
 
-    /// Stacks the configurations of the log from `from` on.
+    /// Pushes the configuration entries at or after `from` onto the stack.
     pub(super) fn find_configurations(&mut self, from: Index) {
         let mut index = from.max(self.log.first_index());
         while let Some((entry, _)) = self.log.get(index) {
@@ -324,7 +321,6 @@ impl Raft {
         }
     }
 
-    /// Traces the configuration in force.
     pub(super) fn trace_configuration(&mut self) {
         let index = self.configurations.latest_index();
         let configuration = self.configurations.latest().clone();

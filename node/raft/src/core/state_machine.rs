@@ -1,11 +1,10 @@
 //! The replicated state machine: a map from JSON keys to JSON values, and the clients' sessions.
 //!
-//! Sessions are part of the state (section 8; dissertation 6.3): they change only by committed
-//! commands, so all replicas agree which command is a repetition, and they go into snapshots.
+//! Sessions are replicated state (section 8; dissertation 6.3): only committed commands change them
+//! and snapshots include them, so all replicas detect the same duplicates.
 //!
-//! The maps are persistent ones: a clone of the whole state costs nothing and shares everything
-//! with the original until either changes. So a snapshot can be written from a clone while the
-//! original goes on applying (dissertation 5.1.1).
+//! The maps are persistent data structures with O(1) clones, so a snapshot is serialised from a
+//! clone while the original keeps applying commands (dissertation 5.1.1).
 
 use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
@@ -16,15 +15,14 @@ use super::objects::Store;
 use super::sessions::{Seen, Sessions};
 use crate::bugs::{Bug, Bugs};
 
-/// What became of a command when it was applied.
+/// The result of applying a command, after deduplication.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Applied {
-    /// It took effect, with this outcome.
+    /// The first application, with its outcome.
     New(Outcome),
-    /// It had been applied before, with this outcome.
+    /// A duplicate, with the cached outcome.
     Again(Outcome),
-    /// It is so old that its session does not remember whether it had been applied; it had no
-    /// effect now.
+    /// The command is older than its session's cache. It may be a duplicate, and was not applied.
     Forgotten,
 }
 
@@ -35,13 +33,13 @@ pub struct StateMachine {
     sessions: Sessions,
 }
 
-/// Text that is not a state machine's.
+/// The error of [`StateMachine::parse`].
 #[derive(Debug, thiserror::Error)]
 #[error("not the state of a state machine: {0}")]
 pub struct NotAState(String);
 
 impl StateMachine {
-    /// Applies a committed command, once however often its client sent it.
+    /// Applies a committed command, unless it is a duplicate.
     pub fn apply(&mut self, command: &Command, bugs: Bugs) -> Applied {
         if bugs.has(Bug::RetryAppliedTwice) {
             return Applied::New(self.store.apply(&command.change, bugs));
@@ -67,12 +65,12 @@ impl StateMachine {
         self.store.read(key)
     }
 
-    /// The changes of a log behind its first `after`, each with its number.
+    /// See [`Store::changes`].
     pub fn changes(&self, key: &Json, after: u64) -> Vec<(u64, Json)> {
         self.store.changes(key, after)
     }
 
-    /// The state as a snapshot is to hold it.
+    /// A clone to serialise into a snapshot.
     pub fn for_snapshot(&self, bugs: Bugs) -> StateMachine {
         let mut state = self.clone();
         if bugs.has(Bug::SessionsNotInSnapshot) {
@@ -81,16 +79,16 @@ impl StateMachine {
         state
     }
 
-    /// The state as text; equal states give equal text.
+    /// Serialises the state deterministically.
     pub fn to_text(&self) -> String {
         let content = Content { values: &self.store.values, sessions: &self.sessions };
         serde_json::to_string(&content).expect("all its keys are text or numbers")
     }
 
-    /// The state that [`StateMachine::to_text`] gave.
+    /// The inverse of [`StateMachine::to_text`].
     ///
     /// # Errors
-    /// The text is no state.
+    /// The text is not a serialised state.
     pub fn parse(text: &str) -> Result<StateMachine, NotAState> {
         let content = serde_json::from_str(text).map_err(|error| NotAState(error.to_string()))?;
         let Content::<RedBlackTreeMapSync<String, Json>, Sessions> { values, sessions } = content;
@@ -98,7 +96,7 @@ impl StateMachine {
     }
 }
 
-/// The state machine as a snapshot holds it.
+/// The serialised form of the state machine.
 #[derive(Serialize, Deserialize)]
 struct Content<Values, Sessions> {
     values: Values,
@@ -110,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cas_tells_absent_from_another_value() {
+    fn cas_distinguishes_an_absent_key_from_a_mismatch() {
         let mut store = Store::default();
         let cas =
             |from: u64, to: u64| Change::Cas { key: "k".into(), from: from.into(), to: to.into() };
@@ -131,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_retry_gets_the_first_outcome_also_after_a_snapshot() {
+    fn a_retry_gets_the_cached_outcome_after_a_snapshot() {
         let write = |msg_id, value: u64| {
             let change = Change::Write { key: "k".into(), value: value.into() };
             Command::new("c1".into(), msg_id, change)

@@ -1,5 +1,4 @@
-//! Scripts: single decisions of the core, message by message. Whole schedules are in
-//! `tests/core`.
+//! Message-level tests of a single node. Cluster simulations are in `tests/core`.
 
 use super::*;
 
@@ -7,7 +6,7 @@ fn noop(term: u64) -> Entry {
     Entry { term: Term(term), payload: Payload::Noop }
 }
 
-/// A node n1 of a cluster of this many, with this term and log; its disk is instant.
+/// Drives node n1 of a cluster. Its syncs complete instantly.
 struct Script {
     raft: Raft,
     now: Duration,
@@ -37,26 +36,26 @@ impl Script {
         script
     }
 
-    /// Takes the effects; syncs at once; returns what leaves the node.
+    /// Drains the effects, completing every sync. Returns the sends, replies and snapshot requests.
     fn settle(&mut self) -> Vec<Effect> {
-        let mut leaving = Vec::new();
+        let mut outputs = Vec::new();
         loop {
             let mut ticket = None;
             for effect in self.raft.take_effects() {
                 match effect {
                     Effect::Sync(latest) => ticket = Some(latest),
                     Effect::Send { .. } | Effect::Reply { .. } | Effect::SaveSnapshot(_) => {
-                        leaving.push(effect);
+                        outputs.push(effect);
                     }
                     Effect::Persist(_) | Effect::Trace { .. } => {}
                 }
             }
-            let Some(ticket) = ticket else { return leaving };
+            let Some(ticket) = ticket else { return outputs };
             self.raft.handle(self.now, Input::Synced(ticket));
         }
     }
 
-    fn hear(&mut self, from: &str, term: u64, body: MessageBody) -> Vec<Effect> {
+    fn deliver(&mut self, from: &str, term: u64, body: MessageBody) -> Vec<Effect> {
         let message = Message { term: Term(term), body };
         self.raft.handle(self.now, Input::Message { from: from.into(), message });
         self.settle()
@@ -71,7 +70,7 @@ impl Script {
     fn matched(&mut self, from: &str, index: u64) -> Vec<Effect> {
         let term = self.raft.status().term.0;
         let result = AppendResult::Matched(Index(index));
-        self.hear(from, term, MessageBody::AppendReply { round: 0, result })
+        self.deliver(from, term, MessageBody::AppendReply { round: 0, result })
     }
 
     fn append(
@@ -88,7 +87,7 @@ impl Script {
             commit: Index(commit),
             round: 0,
         };
-        self.hear("n2", term, body).into_iter().find_map(|effect| match effect {
+        self.deliver("n2", term, body).into_iter().find_map(|effect| match effect {
             Effect::Send {
                 message: Message { body: MessageBody::AppendReply { result, .. }, .. },
                 ..
@@ -103,7 +102,7 @@ impl Script {
         for pre in [true, false] {
             let term = self.raft.status().term.0;
             for voter in voters {
-                self.hear(voter, term, MessageBody::Vote { granted: true, pre });
+                self.deliver(voter, term, MessageBody::Vote { granted: true, pre });
             }
         }
         assert_eq!(self.raft.status().role, "leader");
@@ -123,8 +122,8 @@ fn granted(effects: &[Effect]) -> Option<bool> {
     })
 }
 
-/// Figure 8 (c) and (e): an entry of term 2 on a majority is not committed by that; together with
-/// an entry of the leader's own term it is.
+/// Figure 8 (c) and (e): an entry of term 2 on a majority commits only together with an entry of
+/// the leader's term.
 #[test]
 fn an_older_terms_entry_is_not_committed_by_counting() {
     let mut script = Script::new(5, 3, &[1, 2], Bugs::NONE);
@@ -142,7 +141,7 @@ fn an_older_terms_entry_is_not_committed_by_counting() {
 fn steady_timeouts_are_drawn_once_a_term() {
     let timeouts = |steady: Option<u64>| {
         let mut script = Script::new(3, 1, &[1], Bugs::NONE);
-        script.raft.steady_timeouts = steady;
+        script.raft.per_term_timeout_seed = steady;
         let mut timeout = |term: u64| {
             script.now += Duration::from_millis(20);
             script.append(term, (1, 1), &[], 0);
@@ -157,7 +156,7 @@ fn steady_timeouts_are_drawn_once_a_term() {
     assert_ne!(first, second);
 }
 
-/// The rows of figure 7: followers (a) to (f) of a leader of term 8 all end with its log.
+/// Figure 7: followers (a) to (f) all converge on the log of the leader of term 8.
 #[test]
 fn figure_7() {
     let leader = [1, 1, 1, 4, 4, 5, 5, 6, 6, 6];
@@ -191,19 +190,18 @@ fn figure_7() {
     }
 }
 
-/// Without bugs a heartbeat that is older than entries already stored removes nothing
-/// (section 5.3 removes only what conflicts).
+/// Section 5.3 removes only conflicting entries, so a stale request does not truncate the log.
 #[test]
-fn an_old_request_removes_nothing() {
+fn a_stale_request_does_not_truncate() {
     let mut script = Script::new(3, 1, &[1, 1, 1], Bugs::NONE);
     assert_eq!(script.append(1, (1, 1), &[1], 0), Some(AppendResult::Matched(Index(2))));
     assert_eq!(script.terms(), [1, 1, 1]);
-    // Nor may it commit what it did not verify.
+    // Nor does it commit beyond the prefix that it verified.
     script.append(1, (1, 1), &[], 3);
     assert_eq!(script.raft.status().commit, Index(1));
 }
 
-/// A rejection that answers an older probe must not move the leader back again.
+/// A duplicated rejection must not move `nextIndex` back again.
 #[test]
 fn a_stale_rejection_is_ignored() {
     let mut script = Script::new(3, 1, &[1, 1, 1, 1], Bugs::NONE);
@@ -216,7 +214,7 @@ fn a_stale_rejection_is_ignored() {
             hint_term: None,
         },
     };
-    let first = script.hear("n2", 2, reject(4, 2));
+    let first = script.deliver("n2", 2, reject(4, 2));
     let probed = |effects: &[Effect]| {
         effects.iter().find_map(|effect| match effect {
             Effect::Send {
@@ -227,12 +225,12 @@ fn a_stale_rejection_is_ignored() {
         })
     };
     assert_eq!(probed(&first), Some(Index(1)));
-    assert_eq!(probed(&script.hear("n2", 2, reject(4, 2))), None);
+    assert_eq!(probed(&script.deliver("n2", 2, reject(4, 2))), None);
     script.matched("n2", 5);
     assert_eq!(script.raft.status().commit, Index(5));
 }
 
-/// Section 5.4.1, both clauses; then the bug that ignores them.
+/// Both clauses of section 5.4.1, and the seeded bug that skips them.
 #[test]
 fn votes_compare_logs() {
     let ask = |bugs, last_index, last_term| {
@@ -240,7 +238,7 @@ fn votes_compare_logs() {
         let (last_index, last_term) = (Index(last_index), Term(last_term));
         let kind = Campaign::Election;
         let ask = MessageBody::RequestVote { kind, last_index, last_term };
-        granted(&script.hear("n2", 4, ask)).unwrap()
+        granted(&script.deliver("n2", 4, ask)).unwrap()
     };
     assert!(ask(Bugs::NONE, 3, 2));
     assert!(ask(Bugs::NONE, 1, 3));
@@ -249,21 +247,21 @@ fn votes_compare_logs() {
     assert!(ask(Bugs::only(crate::bugs::Bug::VoteWithoutLogCheck), 0, 0));
 }
 
-/// One vote a term, for the same candidate as often as it asks.
+/// One vote per term, which the same candidate may request repeatedly.
 #[test]
 fn a_vote_is_given_once_a_term() {
     let mut script = Script::new(3, 0, &[], Bugs::NONE);
     let kind = Campaign::Election;
     let ask = MessageBody::RequestVote { kind, last_index: Index(0), last_term: Term(0) };
-    assert_eq!(granted(&script.hear("n2", 1, ask.clone())), Some(true));
-    assert_eq!(granted(&script.hear("n3", 1, ask.clone())), Some(false));
-    assert_eq!(granted(&script.hear("n2", 1, ask.clone())), Some(true));
-    assert_eq!(granted(&script.hear("n3", 2, ask)), Some(true));
+    assert_eq!(granted(&script.deliver("n2", 1, ask.clone())), Some(true));
+    assert_eq!(granted(&script.deliver("n3", 1, ask.clone())), Some(false));
+    assert_eq!(granted(&script.deliver("n2", 1, ask.clone())), Some(true));
+    assert_eq!(granted(&script.deliver("n3", 2, ask)), Some(true));
 }
 
-/// What a broken or malicious peer may send is not a reason to panic.
+/// A broken or malicious peer must not cause a panic.
 #[test]
-fn extreme_numbers_are_survived() {
+fn extreme_numbers_do_not_panic() {
     let max = u64::MAX;
     let mut script = Script::new(3, 1, &[1], Bugs::NONE);
     script.lead(&["n2"]);
@@ -273,22 +271,22 @@ fn extreme_numbers_are_survived() {
         hint_index: Index(0),
         hint_term: Some(Term(max)),
     };
-    script.hear("n3", 2, MessageBody::AppendReply { round: max, result });
+    script.deliver("n3", 2, MessageBody::AppendReply { round: max, result });
     script.append(max, (max, max), &[max], max);
     script.append(max, (1, 1), &[max, 0, 3], max);
     let (last_index, last_term) = (Index(max), Term(max));
     let ask = MessageBody::RequestVote { kind: Campaign::Election, last_index, last_term };
-    script.hear("n3", max, ask);
-    script.hear("n9", 3, MessageBody::Vote { granted: true, pre: false });
+    script.deliver("n3", max, ask);
+    script.deliver("n9", 3, MessageBody::Vote { granted: true, pre: false });
     for _ in 0..5 {
         script.wake();
     }
     assert_eq!(script.raft.status().term, Term(max));
 }
 
-/// A read waits for a quorum that answers its own round; earlier answers do not count.
+/// Only replies to a round that started after the read can confirm it.
 #[test]
-fn a_read_needs_answers_of_its_own_round() {
+fn a_read_needs_replies_to_its_own_round() {
     let mut script = Script::new(3, 0, &[], Bugs::NONE);
     script.lead(&["n2"]);
     script.matched("n2", 1);
@@ -298,9 +296,12 @@ fn a_read_needs_answers_of_its_own_round() {
     script.settle();
     let answer =
         |round| MessageBody::AppendReply { round, result: AppendResult::Matched(Index(1)) };
-    assert!(!script.hear("n2", 1, answer(1)).iter().any(is_reply), "round 1 was before the read");
-    assert!(!script.hear("n2", 1, answer(9)).iter().any(is_reply), "round 9 is still to come");
-    let effects = script.hear("n2", 1, answer(2));
+    assert!(
+        !script.deliver("n2", 1, answer(1)).iter().any(is_reply),
+        "round 1 was before the read"
+    );
+    assert!(!script.deliver("n2", 1, answer(9)).iter().any(is_reply), "round 9 is still to come");
+    let effects = script.deliver("n2", 1, answer(2));
     assert!(effects.contains(&Effect::Reply { token, answer: Answer::Read(None) }), "{effects:?}");
 }
 
@@ -308,18 +309,18 @@ fn is_reply(effect: &Effect) -> bool {
     matches!(effect, Effect::Reply { .. })
 }
 
-/// An answer of an earlier term says what the follower's log held then, not what it holds now.
+/// The follower's log may have changed since it replied in an earlier term.
 #[test]
-fn an_answer_of_an_earlier_term_does_not_count() {
+fn a_reply_from_an_earlier_term_is_ignored() {
     let mut script = Script::new(3, 2, &[1, 2], Bugs::NONE);
     script.lead(&["n2"]);
     let result = AppendResult::Matched(Index(3));
-    script.hear("n2", 2, MessageBody::AppendReply { round: 0, result });
+    script.deliver("n2", 2, MessageBody::AppendReply { round: 0, result });
     assert_eq!(script.raft.status().commit, Index(0));
 }
 
-/// A proposed command whose entry is replaced may still be committed by others: its client is
-/// answered that the outcome is unknown, not that it failed.
+/// Another node may still commit an entry that was overwritten here, so the client must not get a
+/// definite failure.
 #[test]
 fn a_replaced_proposal_has_an_unknown_outcome() {
     let mut script = Script::new(3, 0, &[], Bugs::NONE);
@@ -336,19 +337,19 @@ fn a_replaced_proposal_has_an_unknown_outcome() {
         commit: Index(2),
         round: 0,
     };
-    let effects = script.hear("n2", 2, body);
+    let effects = script.deliver("n2", 2, body);
     assert!(effects.contains(&Effect::Reply { token, answer: Answer::Lost }), "{effects:?}");
 }
 
-/// Section 6: a node that has heard from its leader helps no other node to lead, unless the leader
-/// hands over; and a question whether one could win changes nothing.
+/// Section 6: a node with a live leader ignores candidates, except during a transfer. A pre-vote
+/// never changes the term.
 #[test]
-fn a_loyal_node_takes_no_term_from_a_candidate() {
+fn a_node_with_a_live_leader_ignores_candidates() {
     let ask = |kind| {
         let mut script = Script::new(3, 3, &[1], Bugs::NONE);
         script.append(3, (1, 1), &[], 0);
         let body = MessageBody::RequestVote { kind, last_index: Index(9), last_term: Term(3) };
-        let effects = script.hear("n3", 4, body);
+        let effects = script.deliver("n3", 4, body);
         (granted(&effects), script.raft.status().term.0)
     };
     assert_eq!(ask(Campaign::PreVote), (None, 3));
@@ -357,16 +358,16 @@ fn a_loyal_node_takes_no_term_from_a_candidate() {
     let mut idle = Script::new(3, 3, &[1], Bugs::NONE);
     let (last_index, last_term) = (Index(1), Term(1));
     let body = MessageBody::RequestVote { kind: Campaign::PreVote, last_index, last_term };
-    assert_eq!(granted(&idle.hear("n3", 3, body)), Some(true));
+    assert_eq!(granted(&idle.deliver("n3", 3, body)), Some(true));
     assert_eq!(idle.raft.status().term, Term(3));
 }
 
-/// Dissertation 3.10: a leader that is to stop hands over to a node that has all of its log.
+/// Dissertation 3.10: TimeoutNow is sent only once the target has the whole log.
 #[test]
-fn a_leader_that_is_to_stop_hands_over() {
+fn a_leader_transfers_at_shutdown() {
     let mut script = Script::new(3, 1, &[1], Bugs::NONE);
     script.lead(&["n3"]);
-    let told = |effects: &[Effect]| {
+    let timeout_now_target = |effects: &[Effect]| {
         effects.iter().find_map(|effect| match effect {
             Effect::Send { to, message: Message { body: MessageBody::TimeoutNow, .. } } => {
                 Some(to.clone())
@@ -376,16 +377,16 @@ fn a_leader_that_is_to_stop_hands_over() {
     };
     script.matched("n2", 1);
     script.raft.handle(script.now, Input::Retire);
-    assert_eq!(told(&script.settle()), None, "nobody has the last entry");
+    assert_eq!(timeout_now_target(&script.settle()), None, "nobody has the last entry");
     assert!(script.raft.is_handing_over());
-    assert_eq!(told(&script.matched("n2", 2)), Some("n2".into()));
+    assert_eq!(timeout_now_target(&script.matched("n2", 2)), Some("n2".into()));
     let mut alone = Script::new(1, 0, &[], Bugs::NONE);
     alone.wake();
     alone.raft.handle(alone.now, Input::Retire);
     assert!(!alone.raft.is_handing_over(), "there is nobody");
 }
 
-/// Check-quorum: a leader that gets no answers steps down.
+/// Check-quorum (dissertation 6.2).
 #[test]
 fn a_leader_without_a_quorum_steps_down() {
     let mut script = Script::new(3, 0, &[], Bugs::NONE);
@@ -398,7 +399,7 @@ fn a_leader_without_a_quorum_steps_down() {
 
 /// Dissertation 4.2.2: a node outside an uncommitted C_new may be the only one that has its entry.
 #[test]
-fn a_node_that_leaves_campaigns_until_that_is_committed() {
+fn a_removed_node_campaigns_until_its_removal_commits() {
     let members = |voters: &[&str], old: &[&str]| {
         let ids = |ids: &[&str]| ids.iter().map(|&id| id.into()).collect();
         let voters_old = ids(old);
@@ -416,17 +417,17 @@ fn a_node_that_leaves_campaigns_until_that_is_committed() {
         commit: Index(commit),
         round: 0,
     };
-    script.hear("n2", 1, body(1));
+    script.deliver("n2", 1, body(1));
     script.wake();
     assert_eq!(script.raft.status().role, "pre-candidate");
-    script.hear("n2", 1, body(2));
+    script.deliver("n2", 1, body(2));
     script.wake();
     assert_eq!(script.raft.status().role, "follower");
 }
 
-/// The tables at the top of this module say where each rule is.
+/// Every function named in the tables of `mod.rs` exists in the named file.
 #[test]
-fn the_map_of_the_core_is_true() {
+fn the_module_docs_name_existing_functions() {
     let map = include_str!("mod.rs");
     let source = |file: &str| {
         let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src/core").join(file);
@@ -448,10 +449,10 @@ fn the_map_of_the_core_is_true() {
     assert!(functions > 30, "the tables were not found");
 }
 
-/// Dissertation 5.1.1: commands are answered while a snapshot is being saved, and only one that is
-/// durable makes the log shorter.
+/// Dissertation 5.1.1: commands complete while a snapshot is being saved, and the log is compacted
+/// only once it is durable.
 #[test]
-fn nothing_waits_for_a_snapshot() {
+fn saving_a_snapshot_does_not_block_commands() {
     let mut script = Script::new(1, 0, &[], Bugs::NONE);
     script.raft.compaction = Compaction { entries: 3, growth: 0, keep: 0, chunk_bytes_max: 9 };
     script.wake();
@@ -462,18 +463,18 @@ fn nothing_waits_for_a_snapshot() {
         script.raft.handle(script.now, input);
         script.settle()
     };
-    let leaving = [1, 2, 3, 4, 5, 6].map(|value| propose(&mut script, value)).concat();
-    let mut drafts = leaving.iter().filter_map(|effect| match effect {
+    let outputs = [1, 2, 3, 4, 5, 6].map(|value| propose(&mut script, value)).concat();
+    let mut drafts = outputs.iter().filter_map(|effect| match effect {
         Effect::SaveSnapshot(draft) => Some((**draft).clone()),
         _ => None,
     });
     let draft = drafts.next().expect("a snapshot is taken");
     assert_eq!(drafts.next(), None, "one at a time");
-    let answers = leaving.iter().filter(|effect| matches!(effect, Effect::Reply { .. })).count();
+    let answers = outputs.iter().filter(|effect| matches!(effect, Effect::Reply { .. })).count();
     assert_eq!((answers, script.raft.log().first_index()), (6, Index(1)));
     let finished = draft.finish().unwrap();
     let snapshot = finished.snapshot.clone();
-    // What was applied since then is not in it.
+    // The snapshot excludes entries applied after it started.
     assert_eq!(snapshot.last.index, Index(3));
     assert!(snapshot.state.contains(r#""values":{"\"k\"":2}"#), "{}", snapshot.state);
     script.raft.handle(script.now, Input::SnapshotSaved(finished));
@@ -482,9 +483,10 @@ fn nothing_waits_for_a_snapshot() {
     assert_eq!(script.raft.log().last_index(), Index(7));
 }
 
-/// What a leader sends is read where it is saved, off the event loop, and taken over as it was read.
+/// A received snapshot is parsed by `Draft::finish`, off the event loop, and the core adopts the
+/// result.
 #[test]
-fn a_snapshot_that_came_in_is_read_by_whoever_saves_it() {
+fn a_received_snapshot_is_parsed_outside_the_core() {
     let arrive = |text: &str| {
         let mut script = Script::new(3, 1, &[], Bugs::NONE);
         let header = Snapshot {
@@ -501,7 +503,7 @@ fn a_snapshot_that_came_in_is_read_by_whoever_saves_it() {
             chunk: text.to_owned(),
             round: 0,
         };
-        let draft = script.hear("n2", 1, body).into_iter().find_map(|effect| match effect {
+        let draft = script.deliver("n2", 1, body).into_iter().find_map(|effect| match effect {
             Effect::SaveSnapshot(draft) => Some(*draft),
             _ => None,
         });

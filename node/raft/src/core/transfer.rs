@@ -1,12 +1,11 @@
-//! Handing the leadership over (dissertation 3.10).
+//! Leadership transfer (dissertation 3.10).
 //!
-//! The leader takes no more commands, brings the follower's log up to its own and tells it to
-//! campaign at once (TimeoutNow). If no other node has taken over after an election timeout, it goes on
-//! leading. From the first TimeoutNow on it can be deposed at any moment, even by a message that
-//! comes late, so it serves no reads by lease for the rest of its term.
+//! The leader stops accepting commands, brings the target's log up to date, and sends it
+//! TimeoutNow. If no other node has taken over within an election timeout, the leader resumes. A
+//! delayed TimeoutNow can still depose it at any time, so it serves no lease reads for the rest of
+//! its term.
 //!
-//! A leader that is about to stop hands over as well, so that no client has to wait for an
-//! election timeout.
+//! A leader also transfers its leadership at shutdown, which saves clients an election timeout.
 
 use std::time::Duration;
 
@@ -15,23 +14,22 @@ use protocol::NodeId;
 use super::message::{Answer, Campaign, Effect, MessageBody, RequestToken};
 use super::{Raft, Role};
 
-/// A transfer under way.
+/// A leadership transfer in progress.
 #[derive(Debug)]
 pub(super) struct Transfer {
     pub(super) to: NodeId,
-    /// Who asked for it; `None` if this node is about to stop.
+    /// The client's request, or `None` for a transfer at shutdown.
     token: Option<RequestToken>,
-    give_up_at: Duration,
-    /// When TimeoutNow is to be repeated; `None`: it has not been sent.
-    repeat_at: Option<Duration>,
+    deadline: Duration,
+    /// When to retransmit TimeoutNow, or `None` if it is unsent.
+    retry_at: Option<Duration>,
 }
 
 impl Raft {
-    /// A client wants another leader.
     pub(super) fn on_transfer_leader(&mut self, token: RequestToken, to: NodeId) {
         let is_voter = self.configurations.latest().is_voter(&to);
-        let give_up_at = self.now + self.timing.election_timeout_max;
-        let Role::Leader(leadership) = &mut self.role else { return self.refuse(token) };
+        let deadline = self.now + self.timing.election_timeout_max;
+        let Role::Leader(leadership) = &mut self.role else { return self.reject_not_leader(token) };
         let answer = if to == self.id {
             Answer::LeaderTransferred
         } else if !is_voter {
@@ -40,28 +38,28 @@ impl Raft {
             Answer::Transferring { to: transfer.to.clone() }
         } else {
             let token = Some(token);
-            return self.begin_transfer(Transfer { to, token, give_up_at, repeat_at: None });
+            return self.begin_transfer(Transfer { to, token, deadline, retry_at: None });
         };
         self.effects.push(Effect::Reply { token, answer });
     }
 
-    /// This node is about to stop: if it leads, the node with most of the log is to take over.
+    /// At shutdown, a leader transfers to the voter with the highest `matchIndex`.
     pub(super) fn on_retire(&mut self) {
         let Role::Leader(leadership) = &self.role else { return };
         if leadership.transfer.is_some() {
             return;
         }
         let voters = self.configurations.latest().voters.iter();
-        let known = voters.filter_map(|id| Some((id, leadership.followers.get(id)?)));
-        let best = known.max_by_key(|(_, known)| (known.matched, known.heard_at));
+        let progress = voters.filter_map(|id| Some((id, leadership.followers.get(id)?)));
+        let best = progress.max_by_key(|(_, progress)| (progress.matched, progress.heard_at));
         if let Some((to, _)) = best {
-            let give_up_at = self.now + self.timing.election_timeout_max;
+            let deadline = self.now + self.timing.election_timeout_max;
             let to = to.clone();
-            self.begin_transfer(Transfer { to, token: None, give_up_at, repeat_at: None });
+            self.begin_transfer(Transfer { to, token: None, deadline, retry_at: None });
         }
     }
 
-    /// Whether this node leads and somebody else is to.
+    /// Whether this node is a leader with a transfer in progress.
     pub fn is_handing_over(&self) -> bool {
         matches!(&self.role, Role::Leader(leadership) if leadership.transfer.is_some())
     }
@@ -71,7 +69,7 @@ impl Raft {
             leadership.transfer = Some(transfer);
             leadership.has_transferred = true;
         }
-        self.go_on_with_transfer();
+        self.advance_transfer();
     }
 
     fn end_transfer(&mut self, transfer: &Transfer, answer: Answer) {
@@ -80,36 +78,39 @@ impl Raft {
         }
     }
 
-    /// Tells the follower to campaign if it has the whole log, or gives up. Every answer of a
-    /// follower leads here, so TimeoutNow is repeated only once a heartbeat.
-    pub(super) fn go_on_with_transfer(&mut self) {
+    /// Sends TimeoutNow once the target has the whole log, or aborts at the deadline. Runs after
+    /// every AppendEntries reply, so retransmission is limited to once per heartbeat interval.
+    pub(super) fn advance_transfer(&mut self) {
         let Role::Leader(leadership) = &mut self.role else { return };
-        let is_over = |transfer: &mut Transfer| transfer.give_up_at <= self.now;
+        let is_over = |transfer: &mut Transfer| transfer.deadline <= self.now;
         if let Some(transfer) = leadership.transfer.take_if(is_over) {
             return self.end_transfer(&transfer, Answer::TimedOut);
         }
         let Some(transfer) = &mut leadership.transfer else { return };
-        let known = leadership.followers.get(&transfer.to);
-        let has_all = known.is_some_and(|known| known.matched == self.log.last_index());
-        if has_all && transfer.repeat_at.is_none_or(|due| due <= self.now) {
-            transfer.repeat_at = Some(self.now + self.timing.heartbeat);
+        let progress = leadership.followers.get(&transfer.to);
+        let is_caught_up =
+            progress.is_some_and(|progress| progress.matched == self.log.last_index());
+        if is_caught_up && transfer.retry_at.is_none_or(|due| due <= self.now) {
+            transfer.retry_at = Some(self.now + self.timing.heartbeat);
             let to = transfer.to.clone();
             self.send(to, MessageBody::TimeoutNow);
         }
     }
 
-    /// The leader of our term hands over to us.
+    /// Handles a TimeoutNow of the current term.
     pub(super) fn on_timeout_now(&mut self, from: &NodeId) {
         let is_follower = matches!(self.role, Role::Follower);
-        if is_follower && self.leader.as_ref() == Some(from) && self.electorate().is_voter(&self.id)
+        if is_follower
+            && self.leader.as_ref() == Some(from)
+            && self.election_configuration().is_voter(&self.id)
         {
             self.start_election(Campaign::Transfer, "the leader hands over");
         }
     }
 
-    /// Somebody leads: what became of a transfer that this node began is known.
-    pub(super) fn settle_awaited(&mut self, leader: &NodeId) {
-        if let Some(transfer) = self.awaited.take() {
+    /// Resolves the pending transfer, now that the new leader is known.
+    pub(super) fn resolve_pending_transfer(&mut self, leader: &NodeId) {
+        if let Some(transfer) = self.pending_transfer.take() {
             let answer = match transfer.to == *leader {
                 true => Answer::LeaderTransferred,
                 false => Answer::TimedOut,
@@ -118,9 +119,9 @@ impl Raft {
         }
     }
 
-    /// There has been no leader for too long.
-    pub(super) fn give_up_awaiting(&mut self) {
-        if let Some(transfer) = self.awaited.take() {
+    /// Fails the pending transfer after an election timeout without a leader.
+    pub(super) fn abandon_pending_transfer(&mut self) {
+        if let Some(transfer) = self.pending_transfer.take() {
             self.end_transfer(&transfer, Answer::TimedOut);
         }
     }

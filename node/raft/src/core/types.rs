@@ -1,13 +1,12 @@
-//! The numbers Raft counts with, each of a type of its own so that they cannot be mixed up.
+//! Newtypes for terms, log indexes and write tickets.
 
 use std::fmt;
 
-/// A term (section 5.1): counts elections, never falls. 0 before the first.
+/// A term (section 5.1). Monotonic, and 0 before the first election.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Term(pub u64);
 
 impl Term {
-    /// The term after this one.
     pub fn next(self) -> Term {
         Term(self.0.saturating_add(1))
     }
@@ -19,22 +18,20 @@ impl fmt::Display for Term {
     }
 }
 
-/// A place in the log. The first entry has index 1; 0 stands for "before the first".
+/// A log index. The first entry has index 1, and 0 means no entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Index(pub u64);
 
 impl Index {
-    /// The index after this one.
     pub fn next(self) -> Index {
         self.plus(1)
     }
 
-    /// The index before this one, 0 at the beginning.
+    /// The previous index, saturating at 0.
     pub fn prev(self) -> Index {
         Index(self.0.saturating_sub(1))
     }
 
-    /// The index `count` places further on.
     pub fn plus(self, count: u64) -> Index {
         Index(self.0.saturating_add(count))
     }
@@ -46,7 +43,7 @@ impl fmt::Display for Index {
     }
 }
 
-/// The number of a write to stable storage, counted from 1 within an incarnation. What is durable
-/// up to a ticket includes everything written under an earlier one.
+/// The sequence number of a write to stable storage, from 1 in each incarnation. Once a ticket is
+/// durable, so are all earlier ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);

@@ -1,4 +1,4 @@
-//! Messages of clients and the harness: what they ask, and how they are answered.
+//! Decodes the requests of clients and the harness, and encodes the replies.
 
 use std::borrow::Cow;
 
@@ -12,55 +12,52 @@ use serde_json::{Value as Json, json};
 
 use crate::core::{Answer, ObjectChange, Outcome};
 
-/// Deepest nesting of a key or value. A message to a peer wraps it once more in an entry and an
-/// envelope, and the JSON reader there gives up at 128 levels.
+/// The nesting limit for keys and values. Replication wraps them in an entry and an envelope, and
+/// serde_json's recursion limit is 128.
 const JSON_DEPTH_MAX: usize = 64;
 
-/// A request that makes sense as a message.
+/// A well-formed request.
 #[derive(Debug)]
 pub struct ClientMessage {
-    /// Who asks.
     pub client: NodeId,
-    /// Under what number.
     pub msg_id: u64,
-    pub request: Wanted,
+    pub request: RequestBody,
 }
 
-/// What is asked.
+/// The body of a request.
 #[derive(Debug, PartialEq)]
-pub enum Wanted {
-    /// One of the contract's own requests.
+pub enum RequestBody {
+    /// A request that the node protocol defines.
     Known(Request),
-    /// A change of objects.
+    /// An object operation.
     Change(ObjectChange),
-    /// The changes of a log that the client has not seen.
+    /// A read of a log object's unseen elements.
     Watch(Watch),
 }
 
-/// The request `watch`.
 #[derive(Debug, PartialEq, Deserialize)]
 pub struct Watch {
     pub key: Json,
-    /// How many changes it has seen.
+    /// The number of elements that the client has seen.
     pub after: u64,
 }
 
-/// Types of the contract's own requests.
+/// The request types that the node protocol defines.
 const KNOWN: [&str; 8] =
     ["init", "read", "write", "cas", "hello", "status", "transfer_leader", "change_members"];
-/// Types of requests that change objects.
+/// The request types of object operations.
 const CHANGES: [&str; 7] = ["txn", "add", "append", "enqueue", "dequeue", "acquire", "release"];
 
-/// An answer to a line that is no request; ready to be sent.
+/// The error reply to an invalid request.
 #[derive(Debug)]
 pub struct Refusal(pub Envelope<Body<AnyReply>>);
 
-/// Reads a line that a client sent to `node`.
+/// Decodes a line that a client sent to `node`.
 ///
 /// # Errors
-/// The error reply for it: 12 malformed, 10 unknown type, 1 meant for another node.
+/// The error reply: code 12 if malformed, 10 for an unknown type, 1 for another destination.
 pub fn decode(line: &[u8], node: &NodeId) -> Result<ClientMessage, Box<Refusal>> {
-    if let Some(message) = decode_usual(line, node) {
+    if let Some(message) = decode_fast(line, node) {
         return Ok(message);
     }
     let json: Json = serde_json::from_slice(line).map_err(|error| {
@@ -85,9 +82,9 @@ pub fn decode(line: &[u8], node: &NodeId) -> Result<ClientMessage, Box<Refusal>>
         .as_u64()
         .ok_or_else(|| malformed("body.msg_id is missing or no integer from 0"))?;
     let request = match kind {
-        "watch" => read_body(body).map(Wanted::Watch),
-        kind if KNOWN.contains(&kind) => read_body(body).map(Wanted::Known),
-        _ => read_body(body).map(Wanted::Change),
+        "watch" => read_body(body).map(RequestBody::Watch),
+        kind if KNOWN.contains(&kind) => read_body(body).map(RequestBody::Known),
+        _ => read_body(body).map(RequestBody::Change),
     };
     let request = request.map_err(|error| malformed(&format!("not a {kind} request: {error}")))?;
     if parts(&request).into_iter().any(is_too_deep) {
@@ -101,9 +98,9 @@ fn read_body<T: DeserializeOwned>(body: &Json) -> Result<T, serde_json::Error> {
     serde_json::from_value(body.clone())
 }
 
-/// The usual requests in one pass, without a tree in between; whatever is unusual is `None`, and
-/// left to the caller, which can say what is wrong with it.
-fn decode_usual(line: &[u8], node: &NodeId) -> Option<ClientMessage> {
+/// Decodes the common requests in one pass, without an intermediate `Value`. Returns `None` for
+/// anything else, including errors, which the slow path diagnoses.
+fn decode_fast(line: &[u8], node: &NodeId) -> Option<ClientMessage> {
     let Line { src, dest, body } = serde_json::from_slice(line).ok()?;
     if dest != node.as_str() {
         return None;
@@ -115,7 +112,7 @@ fn decode_usual(line: &[u8], node: &NodeId) -> Option<ClientMessage> {
         ("status", ..) => Request::Status {},
         _ => return None,
     };
-    let request = Wanted::Known(request);
+    let request = RequestBody::Known(request);
     let shallow = parts(&request).into_iter().all(|part| !is_too_deep(part));
     shallow.then_some(ClientMessage { client: NodeId::new(src), msg_id: body.msg_id?, request })
 }
@@ -145,19 +142,21 @@ struct LineBody<'a> {
     to: Option<Json>,
 }
 
-/// A field that is there, even if it is null.
+/// Distinguishes a null field from an absent one.
 fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Json>, D::Error> {
     Json::deserialize(deserializer).map(Some)
 }
 
 /// The keys and values of a request.
-fn parts(request: &Wanted) -> Vec<&Json> {
+fn parts(request: &RequestBody) -> Vec<&Json> {
     match request {
-        Wanted::Known(Request::Read { key }) | Wanted::Watch(Watch { key, .. }) => vec![key],
-        Wanted::Known(Request::Write { key, value }) => vec![key, value],
-        Wanted::Known(Request::Cas { key, from, to }) => vec![key, from, to],
-        Wanted::Known(_) => Vec::new(),
-        Wanted::Change(change) => change.parts(),
+        RequestBody::Known(Request::Read { key }) | RequestBody::Watch(Watch { key, .. }) => {
+            vec![key]
+        }
+        RequestBody::Known(Request::Write { key, value }) => vec![key, value],
+        RequestBody::Known(Request::Cas { key, from, to }) => vec![key, from, to],
+        RequestBody::Known(_) => Vec::new(),
+        RequestBody::Change(change) => change.parts(),
     }
 }
 
@@ -186,7 +185,7 @@ pub fn encode(lines: &mut Vec<u8>, reply: &Envelope<Body<AnyReply>>) {
     lines.push(b'\n');
 }
 
-/// The reply for an answer of the core.
+/// Converts the core's answer to a protocol reply.
 pub fn reply_to(answer: Answer) -> AnyReply {
     let error = |code, text: &str| Reply::Error { code, text: text.to_owned(), leader: None };
     AnyReply::Known(match answer {
@@ -246,14 +245,14 @@ mod tests {
         let message = decode(line, &"n1".into()).unwrap();
         assert_eq!((message.client, message.msg_id), ("c1".into(), 3));
         let write = Request::Write { key: 1.into(), value: Json::Null };
-        assert_eq!(message.request, Wanted::Known(write));
+        assert_eq!(message.request, RequestBody::Known(write));
         let line = br#"{"src":"c1","dest":"n1","body":{"type":"dequeue","msg_id":4,"key":"q"}}"#;
         let change = ObjectChange::Dequeue { key: "q".into() };
-        assert_eq!(decode(line, &"n1".into()).unwrap().request, Wanted::Change(change));
+        assert_eq!(decode(line, &"n1".into()).unwrap().request, RequestBody::Change(change));
     }
 
     #[test]
-    fn what_is_no_request_is_answered_with_its_code_and_id() {
+    fn an_invalid_request_gets_an_error_code_and_its_id() {
         let body = |body: &str| format!(r#"{{"src":"c1","dest":"n1","body":{body}}}"#);
         let deep = "[".repeat(65) + &"]".repeat(65);
         let cases = [

@@ -11,18 +11,17 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, mpsc};
 
 use super::client_codec::{self, Refusal};
-use super::event::{Event, ReplyTo, WayBack};
+use super::event::{Event, ReplyRoute, ReplyTo};
 
-/// Longest line from a client, in bytes.
 const LINE_BYTES_MAX: usize = 1 << 20;
-/// Replies that wait to be written to one connection; with more the connection is closed.
+/// The limit on a connection's queued replies. Exceeding it closes the connection.
 const REPLIES_MAX: usize = 4096;
-/// How long a connection whose client sends no more is kept for replies still to come.
+/// How long a half-closed connection stays open for pending replies.
 const LINGER: Duration = Duration::from_secs(5);
-/// Pause after a failed accept (too many open files), so that it is not tried in a busy loop.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// Avoids a busy loop when accept fails, for example with EMFILE.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
-/// Accepts connections for ever.
+/// Accepts connections forever.
 pub async fn serve(listener: TcpListener, node: NodeId, events: mpsc::Sender<Event>) {
     loop {
         match listener.accept().await {
@@ -31,7 +30,7 @@ pub async fn serve(listener: TcpListener, node: NodeId, events: mpsc::Sender<Eve
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a client's connection");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
             }
         }
     }
@@ -77,8 +76,8 @@ async fn read_requests(
             }
             match client_codec::decode(line, node) {
                 Ok(message) => {
-                    let way_back = WayBack::Connection(reply_to.clone());
-                    let event = Event::Client { message, way_back };
+                    let route = ReplyRoute::Connection(reply_to.clone());
+                    let event = Event::Client { message, route };
                     if events.send(event).await.is_err() {
                         return;
                     }

@@ -1,4 +1,4 @@
-//! Why a node ends.
+//! Fatal errors of a node.
 
 use std::io;
 use std::path::PathBuf;
@@ -7,49 +7,38 @@ use crate::storage::error::WalError;
 
 use super::launch::LaunchError;
 
-/// Why a node cannot start or go on.
+/// An error on which the node exits.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
-    /// On stdio and in lockstep: `init` says something that makes no sense.
+    /// On stdio and in lockstep: `init` is invalid.
     #[error("init: {0}")]
     Launch(#[from] LaunchError),
-    /// The log cannot be used or written.
     #[error(transparent)]
     Wal(#[from] WalError),
-    /// An address cannot be listened on.
     #[error("cannot listen on {address} for {whom}: {source}")]
     Listen {
         address: String,
         /// Clients or peers.
         whom: &'static str,
-        /// The refusal.
         source: io::Error,
     },
-    /// The trace cannot be written.
     #[error("cannot write the trace {}: {source}", path.display())]
-    Trace {
-        /// The file.
-        path: PathBuf,
-        /// The refusal.
-        source: io::Error,
-    },
-    /// Standard input or output is broken.
+    Trace { path: PathBuf, source: io::Error },
+    /// I/O on stdin or stdout failed.
     #[error("cannot {what}: {source}")]
     Pipe {
-        /// What was attempted.
+        /// The operation, as a verb phrase.
         what: &'static str,
-        /// The refusal.
         source: io::Error,
     },
-    /// A line on standard input that breaks the lockstep conversation.
+    /// A line on stdin violates the lockstep protocol.
     #[error("not a step: {0}")]
     Step(String),
-    /// A thread or signal handler is refused.
+    /// Setting up a thread, the runtime or signal handling failed.
     #[error("cannot {what}: {source}")]
     System {
-        /// What was attempted.
+        /// The operation, as a verb phrase.
         what: &'static str,
-        /// The refusal.
         source: io::Error,
     },
 }

@@ -1,4 +1,4 @@
-//! What comes in from clients, peers and standard input, and the way back.
+//! The inputs of the real-time loop, and the routes of replies.
 
 use std::sync::Arc;
 
@@ -11,41 +11,31 @@ use crate::core::Message;
 
 use super::client_codec::ClientMessage;
 
-/// Most events that wait for the loop; a connection with more stops reading.
+/// The capacity of the event queue. Connections stop reading while it is full.
 pub(super) const EVENTS_MAX: usize = 1024;
 
-/// What comes in.
+/// An input from a peer, a client or stdin.
 #[derive(Debug)]
 pub enum Event {
     /// A message from another node.
-    Peer {
-        /// The sender.
-        from: NodeId,
-        message: Message,
-    },
+    Peer { from: NodeId, message: Message },
     /// A request from a client.
-    Client {
-        /// What is asked.
-        message: ClientMessage,
-        /// Where the answer goes.
-        way_back: WayBack,
-    },
-    /// A client's line that makes no sense.
+    Client { message: ClientMessage, route: ReplyRoute },
+    /// The error reply to an invalid request on stdin.
     Refused(Envelope<Body<AnyReply>>),
-    /// Standard input has ended.
+    /// EOF on stdin.
     End,
 }
 
-/// The way back to a client.
+/// The destination of a reply.
 #[derive(Clone, Debug)]
-pub enum WayBack {
-    /// The connection on which it asked.
+pub enum ReplyRoute {
+    /// The connection that carried the request.
     Connection(ReplyTo),
-    /// Standard output.
     Output,
 }
 
-/// The connection on which a client asked.
+/// The sending side of a client connection.
 #[derive(Clone, Debug)]
 pub struct ReplyTo {
     lines: mpsc::Sender<Vec<u8>>,
@@ -53,17 +43,16 @@ pub struct ReplyTo {
 }
 
 impl ReplyTo {
-    /// Lines go here; where one finds no room, `close` ends the connection.
+    /// Replies are queued on `lines`. If the queue is full, `close` is notified.
     pub fn new(lines: mpsc::Sender<Vec<u8>>, close: Arc<Notify>) -> ReplyTo {
         ReplyTo { lines, close }
     }
 
-    /// Ends the connection.
     pub fn close(&self) {
         self.close.notify_one();
     }
 
-    /// Sends a reply's line, if the client still listens.
+    /// Queues a reply, or closes the connection if its queue is full.
     pub fn send(&self, line: Vec<u8>) {
         if let Err(mpsc::error::TrySendError::Full(_)) = self.lines.try_send(line) {
             self.close();

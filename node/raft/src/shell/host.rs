@@ -1,7 +1,6 @@
-//! The core in its process: requests become inputs, effects find their way out.
+//! The glue between the core and a shell: turns requests into inputs, and dispatches effects.
 //!
-//! Here is the one place that looks at each kind of effect. What becomes of it (a socket, a pipe,
-//! a thread that writes) is the business of a shell's [`Outlets`].
+//! Each shell implements [`EffectSink`] to execute the effects on its sockets, pipes and threads.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,57 +15,55 @@ use crate::core::{
     RequestToken, Restored, Setup, Term, Ticket,
 };
 
-use super::client_codec::{self, ClientMessage, Wanted, Watch};
+use super::client_codec::{self, ClientMessage, RequestBody, Watch};
 use super::error::NodeError;
 use super::features;
 use super::launch::NodeLaunch;
 
-/// Where effects go, in the order of the calls.
-pub trait Outlets {
-    /// The way back to a client.
-    type WayBack;
+/// Executes the core's effects, in call order.
+pub trait EffectSink {
+    /// Identifies where to send a reply.
+    type ReplyRoute;
 
     /// Writes a record; it need not be durable yet.
     fn persist(&mut self, record: Record) -> Result<(), NodeError>;
-    /// Makes all records so far durable; [`Host::on_synced`] is due afterwards.
+    /// Makes all records so far durable. The shell must then call [`Host::on_synced`].
     fn sync(&mut self, ticket: Ticket) -> Result<(), NodeError>;
-    /// Makes a snapshot durable beside all that; [`Host::on_snapshot_saved`] is due afterwards.
+    /// Saves a snapshot, independently of the log. The shell must then call
+    /// [`Host::on_snapshot_saved`].
     fn save_snapshot(&mut self, draft: Draft) -> Result<(), NodeError>;
-    /// Writes a trace event.
     fn trace(&mut self, term: Term, kind: TraceKind) -> Result<(), NodeError>;
     /// Sends a message to a peer. It may be lost.
     fn send(&mut self, to: &NodeId, message: &Message) -> Result<(), NodeError>;
-    /// Answers a client.
     fn reply(
         &mut self,
-        way_back: Self::WayBack,
+        route: Self::ReplyRoute,
         reply: &Envelope<Body<AnyReply>>,
     ) -> Result<(), NodeError>;
 }
 
-/// A core and what it has not yet answered.
+/// The core and its pending client requests.
 #[derive(Debug)]
 pub struct Host<W> {
     id: NodeId,
     /// All nodes, sorted.
     all: Vec<NodeId>,
     raft: Raft,
-    /// Requests that the core has not yet answered.
-    asked: BTreeMap<RequestToken, Asked<W>>,
+    pending: BTreeMap<RequestToken, PendingRequest<W>>,
     tokens: u64,
     /// Role and term as last logged.
     logged: (&'static str, Term),
 }
 
 #[derive(Debug)]
-struct Asked<W> {
+struct PendingRequest<W> {
     client: NodeId,
     msg_id: u64,
-    way_back: W,
+    route: W,
 }
 
 impl<W> Host<W> {
-    /// A node that begins with what its disk held. Its first effects are to be carried out.
+    /// Starts the core from recovered state. The caller must then execute its first effects.
     pub fn new(launch: &NodeLaunch, restored: Restored, now: Duration) -> Host<W> {
         let config = &launch.config;
         tracing::info!(
@@ -91,88 +88,93 @@ impl<W> Host<W> {
             id: config.id.clone(),
             all: launch.all_ids(),
             raft: Raft::new(setup, restored, now),
-            asked: BTreeMap::new(),
+            pending: BTreeMap::new(),
             tokens: 0,
             logged: ("follower", Term(0)),
         }
     }
 
-    /// When the core wants to look at its timers at the latest.
+    /// The core's next timer deadline.
     pub fn wake_at(&self) -> Duration {
         self.raft.wake_at()
     }
 
-    /// Lets the core look at its timers if they are due.
+    /// Ticks the core if a timer is due.
     pub fn on_time(&mut self, now: Duration) {
         if now >= self.raft.wake_at() {
             self.raft.handle(now, Input::Tick);
         }
     }
 
-    /// The node is to stop soon: a leader hands over.
+    /// Begins a shutdown. A leader transfers its leadership.
     pub fn retire(&mut self, now: Duration) {
         self.raft.handle(now, Input::Retire);
     }
 
-    /// Whether it can stop: it has handed over, if it led, and answered all that it was asked.
+    /// Whether no request is pending and no leadership transfer is in progress.
     pub fn is_idle(&self) -> bool {
-        self.asked.is_empty() && !self.raft.is_handing_over()
+        self.pending.is_empty() && !self.raft.is_handing_over()
     }
 
-    /// All that was to be synced under this ticket or an earlier one is durable.
+    /// Reports that all writes up to `ticket` are durable.
     pub fn on_synced(&mut self, now: Duration, ticket: Ticket) {
         self.raft.handle(now, Input::Synced(ticket));
     }
 
-    /// The snapshot that was to be saved is durable.
+    /// Reports that the requested snapshot is durable.
     pub fn on_snapshot_saved(&mut self, now: Duration, finished: Finished) {
         self.raft.handle(now, Input::SnapshotSaved(finished));
     }
 
-    /// A message of a peer.
     pub fn on_message(&mut self, now: Duration, from: NodeId, message: Message) {
         self.raft.handle(now, Input::Message { from, message });
     }
 
-    /// A client's request. What needs no log is answered at once.
+    /// Passes a client's request to the core, or answers it locally if it needs no consensus.
     ///
     /// # Errors
-    /// The outlet's.
+    /// The sink failed to send a local reply.
     pub fn on_request(
         &mut self,
         now: Duration,
         message: ClientMessage,
-        way_back: W,
-        outlets: &mut impl Outlets<WayBack = W>,
+        route: W,
+        sink: &mut impl EffectSink<ReplyRoute = W>,
     ) -> Result<(), NodeError> {
         let ClientMessage { client, msg_id, request } = message;
         let propose = |change| ClientRequest::Propose(Command::new(client.clone(), msg_id, change));
         let request = match request {
-            Wanted::Change(change) => propose(Change::Object(change)),
-            Wanted::Watch(Watch { key, after }) => ClientRequest::Watch { key, after },
-            Wanted::Known(Request::Read { key }) => ClientRequest::Read(key),
-            Wanted::Known(Request::Write { key, value }) => propose(Change::Write { key, value }),
-            Wanted::Known(Request::Cas { key, from, to }) => propose(Change::Cas { key, from, to }),
-            Wanted::Known(Request::TransferLeader { to }) => ClientRequest::TransferLeader { to },
-            Wanted::Known(Request::ChangeMembers { voters, learners })
+            RequestBody::Change(change) => propose(Change::Object(change)),
+            RequestBody::Watch(Watch { key, after }) => ClientRequest::Watch { key, after },
+            RequestBody::Known(Request::Read { key }) => ClientRequest::Read(key),
+            RequestBody::Known(Request::Write { key, value }) => {
+                propose(Change::Write { key, value })
+            }
+            RequestBody::Known(Request::Cas { key, from, to }) => {
+                propose(Change::Cas { key, from, to })
+            }
+            RequestBody::Known(Request::TransferLeader { to }) => {
+                ClientRequest::TransferLeader { to }
+            }
+            RequestBody::Known(Request::ChangeMembers { voters, learners })
                 if voters.iter().chain(&learners).all(|id| self.all.contains(id)) =>
             {
                 ClientRequest::ChangeMembers { voters, learners }
             }
-            Wanted::Known(local) => {
+            RequestBody::Known(local) => {
                 let payload = self.answer_locally(local);
                 let envelope = self.envelope(client, msg_id, payload);
-                return outlets.reply(way_back, &envelope);
+                return sink.reply(route, &envelope);
             }
         };
         self.tokens += 1;
         let token = RequestToken(self.tokens);
-        self.asked.insert(token, Asked { client, msg_id, way_back });
+        self.pending.insert(token, PendingRequest { client, msg_id, route });
         self.raft.handle(now, Input::Request { token, request });
         Ok(())
     }
 
-    /// What is answered without the core's log, also when there is no leader.
+    /// Answers the requests that need no leader.
     fn answer_locally(&self, request: Request) -> Reply {
         match request {
             Request::Hello { .. } => {
@@ -223,23 +225,26 @@ impl<W> Host<W> {
         Envelope { src: self.id.clone(), dest: client, body }
     }
 
-    /// Carries out what the core wants done, in its order.
+    /// Executes the core's pending effects in order.
     ///
     /// # Errors
-    /// The first error of an outlet; the node cannot go on then.
-    pub fn carry_out(&mut self, outlets: &mut impl Outlets<WayBack = W>) -> Result<(), NodeError> {
+    /// The sink's first error, which is fatal.
+    pub fn execute_effects(
+        &mut self,
+        sink: &mut impl EffectSink<ReplyRoute = W>,
+    ) -> Result<(), NodeError> {
         for effect in self.raft.take_effects() {
             match effect {
-                Effect::Persist(record) => outlets.persist(record)?,
-                Effect::Sync(ticket) => outlets.sync(ticket)?,
-                Effect::SaveSnapshot(draft) => outlets.save_snapshot(*draft)?,
-                Effect::Trace { term, kind } => outlets.trace(term, kind)?,
-                Effect::Send { to, message } => outlets.send(&to, &message)?,
+                Effect::Persist(record) => sink.persist(record)?,
+                Effect::Sync(ticket) => sink.sync(ticket)?,
+                Effect::SaveSnapshot(draft) => sink.save_snapshot(*draft)?,
+                Effect::Trace { term, kind } => sink.trace(term, kind)?,
+                Effect::Send { to, message } => sink.send(&to, &message)?,
                 Effect::Reply { token, answer } => {
-                    if let Some(asked) = self.asked.remove(&token) {
+                    if let Some(pending) = self.pending.remove(&token) {
                         let payload = client_codec::reply_to(answer);
-                        let envelope = self.envelope(asked.client, asked.msg_id, payload);
-                        outlets.reply(asked.way_back, &envelope)?;
+                        let envelope = self.envelope(pending.client, pending.msg_id, payload);
+                        sink.reply(pending.route, &envelope)?;
                     }
                 }
             }
@@ -247,7 +252,7 @@ impl<W> Host<W> {
         Ok(())
     }
 
-    /// Says in the log when role or term changed.
+    /// Logs a change of role or term.
     pub fn log_role(&mut self) {
         let status = self.raft.status();
         if self.logged != (status.role, status.term) {

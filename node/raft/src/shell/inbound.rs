@@ -1,4 +1,4 @@
-//! What comes in on standard input, where peers and clients share one stream.
+//! Demultiplexes stdin, which carries both peer messages and client requests.
 
 use protocol::NodeId;
 use protocol::any::AnyReply;
@@ -9,24 +9,20 @@ use crate::core::Message;
 use super::client_codec::{self, ClientMessage, Refusal};
 use super::peer_codec;
 
-/// A line, understood.
+/// A decoded line.
 #[derive(Debug)]
 pub enum Inbound {
-    /// A message of a peer.
     Peer {
-        /// The sender.
         from: NodeId,
-        /// What it says.
         message: Message,
     },
-    /// A client's request.
     Client(ClientMessage),
-    /// A client's line that makes no sense, and the answer to it.
+    /// The error reply to an invalid client request.
     Refused(Envelope<Body<AnyReply>>),
 }
 
-/// Reads a line that came to `node`. What is not a peer's is a client's; a peer's line that makes
-/// no sense is dropped, as a message that was lost: `None`.
+/// Decodes a line as a peer message or, failing that, as a client request. Returns `None` for a
+/// peer's malformed line, which counts as a lost message.
 pub fn decode(line: &[u8], node: &NodeId, peers: &[NodeId]) -> Option<Inbound> {
     let error = match peer_codec::decode(line, node, peers) {
         Ok((from, message)) => return Some(Inbound::Peer { from, message }),
@@ -50,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn peers_and_clients_are_told_apart() {
+    fn peers_and_clients_are_distinguished() {
         let (node, peers) = (NodeId::new("n1"), [NodeId::new("n2")]);
         let decode = |line: &str| super::decode(line.as_bytes(), &node, &peers);
         let vote = r#"{"src":"n2","dest":"n1","body":{"type":"vote","term":1,"granted":true}}"#;

@@ -1,4 +1,4 @@
-//! The first message on standard input: who this node is, and what it is launched with.
+//! `init`, the first message on stdin, which carries the node's identity and launch configuration.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,20 +10,18 @@ use protocol::message::{Body, Envelope, Reply, Request};
 
 use super::launch::{LaunchError, NodeLaunch};
 
-/// An `init` that makes sense.
+/// A valid `init`.
 #[derive(Debug)]
 pub struct Init {
-    /// What the node is launched with.
     pub launch: NodeLaunch,
-    /// What is to be answered once the node has started.
+    /// The reply to send once the node has started.
     pub answer: Envelope<Body<AnyReply>>,
 }
 
-/// Reads the line that must be `init`. Maelstrom says no more in it than the names of the nodes;
-/// then the data directory comes from the command line, and the rest are defaults.
+/// Decodes `init`. Maelstrom's carries only node ids, so `data_dir` and defaults supply the rest.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The line is not `init`, or its launch is missing, invalid or for other nodes.
 pub fn decode(line: &[u8], data_dir: Option<&Path>) -> Result<Init, LaunchError> {
     let wrong = |text: String| LaunchError::Value(text);
     let message: Envelope<Body<Request>> = serde_json::from_slice(line)?;
@@ -32,7 +30,7 @@ pub fn decode(line: &[u8], data_dir: Option<&Path>) -> Result<Init, LaunchError>
     };
     let config = match (launch, data_dir) {
         (Some(launch), _) => *launch,
-        (None, Some(dir)) => plain(&node_id, &node_ids, dir),
+        (None, Some(dir)) => default_config(&node_id, &node_ids, dir),
         (None, None) => {
             return Err(wrong("it has no launch; give a --data-dir to do without".to_owned()));
         }
@@ -51,8 +49,8 @@ pub fn decode(line: &[u8], data_dir: Option<&Path>) -> Result<Init, LaunchError>
     Ok(Init { launch, answer: Envelope { src: node_id, dest: message.src, body } })
 }
 
-/// A launch with nothing but names and a directory.
-fn plain(id: &NodeId, all: &[NodeId], data_dir: &Path) -> NodeConfig {
+/// The default configuration for these nodes and this directory.
+fn default_config(id: &NodeId, all: &[NodeId], data_dir: &Path) -> NodeConfig {
     NodeConfig {
         format: LAUNCH_FORMAT,
         id: id.clone(),

@@ -1,4 +1,4 @@
-//! Checks what a node is launched with: `node.json`, or the same inside `init`.
+//! Validates the launch configuration, from `node.json` or from `init`.
 
 use std::path::Path;
 use std::time::Duration;
@@ -11,59 +11,56 @@ use crate::core::{Compaction, Timing};
 
 use super::options::Options;
 
-/// A launch that makes sense.
+/// A validated launch configuration.
 #[derive(Clone, Debug)]
 pub struct NodeLaunch {
-    /// As it was given.
+    /// The original configuration.
     pub config: NodeConfig,
     pub timing: Timing,
     pub bugs: Bugs,
-    /// When it takes snapshots.
     pub compaction: Compaction,
-    /// Whether it serves reads by lease, and how far clocks may drift then.
+    /// Enables lease reads, with this bound on clock drift.
     pub lease_drift_permille: Option<u32>,
-    /// Whether election timeouts are drawn once a term.
+    /// Whether the election timeout is drawn once per term.
     pub has_steady_timeouts: bool,
 }
 
-/// Why a launch cannot be used: a mistake in the harness.
+/// An unusable launch configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum LaunchError {
-    /// It cannot be read.
     #[error("cannot read it: {0}")]
     Read(#[from] std::io::Error),
-    /// It is not JSON, or a field is missing or of the wrong type.
+    /// Invalid JSON, or a missing or mistyped field.
     #[error("not a launch: {0}")]
     Parse(#[from] serde_json::Error),
-    /// A bug that does not exist.
     #[error(transparent)]
     Bug(#[from] UnknownBug),
-    /// Its values do not go together.
+    /// Invalid or inconsistent values.
     #[error("{0}")]
     Value(String),
 }
 
 impl NodeLaunch {
-    /// Reads the file.
+    /// Reads and validates `node.json`.
     ///
     /// # Errors
-    /// What is wrong with it; the caller knows its path.
+    /// The file is unreadable or invalid. The message omits the path.
     pub fn read(path: &Path) -> Result<NodeLaunch, LaunchError> {
         NodeLaunch::parse(&std::fs::read(path)?)
     }
 
-    /// Reads the file's content.
+    /// Parses and validates the content of `node.json`.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The JSON or the configuration is invalid.
     pub fn parse(json: &[u8]) -> Result<NodeLaunch, LaunchError> {
         NodeLaunch::check(serde_json::from_slice(json)?)
     }
 
-    /// Checks what the file, or `init`, says.
+    /// Validates a configuration.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// An unsupported format, an unknown bug, or invalid peers, timing or options.
     pub fn check(config: NodeConfig) -> Result<NodeLaunch, LaunchError> {
         let bugs = Bugs::from_names(&config.bugs)?;
         let wrong = |text: String| Err(LaunchError::Value(text));
@@ -101,7 +98,7 @@ impl NodeLaunch {
         })
     }
 
-    /// All nodes, this one among them, sorted.
+    /// All node ids, including this node's, sorted.
     pub fn all_ids(&self) -> Vec<NodeId> {
         let mut all: Vec<NodeId> = self.config.peers.keys().cloned().collect();
         all.push(self.config.id.clone());
@@ -109,7 +106,7 @@ impl NodeLaunch {
         all
     }
 
-    /// The core's seed: the run's, mixed with the node and its incarnation.
+    /// The run's seed, mixed with the node id and the incarnation.
     pub fn core_seed(&self) -> u64 {
         let config = &self.config;
         let id = config.id.as_str().bytes().fold(config.seed, |seed, byte| mix(seed, byte.into()));
@@ -117,7 +114,7 @@ impl NodeLaunch {
     }
 }
 
-/// The mixer of splitmix64 (Steele, Lea & Flood 2014) over a running seed.
+/// Folds `value` into `seed` with splitmix64 (Steele, Lea & Flood 2014).
 fn mix(seed: u64, value: u64) -> u64 {
     let mut hash = seed.wrapping_add(value).wrapping_add(0x9e37_79b9_7f4a_7c15);
     hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -160,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named() {
+    fn errors_name_the_invalid_value() {
         let wrong = |change: fn(&mut Json)| launch(change).unwrap_err().to_string();
         assert!(wrong(|c| c["format"] = 9.into()).contains("format is 9"));
         assert!(wrong(|c| c["peers"]["n1"] = "127.0.0.1:1".into()).contains("n1 itself"));

@@ -1,15 +1,14 @@
-//! The shell for lockstep: one step after the other, in virtual time.
+//! The lockstep shell, which runs one step at a time in virtual time.
 //!
-//! One thread, no clock. Each delivery of a step is given to the core and its effects are carried
-//! out, one by one and in the core's order, before the next: a record is written, then synced,
-//! then traced, then a message leaves. So a halt after effect k leaves behind exactly what a crash
-//! at that point would. What leaves is gathered and written in one write(2) at the end of the
-//! step: no other node could have reacted to it earlier, for the harness gives no step meanwhile.
+//! Each delivery is passed to the core, and its effects are executed one by one, in order, before
+//! the next delivery. A halt after effect k therefore leaves exactly the state of a crash at that
+//! point. Output is buffered into one write(2) at the end of the step; no peer could react earlier,
+//! because the harness runs no other step meanwhile.
 //!
-//! A sync is done in its place, and the core hears of it at the same time, as soon as the effects that
-//! came with it are carried out; or, with [`Disk::LateSync`], in the later step that says so. What
-//! it makes durable is then written first of all, a record an effect: a halt between them leaves a
-//! sync half done. A snapshot is saved in its place, too, or is a late sync of its own.
+//! By default, syncs and snapshots complete inline, and the core is notified after the current
+//! batch of effects. With [`Disk::LateSync`], they complete in a later step that the harness
+//! chooses. That step first writes the records, one effect each, so a halt between them leaves a
+//! partial sync.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -27,7 +26,7 @@ use crate::storage::snapshot_file;
 use crate::storage::wal::Wal;
 
 use super::error::NodeError;
-use super::host::{Host, Outlets};
+use super::host::{EffectSink, Host};
 use super::inbound::{self, Inbound};
 use super::init::{self, Init};
 use super::launch::LaunchError;
@@ -35,12 +34,12 @@ use super::pipes::{self, Lines, Output};
 use super::trace::TraceLines;
 use super::{client_codec, peer_codec};
 
-/// Runs a node until standard input ends, or SIGTERM.
+/// Runs a node until EOF on stdin, SIGTERM or SIGINT.
 ///
 /// # Errors
-/// Why it cannot start or go on.
+/// Any fatal error, at startup or later.
 pub fn run() -> Result<(), NodeError> {
-    pipes::exit_when_told()?;
+    pipes::exit_on_signal()?;
     let mut lines = Lines::of_stdin()?;
     let Some(line) = lines.next_line()? else { return Ok(()) };
     let mut node = Node::start(&read_step(line, 0)?)?;
@@ -63,11 +62,11 @@ struct Node {
     id: NodeId,
     peers: Vec<NodeId>,
     host: Host<()>,
-    outlets: InOrder,
+    sink: LockstepSink,
 }
 
 impl Node {
-    /// Step 0, which delivers `init`.
+    /// Runs step 0, which delivers `init`.
     fn start(step: &Step<'_>) -> Result<Node, NodeError> {
         if step.halt_after == Some(0) {
             pipes::halt();
@@ -78,27 +77,28 @@ impl Node {
         let Init { launch, answer } = init::decode(line.get().as_bytes(), None)?;
         let config = &launch.config;
         let wrong = |text: String| Err(NodeError::Launch(LaunchError::Value(text)));
-        let asked = match config.lockstep {
+        let lockstep_config = match config.lockstep {
             None => return wrong("launch has no lockstep, but the mode is lockstep".to_owned()),
-            Some(asked) if asked.version != LOCKSTEP_VERSION => {
-                let version = asked.version;
+            Some(lockstep_config) if lockstep_config.version != LOCKSTEP_VERSION => {
+                let version = lockstep_config.version;
                 return wrong(format!(
                     "lockstep is of version {version}; this node speaks {LOCKSTEP_VERSION}"
                 ));
             }
-            Some(asked) => asked,
+            Some(lockstep_config) => lockstep_config,
         };
-        let (wal, restored) = Wal::open_on(asked.disk, &config.data_dir, &config.id, launch.bugs)?;
+        let (wal, restored) =
+            Wal::open_on(lockstep_config.disk, &config.data_dir, &config.id, launch.bugs)?;
         let trace = config.trace.is_some();
         let mut node = Node {
             id: config.id.clone(),
             peers: config.peers.keys().cloned().collect(),
             host: Host::new(&launch, restored, Duration::from_nanos(step.now_ns)),
-            outlets: InOrder {
+            sink: LockstepSink {
                 id: config.id.clone(),
                 data_dir: config.data_dir.clone(),
                 wal,
-                late: (asked.disk == Disk::LateSync).then(LateSyncs::default),
+                late: (lockstep_config.disk == Disk::LateSync).then(LateSyncs::default),
                 trace: trace.then(|| TraceLines::new(config.id.clone(), config.incarnation)),
                 output: Output::of_stdout()?,
                 now_ns: 0,
@@ -108,93 +108,93 @@ impl Node {
                 saved: None,
             },
         };
-        node.outlets.begin(step);
-        node.carry_out()?;
-        node.outlets.reply((), &answer)?;
+        node.sink.begin(step);
+        node.execute_effects()?;
+        node.sink.reply((), &answer)?;
         node.end(step)?;
         Ok(node)
     }
 
     fn take(&mut self, step: &Step<'_>) -> Result<(), NodeError> {
-        self.outlets.begin(step);
+        self.sink.begin(step);
         if step.halt_after == Some(0) {
             pipes::halt();
         }
         let now = Duration::from_nanos(step.now_ns);
         if let Some(syncs) = step.synced {
-            self.outlets.end_syncs(syncs)?;
-            self.carry_out()?;
+            self.sink.end_syncs(syncs)?;
+            self.execute_effects()?;
         }
         for line in &step.deliver {
             match inbound::decode(line.get().as_bytes(), &self.id, &self.peers) {
                 Some(Inbound::Peer { from, message }) => self.host.on_message(now, from, message),
                 Some(Inbound::Client(message)) => {
-                    self.host.on_request(now, message, (), &mut self.outlets)?;
+                    self.host.on_request(now, message, (), &mut self.sink)?;
                 }
-                Some(Inbound::Refused(reply)) => self.outlets.reply((), &reply)?,
+                Some(Inbound::Refused(reply)) => self.sink.reply((), &reply)?,
                 None => {}
             }
-            self.carry_out()?;
+            self.execute_effects()?;
         }
-        // The timers come last: a heartbeat that is here already must count.
+        // Timers run last, so that a delivered heartbeat prevents an election timeout.
         while self.host.wake_at() <= now {
             self.host.on_time(now);
-            self.carry_out()?;
+            self.execute_effects()?;
         }
         self.end(step)
     }
 
-    /// Carries out effects until there are none.
-    fn carry_out(&mut self) -> Result<(), NodeError> {
-        self.host.carry_out(&mut self.outlets)?;
-        let now = Duration::from_nanos(self.outlets.now_ns);
+    /// Executes effects until the core produces no more.
+    fn execute_effects(&mut self) -> Result<(), NodeError> {
+        self.host.execute_effects(&mut self.sink)?;
+        let now = Duration::from_nanos(self.sink.now_ns);
         loop {
-            if let Some(ticket) = self.outlets.synced.take() {
+            if let Some(ticket) = self.sink.synced.take() {
                 self.host.on_synced(now, ticket);
-            } else if let Some(finished) = self.outlets.saved.take() {
+            } else if let Some(finished) = self.sink.saved.take() {
                 self.host.on_snapshot_saved(now, finished);
             } else {
                 return Ok(());
             }
-            self.host.carry_out(&mut self.outlets)?;
+            self.host.execute_effects(&mut self.sink)?;
         }
     }
 
     fn end(&mut self, step: &Step<'_>) -> Result<(), NodeError> {
         self.host.log_role();
         let wake_ns = u64::try_from(self.host.wake_at().as_nanos()).ok();
-        lockstep::push_idle(&mut self.outlets.output.lines, step.step, wake_ns);
-        self.outlets.output.flush()
+        lockstep::push_idle(&mut self.sink.output.lines, step.step, wake_ns);
+        self.sink.output.flush()
     }
 }
 
-/// Does everything at once and says so in the answer.
-struct InOrder {
+/// Executes each effect immediately, and reports it in the step's output.
+struct LockstepSink {
     id: NodeId,
     data_dir: PathBuf,
     wal: Wal,
-    /// With [`Disk::LateSync`]: what the disk has yet to do.
+    /// With [`Disk::LateSync`], the pending syncs.
     late: Option<LateSyncs>,
     trace: Option<TraceLines>,
     output: Output,
     now_ns: u64,
-    /// Effects of this step so far.
+    /// The number of effects in this step so far.
     effects: u64,
     halt_after: Option<u64>,
-    /// Synced, but the core has not heard of it yet.
+    /// A completed sync, not yet reported to the core.
     synced: Option<Ticket>,
-    /// Saved, but the core has not heard of it yet.
+    /// A saved snapshot, not yet reported to the core.
     saved: Option<Finished>,
 }
 
-impl InOrder {
+impl LockstepSink {
     fn begin(&mut self, step: &Step<'_>) {
         self.now_ns = step.now_ns;
         self.effects = 0;
         self.halt_after = step.halt_after;
     }
 
-    /// An effect is done, and its line is in the answer.
+    /// Counts a completed effect, and halts if the step requests a halt after it.
     fn count(&mut self) -> Result<(), NodeError> {
         self.effects += 1;
         if self.halt_after == Some(self.effects) {
@@ -204,7 +204,7 @@ impl InOrder {
         Ok(())
     }
 
-    /// The disk has done so many syncs.
+    /// Completes late syncs until `count` have completed in total.
     fn end_syncs(&mut self, count: u64) -> Result<(), NodeError> {
         for sync in self.late.as_mut().map(|late| late.end(count)).unwrap_or_default() {
             match sync {
@@ -235,8 +235,8 @@ impl InOrder {
     }
 }
 
-impl Outlets for InOrder {
-    type WayBack = ();
+impl EffectSink for LockstepSink {
+    type ReplyRoute = ();
 
     fn persist(&mut self, record: Record) -> Result<(), NodeError> {
         match &mut self.late {

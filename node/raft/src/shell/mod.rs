@@ -1,20 +1,20 @@
-//! The core and its storage as a process: clients, peers, disk, clock and signals.
+//! Runs the core and its storage as a process, with clients, peers, a clock and signals.
 //!
-//! | file | what |
+//! | file | subject |
 //! |---|---|
-//! | `launch.rs`, `options.rs`, `init.rs` | what a node is launched with, checked |
-//! | `host.rs` | requests become inputs, effects find their way out: shared by all shells |
-//! | `tcp.rs`, `stdio.rs` | what is special about the two transports in real time |
-//! | `real_time.rs`, `event.rs` | the loop that both share, and its events |
+//! | `launch.rs`, `options.rs`, `init.rs` | validation of the launch configuration |
+//! | `host.rs` | request and effect dispatch, shared by all shells |
+//! | `tcp.rs`, `stdio.rs` | the two real-time transports |
+//! | `real_time.rs`, `event.rs` | their shared event loop |
 //! | `lockstep.rs` | steps in virtual time |
 //! | `clients.rs`, `client_codec.rs` | connections of clients and the harness, and their messages |
 //! | `peers.rs`, `peer_codec.rs` | connections to and from other nodes, and their messages |
-//! | `pipes.rs`, `inbound.rs` | standard input and output, and what comes in on them |
-//! | `trace.rs` | the trace |
+//! | `pipes.rs`, `inbound.rs` | stdin and stdout, and decoding of stdin |
+//! | `trace.rs` | trace output |
 //!
-//! Over TCP and stdio one thread runs the loop and all connections, another writes the log. Every
-//! queue is bounded: what does not fit is dropped (messages to peers), pushed back (what
-//! connections read), or ends its connection (replies to a client that does not read).
+//! Over TCP and stdio, one thread runs the loop and all connections, while others write the log and
+//! snapshots. Network queues are bounded. When they are full, messages to peers are dropped, reads
+//! apply backpressure, and a client that does not read its replies is disconnected.
 
 mod client_codec;
 mod clients;
@@ -45,7 +45,7 @@ use protocol::lockstep::{FEATURE_FORGETFUL_DISK, FEATURE_HALT, FEATURE_LATE_SYNC
 
 use crate::bugs::Bug;
 
-/// Optional parts of the node contract that this node offers.
+/// The optional protocol features that this node supports.
 fn features() -> Vec<String> {
     [
         "hello",
@@ -62,7 +62,7 @@ fn features() -> Vec<String> {
     .to_vec()
 }
 
-/// What `describe` prints.
+/// The output of `describe`.
 pub fn describe() -> Describe {
     Describe {
         version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -1,4 +1,4 @@
-//! What can be set of a node: the `options` of `node.json`.
+//! The `options` of `node.json`.
 
 use std::collections::BTreeMap;
 
@@ -7,14 +7,13 @@ use serde_json::{Value as Json, json};
 
 use crate::core::Compaction;
 
-/// The options, read.
+/// The parsed options.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// When snapshots are taken, and how they are sent.
     pub compaction: Compaction,
-    /// Whether reads are served by lease, and how far clocks may drift then.
+    /// Enables lease reads, with this bound on clock drift.
     pub lease_drift_permille: Option<u32>,
-    /// Whether election timeouts are drawn once a term instead of each time.
+    /// Whether the election timeout is drawn once per term instead of at every reset.
     pub has_steady_timeouts: bool,
 }
 
@@ -25,11 +24,12 @@ const SNAPSHOT_CHUNK_BYTES: &str = "snapshot_chunk_bytes";
 const LEASE_DRIFT_PERMILLE: &str = "lease_drift_permille";
 const STEADY_TIMEOUTS: &str = "steady_timeouts";
 
-/// Chunks shorter than this would take longer to send than the log they stand for.
-const CHUNK_BYTES_LEAST: u64 = 64;
+/// With smaller chunks, a snapshot would take longer to send than the log that it replaces.
+const CHUNK_BYTES_MIN: u64 = 64;
 
 impl Options {
-    /// What `describe` lists. Seeds draw small figures, too, so that short runs see snapshots.
+    /// The options as `describe` lists them. `draw` includes small values, so that short runs take
+    /// snapshots.
     pub fn described() -> BTreeMap<String, NodeOption> {
         let default = Compaction::default();
         let plain = |summary: &str, default: Json, draw: Json| NodeOption {
@@ -95,10 +95,10 @@ impl Options {
         options.map(|(name, option)| (name.to_owned(), option)).into()
     }
 
-    /// Reads the values that are given; the others keep their defaults.
+    /// Parses the given options. The others keep their defaults.
     ///
     /// # Errors
-    /// A sentence that names what is wrong and what would be right.
+    /// Names the unknown option or invalid value, and the valid ones.
     pub fn read(given: &BTreeMap<String, Json>) -> Result<Options, String> {
         let mut compaction = Compaction::default();
         let mut lease_drift_permille = None;
@@ -120,7 +120,7 @@ impl Options {
                 SNAPSHOT_GROWTH => compaction.growth = size,
                 SNAPSHOT_KEEP => compaction.keep = number,
                 SNAPSHOT_CHUNK_BYTES => {
-                    at_least(CHUNK_BYTES_LEAST)?;
+                    at_least(CHUNK_BYTES_MIN)?;
                     compaction.chunk_bytes_max = size;
                 }
                 LEASE_DRIFT_PERMILLE => {
@@ -152,7 +152,7 @@ mod tests {
             described.iter().map(|(name, option)| (name.clone(), option.default.clone()));
         assert_eq!(Options::read(&defaults.collect()), Options::read(&BTreeMap::new()));
         for (name, option) in &described {
-            // Values that no seed draws can still be given by a user.
+            // A user can also set values that are not in `draw`.
             let drawn = option.draw.iter().cloned().chain([json!(64), option.default.clone()]);
             let values =
                 drawn.map(|value| Options::read(&BTreeMap::from([(name.clone(), value)])).unwrap());
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named() {
+    fn errors_name_the_valid_values() {
         for (name, value, expected) in [
             (SNAPSHOT_ENTRIES, json!(0), "1 or more"),
             (SNAPSHOT_ENTRIES, json!("x"), "a whole number"),

@@ -1,4 +1,4 @@
-//! Messages between nodes as lines of JSON, in the envelope that clients use, too.
+//! Encodes peer messages as JSON lines, in the same envelope as client messages.
 
 use std::borrow::Cow;
 use std::io::{self, Write as _};
@@ -14,38 +14,26 @@ use crate::core::{
     NotACommand, NotAConfiguration, Payload, Snapshot, Term,
 };
 
-/// Why a line is no message.
+/// The reason why a line is not a valid peer message.
 #[derive(Debug, thiserror::Error)]
 pub enum PeerLineError {
-    /// Not JSON of the right shape.
     #[error("not a peer message: {0}")]
     Json(#[from] serde_json::Error),
-    /// A type that does not exist.
     #[error("not a peer message: unknown type {0:?}")]
     Type(String),
-    /// A field that this type of message needs.
+    /// A required field is absent.
     #[error("not a peer message: a {kind} has {field}")]
-    Missing {
-        /// The message's type.
-        kind: String,
-        /// The field's name.
-        field: &'static str,
-    },
-    /// An entry that makes no sense.
+    Missing { kind: String, field: &'static str },
     #[error("not an entry: expected [term, \"noop\"] or [term, command]: {0:.200}")]
     Entry(String),
-    /// An entry whose command makes no sense.
     #[error(transparent)]
     Command(#[from] NotACommand),
-    /// A configuration that makes no sense.
     #[error(transparent)]
     Configuration(#[from] NotAConfiguration),
-    /// Another sender than the peers.
     #[error("{0} is not a peer of this node")]
-    Stranger(String),
-    /// Another addressee than this node.
+    UnknownSender(String),
     #[error("a message for {0}")]
-    Addressee(String),
+    WrongDestination(String),
 }
 
 #[derive(Deserialize)]
@@ -58,8 +46,8 @@ struct Line<'a> {
     body: Body<'a>,
 }
 
-/// The fields of all types of messages. One flat struct is read in one pass; an enum selected by
-/// `type` would be read into a tree first, and this is the busiest code of a node.
+/// The union of all message types' fields. This is the node's hot path: serde reads a flat struct
+/// in one pass, but would buffer an internally tagged enum first.
 #[derive(Deserialize)]
 struct Body<'a> {
     #[serde(rename = "type", borrow)]
@@ -98,10 +86,10 @@ impl Body<'_> {
     }
 }
 
-/// Reads a line that came to `node`; returns the sender and the message.
+/// Decodes a line sent to `node`, and returns its sender and message.
 ///
 /// # Errors
-/// Why it is no message of a peer to this node.
+/// The line is malformed, is not from a peer, or is for another node.
 pub fn decode(
     line: &[u8],
     node: &NodeId,
@@ -109,9 +97,9 @@ pub fn decode(
 ) -> Result<(NodeId, Message), PeerLineError> {
     let Line { src, dest, body } = serde_json::from_slice(line)?;
     let from = peers.iter().find(|peer| peer.as_str() == src);
-    let from = from.ok_or_else(|| PeerLineError::Stranger(src.to_string()))?;
+    let from = from.ok_or_else(|| PeerLineError::UnknownSender(src.to_string()))?;
     if dest != node.as_str() {
-        return Err(PeerLineError::Addressee(dest.to_string()));
+        return Err(PeerLineError::WrongDestination(dest.to_string()));
     }
     Ok((from.clone(), decode_body(&body)?))
 }
@@ -174,7 +162,7 @@ fn decode_body(body: &Body<'_>) -> Result<Message, PeerLineError> {
     Ok(Message { term: Term(body.term), body: decoded })
 }
 
-/// A snapshot without its state, which comes in chunks.
+/// Decodes a snapshot's metadata. Its state arrives in chunks.
 fn decode_snapshot(body: &Body<'_>) -> Result<Snapshot, PeerLineError> {
     let configuration = body.need("cfg", body.cfg)?;
     Ok(Snapshot {
@@ -200,8 +188,8 @@ fn decode_entry((term, payload): &(u64, &RawValue)) -> Result<Entry, PeerLineErr
     Ok(Entry { term: Term(*term), payload })
 }
 
-/// Appends the message as a line, newline included. Commands are JSON text already, so the line is
-/// put together from text.
+/// Appends the message and a newline. The JSON is written directly, because commands are already
+/// serialised.
 pub fn encode(lines: &mut Vec<u8>, src: &NodeId, dest: &NodeId, message: &Message) {
     encode_to(lines, src, dest, message).expect("writing to memory does not fail");
 }
@@ -287,7 +275,7 @@ mod tests {
     use crate::core::{Change, Configuration};
 
     #[test]
-    fn every_message_survives_the_wire() {
+    fn every_message_round_trips() {
         let change = Change::Cas { key: "k\"\n".into(), from: json!([1, 0.1]), to: json!(null) };
         let mut members = Configuration::of_voters(["n\"1".into(), "n2".into()]);
         members.learners.push("n3".into());

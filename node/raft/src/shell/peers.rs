@@ -1,8 +1,7 @@
 //! Connections between nodes.
 //!
-//! A node sends on the connections that it dials and receives on those that it accepts. Nothing
-//! is promised about a message: when the queue to a peer is full or the connection breaks, it is
-//! gone, and Raft repeats what matters.
+//! A node sends on the connections that it dials, and receives on those that it accepts. Delivery
+//! is best-effort: a full queue or a broken connection drops messages, and Raft retransmits.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,19 +17,18 @@ use tokio::time::Instant;
 use super::event::Event;
 use super::peer_codec;
 
-/// Messages that wait for a connection or for a slow peer; further ones are dropped.
+/// The capacity of each peer's send queue. Further messages are dropped.
 const QUEUE_MESSAGES_MAX: usize = 64;
-/// First and longest pause between attempts to dial.
+/// The bounds of the exponential redial backoff.
 const REDIAL_AFTER_MIN: Duration = Duration::from_millis(10);
 const REDIAL_AFTER_MAX: Duration = Duration::from_millis(200);
-/// A connection that lasted this long was a good one: the next pause is the shortest again.
-const GOOD_CONNECTION: Duration = Duration::from_secs(1);
-/// How long an attempt to dial may take.
+/// A connection that lasts this long resets the backoff.
+const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(1);
 const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
-/// Pause after a failed accept (too many open files), so that it is not tried in a busy loop.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// Avoids a busy loop when accept fails, for example with EMFILE.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
-/// The ways out to all peers.
+/// The send queues of all peers.
 #[derive(Debug)]
 pub struct Peers {
     queues: BTreeMap<NodeId, mpsc::Sender<Vec<u8>>>,
@@ -48,12 +46,12 @@ impl Peers {
         Peers { queues }
     }
 
-    /// Whether a message to this peer would wait for its turn, and not be dropped at once.
+    /// Whether this peer's queue has room for a message.
     pub fn has_room_for(&self, to: &NodeId) -> bool {
         self.queues.get(to).is_some_and(|queue| queue.capacity() > 0)
     }
 
-    /// Sends a message's line, or drops it if too many wait already.
+    /// Queues an encoded message, or drops it if the queue is full.
     pub fn send(&self, to: &NodeId, line: Vec<u8>) {
         if let Some(queue) = self.queues.get(to) {
             let _ = queue.try_send(line);
@@ -61,9 +59,9 @@ impl Peers {
     }
 }
 
-/// Dials, sends until the connection breaks, dials again.
+/// Sends the queued messages, and redials with backoff when the connection breaks.
 async fn keep_sending(peer: NodeId, address: String, mut messages: mpsc::Receiver<Vec<u8>>) {
-    let mut pause = REDIAL_AFTER_MIN;
+    let mut backoff = REDIAL_AFTER_MIN;
     loop {
         let dialled = tokio::time::timeout(DIAL_TIMEOUT, TcpStream::connect(&address)).await;
         if let Ok(Ok(stream)) = dialled {
@@ -73,22 +71,22 @@ async fn keep_sending(peer: NodeId, address: String, mut messages: mpsc::Receive
                 return;
             }
             tracing::debug!(%peer, %address, "lost the connection");
-            if since.elapsed() >= GOOD_CONNECTION {
-                pause = REDIAL_AFTER_MIN;
+            if since.elapsed() >= BACKOFF_RESET_AFTER {
+                backoff = REDIAL_AFTER_MIN;
             }
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(REDIAL_AFTER_MAX);
+        tokio::time::sleep(backoff).await;
+        backoff = (backoff * 2).min(REDIAL_AFTER_MAX);
     }
 }
 
-/// Sends until the connection breaks; `None` when there will be no more messages.
+/// Sends until the connection breaks. Returns `None` if the queue is closed.
 async fn send_until_broken(
     stream: TcpStream,
     messages: &mut mpsc::Receiver<Vec<u8>>,
 ) -> Option<()> {
     let (mut reader, mut writer) = stream.into_split();
-    // A peer never answers on this connection; reading shows at once that it is gone.
+    // Peers never write on this connection. The read only detects a close promptly.
     let mut unexpected = [0; 64];
     loop {
         tokio::select! {
@@ -110,7 +108,7 @@ async fn send_until_broken(
     }
 }
 
-/// Accepts connections of peers for ever.
+/// Accepts peer connections forever.
 pub async fn serve(
     listener: TcpListener,
     node: NodeId,
@@ -130,13 +128,13 @@ pub async fn serve(
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a peer's connection");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
             }
         }
     }
 }
 
-/// Receives until the connection ends; an error says why this node ends it.
+/// Receives until the connection closes. Fails on a malformed message.
 async fn receive(
     mut stream: TcpStream,
     node: &NodeId,

@@ -1,4 +1,4 @@
-//! Standard input and output as streams of lines, and the end of a node that speaks over them.
+//! Line-based stdin and stdout, and the ways in which a lockstep node exits.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Write};
@@ -9,7 +9,7 @@ use nix::sys::signal::{SigSet, Signal};
 
 use super::error::NodeError;
 
-/// What is read from standard input at a time.
+/// The size of the stdin buffer.
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// Lines of standard input.
@@ -20,10 +20,10 @@ pub struct Lines {
 }
 
 impl Lines {
-    /// Begins to read.
+    /// Opens stdin.
     ///
     /// # Errors
-    /// There is no standard input.
+    /// The descriptor cannot be duplicated.
     pub fn of_stdin() -> Result<Lines, NodeError> {
         let input = duplicate("read standard input", io::stdin())?;
         Ok(Lines { input: BufReader::with_capacity(CHUNK_BYTES, input), line: Vec::new() })
@@ -32,7 +32,7 @@ impl Lines {
     /// The next line that is not blank, `None` at the end of input.
     ///
     /// # Errors
-    /// The operating system refused.
+    /// A system call failed.
     pub fn next_line(&mut self) -> Result<Option<&[u8]>, NodeError> {
         loop {
             self.line.clear();
@@ -50,27 +50,27 @@ impl Lines {
     }
 }
 
-/// Standard output. What is added leaves with the next flush, in one write(2).
+/// Buffered stdout. Each flush is a single write(2).
 #[derive(Debug)]
 pub struct Output {
     file: File,
-    /// Lines that have not left yet.
+    /// The unflushed lines.
     pub lines: Vec<u8>,
 }
 
 impl Output {
-    /// Begins to write.
+    /// Opens stdout.
     ///
     /// # Errors
-    /// There is no standard output.
+    /// The descriptor cannot be duplicated.
     pub fn of_stdout() -> Result<Output, NodeError> {
         Ok(Output { file: duplicate("write standard output", io::stdout())?, lines: Vec::new() })
     }
 
-    /// Hands over all lines so far.
+    /// Writes the buffered lines.
     ///
     /// # Errors
-    /// The operating system refused; the reader may be gone.
+    /// The write failed, for example with EPIPE.
     pub fn flush(&mut self) -> Result<(), NodeError> {
         if !self.lines.is_empty() {
             self.file
@@ -82,19 +82,19 @@ impl Output {
     }
 }
 
-/// A file of our own on a standard stream: the standard library's would add a buffer and a lock.
+/// Duplicates a standard stream, to bypass the standard library's buffer and lock.
 fn duplicate(what: &'static str, stream: impl AsFd) -> Result<File, NodeError> {
     let duplicated = stream.as_fd().try_clone_to_owned();
     Ok(File::from(duplicated.map_err(|source| NodeError::Pipe { what, source })?))
 }
 
-/// From here on SIGTERM and SIGINT end the process with code 0. To be called before other threads
-/// are started. A thread waits for the signals, for a handler could do next to nothing, and the
-/// only other thread that a lockstep node has may be blocked for good.
+/// Makes SIGTERM and SIGINT exit the process with code 0. Call this before spawning other threads,
+/// so that they inherit the signal mask. A dedicated thread calls sigwait, because a handler must
+/// be async-signal-safe and the main thread may block indefinitely.
 ///
 /// # Errors
-/// The operating system has no thread to give, or refuses the mask.
-pub fn exit_when_told() -> Result<(), NodeError> {
+/// The signals cannot be blocked, or the thread cannot be spawned.
+pub fn exit_on_signal() -> Result<(), NodeError> {
     let system = |what| move |source| NodeError::System { what, source };
     let mut signals = SigSet::empty();
     signals.add(Signal::SIGTERM);
@@ -110,8 +110,8 @@ pub fn exit_when_told() -> Result<(), NodeError> {
     Ok(())
 }
 
-/// Stops for good between two effects: does and says nothing more until it is killed. If that
-/// never comes, the process ends with its input, so that nothing is left behind.
+/// Halts between two effects and waits to be killed. Exits at EOF on stdin, so that it cannot
+/// outlive the harness.
 pub fn halt() -> ! {
     let _ = io::copy(&mut io::stdin().lock(), &mut io::sink());
     std::process::exit(0);

@@ -1,8 +1,8 @@
-//! The shells that live in real time: the loop that feeds the core, over TCP or over stdio.
+//! The real-time event loop, shared by the TCP and stdio shells.
 //!
-//! One thread runs the loop and all connections, another writes the log, a third saves snapshots; on
-//! stdio one more reads standard input. Effects keep the core's order where it matters: the trace
-//! first, in one write, then what leaves the node, so that no message overtakes an event.
+//! One thread runs the loop and all connections, a second writes the log, and a third saves
+//! snapshots. On stdio, a fourth reads stdin. Each turn writes its trace events before it sends any
+//! message or reply, so no message overtakes the event that explains it.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -21,49 +21,47 @@ use crate::storage::wal::Wal;
 use crate::storage::writer::{Batch, Writer};
 
 use super::error::NodeError;
-use super::event::{Event, ReplyTo, WayBack};
-use super::host::{Host, Outlets};
+use super::event::{Event, ReplyRoute, ReplyTo};
+use super::host::{EffectSink, Host};
 use super::launch::NodeLaunch;
 use super::peers::Peers;
 use super::pipes::Output;
 use super::trace::TraceFile;
 use super::{client_codec, peer_codec};
 
-/// Most inputs that the core takes before their effects are carried out.
+/// The limit on inputs batched before their effects are executed.
 const INPUTS_PER_TURN_MAX: usize = 256;
-/// A timer this late was late because the process did not run.
+/// A timer that fires this late means that the process was not scheduled.
 const LATE: Duration = Duration::from_millis(20);
-/// Time for connections to hand over what has arrived.
+/// The time allowed for connections to read pending input after a late timer.
 const GRACE: Duration = Duration::from_millis(2);
 
-/// What the disk has done.
+/// A completion from a storage thread.
 enum Durable {
-    /// All records up to this ticket.
+    /// All records up to this ticket are durable.
     Records(Ticket),
     Snapshot(Finished),
 }
 
-/// The way out to peers.
+/// The transport to peers.
 pub(super) enum Transport {
-    /// A connection to each.
     Tcp(Peers),
-    /// Standard output.
     Stdio(Output),
 }
 
-/// What has been started before the loop.
+/// The resources that a shell sets up for the loop.
 pub(super) struct Started {
     pub(super) launch: NodeLaunch,
     pub(super) wal: Wal,
     pub(super) restored: Restored,
     pub(super) transport: Transport,
     pub(super) inbox: mpsc::Receiver<Event>,
-    /// On stdio: the answer to `init`.
+    /// On stdio, the reply to `init`.
     pub(super) first_reply: Option<Envelope<Body<AnyReply>>>,
 }
 
-/// Runs the loop until the end of standard input, or SIGTERM or SIGINT: a leader then hands over
-/// first, for half of the shortest election timeout at most.
+/// Runs the loop until EOF on stdin, SIGTERM or SIGINT. After a signal, a leader first transfers
+/// its leadership, for at most half the minimum election timeout.
 pub(super) async fn run(started: Started) -> Result<(), NodeError> {
     let Started { launch, wal, restored, transport, mut inbox, first_reply } = started;
     let system = |what| move |source| NodeError::System { what, source };
@@ -83,12 +81,12 @@ pub(super) async fn run(started: Started) -> Result<(), NodeError> {
     .map_err(system("start a thread"))?;
     let mut node = Node {
         host: Host::new(&launch, restored, Duration::ZERO),
-        outlets: Batched::new(&launch, writer, saver, transport)?,
+        sink: BatchingSink::new(&launch, writer, saver, transport)?,
     };
     if let Some(reply) = first_reply {
-        node.outlets.reply(WayBack::Output, &reply)?;
+        node.sink.reply(ReplyRoute::Output, &reply)?;
     }
-    node.carry_out()?;
+    node.execute_effects()?;
 
     let mut stop_at: Option<Instant> = None;
     'turns: loop {
@@ -114,8 +112,8 @@ pub(super) async fn run(started: Started) -> Result<(), NodeError> {
             () = tokio::time::sleep_until(wake_at.into()) => {}
         }
         if wake_at.elapsed() > LATE {
-            // This process did not run for a while: it was paused, or the machine is busy. What
-            // arrived meanwhile is let in before the timers judge that nothing did.
+            // The process was paused or starved of CPU. Read the messages that arrived meanwhile
+            // before a timer mistakes the gap for silence.
             tokio::time::sleep(GRACE).await;
         }
         for _ in 0..INPUTS_PER_TURN_MAX {
@@ -129,11 +127,11 @@ pub(super) async fn run(started: Started) -> Result<(), NodeError> {
                 break;
             }
         }
-        // The timers come last: a heartbeat that is here already must count.
+        // Timers run last, so that a received heartbeat prevents an election timeout.
         node.host.on_time(began.elapsed());
-        node.carry_out()?;
+        node.execute_effects()?;
     }
-    let written = node.outlets.writer.finish();
+    let written = node.sink.writer.finish();
     tracing::info!(
         node = %launch.config.id,
         syncs = written.syncs,
@@ -144,15 +142,15 @@ pub(super) async fn run(started: Started) -> Result<(), NodeError> {
 }
 
 struct Node {
-    host: Host<WayBack>,
-    outlets: Batched,
+    host: Host<ReplyRoute>,
+    sink: BatchingSink,
 }
 
 impl Node {
-    /// Begins to stop; returns when it must have stopped.
-    fn retire(&mut self, began: Instant, patience: Duration) -> Instant {
+    /// Begins a shutdown and returns its deadline.
+    fn retire(&mut self, began: Instant, timeout: Duration) -> Instant {
         self.host.retire(began.elapsed());
-        Instant::now() + patience
+        Instant::now() + timeout
     }
 
     fn on_durable(
@@ -167,59 +165,58 @@ impl Node {
         Ok(())
     }
 
-    /// Takes an event; false if there will be no more.
+    /// Handles an event. Returns false at EOF.
     fn on_event(&mut self, now: Duration, event: Event) -> Result<bool, NodeError> {
         match event {
             Event::Peer { from, message } => self.host.on_message(now, from, message),
-            Event::Client { message, way_back } => {
-                self.host.on_request(now, message, way_back, &mut self.outlets)?;
+            Event::Client { message, route } => {
+                self.host.on_request(now, message, route, &mut self.sink)?;
             }
-            Event::Refused(reply) => self.outlets.reply(WayBack::Output, &reply)?,
+            Event::Refused(reply) => self.sink.reply(ReplyRoute::Output, &reply)?,
             Event::End => return Ok(false),
         }
         Ok(true)
     }
 
-    fn carry_out(&mut self) -> Result<(), NodeError> {
-        self.outlets.t_ns = self.outlets.now_ns();
-        self.host.carry_out(&mut self.outlets)?;
-        self.outlets.flush()?;
+    fn execute_effects(&mut self) -> Result<(), NodeError> {
+        self.sink.t_ns = self.sink.now_ns();
+        self.host.execute_effects(&mut self.sink)?;
+        self.sink.flush()?;
         self.host.log_role();
         Ok(())
     }
 }
 
-/// Gathers the effects of a turn: records for the thread that writes the log, trace events for
-/// one write, and only then what leaves.
-struct Batched {
+/// Buffers one turn's effects, then flushes them in order: log records, trace events, and finally
+/// messages and replies.
+struct BatchingSink {
     id: NodeId,
     writer: Writer,
     saver: Saver,
-    /// Records to be written together.
     records: Vec<Record>,
     ticket: Option<Ticket>,
     trace: Option<TraceFile>,
     trace_path: PathBuf,
     epoch_ns: u64,
-    /// The time of this turn's trace events.
+    /// The timestamp of this turn's trace events.
     t_ns: i64,
     transport: Transport,
-    /// Over TCP: messages and replies that wait for the trace.
-    leaving: Vec<Leaving>,
+    /// Over TCP, the messages and replies to send after the trace is written.
+    outgoing: Vec<Outgoing>,
 }
 
-enum Leaving {
+enum Outgoing {
     Message { to: NodeId, line: Vec<u8> },
     Reply { to: ReplyTo, line: Vec<u8> },
 }
 
-impl Batched {
+impl BatchingSink {
     fn new(
         launch: &NodeLaunch,
         writer: Writer,
         saver: Saver,
         transport: Transport,
-    ) -> Result<Batched, NodeError> {
+    ) -> Result<BatchingSink, NodeError> {
         let config = &launch.config;
         let trace_path = config.trace.clone().unwrap_or_default();
         let trace = match &config.trace {
@@ -230,7 +227,7 @@ impl Batched {
                 Some(trace.map_err(fail)?)
             }
         };
-        Ok(Batched {
+        Ok(BatchingSink {
             id: config.id.clone(),
             writer,
             saver,
@@ -241,7 +238,7 @@ impl Batched {
             epoch_ns: config.epoch_ns,
             t_ns: 0,
             transport,
-            leaving: Vec::new(),
+            outgoing: Vec::new(),
         })
     }
 
@@ -261,10 +258,10 @@ impl Batched {
         match &mut self.transport {
             Transport::Stdio(output) => output.flush()?,
             Transport::Tcp(peers) => {
-                for leaving in self.leaving.drain(..) {
-                    match leaving {
-                        Leaving::Message { to, line } => peers.send(&to, line),
-                        Leaving::Reply { to, line } => to.send(line),
+                for outgoing in self.outgoing.drain(..) {
+                    match outgoing {
+                        Outgoing::Message { to, line } => peers.send(&to, line),
+                        Outgoing::Reply { to, line } => to.send(line),
                     }
                 }
             }
@@ -273,8 +270,8 @@ impl Batched {
     }
 }
 
-impl Outlets for Batched {
-    type WayBack = WayBack;
+impl EffectSink for BatchingSink {
+    type ReplyRoute = ReplyRoute;
 
     fn persist(&mut self, record: Record) -> Result<(), NodeError> {
         self.records.push(record);
@@ -306,7 +303,7 @@ impl Outlets for Batched {
             Transport::Tcp(peers) if peers.has_room_for(to) => {
                 let mut line = Vec::new();
                 peer_codec::encode(&mut line, &self.id, to, message);
-                self.leaving.push(Leaving::Message { to: to.clone(), line });
+                self.outgoing.push(Outgoing::Message { to: to.clone(), line });
             }
             Transport::Tcp(_) => {}
         }
@@ -315,19 +312,19 @@ impl Outlets for Batched {
 
     fn reply(
         &mut self,
-        way_back: WayBack,
+        route: ReplyRoute,
         reply: &Envelope<Body<AnyReply>>,
     ) -> Result<(), NodeError> {
-        match (way_back, &mut self.transport) {
-            (WayBack::Connection(to), _) => {
+        match (route, &mut self.transport) {
+            (ReplyRoute::Connection(to), _) => {
                 let mut line = Vec::new();
                 client_codec::encode(&mut line, reply);
-                self.leaving.push(Leaving::Reply { to, line });
+                self.outgoing.push(Outgoing::Reply { to, line });
             }
-            (WayBack::Output, Transport::Stdio(output)) => {
+            (ReplyRoute::Output, Transport::Stdio(output)) => {
                 client_codec::encode(&mut output.lines, reply);
             }
-            (WayBack::Output, Transport::Tcp(_)) => {
+            (ReplyRoute::Output, Transport::Tcp(_)) => {
                 unreachable!("over TCP every request came on a connection")
             }
         }

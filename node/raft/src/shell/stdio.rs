@@ -1,4 +1,4 @@
-//! The shell for stdio, Maelstrom's transport: one process, two pipes, real time.
+//! The stdio shell: Maelstrom's transport, in real time.
 
 use std::path::Path;
 use std::thread;
@@ -9,18 +9,18 @@ use tokio::sync::mpsc;
 use crate::storage::wal::Wal;
 
 use super::error::NodeError;
-use super::event::{EVENTS_MAX, Event, WayBack};
+use super::event::{EVENTS_MAX, Event, ReplyRoute};
 use super::inbound::{self, Inbound};
 use super::init::{self, Init};
 use super::launch::LaunchError;
 use super::pipes::{Lines, Output};
 use super::real_time::{self, Started, Transport};
 
-/// Runs a node until standard input ends, SIGTERM or SIGINT. `data_dir` is used if `init` carries
-/// no launch.
+/// Runs a node until EOF on stdin, SIGTERM or SIGINT. `data_dir` is used if `init` carries no
+/// launch.
 ///
 /// # Errors
-/// Why it cannot start or go on.
+/// Any fatal error, at startup or later.
 pub async fn run(data_dir: Option<&Path>) -> Result<(), NodeError> {
     let mut lines = Lines::of_stdin()?;
     let Some(line) = lines.next_line()? else { return Ok(()) };
@@ -42,12 +42,12 @@ pub async fn run(data_dir: Option<&Path>) -> Result<(), NodeError> {
     real_time::run(Started { launch, wal, restored, transport, inbox, first_reply }).await
 }
 
-/// Reads to the end of input.
+/// Forwards stdin to the event loop until EOF.
 fn read(mut lines: Lines, id: &NodeId, peers: &[NodeId], events: &mpsc::Sender<Event>) {
     while let Ok(Some(line)) = lines.next_line() {
         let event = match inbound::decode(line, id, peers) {
             Some(Inbound::Peer { from, message }) => Event::Peer { from, message },
-            Some(Inbound::Client(message)) => Event::Client { message, way_back: WayBack::Output },
+            Some(Inbound::Client(message)) => Event::Client { message, route: ReplyRoute::Output },
             Some(Inbound::Refused(reply)) => Event::Refused(reply),
             None => continue,
         };

@@ -1,4 +1,4 @@
-//! The shell for TCP: clients and peers on connections, the launch in a file.
+//! The TCP shell, which is configured by a launch file.
 
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -15,7 +15,7 @@ use super::real_time::{self, Started, Transport};
 /// Runs a node until SIGTERM or SIGINT.
 ///
 /// # Errors
-/// Why it cannot start or go on.
+/// Any fatal error, at startup or later.
 pub async fn run(launch: NodeLaunch) -> Result<(), NodeError> {
     let config = &launch.config;
     let (wal, restored) = Wal::open(&config.data_dir, &config.id, launch.bugs)?;

@@ -1,4 +1,4 @@
-//! The trace: events as lines, and the file that they go to in real time.
+//! Trace serialisation, and the trace file of the real-time shells.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -9,7 +9,7 @@ use protocol::trace::{Head, TRACE_FORMAT, TraceEvent, TraceKind};
 
 use crate::core::Term;
 
-/// Numbers an incarnation's events and makes lines of them.
+/// Numbers and serialises an incarnation's events.
 #[derive(Debug)]
 pub struct TraceLines {
     node: NodeId,
@@ -18,7 +18,7 @@ pub struct TraceLines {
 }
 
 impl TraceLines {
-    /// The first line will have the number 0.
+    /// Sequence numbers start at 0.
     pub fn new(node: NodeId, incarnation: u32) -> TraceLines {
         TraceLines { node, incarnation, sequence: 0 }
     }
@@ -38,16 +38,16 @@ impl TraceLines {
     }
 }
 
-/// An incarnation's trace in a file: straight to it, nothing left in the process's own buffer.
+/// An incarnation's trace file.
 #[derive(Debug)]
 pub struct TraceFile {
     file: File,
     lines: TraceLines,
-    waiting: String,
+    buffer: String,
 }
 
 impl TraceFile {
-    /// Begins the trace of an incarnation.
+    /// Creates the trace file.
     ///
     /// # Errors
     /// The file cannot be created, or holds another incarnation's trace.
@@ -57,22 +57,22 @@ impl TraceFile {
             return Err(io::Error::other("it is not empty, and each incarnation needs its own"));
         }
         let lines = TraceLines::new(node, incarnation);
-        Ok(TraceFile { file, lines, waiting: String::new() })
+        Ok(TraceFile { file, lines, buffer: String::new() })
     }
 
-    /// Adds an event to what the next [`TraceFile::flush`] writes.
+    /// Buffers an event until the next [`TraceFile::flush`].
     pub fn add(&mut self, t_ns: i64, term: Term, kind: TraceKind) {
-        self.waiting.push_str(&self.lines.line(t_ns, term, kind));
+        self.buffer.push_str(&self.lines.line(t_ns, term, kind));
     }
 
-    /// Hands all events so far to the operating system: they survive the process.
+    /// Writes the buffered events to the page cache, where they survive SIGKILL.
     ///
     /// # Errors
     /// The write failed.
     pub fn flush(&mut self) -> io::Result<()> {
-        if !self.waiting.is_empty() {
-            self.file.write_all(self.waiting.as_bytes())?;
-            self.waiting.clear();
+        if !self.buffer.is_empty() {
+            self.file.write_all(self.buffer.as_bytes())?;
+            self.buffer.clear();
         }
         Ok(())
     }

@@ -1,10 +1,9 @@
-//! A file that is only ever appended to, on a disk that may forget.
+//! An append-only file that can simulate the loss of unsynced writes.
 //!
-//! SIGKILL keeps the page cache: whatever a process has written is there when it starts again,
-//! synced or not, so a kill cannot show what a power failure would. [`Disk::ForgetUnsynced`] makes
-//! it show: what was appended since the last sync is kept in the process's own memory, reaches the
-//! file only in [`AppendFile::sync`], and is lost with the process. Nothing synced is ever lost.
-//! With [`Disk::LateSync`] it is [`super::late`] that forgets: what comes here is being synced.
+//! SIGKILL keeps the page cache, so unlike power loss it loses no unsynced writes. With
+//! [`Disk::ForgetUnsynced`], appended bytes stay in process memory until [`AppendFile::sync`], so a
+//! kill discards them. With [`Disk::LateSync`], [`super::late`] does the buffering, and bytes
+//! arrive here only when their sync completes.
 
 use std::fs::File;
 use std::io::{self, Seek, Write};
@@ -18,22 +17,21 @@ use protocol::launch::Disk;
 pub struct AppendFile {
     file: File,
     disk: Disk,
-    /// With [`Disk::ForgetUnsynced`]: what was appended since the last sync.
+    /// With [`Disk::ForgetUnsynced`], the bytes appended since the last sync.
     unsynced: Vec<u8>,
 }
 
 impl AppendFile {
-    /// Appends to this file from where it stands.
+    /// Appends at the file's current offset.
     pub fn new(file: File, disk: Disk) -> AppendFile {
         AppendFile { file, disk, unsynced: Vec::new() }
     }
 
-    /// Makes sure that so many bytes more fit into the file as it is, if need be by filling it up
-    /// with zeros: with as many again as it is long, within `ahead`, so that this is rare. Why this
-    /// is worth the trouble is explained in [`super::log_files`].
+    /// Ensures that `bytes` more fit without growing the file. If they do not, zero-fills them plus
+    /// the file's current length, clamped to `ahead`. [`super::log_files`] explains why.
     ///
     /// # Errors
-    /// The operating system refused.
+    /// A system call failed.
     pub fn make_room(&mut self, bytes: u64, ahead: RangeInclusive<u64>) -> io::Result<()> {
         let (end, length) = (self.file.stream_position()?, self.file.metadata()?.len());
         if end + bytes <= length {
@@ -44,10 +42,10 @@ impl AppendFile {
         self.file.write_all_at(&zeros, length)
     }
 
-    /// Hands bytes to the disk; they are not yet durable.
+    /// Appends bytes without syncing them.
     ///
     /// # Errors
-    /// The operating system refused.
+    /// A system call failed.
     pub fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         match self.disk {
             Disk::Real | Disk::LateSync => self.file.write_all(bytes),
@@ -58,10 +56,10 @@ impl AppendFile {
         }
     }
 
-    /// Makes all that was appended durable.
+    /// Makes all appended bytes durable.
     ///
     /// # Errors
-    /// The operating system refused; what is durable is unknown then.
+    /// The write or fdatasync failed, and the durable content is unknown.
     pub fn sync(&mut self) -> io::Result<()> {
         self.file.write_all(&self.unsynced)?;
         self.unsynced.clear();
@@ -74,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_forgetful_disk_keeps_the_file_from_what_is_not_synced() {
+    fn only_forget_unsynced_buffers_appends_until_sync() {
         for (disk, after_append) in [(Disk::Real, "synced, not"), (Disk::ForgetUnsynced, "synced")]
         {
             let dir = tempfile::tempdir().unwrap();

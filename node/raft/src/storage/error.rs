@@ -1,45 +1,28 @@
-//! Why what is on disk cannot be used.
+//! Storage errors.
 
 use std::io;
 use std::path::PathBuf;
 
 use super::format::Damage;
 
-/// Why the log cannot be used.
+/// A failure to read or write the log or the snapshot.
 #[derive(Debug, thiserror::Error)]
 pub enum WalError {
-    /// The operating system refused.
+    /// A system call failed.
     #[error("cannot {what} {}: {source}", path.display())]
     Io {
-        /// What was attempted.
+        /// The operation, as a verb.
         what: &'static str,
-        /// The file or directory.
         path: PathBuf,
-        /// The refusal.
         source: io::Error,
     },
-    /// The content is not what this program wrote.
+    /// The log file is corrupt, or is not this node's.
     #[error("cannot use the write-ahead log {}: {damage}", path.display())]
-    Damaged {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        damage: Damage,
-    },
-    /// The snapshot is not what this program wrote, or does not fit the log.
+    Damaged { path: PathBuf, damage: Damage },
+    /// The snapshot is corrupt, or inconsistent with the log.
     #[error("cannot use the snapshot {}: {what}", path.display())]
-    Snapshot {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        what: String,
-    },
-    /// A record that does not fit those before it.
+    Snapshot { path: PathBuf, what: String },
+    /// A record is inconsistent with the preceding ones.
     #[error("cannot write to {}: {what}", path.display())]
-    Record {
-        /// The file.
-        path: PathBuf,
-        /// What does not fit.
-        what: String,
-    },
+    Record { path: PathBuf, what: String },
 }

@@ -1,4 +1,4 @@
-//! The write-ahead log's bytes.
+//! The on-disk format of the write-ahead log.
 //!
 //! ```text
 //! header  magic "wwraft" 0 0 | version u32 | length of the node's id u32 | id | crc u32
@@ -6,20 +6,19 @@
 //! record  1 term u64, 0 or 1, length u32, vote     term and vote
 //!         2 index u64, term u64                    a no-op appended
 //!         3 index u64, term u64, length u32, text  a command appended
-//!         4 index u64                              the log cut before this index
+//!         4 index u64                              truncate from this index
 //!         5 index u64, term u64, length u32, text  a configuration appended
-//!         6 index u64, term u64, hash u64, 0 or 1  the log begins behind this entry, with what
-//!                                                  it held there (1) or without
-//!         7 index u64                              a note of the commit index
+//!         6 index u64, term u64, hash u64, 0 or 1  rebase onto this entry, and keep (1) or
+//!                                                  discard (0) the later entries
+//!         7 index u64                              the commit index
 //! ```
 //!
 //! Numbers are little-endian. A frame's checksum covers its length, its sequence number and its
 //! body; frames are numbered 1, 2, 3, ….
 //!
-//! A frame is what one fsync makes durable, and the next is written only after that. So at most
-//! the last frame can be incomplete after a crash: [`decode`] cuts off a damaged frame with
-//! nothing valid behind it, and refuses one that has a valid frame behind it, for a crash cannot
-//! have done that. (A last frame whose bits were flipped looks like a torn one and is cut, too.)
+//! Each frame is synced before the next is written, so a crash can tear only the last. [`decode`]
+//! drops an invalid frame if no valid frame follows it, and otherwise reports corruption. A corrupt
+//! last frame is indistinguishable from a torn one, and is dropped too.
 
 use std::sync::Arc;
 
@@ -31,31 +30,24 @@ use crate::core::{
     Base, Command, Entry, Index, LogAfter, Members, Payload, Record, Restored, Term,
 };
 
-/// Version of this format.
 pub const WAL_FORMAT: u32 = 2;
-/// Longest body of a frame, in bytes; longer batches are written as several frames.
+/// Larger batches are split into several frames.
 pub const FRAME_BODY_BYTES_MAX: usize = 64 << 20;
 
 const MAGIC: [u8; 8] = *b"wwraft\0\0";
-/// Length of what comes before a frame's body.
+/// The size of a frame's length, checksum and sequence number.
 pub const FRAME_HEAD_BYTES: usize = 4 + 4 + 8;
 
-/// Why a file's content is not believed.
+/// The reason for rejecting a log file.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Damage {
-    /// The header is short, or its checksum does not fit.
+    /// The header is truncated or fails its checksum.
     #[error("its header is damaged; it was not written by a crash, so the file is not used")]
     Header,
-    /// Not a write-ahead log of ours.
     #[error("it does not begin with {:?}: not a write-ahead log of this program", "wwraft")]
     Magic,
-    /// Another version.
     #[error("its format is version {found}; this program reads version {WAL_FORMAT}")]
-    Version {
-        /// The version found.
-        found: u32,
-    },
-    /// Another node's.
+    Version { found: u32 },
     #[error("it belongs to node {found:?}, not to {expected:?}")]
     Owner {
         /// The id in the header.
@@ -63,7 +55,7 @@ pub enum Damage {
         /// This node's id.
         expected: String,
     },
-    /// A frame fails its checksum and has valid frames behind it.
+    /// A frame fails its checksum, and a valid frame follows it.
     #[error(
         "damaged at offset {offset}: the frame there is not intact, but the one at offset {valid} \
          is; a crash cannot do this, so the log is not used"
@@ -74,22 +66,21 @@ pub enum Damage {
         /// Where the next valid frame begins.
         valid: usize,
     },
-    /// An intact frame holds something impossible.
+    /// A frame is missing, or holds malformed or inconsistent records.
     #[error("impossible content at offset {offset}: {what}; the log is not used")]
     Content {
         /// Where the frame begins.
         offset: usize,
-        /// What is wrong.
         what: String,
     },
 }
 
-/// What a file holds.
+/// A decoded log file.
 #[derive(Debug, PartialEq)]
 pub struct Decoded {
-    /// The state that its records lead to.
+    /// The result of replaying its records.
     pub restored: Restored,
-    /// Length of the intact part, in bytes; what follows is torn.
+    /// The length of the intact prefix. The rest is torn or preallocated.
     pub intact_bytes: usize,
     /// The sequence number of the last intact frame, 0 if there is none.
     pub sequence: u64,
@@ -144,7 +135,7 @@ pub fn encode_record(body: &mut Vec<u8>, record: &Record) {
     }
 }
 
-/// A frame around a body.
+/// Prefixes a body with its length, checksum and sequence number.
 pub fn encode_frame(sequence: u64, body: &[u8]) -> Vec<u8> {
     let length = u32::try_from(body.len()).expect("bodies are limited to FRAME_BODY_BYTES_MAX");
     let mut frame = Vec::with_capacity(FRAME_HEAD_BYTES + body.len());
@@ -158,14 +149,14 @@ pub fn encode_frame(sequence: u64, body: &[u8]) -> Vec<u8> {
 /// Reads a whole file that belongs to `owner`.
 ///
 /// # Errors
-/// Damage that a crash cannot have done.
+/// Corruption that a crash cannot explain.
 pub fn decode(bytes: &[u8], owner: &NodeId, bugs: Bugs) -> Result<Decoded, Damage> {
     let mut offset = decode_header(bytes, owner)?;
     let mut restored = Restored::default();
     let mut sequence = 0;
     while offset < bytes.len() {
         let Some(frame) = frame_at(bytes, offset, |found| found > sequence, bugs) else {
-            // A file may have been made longer than what has been written to it.
+            // The rest is preallocated space.
             if bytes[offset..].iter().all(|&byte| byte == 0) {
                 break;
             }
@@ -219,8 +210,8 @@ fn frame_crc(length: u32, sequence: u64, body: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// The intact frame that begins at `offset`, if there is one and its number is plausible. The
-/// number is looked at first: it spares most checksums when a damaged file is searched.
+/// The intact frame at `offset`, if its sequence number is plausible. Testing the number first
+/// saves most checksums when scanning a corrupt file.
 fn frame_at(
     bytes: &[u8],
     offset: usize,
@@ -231,7 +222,7 @@ fn frame_at(
     let length = reader.u32()?;
     let crc = reader.u32()?;
     let sequence = reader.u64()?;
-    // An empty frame is never written; taking zeros for one would be a mistake.
+    // Frames are never empty, so a zero length is preallocated space.
     if length == 0 || length as usize > FRAME_BODY_BYTES_MAX || !plausible(sequence) {
         return None;
     }
@@ -240,8 +231,8 @@ fn frame_at(
     is_intact.then_some(Frame { sequence, body })
 }
 
-/// Where the next intact frame begins behind the damaged one at `damaged`. Its length may be what
-/// is damaged, so every byte is tried.
+/// The offset of the next intact frame after `damaged`. Tries every offset, because the length
+/// field may be corrupt.
 fn valid_frame_after(bytes: &[u8], damaged: usize, sequence: u64) -> Option<usize> {
     let frames_max = (bytes.len() - damaged) as u64;
     let plausible = |found: u64| found > sequence && found - sequence <= frames_max;
@@ -249,8 +240,8 @@ fn valid_frame_after(bytes: &[u8], damaged: usize, sequence: u64) -> Option<usiz
         .find(|&offset| frame_at(bytes, offset, plausible, Bugs::NONE).is_some())
 }
 
-/// Carries out a frame's records. Terms of entries are not compared: a leader that forgot its
-/// term may have sent any, and this node stored what it received.
+/// Replays a frame's records. Entry terms are not validated: a buggy leader that forgot its term
+/// may send any, and this node stores them.
 fn replay(state: &mut Restored, body: &[u8]) -> Result<(), String> {
     let mut reader = Reader { bytes: body };
     while !reader.bytes.is_empty() {
@@ -265,7 +256,7 @@ pub(super) fn put_text(bytes: &mut Vec<u8>, text: &str) {
     bytes.extend(text.as_bytes());
 }
 
-/// Takes values off the front of a slice.
+/// A cursor over a byte slice.
 pub(super) struct Reader<'a> {
     pub(super) bytes: &'a [u8],
 }

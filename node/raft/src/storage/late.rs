@@ -1,58 +1,58 @@
-//! A disk that is still working while the node goes on, in virtual time.
+//! Asynchronous syncs in virtual time.
 //!
-//! In lockstep with [`protocol::launch::Disk::LateSync`] the harness says when a sync is done.
-//! Until then its records are kept here, in the process's own memory, and are lost with it. A
-//! snapshot is a sync of its own.
+//! In lockstep with [`protocol::launch::Disk::LateSync`], the harness decides when each sync
+//! completes. Until then its records stay in process memory, so a kill discards them. Saving a
+//! snapshot counts as a separate sync.
 
 use std::collections::VecDeque;
 
 use crate::core::{Draft, Record, Ticket};
 
-/// What one sync makes durable.
+/// The data of one pending sync.
 #[derive(Debug, PartialEq)]
 pub enum LateSync {
-    /// Records, and the ticket under which they are reported durable.
+    /// Records, and the ticket to report once they are durable.
     Records(Vec<Record>, Ticket),
     Snapshot(Draft),
 }
 
-/// Records that are not yet durable, and the syncs that will make them so.
+/// Buffered records and pending syncs.
 #[derive(Debug, Default)]
 pub struct LateSyncs {
-    /// Written since the last sync was asked for.
+    /// The records written since the last sync request.
     written: Vec<Record>,
-    /// Syncs under way, oldest first.
-    under_way: VecDeque<LateSync>,
-    /// Syncs done.
+    /// Oldest first.
+    pending: VecDeque<LateSync>,
+    /// The number of completed syncs.
     done: u64,
 }
 
 impl LateSyncs {
-    /// Takes a record that the next sync is to make durable.
+    /// Buffers a record for the next sync.
     pub fn write(&mut self, record: Record) {
         self.written.push(record);
     }
 
-    /// Asks for all records so far to be made durable.
+    /// Starts a sync of the buffered records.
     pub fn begin(&mut self, ticket: Ticket) {
         let records = std::mem::take(&mut self.written);
-        self.under_way.push_back(LateSync::Records(records, ticket));
+        self.pending.push_back(LateSync::Records(records, ticket));
     }
 
-    /// Asks for a snapshot to be made durable.
+    /// Starts the sync of a snapshot.
     pub fn save(&mut self, draft: Draft) {
-        self.under_way.push_back(LateSync::Snapshot(draft));
+        self.pending.push_back(LateSync::Snapshot(draft));
     }
 
-    /// So many syncs are done, earlier ones included: those of them that are to be put on disk now,
-    /// oldest first. None if there is nothing new, or were never so many.
+    /// Completes syncs until `count` have completed in total, and returns them for writing, oldest
+    /// first. Returns none if `count` is stale or exceeds the number started.
     pub fn end(&mut self, count: u64) -> Vec<LateSync> {
         let fresh = count.checked_sub(self.done).and_then(|fresh| usize::try_from(fresh).ok());
-        let Some(fresh) = fresh.filter(|&fresh| fresh <= self.under_way.len()) else {
+        let Some(fresh) = fresh.filter(|&fresh| fresh <= self.pending.len()) else {
             return Vec::new();
         };
         self.done = count;
-        self.under_way.drain(..fresh).collect()
+        self.pending.drain(..fresh).collect()
     }
 }
 
@@ -62,7 +62,7 @@ mod tests {
     use crate::core::{Index, Term};
 
     #[test]
-    fn records_come_out_with_the_sync_that_covers_them() {
+    fn records_are_released_when_their_sync_completes() {
         let term = |term| Record::HardState { term: Term(term), vote: None };
         let sync = |nth| LateSync::Records(vec![term(nth)], Ticket(nth));
         let mut syncs = LateSyncs::default();

@@ -1,14 +1,12 @@
-//! The files that the write-ahead log lies in, one after the other: `raft-1.wal`, `raft-2.wal`, ….
+//! The numbered files of the write-ahead log: `raft-1.wal`, `raft-2.wal`, and so on.
 //!
-//! A file's first frame holds the whole log as it was then. From that moment the file counts, and
-//! those before it do not; only the first file of all begins with nothing. So the log moves to
-//! another file with no more than the one sync that every write needs, and whenever a crash comes,
-//! the latest file that has a frame is the log.
+//! Except in file 1, the first frame holds the whole log as of the rotation, and supersedes all
+//! earlier files. Rotation therefore needs no extra fsync, and after a crash the log is the newest
+//! file with an intact frame.
 //!
-//! The next file is there before it is needed ([`Supply::Ahead`]), and files are filled with zeros
-//! to a length that they will probably get. A sync then writes data and nothing else. To create a
-//! file or to make it longer changes the file system's own data, too, and a sync has to wait until
-//! that is in the journal, with whatever else was written to the disk.
+//! With [`Supply::Ahead`], the next file is created in advance and zero-filled to its expected
+//! size, so a sync writes only data. Creating or extending a file also changes metadata, and the
+//! sync would wait for a journal commit that includes unrelated writes.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Seek, SeekFrom};
@@ -24,15 +22,15 @@ use super::error::WalError;
 use super::format::{self, Damage, Decoded};
 use super::snapshot_file;
 
-/// How many bytes of a file are made ahead of their use.
+/// The bounds on preallocation, in bytes.
 pub const AHEAD_BYTES: RangeInclusive<u64> = (256 << 10)..=(16 << 20);
 
-/// How files come about.
+/// When the next file is created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Supply {
-    /// The next one is made by a thread, before it is needed.
+    /// In advance, by a background thread.
     Ahead,
-    /// One is made when it is needed: nothing happens beside.
+    /// On demand, by the calling thread.
     AsNeeded,
 }
 
@@ -41,25 +39,24 @@ pub struct LogFiles {
     dir: PathBuf,
     owner: NodeId,
     supply: Supply,
-    /// The file that the log lies in.
+    /// The number of the current file.
     number: u64,
-    /// Makes the one after it.
+    /// The thread that creates the next file.
     next: Option<JoinHandle<Result<(), WalError>>>,
 }
 
-/// The file that the log lies in, as it was found.
+/// The content of the current file at startup.
 #[derive(Debug)]
 pub struct Found {
     pub bytes: Vec<u8>,
-    /// What they mean.
     pub decoded: Decoded,
 }
 
 impl LogFiles {
-    /// Finds the log in `dir`, or begins one.
+    /// Finds the current file in `dir`, or creates the first.
     ///
     /// # Errors
-    /// What the operating system refused, or damage that a crash cannot have done.
+    /// An I/O error, or corruption that a crash cannot explain.
     pub fn find(
         dir: &Path,
         owner: &NodeId,
@@ -90,20 +87,20 @@ impl LogFiles {
         Err(WalError::Damaged { path, damage: Damage::Content { offset, what } })
     }
 
-    /// The path of the file that the log lies in.
+    /// The path of the current file.
     pub fn path(&self) -> PathBuf {
         path(&self.dir, self.number)
     }
 
-    /// Goes on to the next file, which is to be written from behind its header on. It counts from
-    /// its first frame on.
+    /// Switches to the next file, and opens it after its header. It supersedes the previous file
+    /// once its first frame is durable.
     ///
     /// # Errors
-    /// The operating system refused.
+    /// A system call failed.
     pub fn advance(&mut self) -> Result<File, WalError> {
         match self.next.take().map(JoinHandle::join) {
             Some(Ok(made)) => made?,
-            // None was made ahead; a thread that panicked made none.
+            // No file was created in advance, or the thread panicked.
             Some(Err(_)) | None => create(&self.dir, &self.owner, self.number + 1, 0)?,
         }
         self.number += 1;
@@ -111,10 +108,10 @@ impl LogFiles {
         self.open_at(begin)
     }
 
-    /// Opens the file that the log lies in, to be written from `offset` on.
+    /// Opens the current file for writing at `offset`.
     ///
     /// # Errors
-    /// The operating system refused.
+    /// A system call failed.
     pub fn open_at(&self, offset: u64) -> Result<File, WalError> {
         let path = self.path();
         let open = || -> io::Result<File> {
@@ -125,17 +122,18 @@ impl LogFiles {
         open().map_err(|source| WalError::Io { what: "open", path: path.clone(), source })
     }
 
-    /// The log is durable where it lies: the files before are removed, and the next one is made.
+    /// Removes earlier files and, with [`Supply::Ahead`], creates the next. The current file must
+    /// be durable.
     ///
     /// # Errors
-    /// The operating system refused.
+    /// A system call failed.
     pub fn tidy_up(&mut self) -> Result<(), WalError> {
         let (dir, owner, number) = (self.dir.clone(), self.owner.clone(), self.number);
         if self.supply == Supply::AsNeeded {
             return remove_before(&dir, number);
         }
         let make = move || {
-            // As long as the one before became.
+            // Preallocate the size that the previous file reached.
             let before = numbers(&dir)?.into_iter().find(|&old| old < number).unwrap_or(number);
             let length = fs::metadata(path(&dir, before)).map_or(0, |file| file.len());
             remove_before(&dir, number)?;
@@ -149,14 +147,14 @@ impl LogFiles {
 }
 
 impl Drop for LogFiles {
-    /// Leaves no thread behind that changes the directory.
+    /// Joins the background thread, so that the directory no longer changes.
     fn drop(&mut self) {
         drop(self.next.take().map(JoinHandle::join));
     }
 }
 
 impl Supply {
-    /// Length of the file after one of `before` bytes.
+    /// The size to preallocate after a file of `before` bytes.
     fn length(self, before: u64) -> u64 {
         match self {
             Supply::Ahead => before.clamp(*AHEAD_BYTES.start(), *AHEAD_BYTES.end()),
@@ -187,8 +185,7 @@ fn numbers(dir: &Path) -> Result<Vec<u64>, WalError> {
     Ok(numbers)
 }
 
-/// Makes a file with a header, and zeros up to a length of `bytes`. A crash leaves all of it or
-/// nothing.
+/// Atomically creates a file with a header, zero-filled to `bytes`.
 fn create(dir: &Path, owner: &NodeId, number: u64, bytes: u64) -> Result<(), WalError> {
     let mut content = format::encode_header(owner);
     content.resize(content.len().max(bytes as usize), 0);

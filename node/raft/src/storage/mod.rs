@@ -1,13 +1,12 @@
-//! Term, vote, log and snapshot on disk: a write-ahead log and a snapshot's file, checksummed.
+//! Stable storage: a checksummed write-ahead log for term, vote and entries, and a snapshot file.
 //!
-//! [`mod@format`] turns records into bytes and back and decides what a damaged file means, without
-//! I/O; [`snapshot_file`] replaces files so that a crash leaves the old or the new; [`wal`] reads
-//! and writes the log, which moves from one of its [`log_files`] to the next, on a [`disk`] that may
-//! forget what is not synced.
+//! [`mod@format`] encodes records and classifies corruption, without I/O. [`wal`] reads and writes
+//! the log, and rotates through its [`log_files`] on a [`disk`] that may lose unsynced writes.
+//! [`snapshot_file`] replaces files atomically.
 //!
-//! The core goes on while the disk works. In real time a thread writes and syncs the log
-//! ([`writer`]) and another saves snapshots ([`saver`]); in virtual time [`late`] keeps what is not
-//! yet durable.
+//! The core never blocks on the disk. In real time, one thread writes and syncs the log
+//! ([`writer`]) and another saves snapshots ([`saver`]). In virtual time, [`late`] holds the
+//! pending writes.
 
 pub mod disk;
 pub mod error;

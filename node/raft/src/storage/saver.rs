@@ -1,7 +1,7 @@
-//! The thread that saves snapshots while everything else goes on.
+//! The background thread that saves snapshots.
 //!
-//! The core asks for the next only when one is saved, so there is no queue to speak of. The
-//! node does not wait for this thread when it ends: a snapshot that is half written does not count.
+//! The core requests one snapshot at a time, which bounds the queue. The thread is not joined at
+//! exit, because recovery ignores a partly written snapshot.
 
 use std::path::PathBuf;
 use std::sync::mpsc;
@@ -14,18 +14,18 @@ use crate::core::{Draft, Finished};
 use super::error::WalError;
 use super::snapshot_file;
 
-/// A handle on the thread, which ends with it.
+/// A handle to the thread, which exits once the handle is dropped.
 #[derive(Debug)]
 pub struct Saver {
     drafts: mpsc::Sender<Draft>,
 }
 
 impl Saver {
-    /// Starts the thread, which saves snapshots in `dir`. `report` is called on it with each that
-    /// is durable, or once with the error that ended the thread.
+    /// Starts the thread, which saves snapshots in `dir`. It calls `report` with each durable
+    /// snapshot, or with the error on which it exits.
     ///
     /// # Errors
-    /// The operating system has no thread to give.
+    /// The thread cannot be spawned.
     pub fn start(
         dir: PathBuf,
         owner: NodeId,
@@ -45,7 +45,7 @@ impl Saver {
         Ok(Saver { drafts })
     }
 
-    /// Hands over a snapshot to be. After an error that was reported it is dropped.
+    /// Queues a draft. If the thread has failed, the draft is dropped.
     pub fn save(&self, draft: Draft) {
         let _ = self.drafts.send(draft);
     }

@@ -1,4 +1,4 @@
-//! The snapshot's file: always a whole one, the old or the new.
+//! The snapshot file.
 //!
 //! ```text
 //! magic "wwsnap" 0 0 | version u32 | length of the body u32 | crc u32 of the body | body
@@ -7,8 +7,8 @@
 //!       | length u32, state
 //! ```
 //!
-//! It is written beside the old one, synced and renamed over it, so a crash leaves one or the
-//! other; a file that is damaged all the same is not used.
+//! The file is replaced atomically: write a temporary file, fsync, rename. A file that fails its
+//! checksum is rejected.
 
 use std::fs::File;
 use std::io::Write;
@@ -29,7 +29,6 @@ pub const SNAPSHOT_FILE: &str = "raft.snap";
 const MAGIC: [u8; 8] = *b"wwsnap\0\0";
 const VERSION: u32 = 2;
 
-/// The file's bytes.
 pub fn encode(owner: &NodeId, snapshot: &Snapshot) -> Vec<u8> {
     let mut body = Vec::new();
     put_text(&mut body, owner.as_str());
@@ -49,10 +48,10 @@ pub fn encode(owner: &NodeId, snapshot: &Snapshot) -> Vec<u8> {
     bytes
 }
 
-/// Reads the file of `owner`.
+/// Decodes a snapshot file that must belong to `owner`.
 ///
 /// # Errors
-/// What is wrong with it, in words.
+/// Describes the corruption or the wrong owner.
 pub fn decode(bytes: &[u8], owner: &NodeId) -> Result<Snapshot, String> {
     let mut head = Reader { bytes };
     let is_ours = head.take(8) == Some(&MAGIC) && head.u32() == Some(VERSION);
@@ -83,7 +82,7 @@ fn read_body(body: &[u8], owner: &NodeId) -> Option<Snapshot> {
 /// Reads the snapshot in `dir`, if there is one.
 ///
 /// # Errors
-/// The operating system refused, or the file is damaged.
+/// An I/O error, or a corrupt file.
 pub fn read(dir: &Path, owner: &NodeId) -> Result<Option<Arc<Snapshot>>, WalError> {
     let path = dir.join(SNAPSHOT_FILE);
     let bytes = match std::fs::read(&path) {
@@ -97,11 +96,10 @@ pub fn read(dir: &Path, owner: &NodeId) -> Result<Option<Arc<Snapshot>>, WalErro
     }
 }
 
-/// Finishes a snapshot and puts it in the place of the one in `dir`; returns it, and the length of
-/// its file in bytes.
+/// Finishes a draft and replaces the snapshot in `dir`. Returns the snapshot and its file size.
 ///
 /// # Errors
-/// The operating system refused, or a leader sent what this program cannot read.
+/// An I/O error, or a received state that cannot be parsed.
 pub fn save(dir: &Path, owner: &NodeId, draft: Draft) -> Result<(Finished, u64), WalError> {
     let finished = draft.finish().map_err(|error| WalError::Snapshot {
         path: dir.join(SNAPSHOT_FILE),
@@ -112,10 +110,10 @@ pub fn save(dir: &Path, owner: &NodeId, draft: Draft) -> Result<(Finished, u64),
     Ok((finished, bytes.len() as u64))
 }
 
-/// Puts a file in the place of another, or of none, so that a crash leaves one or the other.
+/// Creates or replaces a file atomically and durably.
 ///
 /// # Errors
-/// The operating system refused.
+/// A system call failed.
 pub fn replace(dir: &Path, name: &str, bytes: &[u8]) -> Result<(), WalError> {
     let path = dir.join(name);
     let new = dir.join(format!("{name}.new"));
@@ -137,7 +135,7 @@ mod tests {
     use crate::core::Configuration;
 
     #[test]
-    fn a_snapshot_survives_its_file_and_damage_is_seen() {
+    fn a_snapshot_round_trips_and_corruption_is_detected() {
         let snapshot = Snapshot {
             last: Base { index: Index(9), term: Term(2), hash: ChainHash(7) },
             configuration: Arc::new(Configuration::of_voters(["n1".into()])),

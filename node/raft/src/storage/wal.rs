@@ -1,8 +1,8 @@
 //! The write-ahead log.
 //!
-//! When it begins elsewhere (a snapshot covers its beginning, or was installed in its place), what
-//! is left of it moves to the next of its files. A crash before that leaves a log that is longer
-//! than need be, or does not fit the snapshot; the core puts it right when it starts.
+//! When a snapshot moves the log's base, the log rotates: the remaining entries are rewritten to
+//! the next file. A crash before that leaves a log that is longer than necessary, or that conflicts
+//! with the snapshot; the core reconciles the two at startup.
 
 use std::io;
 use std::path::Path;
@@ -25,29 +25,28 @@ pub struct Wal {
     files: LogFiles,
     file: AppendFile,
     disk: Disk,
-    /// The number of the file's last frame.
+    /// The sequence number of the file's last frame.
     sequence: u64,
-    /// What the records so far lead to, without the snapshot. Its entries share their payloads with
-    /// the core's.
+    /// The result of replaying all records, without the snapshot. Entry payloads are shared with
+    /// the core.
     state: Restored,
-    /// Whether the log has moved to another file since the last sync.
-    has_moved: bool,
+    /// Whether the log has rotated since the last sync.
+    has_rotated: bool,
 }
 
 impl Wal {
-    /// Opens the log in `dir`, or creates it; returns what it held. A torn end is cut off.
+    /// Opens or creates the log in `dir`, truncates a torn tail, and returns the recovered state.
     ///
     /// # Errors
-    /// What the operating system refused, or damage that a crash cannot have done.
+    /// An I/O error, or corruption that a crash cannot explain.
     pub fn open(dir: &Path, owner: &NodeId, bugs: Bugs) -> Result<(Wal, Restored), WalError> {
         Wal::open_with(Disk::Real, Supply::Ahead, dir, owner, bugs)
     }
 
-    /// Opens or creates the log as [`Wal::open`] does, on a disk that may forget, and without
-    /// threads.
+    /// Like [`Wal::open`], but with the given disk model and without a background thread.
     ///
     /// # Errors
-    /// As of [`Wal::open`].
+    /// See [`Wal::open`].
     pub fn open_on(
         disk: Disk,
         dir: &Path,
@@ -72,7 +71,7 @@ impl Wal {
             move |source| WalError::Io { what, path, source }
         };
         let file = files.open_at(intact_bytes as u64)?;
-        // Zeros were there before anything was written.
+        // Trailing zeros are preallocated space, not a torn write.
         let torn_bytes = bytes[intact_bytes..].iter().rposition(|&byte| byte != 0);
         if let Some(last) = torn_bytes {
             tracing::warn!(
@@ -83,11 +82,11 @@ impl Wal {
             );
             file.set_len(intact_bytes as u64).map_err(fail("truncate"))?;
         }
-        // What was read may be known to the page cache only: a predecessor that was killed
-        // between write and fsync leaves such frames. They count as durable from here.
+        // An incarnation killed between write and fsync leaves frames that are only in the page
+        // cache. Sync them, because the core treats recovered state as durable.
         file.sync_all().map_err(fail("fsync"))?;
         let file = AppendFile::new(file, disk);
-        let mut wal = Wal { files, file, disk, sequence, state, has_moved: false };
+        let mut wal = Wal { files, file, disk, sequence, state, has_rotated: false };
         let snapshot = snapshot_file::read(dir, owner)?;
         let covered = snapshot.as_ref().map_or(Index(0), |snapshot| snapshot.last.index);
         let begin = wal.state.base.index;
@@ -101,15 +100,15 @@ impl Wal {
         Ok((wal, restored))
     }
 
-    /// Writes records and makes them durable. Never is a frame written while another is not yet
-    /// durable: that is what tells a torn end from damage.
+    /// Writes and syncs records. Each frame is synced before the next is written, which lets
+    /// recovery distinguish a torn tail from corruption.
     ///
     /// # Errors
-    /// The operating system refused; what of the records is on disk is unknown then, and the log
-    /// must not be written any further.
+    /// A record is inconsistent, or I/O failed. The state on disk is then unknown, and the log must
+    /// not be written again.
     pub fn write(&mut self, records: &[Record]) -> Result<(), WalError> {
-        self.take_in(records)?;
-        if self.move_if_due(records)?.is_some() {
+        self.replay_all(records)?;
+        if self.rotate_if_due(records)?.is_some() {
             return self.sync();
         }
         let mut body = Vec::new();
@@ -136,16 +135,16 @@ impl Wal {
         self.sync()
     }
 
-    /// Writes a record as a frame of its own, without making it durable; returns how many bytes.
-    /// Only for disks that lose no more than an end of what was written, as a SIGKILL does and a
-    /// disk that forgets: where a power failure is to be survived, [`Wal::write`] is to be used.
+    /// Writes a record as one frame without syncing, and returns the bytes written. Safe only if a
+    /// crash loses at most a suffix of the writes, as with SIGKILL or [`Disk::ForgetUnsynced`]. Use
+    /// [`Wal::write`] to survive power loss.
     ///
     /// # Errors
-    /// As of [`Wal::write`].
+    /// See [`Wal::write`].
     pub fn append(&mut self, record: &Record) -> Result<u64, WalError> {
         let records = std::slice::from_ref(record);
-        self.take_in(records)?;
-        if let Some(bytes) = self.move_if_due(records)? {
+        self.replay_all(records)?;
+        if let Some(bytes) = self.rotate_if_due(records)? {
             return Ok(bytes);
         }
         let mut body = Vec::new();
@@ -153,7 +152,7 @@ impl Wal {
         self.write_frame(&body)
     }
 
-    fn take_in(&mut self, records: &[Record]) -> Result<(), WalError> {
+    fn replay_all(&mut self, records: &[Record]) -> Result<(), WalError> {
         for record in records {
             let taken = self.state.replay(record.clone());
             taken.map_err(|what| WalError::Record { path: self.files.path(), what })?;
@@ -161,25 +160,25 @@ impl Wal {
         Ok(())
     }
 
-    /// If the log begins elsewhere after these records, which have been taken in: writes what it is
-    /// now to the next file, and returns how many bytes that took.
-    fn move_if_due(&mut self, records: &[Record]) -> Result<Option<u64>, WalError> {
+    /// If `records`, already replayed, contain a rebase, rewrites the log to the next file and
+    /// returns the bytes written.
+    fn rotate_if_due(&mut self, records: &[Record]) -> Result<Option<u64>, WalError> {
         if !records.iter().any(|record| matches!(record, Record::Rebase(_))) {
             return Ok(None);
         }
-        let whole = self.whole();
-        if whole.len() > format::FRAME_BODY_BYTES_MAX {
-            // It stays where it is, and the record alone says where it begins.
+        let body = self.encode_state();
+        if body.len() > format::FRAME_BODY_BYTES_MAX {
+            // Too large for one frame: stay in this file and append the rebase record.
             return Ok(None);
         }
         self.file = AppendFile::new(self.files.advance()?, self.disk);
         self.sequence = 0;
-        self.has_moved = true;
-        self.write_frame(&whole).map(Some)
+        self.has_rotated = true;
+        self.write_frame(&body).map(Some)
     }
 
-    /// The body of a frame that leads to the same state by itself.
-    fn whole(&self) -> Vec<u8> {
+    /// A frame body that reproduces the current state from scratch.
+    fn encode_state(&self) -> Vec<u8> {
         let Restored { term, vote, base, entries, commit, snapshot: _ } = &self.state;
         let mut body = Vec::new();
         let mut put = |record| format::encode_record(&mut body, &record);
@@ -194,13 +193,13 @@ impl Wal {
         body
     }
 
-    /// Makes everything that was written durable.
+    /// Makes all written frames durable.
     ///
     /// # Errors
-    /// As of [`Wal::write`].
+    /// See [`Wal::write`].
     pub fn sync(&mut self) -> Result<(), WalError> {
         self.file.sync().map_err(|source| self.fail("fsync", source))?;
-        match std::mem::take(&mut self.has_moved) {
+        match std::mem::take(&mut self.has_rotated) {
             true => self.files.tidy_up(),
             false => Ok(()),
         }
@@ -253,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_torn_end_the_log_goes_on() {
+    fn the_log_is_writable_after_a_torn_tail() {
         let dir = tempfile::tempdir().unwrap();
         let id = NodeId::new("n1");
         let (mut wal, _) = Wal::open(dir.path(), &id, Bugs::NONE).unwrap();
@@ -271,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_forgetful_disk_loses_what_was_not_synced_and_the_log_goes_on() {
+    fn forget_unsynced_loses_only_unsynced_records() {
         let dir = tempfile::tempdir().unwrap();
         let id = NodeId::new("n1");
         let reopen = || Wal::open_on(Disk::ForgetUnsynced, dir.path(), &id, Bugs::NONE).unwrap();
@@ -292,9 +291,9 @@ mod tests {
         Base { index: Index(index), term: Term(1), hash: ChainHash(index) }
     }
 
-    /// The state after each record, as a restart finds it: moving to another file loses nothing.
+    /// Reopens the log after every record, including those that rotate it.
     #[test]
-    fn a_restart_finds_what_each_record_led_to() {
+    fn a_restart_recovers_the_state_after_each_record() {
         for disk in [Disk::Real, Disk::ForgetUnsynced] {
             let dir = tempfile::tempdir().unwrap();
             let id = NodeId::new("n1");
@@ -338,10 +337,10 @@ mod tests {
         })
     }
 
-    /// What a crash leaves of a log that was moving, whatever of the new file's first frame had
-    /// reached the disk, and whether or not the next file had been made: the old log or the new.
+    /// Tears the new file's first frame at every byte. Recovery must find either the old log or the
+    /// new one.
     #[test]
-    fn a_crash_while_the_log_moves_leaves_the_old_or_the_new() {
+    fn rotation_is_atomic_under_crashes() {
         let id = NodeId::new("n1");
         let old = tempfile::tempdir().unwrap();
         snapshot_file::replace(old.path(), SNAPSHOT_FILE, &snapshot_to(2, &id)).unwrap();
@@ -378,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_whose_file_is_gone_is_not_taken_for_a_new_one() {
+    fn a_missing_log_file_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
         let id = NodeId::new("n1");
         snapshot_file::replace(dir.path(), SNAPSHOT_FILE, &snapshot_to(2, &id)).unwrap();
@@ -391,9 +390,9 @@ mod tests {
         assert!(error.contains("raft-3.wal") && error.contains("no file before it"), "{error}");
     }
 
-    /// A crash between the two files of an installed snapshot: the old log is dropped.
+    /// A crash between saving a received snapshot and rebasing the log.
     #[test]
-    fn a_log_that_does_not_fit_the_snapshot_is_put_right() {
+    fn a_log_that_conflicts_with_the_snapshot_is_discarded() {
         let state = |snapshot, entries: &[u64]| Restored {
             snapshot: Some(snapshot),
             entries: entries
@@ -411,21 +410,21 @@ mod tests {
         let mut same = state(snapshot(2, 1), &[1, 1, 1]);
         assert_eq!(same.reconcile(), None);
         assert_eq!(same.last_index(), Index(3));
-        // The log's file may not know yet in which term the snapshot's last entry was made.
+        // The persisted term may be older than the snapshot's last term.
         let mut behind = Restored { term: Term(1), vote: Some("n2".into()), ..same };
         assert!(!behind.learn_term());
         behind.snapshot = Some(snapshot(2, 4));
         assert!(behind.learn_term());
         assert_eq!((behind.term, behind.vote), (Term(4), None));
-        // The bug that does without leaves entries of another history behind the snapshot.
+        // `install-in-two-steps` keeps conflicting entries after the snapshot.
         let mut beside = state(snapshot(2, 2), &[1, 1, 1]);
         assert!(beside.put_side_by_side().is_some());
         assert_eq!((beside.last_index(), beside.entries.len()), (Index(3), 1));
     }
 
-    /// [`Bug::DamageBelieved`]: the flipped bit becomes the value; the correct node refuses.
+    /// With [`Bug::DamageBelieved`] the corrupt value is returned; a correct node refuses to start.
     #[test]
-    fn a_flipped_bit_is_believed_only_with_the_bug() {
+    fn a_flipped_bit_is_accepted_only_with_the_bug() {
         let dir = tempfile::tempdir().unwrap();
         let id = NodeId::new("n1");
         let write = |index: u64| {

@@ -1,8 +1,7 @@
-//! The thread that writes and syncs the log while the core goes on working.
+//! The background thread that writes and syncs the log.
 //!
-//! All batches that wait when the thread is ready for the next become one frame and share one
-//! fsync (group commit). The queue needs no bound of its own: what the core writes between two
-//! syncs is bounded by what it accepts from clients and from a leader in that time.
+//! All queued batches share one frame and one fsync (group commit). The queue is unbounded, because
+//! the core already limits how much it accepts from clients and from a leader between two syncs.
 
 use std::sync::mpsc;
 use std::thread::{self, JoinHandle};
@@ -13,25 +12,22 @@ use crate::core::{Record, Ticket};
 use super::error::WalError;
 use super::wal::Wal;
 
-/// Records, and the ticket under which they are reported durable.
+/// Records to write, and the ticket to report once they are durable.
 #[derive(Debug)]
 pub struct Batch {
-    /// What to write, in this order.
     pub records: Vec<Record>,
-    /// The ticket of the last of them.
     pub ticket: Ticket,
 }
 
-/// What the writing thread has done.
+/// The writer thread's statistics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Written {
-    /// How often it wrote and synced.
     pub syncs: u64,
-    /// The time that took.
+    /// The total time spent writing and syncing.
     pub took: Duration,
 }
 
-/// A handle on the writing thread.
+/// A handle to the writer thread.
 #[derive(Debug)]
 pub struct Writer {
     queue: Option<mpsc::Sender<Batch>>,
@@ -39,11 +35,11 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Starts the thread. `report` is called on it after each sync, with the ticket up to which
-    /// everything is durable, or once with the error that ended the thread.
+    /// Starts the thread. It calls `report` with the highest durable ticket after each sync, or
+    /// with the error on which it exits.
     ///
     /// # Errors
-    /// The operating system has no thread to give.
+    /// The thread cannot be spawned.
     pub fn start(
         wal: Wal,
         report: impl FnMut(Result<Ticket, WalError>) + Send + 'static,
@@ -55,14 +51,14 @@ impl Writer {
         Ok(Writer { queue: Some(queue), thread: Some(thread) })
     }
 
-    /// Hands over a batch. After an error that was reported it is dropped.
+    /// Queues a batch. If the thread has failed, the batch is dropped.
     pub fn write(&self, batch: Batch) {
         if let Some(queue) = &self.queue {
             let _ = queue.send(batch);
         }
     }
 
-    /// Writes what is queued, then ends the thread.
+    /// Writes the queued batches and joins the thread.
     pub fn finish(&mut self) -> Written {
         drop(self.queue.take());
         self.thread.take().and_then(|thread| thread.join().ok()).unwrap_or_default()

@@ -33,7 +33,7 @@ fn frames() -> Vec<Vec<Record>> {
     ]
 }
 
-/// The file with these frames, and where each frame begins (and the last ends).
+/// Encodes a file. Also returns each frame's offset, and the file's length.
 fn file(frames: &[Vec<Record>]) -> (Vec<u8>, Vec<usize>) {
     let mut bytes = encode_header(&owner());
     let mut starts = vec![bytes.len()];
@@ -53,7 +53,7 @@ fn state_after(frames: &[Vec<Record>]) -> Restored {
 }
 
 #[test]
-fn records_lead_to_the_state_they_describe() {
+fn replaying_records_restores_the_state() {
     let restored = state_after(&frames());
     assert_eq!((restored.term, restored.vote), (Term(2), Some("n1".into())));
     let terms: Vec<u64> = restored.entries.iter().map(|entry| entry.term.0).collect();
@@ -62,7 +62,7 @@ fn records_lead_to_the_state_they_describe() {
 }
 
 #[test]
-fn an_end_torn_at_any_byte_is_cut_back_to_the_last_whole_frame() {
+fn a_torn_tail_is_truncated_to_the_last_intact_frame() {
     let (bytes, starts) = file(&frames());
     for length in starts[0]..=bytes.len() {
         let decoded = decode(&bytes[..length], &owner(), Bugs::NONE).unwrap();
@@ -74,7 +74,7 @@ fn an_end_torn_at_any_byte_is_cut_back_to_the_last_whole_frame() {
 }
 
 #[test]
-fn a_torn_frame_whose_end_reads_as_zeros_is_cut_too() {
+fn a_partly_zeroed_last_frame_is_truncated() {
     let (mut bytes, starts) = file(&frames());
     let last = starts[starts.len() - 2];
     for length in last..bytes.len() {
@@ -115,7 +115,7 @@ fn a_missing_frame_is_refused() {
 }
 
 #[test]
-fn impossible_orders_are_refused() {
+fn inconsistent_records_are_refused() {
     let cases = [
         vec![vec![noop(2, 1)]],
         vec![vec![noop(1, 1), noop(1, 1)]],
@@ -129,7 +129,7 @@ fn impossible_orders_are_refused() {
 }
 
 #[test]
-fn other_files_are_refused_by_name() {
+fn foreign_files_are_refused_with_the_reason() {
     let refuse = |bytes: &[u8]| decode(bytes, &owner(), Bugs::NONE).unwrap_err();
     assert_eq!(refuse(b""), Damage::Header);
     assert_eq!(refuse(b"{\"format\": 1}\n"), Damage::Magic);
