@@ -1,4 +1,4 @@
-//! What the clients of a script saw, judged by the checker.
+//! A script's client history, and its linearizability check.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,11 +11,11 @@ use whitewater_raft::core::{Answer, RequestToken};
 
 use super::world::is_result;
 
-/// Requests and answers, in order. Each request is a client of its own.
+/// The history. Each operation is a separate process.
 #[derive(Debug, Default)]
 pub struct Clients {
     tokens: u64,
-    /// Which operation a request belongs to, by token.
+    /// Maps request tokens to operations.
     operations: BTreeMap<u64, i64>,
     /// The value that each operation writes; `None` for reads.
     writes: BTreeMap<i64, Option<u64>>,
@@ -30,36 +30,36 @@ impl Clients {
         RequestToken(self.tokens + 1)
     }
 
-    /// A request that is no operation.
-    pub fn administer(&mut self) -> RequestToken {
+    /// Allocates a token without recording an operation.
+    pub fn allocate_token(&mut self) -> RequestToken {
         self.tokens += 1;
         RequestToken(self.tokens)
     }
 
-    /// A client reads.
+    /// Invokes a read.
     pub fn read(&mut self) -> RequestToken {
-        let token = self.administer();
-        // Numbers of their own, behind all values.
+        let token = self.allocate_token();
+        // Writes are identified by their values, so reads use a disjoint range.
         let operation = 1_000_000 + token.0 as i64;
-        self.ask(token, operation, None)
+        self.invoke(token, operation, None)
     }
 
-    /// A client writes this value. The same value again is the same operation, tried again.
+    /// Invokes a write. Writing the same value again is a retry of the same operation.
     pub fn write(&mut self, value: u64) -> RequestToken {
-        let token = self.administer();
-        self.ask(token, value as i64, Some(value))
+        let token = self.allocate_token();
+        self.invoke(token, value as i64, Some(value))
     }
 
-    fn ask(&mut self, token: RequestToken, operation: i64, value: Option<u64>) -> RequestToken {
+    fn invoke(&mut self, token: RequestToken, operation: i64, value: Option<u64>) -> RequestToken {
         self.operations.insert(token.0, operation);
         if self.writes.insert(operation, value).is_none() {
             let value = value.map_or(Value::Null, |value| Value::Int(value as i64));
-            self.note(operation, EventKind::Invoke, value);
+            self.record(operation, EventKind::Invoke, value);
         }
         token
     }
 
-    fn note(&mut self, operation: i64, kind: EventKind, value: Value) {
+    fn record(&mut self, operation: i64, kind: EventKind, value: Value) {
         let f = if self.writes[&operation].is_some() { "write" } else { "read" };
         let line = self.events.len() as u64 + 1;
         let event =
@@ -67,8 +67,8 @@ impl Clients {
         self.events.push(event);
     }
 
-    /// An answer arrives. The first result counts; refusals leave the operation open, for it may
-    /// be tried again.
+    /// Completes an operation with its first result. An error leaves it open, because it may be
+    /// retried.
     pub fn answered(&mut self, token: RequestToken, answer: &Answer) {
         let Some(&operation) = self.operations.get(&token.0) else { return };
         if !is_result(answer) {
@@ -83,7 +83,7 @@ impl Clients {
             Answer::Read(None) => Value::Null,
             _ => Value::Int(operation),
         };
-        self.note(operation, EventKind::Ok, value);
+        self.record(operation, EventKind::Ok, value);
     }
 
     /// Whether a request was answered with a result.
@@ -91,7 +91,6 @@ impl Clients {
         self.answered.contains(&token)
     }
 
-    /// Whether some order explains what the clients saw.
     pub fn is_linearizable(&self) -> bool {
         let mut history = HistoryBuilder::new();
         for event in self.events.iter().cloned() {

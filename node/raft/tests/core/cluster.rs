@@ -1,7 +1,7 @@
-//! A cluster of cores in one thread, in virtual time, with disks and a network that misbehave.
+//! A deterministic simulation of a cluster, with faulty disks and a faulty network.
 //!
-//! Everything follows from a seed. A crash may come between any two effects of a step; it loses
-//! what was not synced, or part of it, and a snapshot that is being saved is there or is not.
+//! The seed determines everything. A node can crash between any two effects. A crash loses a random
+//! suffix of the unsynced records, and may lose a snapshot that is being saved.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,30 +25,25 @@ const TIMING: Timing = Timing {
     heartbeat: Duration::from_millis(50),
 };
 
-/// How badly disks, network and nodes behave; rates are in thousandths.
+/// Fault probabilities in thousandths. `drop`, `duplicate` and `slow` apply per message,
+/// `crash_in_step` per effect, and the others per nemesis tick (about every 100 ms).
 #[derive(Clone, Copy, Debug)]
-pub struct Weather {
+pub struct FaultRates {
     pub drop: u64,
     pub duplicate: u64,
     pub slow: u64,
-    /// Chance, at each change of the weather (every 100 ms or so), of each of these:
     pub partition: u64,
     pub heal: u64,
     pub crash: u64,
     pub crash_all: u64,
     pub pause: u64,
-    /// Chance, at each change of the weather, that somebody is asked
     pub transfer: u64,
-    /// to hand over, or
     pub change_members: u64,
-    /// to have other members.
-    ///
-    /// Chance that a node crashes in the middle of a step.
     pub crash_in_step: u64,
 }
 
-impl Weather {
-    pub const CALM: Weather = Weather {
+impl FaultRates {
+    pub const NONE: FaultRates = FaultRates {
         drop: 0,
         duplicate: 0,
         slow: 0,
@@ -63,7 +58,7 @@ impl Weather {
     };
 }
 
-/// What all nodes are set up with.
+/// The configuration shared by all nodes.
 #[derive(Clone, Copy, Debug)]
 pub struct Features {
     pub compaction: Compaction,
@@ -78,12 +73,12 @@ enum Event {
     Saved { node: NodeId, incarnation: u64 },
     Restart { node: NodeId },
     Client,
-    Weather,
+    Nemesis,
 }
 
 #[derive(Debug, Default)]
 struct Disk {
-    /// What is there after a loss of power.
+    /// The state that survives power loss.
     durable: Restored,
     /// Number of records that are durable.
     durable_count: u64,
@@ -91,7 +86,7 @@ struct Disk {
     unsynced: Vec<Record>,
     /// A snapshot that is being saved.
     saving: Option<Finished>,
-    /// When the last sync that was asked for will be done.
+    /// The completion time of the last requested sync.
     busy_until: Duration,
 }
 
@@ -111,50 +106,49 @@ struct Host {
     incarnation: u64,
     disk: Disk,
     paused_until: Duration,
-    /// How far its clock advances in a thousand units of true time.
+    /// The clock's rate, in thousandths of simulated time.
     clock_permille: u32,
 }
 
 impl Host {
-    /// What its clock shows.
+    /// The local clock at simulated time `now`.
     fn clock(&self, now: Duration) -> Duration {
         now * self.clock_permille / 1000
     }
 
-    /// When its clock will show this.
+    /// The inverse of [`Host::clock`].
     fn when(&self, clock: Duration) -> Duration {
         clock * 1000 / self.clock_permille + Duration::from_nanos(1)
     }
 }
 
-/// The cluster.
 #[derive(Debug)]
 pub struct Cluster {
     pub oracle: Oracle,
     pub traces: Traces,
     hosts: BTreeMap<NodeId, Host>,
     features: Features,
-    /// Whether everything that happens is printed.
-    pub is_loud: bool,
-    /// How many messages the nodes have sent to each other.
+    /// Whether to print every trace event and message.
+    pub is_verbose: bool,
+    /// The number of peer messages sent.
     pub sent: u64,
     bugs: Bugs,
-    /// The nodes that have the bugs; none: all.
+    /// The nodes that have the bugs. Empty means all.
     buggy: Vec<NodeId>,
     seed: u64,
     rng: ChaCha8Rng,
-    weather: Weather,
+    rates: FaultRates,
     now: Duration,
     events: BTreeMap<(Duration, u64), Event>,
     sequence: u64,
-    /// Links that lose everything.
+    /// The partitioned links, as (sender, recipient).
     cut: Vec<(NodeId, NodeId)>,
     tokens: u64,
-    /// Requests of the harness itself, whose answers are not looked at.
+    /// The tokens of transfers and membership changes, whose replies are ignored.
     admin: BTreeSet<u64>,
-    /// Commands that may be sent again.
+    /// Commands that a client may retry.
     retries: Vec<(u64, Change)>,
-    /// The latest value proposed: what a compare-and-set is most likely to meet.
+    /// The latest value proposed, which a compare-and-set is most likely to find.
     latest: u64,
 }
 
@@ -163,10 +157,10 @@ impl Cluster {
         nodes: usize,
         features: Features,
         bugs: Bugs,
-        weather: Weather,
+        rates: FaultRates,
         seed: u64,
     ) -> Cluster {
-        Cluster::with_buggy(nodes, features, bugs, Vec::new(), weather, seed)
+        Cluster::with_buggy(nodes, features, bugs, Vec::new(), rates, seed)
     }
 
     /// A cluster in which only some nodes have the bugs.
@@ -175,7 +169,7 @@ impl Cluster {
         features: Features,
         bugs: Bugs,
         buggy: Vec<NodeId>,
-        weather: Weather,
+        rates: FaultRates,
         seed: u64,
     ) -> Cluster {
         let ids: Vec<NodeId> = (1..=nodes).map(|nth| NodeId::new(format!("n{nth}"))).collect();
@@ -193,13 +187,13 @@ impl Cluster {
             traces: Traces::new(ids.clone()),
             hosts: ids.into_iter().map(|id| (id, host())).collect(),
             features,
-            is_loud: false,
+            is_verbose: false,
             sent: 0,
             bugs,
             buggy,
             seed,
             rng,
-            weather,
+            rates,
             now: Duration::ZERO,
             events: BTreeMap::new(),
             sequence: 0,
@@ -213,11 +207,10 @@ impl Cluster {
             cluster.restart(&id);
         }
         cluster.schedule(Duration::ZERO, Event::Client);
-        cluster.schedule(Duration::ZERO, Event::Weather);
+        cluster.schedule(Duration::ZERO, Event::Nemesis);
         cluster
     }
 
-    /// Runs for a while.
     pub fn run(&mut self, span: Duration) {
         let end = self.now + span;
         while let Some((&at, _)) = self.events.first_key_value()
@@ -230,9 +223,9 @@ impl Cluster {
         self.now = end;
     }
 
-    /// Ends all faults, starts what is down, and demands that clients are served again.
-    pub fn heal_and_demand_progress(&mut self) {
-        self.weather = Weather::CALM;
+    /// Heals all faults and restarts all nodes, then checks liveness.
+    pub fn heal_and_check_liveness(&mut self) {
+        self.rates = FaultRates::NONE;
         self.cut.clear();
         for id in self.ids() {
             self.restart(&id);
@@ -243,7 +236,7 @@ impl Cluster {
         for _ in 0..100 {
             self.run(Duration::from_millis(100));
             let now = (self.oracle.answered_reads, self.oracle.answered_changes);
-            if now.0 > before.0 + 3 && now.1 > before.1 + 3 && self.members_have(goal) {
+            if now.0 > before.0 + 3 && now.1 > before.1 + 3 && self.members_have_applied(goal) {
                 return;
             }
         }
@@ -253,11 +246,11 @@ impl Cluster {
                 what += &format!("; {id}: {:?} {}", raft.status(), raft.configuration());
             }
         }
-        self.oracle.breaks(Property::Liveness, what);
+        self.oracle.violate(Property::Liveness, what);
     }
 
-    /// Whether everybody whom a leader counts among the members has applied the log up to here.
-    fn members_have(&self, goal: Option<Index>) -> bool {
+    /// Whether there is a leader, and all its members have applied up to `goal`.
+    fn members_have_applied(&self, goal: Option<Index>) -> bool {
         let rafts = || self.hosts.iter().filter_map(|(id, host)| Some((id, host.raft.as_ref()?)));
         let leader = rafts().find(|(_, raft)| raft.status().role == "leader");
         leader.is_some_and(|(_, leader)| {
@@ -297,7 +290,7 @@ impl Cluster {
             Event::Wake { node, .. } | Event::Synced { node, .. } | Event::Saved { node, .. } => {
                 Some(node)
             }
-            Event::Restart { .. } | Event::Client | Event::Weather => None,
+            Event::Restart { .. } | Event::Client | Event::Nemesis => None,
         };
         if let Some(node) = node {
             let paused_until = self.hosts[node].paused_until;
@@ -336,24 +329,24 @@ impl Cluster {
             }
             Event::Restart { node } => self.restart(&node),
             Event::Client => {
-                self.ask();
+                self.send_client_request();
                 let pause = Duration::from_millis(5 + self.below(30));
                 self.schedule(pause, Event::Client);
             }
-            Event::Weather => {
-                self.change_weather();
+            Event::Nemesis => {
+                self.inject_faults();
                 let pause = Duration::from_millis(50 + self.below(100));
-                self.schedule(pause, Event::Weather);
+                self.schedule(pause, Event::Nemesis);
             }
         }
     }
 
-    fn change_weather(&mut self) {
-        let weather = self.weather;
-        if self.chance(weather.heal) {
+    fn inject_faults(&mut self) {
+        let rates = self.rates;
+        if self.chance(rates.heal) {
             self.cut.clear();
         }
-        if self.chance(weather.partition) {
+        if self.chance(rates.partition) {
             let side: Vec<NodeId> = self.ids().into_iter().filter(|_| self.below(2) == 0).collect();
             let one_way = self.chance(300);
             for a in self.ids() {
@@ -366,25 +359,25 @@ impl Cluster {
                 }
             }
         }
-        if self.chance(weather.crash) {
+        if self.chance(rates.crash) {
             let node = self.any_node();
             self.crash(&node);
         }
-        if self.chance(weather.crash_all) {
+        if self.chance(rates.crash_all) {
             for id in self.ids() {
                 self.crash(&id);
             }
         }
-        if self.chance(weather.pause) {
+        if self.chance(rates.pause) {
             let node = self.any_node();
             let until = self.now + Duration::from_millis(self.below(1500));
             self.hosts.get_mut(&node).expect("hosts stay").paused_until = until;
         }
-        if self.chance(weather.transfer) {
+        if self.chance(rates.transfer) {
             let to = self.any_node();
             self.ask_leader(ClientRequest::TransferLeader { to });
         }
-        if self.chance(weather.change_members) {
+        if self.chance(rates.change_members) {
             let mut voters = self.ids();
             voters.retain(|_| self.below(3) > 0);
             voters.extend(voters.is_empty().then(|| self.any_node()));
@@ -394,7 +387,7 @@ impl Cluster {
         }
     }
 
-    /// Asks a node that believes to lead.
+    /// Sends a request to a node that considers itself leader, if there is one.
     fn ask_leader(&mut self, request: ClientRequest) {
         let leads = |host: &Host| {
             host.raft.as_ref().is_some_and(|raft| raft.status().role == "leader")
@@ -408,7 +401,7 @@ impl Cluster {
         }
     }
 
-    fn ask(&mut self) {
+    fn send_client_request(&mut self) {
         let node = self.any_node();
         let host = &self.hosts[&node];
         if host.raft.is_none() || host.paused_until > self.now {
@@ -421,13 +414,13 @@ impl Cluster {
         let again = self.below(self.retries.len() as u64 + 1) as usize;
         let (id, change) = match self.below(5) {
             0 | 1 => {
-                self.oracle.on_ask(token, self.tokens, Op::Read);
+                self.oracle.on_invoke(token, self.tokens, Op::Read);
                 let request = ClientRequest::Read(key);
                 return self.input(&node, Input::Request { token, request });
             }
             2 => (self.tokens, Change::Write { key, value }),
             3 => (self.tokens, Change::Cas { key, from: self.latest.into(), to: value }),
-            // A client that has lost patience sends a command again, perhaps to another node.
+            // A client times out and retries, perhaps on another node.
             _ if again < self.retries.len() => self.retries.swap_remove(again),
             _ => return,
         };
@@ -437,7 +430,7 @@ impl Cluster {
         if self.chance(300) {
             self.retries.push((id, change.clone()));
         }
-        self.oracle.on_ask(token, id, Op::Change(change.clone()));
+        self.oracle.on_invoke(token, id, Op::Change(change.clone()));
         let request = ClientRequest::Propose(command(id, change));
         self.input(&node, Input::Request { token, request });
     }
@@ -462,7 +455,7 @@ impl Cluster {
         };
         let clock = host.clock(self.now);
         host.raft = Some(Raft::new(setup, host.disk.durable.clone(), clock));
-        self.carry_out(node);
+        self.execute_effects(node);
     }
 
     fn crash(&mut self, node: &NodeId) {
@@ -471,7 +464,7 @@ impl Cluster {
         if host.raft.take().is_none() {
             return;
         }
-        // Some of what was written but not synced may have reached the disk.
+        // A prefix of the unsynced records may have reached the disk.
         let disk = &mut host.disk;
         let survivors = survive % (disk.unsynced.len() as u64 + 1);
         disk.make_durable(disk.durable_count + survivors);
@@ -488,11 +481,11 @@ impl Cluster {
         let clock = host.clock(self.now);
         if let Some(raft) = &mut host.raft {
             raft.handle(clock, input);
-            self.carry_out(node);
+            self.execute_effects(node);
         }
     }
 
-    fn carry_out(&mut self, node: &NodeId) {
+    fn execute_effects(&mut self, node: &NodeId) {
         let host = self.hosts.get_mut(node).expect("hosts stay");
         let incarnation = host.incarnation;
         let Some(raft) = &mut host.raft else { return };
@@ -500,16 +493,16 @@ impl Cluster {
         let wake_at = raft.wake_at();
         let wake_at = host.when(wake_at);
         for effect in effects {
-            if self.chance(self.weather.crash_in_step) {
+            if self.chance(self.rates.crash_in_step) {
                 return self.crash(node);
             }
-            self.carry_out_one(node, incarnation, effect);
+            self.execute_effect(node, incarnation, effect);
         }
         let after = wake_at.saturating_sub(self.now);
         self.schedule(after, Event::Wake { node: node.clone(), incarnation });
     }
 
-    fn carry_out_one(&mut self, node: &NodeId, incarnation: u64, effect: Effect) {
+    fn execute_effect(&mut self, node: &NodeId, incarnation: u64, effect: Effect) {
         let delay = Duration::from_micros(match self.below(20) {
             0 => self.below(60_000),
             _ => self.below(2_000),
@@ -529,18 +522,18 @@ impl Cluster {
                 assert!(host.disk.saving.is_none(), "one at a time");
                 host.disk.saving = Some(draft.finish().unwrap());
                 let node = node.clone();
-                // Longer than a sync takes: the log goes on meanwhile.
+                // Slower than a sync, so that log writes overlap with it.
                 self.schedule(delay * 5, Event::Saved { node, incarnation });
             }
             Effect::Trace { term, kind } => {
-                if self.is_loud {
+                if self.is_verbose {
                     println!("{:?} {node} term {term} {kind:?}", self.now);
                 }
                 self.oracle.on_trace(node, term, &kind);
                 self.traces.push(node, term, &kind);
             }
             Effect::Send { to, message } => {
-                if self.is_loud {
+                if self.is_verbose {
                     println!("{:?} {node} -> {to} {message:?}", self.now);
                 }
                 self.sent += 1;
@@ -558,12 +551,12 @@ impl Cluster {
     }
 
     fn transmit(&mut self, from: NodeId, to: NodeId, message: Message) {
-        if self.cut.contains(&(from.clone(), to.clone())) || self.chance(self.weather.drop) {
+        if self.cut.contains(&(from.clone(), to.clone())) || self.chance(self.rates.drop) {
             return;
         }
-        let copies = if self.chance(self.weather.duplicate) { 2 } else { 1 };
+        let copies = if self.chance(self.rates.duplicate) { 2 } else { 1 };
         for _ in 0..copies {
-            let longest = if self.chance(self.weather.slow) { 800_000 } else { 8_000 };
+            let longest = if self.chance(self.rates.slow) { 800_000 } else { 8_000 };
             let delay = Duration::from_micros(self.below(longest));
             let event =
                 Event::Deliver { from: from.clone(), to: to.clone(), message: message.clone() };

@@ -1,14 +1,14 @@
-//! Several cores in one thread, in virtual time, judged from outside.
+//! Single-threaded cluster tests of the core, in virtual time.
 //!
-//! | file | what |
+//! | file | subject |
 //! |---|---|
 //! | `simulation.rs`, `cluster.rs` | thousands of random schedules |
 //! | `amplification.rs` | duplicated messages do not multiply |
-//! | `scripts.rs`, `world.rs`, `scripts/*.txt` | the stories of published bugs, message by message |
-//! | `traces.rs` | the nodes' traces, judged by the invariants that judge every run |
-//! | `clients.rs` | what a script's clients saw, judged as every run's history is |
-//! | `tell.rs` | trace events in a few words |
-//! | `oracle.rs` | the simulation's second judge, which sees disks and messages, too |
+//! | `scripts.rs`, `world.rs`, `scripts/*.txt` | published bugs, reproduced message by message |
+//! | `traces.rs` | checks traces with the harness's invariants |
+//! | `clients.rs` | checks a script's history for linearizability |
+//! | `summary.rs` | one-line summaries of trace events |
+//! | `oracle.rs` | an independent checker that also sees disks and messages |
 
 mod amplification;
 mod clients;
@@ -16,7 +16,7 @@ mod cluster;
 mod oracle;
 mod scripts;
 mod simulation;
-mod tell;
+mod summary;
 mod traces;
 mod world;
 
@@ -26,11 +26,11 @@ use whitewater_raft::bugs::Bug;
 
 #[test]
 fn every_seeded_bug_is_shown_by_a_script() {
-    let told: BTreeSet<Bug> = scripts::told().into_iter().collect();
-    // Only clients of a workload see these: the end-to-end tests of workloads find each of them.
+    let scripted: BTreeSet<Bug> = scripts::scripted_bugs().into_iter().collect();
+    // These need object workloads, whose end-to-end tests find each of them.
     let seen_by_clients =
         [Bug::TxnInTwoSteps, Bug::QueueDeliversAgain, Bug::CounterAddsAgain, Bug::ReleaseByAnyone];
-    let is_untold = |bug: &&Bug| !told.contains(bug) && !seen_by_clients.contains(bug);
-    let untold: Vec<_> = Bug::ALL.iter().filter(is_untold).collect();
-    assert!(untold.is_empty(), "without a script in tests/core/scripts: {untold:?}");
+    let is_unscripted = |bug: &&Bug| !scripted.contains(bug) && !seen_by_clients.contains(bug);
+    let unscripted: Vec<_> = Bug::ALL.iter().filter(is_unscripted).collect();
+    assert!(unscripted.is_empty(), "without a script in tests/core/scripts: {unscripted:?}");
 }

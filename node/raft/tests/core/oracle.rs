@@ -1,8 +1,8 @@
-//! Watches a simulated cluster and notes which of Raft's promises it breaks.
+//! Checks Raft's properties on a simulated cluster, independently of the `checker` crate.
 //!
-//! It believes the disks, the messages and the content of entries, not what a node concludes: an
-//! entry counts as committed once a true quorum has it durably in the entry's own term, under
-//! every configuration that the log has had from that entry on.
+//! It trusts disks, messages and entry contents, but not a node's commit index. An entry is
+//! committed once it is durable, in its own term, on a quorum of every configuration that the log
+//! has had since that entry.
 
 use std::collections::BTreeMap;
 
@@ -14,28 +14,26 @@ use whitewater_raft::core::{
     Restored, Store, Term,
 };
 
-/// What can be broken.
+/// A property that the oracle checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Property {
     ElectionSafety,
     LogMatching,
     LeaderCompleteness,
     StateMachineSafety,
-    /// Snapshots of one index hold one state, that of the log they replace.
+    /// Snapshots at one index have the same state, and match the applied log.
     SnapshotMatching,
-    /// Answers to clients are those of one sequence of operations that respects real time.
     Linearizable,
-    /// A command takes effect once, however often it is sent.
+    /// A command takes effect at most once, however often it is retried.
     ExactlyOnce,
-    /// Nothing leaves a node that stands on something not yet durable.
+    /// No message depends on state that is not yet durable.
     DurableBeforeSent,
-    /// Term and commit index do not fall within an incarnation.
+    /// Term and commit index never decrease within an incarnation.
     Monotonic,
     /// A healed cluster serves, and all its members catch up.
     Liveness,
 }
 
-/// An operation of a client.
 #[derive(Clone, Debug)]
 pub enum Op {
     Read,
@@ -46,7 +44,7 @@ type Entries = Vec<(u64, ChainHash)>;
 
 #[derive(Clone, Debug, Default)]
 struct View {
-    /// The node's log as its trace tells it, from index 1, what snapshots cover included.
+    /// The node's log according to its trace, from index 1, including compacted entries.
     log: Entries,
     term: u64,
     commit: u64,
@@ -54,43 +52,42 @@ struct View {
 }
 
 #[derive(Debug)]
-struct Asked {
+struct Invocation {
     op: Op,
-    /// The highest log index that any answer given before this operation began stands on.
+    /// The highest log index that any reply reflected before this operation was invoked.
     floor: u64,
-    /// How often it was sent without having been refused.
+    /// The number of attempts that were not rejected.
     open: u32,
 }
 
 /// A quorum is a majority of each set.
 type Sets = Vec<Vec<NodeId>>;
 
-/// The watcher of one cluster.
 #[derive(Debug)]
 pub struct Oracle {
     first: Sets,
-    /// By index and chain hash of its entry: what configurations hold.
+    /// The traced configurations, by the index and chain hash of their entries.
     configurations: BTreeMap<(u64, ChainHash), Sets>,
     pub broken: BTreeMap<Property, String>,
     views: BTreeMap<NodeId, View>,
-    /// Who leads a term, and the log with which it began.
+    /// Each term's leader, and its log at election.
     leaders: BTreeMap<u64, (NodeId, Entries)>,
     votes: BTreeMap<(NodeId, u64), NodeId>,
     hashes: BTreeMap<(u64, u64), ChainHash>,
-    /// By term and node: the last index of an entry of that term that it had durably then.
+    /// By term and node: the last entry of that term that the node synced during the term.
     durable: BTreeMap<u64, BTreeMap<NodeId, u64>>,
     /// Committed entries, and the term in which they were committed.
     committed: Vec<(u64, ChainHash, u64)>,
-    /// The chain hash of what was applied at each index, from 1.
+    /// The chain hashes of applied entries, from index 1.
     applied: Vec<ChainHash>,
-    /// By index: the hash of snapshots' state.
+    /// Snapshot state hashes, by index.
     snapshots: BTreeMap<u64, String>,
-    asked: BTreeMap<u64, Asked>,
-    /// Which operation a token stands for.
+    invocations: BTreeMap<u64, Invocation>,
+    /// Maps request tokens to operation ids.
     ids: BTreeMap<u64, u64>,
     /// Index and outcome of each applied command.
     outcomes: BTreeMap<u64, (u64, Outcome)>,
-    /// Indexes of changes that took effect, with the value that they left.
+    /// The value written by each successful command, by index.
     changes: BTreeMap<u64, serde_json::Value>,
     model: Store,
     floor: u64,
@@ -112,7 +109,7 @@ impl Oracle {
             committed: Vec::new(),
             applied: Vec::new(),
             snapshots: BTreeMap::new(),
-            asked: BTreeMap::new(),
+            invocations: BTreeMap::new(),
             ids: BTreeMap::new(),
             outcomes: BTreeMap::new(),
             changes: BTreeMap::new(),
@@ -123,11 +120,10 @@ impl Oracle {
         }
     }
 
-    pub fn breaks(&mut self, property: Property, what: impl Into<String>) {
+    pub fn violate(&mut self, property: Property, what: impl Into<String>) {
         self.broken.entry(property).or_insert_with(|| what.into());
     }
 
-    /// A trace event of a node.
     pub fn on_trace(&mut self, node: &NodeId, term: Term, kind: &TraceKind) {
         let term = term.0;
         if let TraceKind::Start(start) = kind {
@@ -136,7 +132,7 @@ impl Oracle {
         let view = self.views.entry(node.clone()).or_default();
         if term < view.term {
             let what = format!("{node}: term {term} after {}", view.term);
-            return self.breaks(Property::Monotonic, what);
+            return self.violate(Property::Monotonic, what);
         }
         view.term = term;
         match kind {
@@ -144,17 +140,17 @@ impl Oracle {
                 let first = self.votes.entry((node.clone(), term)).or_insert(vote.cand.clone());
                 if *first != vote.cand {
                     let what = format!("{node} votes for {first} and {} in {term}", vote.cand);
-                    self.breaks(Property::ElectionSafety, what);
+                    self.violate(Property::ElectionSafety, what);
                 }
             }
             TraceKind::Leader(_) => self.on_leader(node, term),
             TraceKind::Append(append) => {
-                // A node that dropped entries without a word appends before the end of what is
-                // known of it; only one with a bug can go on behind it.
+                // A node can drop entries without tracing it, and then appends before the end of
+                // our view. Only a buggy node appends beyond the end.
                 let mut log = std::mem::take(&mut view.log);
                 for entry in &append.ents {
                     log.truncate(entry.0 as usize - 1);
-                    self.cover(&mut log, entry.0 - 1);
+                    self.fill_committed(&mut log, entry.0 - 1);
                     log.push((entry.1, entry.3));
                     self.match_entry(entry.0, entry.1, entry.3);
                 }
@@ -165,7 +161,7 @@ impl Oracle {
             TraceKind::Commit(commit) => {
                 if commit.idx <= view.commit {
                     let what = format!("{node}: commit {} after {}", commit.idx, view.commit);
-                    self.breaks(Property::Monotonic, what);
+                    self.violate(Property::Monotonic, what);
                 } else {
                     view.commit = commit.idx;
                 }
@@ -183,13 +179,13 @@ impl Oracle {
     fn match_entry(&mut self, index: u64, term: u64, hash: ChainHash) {
         let first = *self.hashes.entry((index, term)).or_insert(hash);
         if first != hash {
-            self.breaks(Property::LogMatching, format!("two entries {index} of term {term}"));
+            self.violate(Property::LogMatching, format!("two entries {index} of term {term}"));
         }
     }
 
     fn on_start(&mut self, node: &NodeId, term: u64, start: &Start) {
         let mut log = self.views.get(node).map(|view| view.log.clone()).unwrap_or_default();
-        self.cover(&mut log, start.first - 1);
+        self.fill_committed(&mut log, start.first - 1);
         log.truncate(start.first as usize - 1);
         log.extend(start.tail.iter().map(|entry| (entry.1, entry.3)));
         for entry in &start.tail {
@@ -199,8 +195,8 @@ impl Oracle {
         self.views.insert(node.clone(), view);
     }
 
-    /// What a snapshot covers and a node does not hold is what was committed.
-    fn cover(&self, log: &mut Entries, to: u64) {
+    /// Extends `log` to index `to` with committed entries, which a snapshot covers.
+    fn fill_committed(&self, log: &mut Entries, to: u64) {
         for index in log.len()..to as usize {
             let entry = self.committed.get(index).map(|entry| (entry.0, entry.1));
             log.push(entry.unwrap_or((0, ChainHash(0))));
@@ -212,11 +208,11 @@ impl Oracle {
         let first = self.snapshots.entry(snap.idx).or_insert_with(|| state.clone());
         if *first != state {
             let what = format!("{node} has another state at {} than others", snap.idx);
-            self.breaks(Property::SnapshotMatching, what);
+            self.violate(Property::SnapshotMatching, what);
         }
         if self.applied.get(snap.idx as usize - 1).is_some_and(|hash| *hash != snap.ch) {
             let what = format!("{node}: a snapshot to {} of another log", snap.idx);
-            self.breaks(Property::SnapshotMatching, what);
+            self.violate(Property::SnapshotMatching, what);
         }
         if snap.op != "install" {
             return;
@@ -225,18 +221,18 @@ impl Oracle {
         let last = (snap.snap_term, snap.ch);
         let holds = |log: &Entries| log.get(snap.idx as usize - 1) == Some(&last);
         if !holds(&log) {
-            // Another node that holds its last entry holds the log that it stands for.
+            // By Log Matching, any log with the snapshot's last entry has its prefix.
             let other = self.views.values().map(|view| &view.log).find(|log| holds(log));
             log = other.map_or(Vec::new(), |log| log[..snap.idx as usize].to_vec());
         }
-        self.cover(&mut log, snap.idx);
+        self.fill_committed(&mut log, snap.idx);
         let view = self.views.get_mut(node).expect("it runs");
         view.log = log;
         view.commit = view.commit.max(snap.idx);
         let before = std::mem::replace(&mut view.applied, snap.idx);
         if snap.idx < before {
             let what = format!("{node}: a snapshot to {} after {before} was applied", snap.idx);
-            self.breaks(Property::StateMachineSafety, what);
+            self.violate(Property::StateMachineSafety, what);
         }
     }
 
@@ -254,12 +250,13 @@ impl Oracle {
         let (first, _) = self.leaders.entry(term).or_insert((node.clone(), log));
         if first != node {
             let what = format!("{first} and {node} both lead term {term}");
-            self.breaks(Property::ElectionSafety, what);
+            self.violate(Property::ElectionSafety, what);
         }
         self.check_completeness(0);
     }
 
-    /// Counts what is durable in its own term, and so what is committed (section 5.4.2).
+    /// Records a node's durable entries of the current term, and derives the committed prefix
+    /// (section 5.4.2).
     fn on_synced(&mut self, node: &NodeId, term: u64, idx: u64) {
         let log = &self.views[node].log;
         let Some(last) =
@@ -269,7 +266,7 @@ impl Oracle {
         };
         let holders = self.durable.entry(term).or_default();
         holders.insert(node.clone(), last as u64 + 1);
-        // The configurations of this log, the first included.
+        // This log's configurations, including the initial one.
         let mut in_log = vec![(0, &self.first)];
         in_log.extend(self.configurations.iter().filter_map(|(&(index, hash), sets)| {
             let is_held = log.get(index as usize - 1).is_some_and(|entry| entry.1 == hash);
@@ -290,7 +287,7 @@ impl Oracle {
         self.check_completeness(from);
     }
 
-    /// Every leader of a term after the one in which an entry was committed holds it.
+    /// Leader Completeness: the leaders of all later terms hold a committed entry.
     fn check_completeness(&mut self, from: usize) {
         let mut missing = None;
         for (index, (_, hash, term)) in self.committed.iter().enumerate().skip(from) {
@@ -304,7 +301,7 @@ impl Oracle {
             }
         }
         if let Some(missing) = missing {
-            self.breaks(Property::LeaderCompleteness, missing);
+            self.violate(Property::LeaderCompleteness, missing);
         }
     }
 
@@ -319,16 +316,16 @@ impl Oracle {
         let view = self.views.get_mut(node).expect("was entered above");
         let before = std::mem::replace(&mut view.applied, index);
         if index != before + 1 {
-            self.breaks(Property::StateMachineSafety, format!("{node}: {index} after {before}"));
+            self.violate(Property::StateMachineSafety, format!("{node}: {index} after {before}"));
         }
         match self.applied.get(index as usize - 1) {
             Some(first) if *first != hash => {
                 let what = format!("{node} applies another entry at {index}");
-                return self.breaks(Property::StateMachineSafety, what);
+                return self.violate(Property::StateMachineSafety, what);
             }
             None if index as usize > self.applied.len() + 1 => {
                 let what = format!("{node} applies {index}, before which nobody applied anything");
-                return self.breaks(Property::StateMachineSafety, what);
+                return self.violate(Property::StateMachineSafety, what);
             }
             _ => {}
         }
@@ -341,16 +338,16 @@ impl Oracle {
         if !is_duplicate && taken.is_some_and(|taken| taken != index) {
             let what =
                 format!("{node}: {id} took effect at {taken:?}, and does so again at {index}");
-            return self.breaks(Property::ExactlyOnce, what);
+            return self.violate(Property::ExactlyOnce, what);
         }
         if !is_first || is_duplicate {
             return;
         }
-        if self.asked[&id].open == 0 {
+        if self.invocations[&id].open == 0 {
             let what = format!("request {id} was refused and then applied");
-            self.breaks(Property::Linearizable, what);
+            self.violate(Property::Linearizable, what);
         }
-        if let Op::Change(change) = self.asked[&id].op.clone() {
+        if let Op::Change(change) = self.invocations[&id].op.clone() {
             let outcome = self.model.apply(&change, Bugs::NONE);
             if matches!(outcome, Outcome::Written | Outcome::Swapped)
                 && let Change::Write { value, .. } | Change::Cas { to: value, .. } = change
@@ -361,25 +358,25 @@ impl Oracle {
         }
     }
 
-    /// A client asks, perhaps not for the first time.
-    pub fn on_ask(&mut self, token: RequestToken, id: u64, op: Op) {
+    /// Records an invocation or a retry.
+    pub fn on_invoke(&mut self, token: RequestToken, id: u64, op: Op) {
         self.ids.insert(token.0, id);
         let floor = self.floor;
-        self.asked.entry(id).or_insert(Asked { op, floor, open: 0 }).open += 1;
+        self.invocations.entry(id).or_insert(Invocation { op, floor, open: 0 }).open += 1;
     }
 
-    /// A node answers. Commands have a place in the log, which must lie behind everything that
-    /// was answered before they began; reads must see all that was.
+    /// Checks a reply against real-time order. A command's index must exceed its operation's
+    /// `floor`, and a read must reflect every write up to its `floor`.
     pub fn on_answer(&mut self, token: RequestToken, answer: &Answer) {
         let id = self.ids[&token.0];
-        let asked = self.asked.get_mut(&id).expect("it was asked");
-        let floor = asked.floor;
+        let invocations = self.invocations.get_mut(&id).expect("it was asked");
+        let floor = invocations.floor;
         match answer {
             Answer::NotLeader { .. } | Answer::Overloaded | Answer::Transferring { .. } => {
-                asked.open -= 1;
-                if asked.open == 0 && self.outcomes.contains_key(&id) {
+                invocations.open -= 1;
+                if invocations.open == 0 && self.outcomes.contains_key(&id) {
                     let what = format!("request {id} was applied and then refused");
-                    self.breaks(Property::Linearizable, what);
+                    self.violate(Property::Linearizable, what);
                 }
             }
             Answer::Applied(outcome) => {
@@ -390,7 +387,7 @@ impl Oracle {
                     }
                     other => {
                         let what = format!("{id}: {outcome:?}, not {other:?} after {floor}");
-                        self.breaks(Property::Linearizable, what);
+                        self.violate(Property::Linearizable, what);
                     }
                 }
             }
@@ -409,7 +406,7 @@ impl Oracle {
                     Some(seen) if seen >= newest => self.floor = self.floor.max(seen),
                     seen => {
                         let what = format!("a read saw {seen:?}, older than change {newest}");
-                        self.breaks(Property::Linearizable, what);
+                        self.violate(Property::Linearizable, what);
                     }
                 }
             }
@@ -417,11 +414,11 @@ impl Oracle {
         }
     }
 
-    /// A message leaves `node`, whose disk holds `disk` if it loses power now.
+    /// Checks a message against `disk`, the state that would survive power loss now.
     pub fn on_send(&mut self, node: &NodeId, to: &NodeId, message: &Message, disk: &Restored) {
-        let mut stands = disk.term == message.term;
+        let mut is_durable = disk.term == message.term;
         let covered = disk.snapshot.as_ref().map_or(0, |snapshot| snapshot.last.index.0);
-        stands &= match &message.body {
+        is_durable &= match &message.body {
             MessageBody::RequestVote { kind: Campaign::PreVote, .. } => true,
             MessageBody::RequestVote { .. } => disk.vote.as_ref() == Some(node),
             MessageBody::Vote { granted: true, pre: false } => disk.vote.as_ref() == Some(to),
@@ -430,14 +427,14 @@ impl Oracle {
             }
             _ => true,
         };
-        if !stands {
+        if !is_durable {
             let what = format!("{node} sends {message:?} with term {} on disk", disk.term);
-            self.breaks(Property::DurableBeforeSent, what);
+            self.violate(Property::DurableBeforeSent, what);
         }
     }
 }
 
-/// A command whose `msg_id` tells operations apart.
+/// A command whose `msg_id` is the operation id.
 pub fn command(id: u64, change: Change) -> Command {
     Command::new(NodeId::new(format!("c{}", id % 5)), id, change)
 }

@@ -1,49 +1,50 @@
-//! Golden scripts: the story of a published bug, message by message, each in a text file.
+//! Golden scripts, each of which reproduces a published bug message by message.
 //!
-//! A script names its bug, then gives commands (`> elect 1`); behind each stands what the correct
-//! nodes do. It ends with what the checker says of the same commands with the bug: of the nodes'
-//! traces, and of what the clients saw. Of the correct nodes it must have nothing to say. With
-//! `SCRIPTS_UPDATE=1` the expected lines are written anew.
+//! A script names its bug, then lists commands (`> elect 1`), each followed by the expected
+//! behaviour of correct nodes. It ends with the checker's findings, on traces and history, for the
+//! same commands with the bug enabled. Correct nodes must produce no finding. `SCRIPTS_UPDATE=1`
+//! regenerates the expected lines.
 //!
-//! | header | what it sets |
+//! | header | meaning |
 //! |---|---|
 //! | `bug:` | the bug |
-//! | `nodes:`, `voters:` | how many nodes there are (3), and how many vote at first (all) |
-//! | `snapshot after:` | how many applied entries make a snapshot (1000) |
-//! | `lease drift:` | reads are served by lease, clocks drift by so many thousandths at most |
+//! | `nodes:`, `voters:` | the number of nodes (3) and of initial voters (all) |
+//! | `snapshot after:` | the applied entries between snapshots (1000) |
+//! | `lease drift:` | enables lease reads, with this drift bound in thousandths |
 //!
-//! | command | what happens |
+//! | command | effect |
 //! |---|---|
-//! | `timeout 1` | the longest election timeout passes, and n1 looks at its timers |
-//! | `elect 1` | the same, then all messages arrive |
-//! | `settle` | all messages arrive, and their answers, and so on |
-//! | `heartbeat 1` | a heartbeat interval passes, and n1 looks at its timers |
-//! | `wait 20`, `tick 1` | 20 ms pass; n1 looks at its timers |
-//! | `propose 1 5` | n1 is asked to write 5; once more is the same request, sent again |
-//! | `burst 1 1000 600` | n1 is asked to write 1000, 1001, and so on: 600 values |
-//! | `read 1` | n1 is asked for the value |
-//! | `members 1 1 2 / 3` | n1 is asked to have the voters n1 and n2, and the learner n3 |
-//! | `transfer 1 2` | n1 is asked to hand over to n2 |
-//! | `deliver 1 2` | the first message that waits from n1 to n2 arrives; its answers wait |
-//! | `drop 1 2` | all that wait are lost |
-//! | `keep 1 2`, `late 1 2` | a copy of the first that waits is kept back; it arrives now |
-//! | `isolate 1`, `join 1` | all links of n1 lose everything; no longer |
-//! | `crash 1`, `lose 1` | n1 is killed; and its disk loses what was not synced |
-//! | `halt 1` | n1 is killed when its next sync is done, before it hears so |
-//! | `restart 1` | n1 starts again |
-//! | `stall 1`, `sync 1` | the disk of n1 syncs nothing any more but on command, one sync each |
-//! | `serve` | all faults end, and time passes: everybody must serve again |
+//! | `timeout 1` | advances time by the maximum election timeout, and ticks n1 |
+//! | `elect 1` | `timeout 1`, then `settle` |
+//! | `settle` | delivers messages until none are queued |
+//! | `heartbeat 1` | advances time by a heartbeat interval, and ticks n1 |
+//! | `wait 20`, `tick 1` | advances time by 20 ms; ticks n1 |
+//! | `propose 1 5` | writes 5 via n1; repeating the value retries the request |
+//! | `burst 1 1000 600` | writes 600 values via n1, starting at 1000 |
+//! | `read 1` | reads via n1 |
+//! | `members 1 1 2 / 3` | asks n1 for voters n1 and n2, and learner n3 |
+//! | `transfer 1 2` | asks n1 to transfer its leadership to n2 |
+//! | `deliver 1 2` | delivers the first queued message from n1 to n2 |
+//! | `drop 1 2` | drops all queued messages from n1 to n2 |
+//! | `keep 1 2`, `late 1 2` | copies the first queued message; delivers that copy |
+//! | `isolate 1`, `join 1` | partitions n1 from all others; heals that partition |
+//! | `crash 1`, `lose 1` | kills n1; kills it and discards its unsynced writes |
+//! | `halt 1` | kills n1 after its next sync, before the core is notified |
+//! | `restart 1` | restarts n1 |
+//! | `flip 1` | flips a bit of the last command in n1's log file |
+//! | `disk-stall 1`, `sync 1` | holds n1's syncs; completes the oldest one |
+//! | `serve` | heals all faults, and checks liveness |
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use whitewater_raft::bugs::{Bug, Bugs};
 
-use super::world::{Stage, World};
+use super::world::{World, WorldConfig};
 
 struct Script {
     bug: Bug,
-    stage: Stage,
+    config: WorldConfig,
     commands: Vec<String>,
 }
 
@@ -60,7 +61,7 @@ impl Script {
         let nodes = number("nodes:").unwrap_or(3);
         Script {
             bug: bug.unwrap_or_else(|| panic!("no bug is named {name}")),
-            stage: Stage {
+            config: WorldConfig {
                 nodes: nodes as usize,
                 voters: number("voters:").unwrap_or(nodes) as usize,
                 snapshot_entries: number("snapshot after:").unwrap_or(1000).into(),
@@ -71,39 +72,39 @@ impl Script {
     }
 }
 
-/// The name of each check that is broken, and why.
+/// The violated checks, each with its explanation.
 fn judge(world: World) -> Vec<(&'static str, String)> {
     let judged = world.traces.judge();
     let mut broken: Vec<_> =
         judged.broken.into_iter().map(|(invariant, why)| (invariant.name(), why)).collect();
     if !world.clients.is_linearizable() {
-        // How the checker puts it is its own business.
+        // A fixed text keeps the scripts independent of the checker's wording.
         broken.push(("linearizable", "no order explains what the clients saw".to_owned()));
     }
-    broken.extend(world.not_served.map(|why| ("liveness", why)));
+    broken.extend(world.liveness_failure.map(|why| ("liveness", why)));
     broken
 }
 
-/// The script with what happens now.
+/// Runs a script, and returns its text with the actual output.
 fn play(text: &str) -> String {
     let script = Script::parse(text);
     let name = script.bug.name();
     let mut out = String::new();
-    let mut correct = World::new(script.stage, Bugs::NONE);
-    // What was expected is left out, but for the lines that people write.
-    let story = text.lines().take_while(|line| *line != "with the bug:");
-    for line in story.filter(|line| !line.starts_with("  ")) {
+    let mut correct = World::new(script.config, Bugs::NONE);
+    // Keep the headers, comments and commands, and drop the expected output.
+    let source = text.lines().take_while(|line| *line != "with the bug:");
+    for line in source.filter(|line| !line.starts_with("  ")) {
         writeln!(out, "{line}").unwrap();
         for line in line.strip_prefix("> ").into_iter().flat_map(|command| correct.run(command)) {
             writeln!(out, "  {line}").unwrap();
         }
     }
     let mut out = out.trim_end().to_owned() + "\n";
-    let mut buggy = World::new(script.stage, Bugs::only(script.bug));
-    let is_loud = std::env::var("SCRIPTS_LOUD").is_ok_and(|loud| loud == name);
+    let mut buggy = World::new(script.config, Bugs::only(script.bug));
+    let is_verbose = std::env::var("SCRIPTS_LOUD").is_ok_and(|loud| loud == name);
     for command in &script.commands {
         let lines = buggy.run(command);
-        if is_loud {
+        if is_verbose {
             println!("> {command}\n  {}", lines.join("\n  "));
         }
     }
@@ -130,14 +131,13 @@ fn scripts() -> Vec<PathBuf> {
     scripts
 }
 
-/// The bugs that scripts tell of.
-pub fn told() -> Vec<Bug> {
+pub fn scripted_bugs() -> Vec<Bug> {
     let texts = scripts().into_iter().map(|path| std::fs::read_to_string(path).unwrap());
     texts.map(|text| Script::parse(&text).bug).collect()
 }
 
 #[test]
-fn every_script_tells_what_happens() {
+fn every_script_matches_its_expected_output() {
     let only = std::env::var("SCRIPTS_ONLY").unwrap_or_default();
     let mut wrong = Vec::new();
     for path in scripts() {

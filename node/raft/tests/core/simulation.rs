@@ -1,5 +1,5 @@
-//! The core under thousands of random schedules: drops, duplicates, delays, partitions, pauses,
-//! crashes between any two effects, snapshots, changes of the members, transfers, retries.
+//! Runs the core under random schedules: drops, duplicates, delays, partitions, pauses, crashes
+//! between any two effects, snapshots, membership changes, transfers and retries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
@@ -11,35 +11,35 @@ use rand::{Rng, SeedableRng};
 use whitewater_raft::bugs::{Bug, Bugs};
 use whitewater_raft::core::Compaction;
 
-use super::cluster::{Cluster, Features, Weather};
+use super::cluster::{Cluster, FaultRates, Features};
 use super::oracle::Property;
 use super::traces::Judged;
 
-/// Schedules that the correct core must survive; `SIMULATION_SCHEDULES` asks for more.
+/// The schedules run on the correct core. `SIMULATION_SCHEDULES` overrides it.
 const SCHEDULES: u64 = 1_000;
-/// Schedules in which a seeded bug is looked for.
+/// The schedules that [`find_bugs`] searches per bug.
 const SCHEDULES_PER_BUG: u64 = 1_000;
 
-/// The cluster's size, set-up and weather that a seed stands for.
-pub fn draw(seed: u64) -> (usize, Features, Weather) {
+/// Maps a seed to a cluster size, a configuration and fault rates.
+pub fn draw(seed: u64) -> (usize, Features, FaultRates) {
     let nodes = [3, 5, 3, 2, 5, 1, 3, 4][seed as usize % 8];
-    let weather = match seed / 8 % 8 {
-        0 => Weather { drop: 100, duplicate: 100, slow: 50, ..Weather::CALM },
-        1 => Weather { partition: 300, heal: 300, slow: 20, ..Weather::CALM },
-        2 => Weather { crash: 300, crash_all: 30, crash_in_step: 2, ..Weather::CALM },
-        3 => Weather { pause: 300, partition: 200, heal: 200, slow: 20, ..Weather::CALM },
-        4 => Weather { change_members: 400, partition: 150, heal: 300, ..Weather::CALM },
-        5 => Weather { transfer: 300, slow: 30, duplicate: 50, ..Weather::CALM },
-        6 => Weather {
+    let rates = match seed / 8 % 8 {
+        0 => FaultRates { drop: 100, duplicate: 100, slow: 50, ..FaultRates::NONE },
+        1 => FaultRates { partition: 300, heal: 300, slow: 20, ..FaultRates::NONE },
+        2 => FaultRates { crash: 300, crash_all: 30, crash_in_step: 2, ..FaultRates::NONE },
+        3 => FaultRates { pause: 300, partition: 200, heal: 200, slow: 20, ..FaultRates::NONE },
+        4 => FaultRates { change_members: 400, partition: 150, heal: 300, ..FaultRates::NONE },
+        5 => FaultRates { transfer: 300, slow: 30, duplicate: 50, ..FaultRates::NONE },
+        6 => FaultRates {
             change_members: 300,
             transfer: 50,
             crash: 150,
             crash_in_step: 1,
             partition: 100,
             heal: 300,
-            ..Weather::CALM
+            ..FaultRates::NONE
         },
-        _ => Weather {
+        _ => FaultRates {
             drop: 50,
             duplicate: 50,
             slow: 50,
@@ -59,25 +59,25 @@ pub fn draw(seed: u64) -> (usize, Features, Weather) {
         _ => Compaction { entries: 5, growth: 0, keep: 0, chunk_bytes_max: 40 },
     };
     let lease_drift_permille = [None, Some(10), None, Some(100)][(seed / 192 % 4) as usize];
-    (nodes, Features { compaction, lease_drift_permille }, weather)
+    (nodes, Features { compaction, lease_drift_permille }, rates)
 }
 
-/// What became of a schedule.
+/// The result of one schedule.
 #[derive(Debug, PartialEq)]
-struct Ended {
-    /// What the oracle saw broken.
+struct RunResult {
+    /// The oracle's violations.
     broken: BTreeMap<Property, String>,
-    /// What the traces show.
+    /// The checker's findings on the traces.
     judged: Judged,
-    /// What they seem to show of correct nodes when parts of them are missing.
+    /// False positives on correct nodes' traces with gaps.
     damaged: BTreeMap<Invariant, String>,
     /// How many requests were answered with a result.
     answered: usize,
 }
 
-impl Ended {
-    /// The checks of the harness that would be violated. What only clients can tell comes from the
-    /// oracle.
+impl RunResult {
+    /// The harness checks that this run violates. Linearizability and liveness are not visible in
+    /// traces, and come from the oracle.
     fn checks(&self) -> BTreeSet<&'static str> {
         let traced = self.judged.broken.keys().map(|invariant| invariant.name());
         let seen = self.broken.keys().filter_map(|property| match property {
@@ -88,17 +88,18 @@ impl Ended {
         traced.chain(seen).collect()
     }
 
-    fn is_innocent(&self) -> bool {
+    fn is_clean(&self) -> bool {
         self.broken.is_empty() && self.judged == Judged::default() && self.damaged.is_empty()
     }
 }
 
-fn run(seed: u64, bugs: Bugs) -> Ended {
-    let (nodes, features, weather) = draw(seed);
-    let mut cluster = Cluster::new(nodes, features, bugs, weather, seed);
-    cluster.is_loud = std::env::var("SIMULATION_LOUD").is_ok_and(|loud| loud == seed.to_string());
+fn run(seed: u64, bugs: Bugs) -> RunResult {
+    let (nodes, features, rates) = draw(seed);
+    let mut cluster = Cluster::new(nodes, features, bugs, rates, seed);
+    cluster.is_verbose =
+        std::env::var("SIMULATION_LOUD").is_ok_and(|loud| loud == seed.to_string());
     cluster.run(Duration::from_secs(3));
-    cluster.heal_and_demand_progress();
+    cluster.heal_and_check_liveness();
     let answered = cluster.oracle.answered_reads + cluster.oracle.answered_changes;
     let judged = cluster.traces.judge();
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
@@ -107,11 +108,11 @@ fn run(seed: u64, bugs: Bugs) -> Ended {
         true => cluster.traces.judge_damaged(draw).broken,
         false => BTreeMap::new(),
     };
-    Ended { broken: cluster.oracle.broken, judged, damaged, answered }
+    RunResult { broken: cluster.oracle.broken, judged, damaged, answered }
 }
 
 #[test]
-fn the_correct_core_keeps_every_promise() {
+fn the_correct_core_violates_no_property() {
     let number = |name: &str, default| {
         std::env::var(name).map_or(default, |count| count.parse().expect("a number"))
     };
@@ -119,34 +120,34 @@ fn the_correct_core_keeps_every_promise() {
     let from = number("SIMULATION_FROM", 0);
     let threads = 2;
     let part = |first: u64| {
-        let (mut guilty, mut answered) = (BTreeMap::new(), 0);
+        let (mut failures, mut answered) = (BTreeMap::new(), 0);
         for seed in (from + first..from + schedules).step_by(threads) {
-            let ended = run(seed, Bugs::NONE);
-            answered += ended.answered;
-            if !ended.is_innocent() && guilty.len() < 5 {
-                guilty.insert(seed, ended);
+            let result = run(seed, Bugs::NONE);
+            answered += result.answered;
+            if !result.is_clean() && failures.len() < 5 {
+                failures.insert(seed, result);
             }
         }
-        (guilty, answered)
+        (failures, answered)
     };
-    let (mut guilty, mut answered) = (BTreeMap::new(), 0);
+    let (mut failures, mut answered) = (BTreeMap::new(), 0);
     thread::scope(|scope| {
         let parts: Vec<_> =
             (0..threads as u64).map(|first| scope.spawn(move || part(first))).collect();
-        for ended in parts.into_iter().map(|part| part.join().expect("a schedule panicked")) {
-            guilty.extend(ended.0);
-            answered += ended.1;
+        for result in parts.into_iter().map(|part| part.join().expect("a schedule panicked")) {
+            failures.extend(result.0);
+            answered += result.1;
         }
     });
-    assert!(guilty.is_empty(), "by seed: {guilty:#?}");
-    // A cluster that never serves keeps every promise, too.
+    assert!(failures.is_empty(), "by seed: {failures:#?}");
+    // A cluster that serves nothing is vacuously safe.
     assert!(answered as u64 > schedules * 15, "only {answered} requests were answered");
 }
 
-/// Seeds in which a bug breaks the check that the registry names. The others need what this
-/// simulation does not have, or very rarely; scripts show them all.
+/// For each bug, a seed on which it violates its registered check. The simulation finds the other
+/// bugs rarely or never; scripts reproduce those.
 #[rustfmt::skip]
-const SHOWN: &[(Bug, u64)] = &[
+const BUG_SEEDS: &[(Bug, u64)] = &[
     (Bug::VoteByLastIndex, 136),
     (Bug::VoteWithoutLogCheck, 16),
     (Bug::ForgetTermAndVote, 17),
@@ -179,18 +180,18 @@ const SHOWN: &[(Bug, u64)] = &[
 #[test]
 fn bugs_break_their_property_and_the_correct_core_does_not() {
     let mut hidden = Vec::new();
-    for &(bug, seed) in SHOWN {
+    for &(bug, seed) in BUG_SEEDS {
         if !run(seed, Bugs::only(bug)).checks().contains(bug.property()) {
             hidden.push(bug);
         }
-        let ended = run(seed, Bugs::NONE);
-        assert!(ended.is_innocent(), "seed {seed} without {}: {ended:#?}", bug.name());
+        let result = run(seed, Bugs::NONE);
+        assert!(result.is_clean(), "seed {seed} without {}: {result:#?}", bug.name());
     }
     assert!(hidden.is_empty(), "these seeds do not show their bugs any more: {hidden:?}");
 }
 
-/// Prints the rows of [`SHOWN`] anew, and how many schedules break which check, of the bugs that
-/// `SIMULATION_FIND_BUGS` names (separated by commas), or of `all`.
+/// Regenerates the rows of [`BUG_SEEDS`], with the number of schedules that violate each check.
+/// `SIMULATION_FIND_BUGS` is a comma-separated list of bugs, or `all`.
 #[test]
 fn find_bugs() {
     let Ok(names) = std::env::var("SIMULATION_FIND_BUGS") else { return };
@@ -208,18 +209,18 @@ fn find_bugs() {
     }
 }
 
-/// A finding must come from what a bug breaks, not from a node that stumbles over it: neither
-/// buggy nodes nor correct ones among them panic, whatever state they get into.
+/// A panic would mask the violation that a bug is meant to cause, so neither buggy nodes nor their
+/// correct peers may panic.
 #[test]
 fn no_bug_makes_a_node_panic() {
     for seed in [2, 14, 19, 37, 52, 63, 87, 115, 180, 191] {
-        let (nodes, features, weather) = draw(seed);
+        let (nodes, features, rates) = draw(seed);
         for &bug in Bug::ALL {
             for buggy in [vec![], vec!["n1".into(), "n2".into()]] {
                 let bugs = Bugs::only(bug);
-                let mut cluster = Cluster::with_buggy(nodes, features, bugs, buggy, weather, seed);
+                let mut cluster = Cluster::with_buggy(nodes, features, bugs, buggy, rates, seed);
                 cluster.run(Duration::from_secs(3));
-                cluster.heal_and_demand_progress();
+                cluster.heal_and_check_liveness();
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The nodes' traces, judged by the invariants that judge every run of the harness.
+//! Collects the nodes' traces and checks them with the harness's invariants.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -7,21 +7,21 @@ use protocol::NodeId;
 use protocol::trace::{Head, TRACE_FORMAT, TraceEvent, TraceKind};
 use whitewater_raft::core::Term;
 
-/// The events of all nodes, numbered, in the order in which they happened.
+/// All nodes' events, in global order.
 #[derive(Debug)]
 pub struct Traces {
     nodes: Vec<NodeId>,
     events: Vec<TraceEvent>,
-    /// The incarnation of each node that has started, and the number of its next event.
+    /// Each started node's incarnation and next sequence number.
     next: BTreeMap<NodeId, (u32, u64)>,
 }
 
-/// What the traces show.
+/// The checker's findings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Judged {
-    /// Why each invariant that is broken is.
+    /// Each violated invariant, with its explanation.
     pub broken: BTreeMap<Invariant, String>,
-    /// What kept each invariant that could not be judged from being judged.
+    /// Each inconclusive invariant, with the gaps that caused it.
     pub unknown: BTreeMap<Invariant, Vec<String>>,
 }
 
@@ -31,7 +31,7 @@ impl Traces {
         Traces { nodes, events: Vec::new(), next: BTreeMap::new() }
     }
 
-    /// A node's next event; `start` begins its next incarnation.
+    /// Appends an event. `start` begins a new incarnation.
     pub fn push(&mut self, node: &NodeId, term: Term, kind: &TraceKind) {
         let next = match (self.next.get(node), kind) {
             (None, _) => (0, 0),
@@ -48,8 +48,8 @@ impl Traces {
         self.judge_items(self.events.iter().cloned().map(TraceItem::Event))
     }
 
-    /// Judges the same traces as someone finds them who reads them in another order, and not all of
-    /// them: runs of events are missing, at the end of an incarnation with a word about it.
+    /// Checks the traces in a random interleaving, with random runs of events removed. A gap at the
+    /// end of an incarnation is reported explicitly.
     pub fn judge_damaged(&self, mut draw: impl FnMut(u64) -> u64) -> Judged {
         let mut left: Vec<VecDeque<&TraceEvent>> = Vec::new();
         for node in &self.nodes {

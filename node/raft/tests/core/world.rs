@@ -1,4 +1,4 @@
-//! A few cores whose messages, clocks and disks move only on command.
+//! The cluster of a script. Its messages, clock and disks advance only on command.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use whitewater_raft::core::{
 use whitewater_raft::storage::wal::Wal;
 
 use super::clients::Clients;
-use super::tell::tell;
+use super::summary::summarize;
 use super::traces::Traces;
 
 const TIMING: Timing = Timing {
@@ -23,56 +23,55 @@ const TIMING: Timing = Timing {
 };
 
 /// A healed cluster must serve within this time.
-const PATIENCE: Duration = Duration::from_secs(6);
+const LIVENESS_TIMEOUT: Duration = Duration::from_secs(6);
 
 type Link = (NodeId, NodeId);
 
-/// What a script's nodes are set up with.
+/// The settings from a script's headers.
 #[derive(Clone, Copy, Debug)]
-pub struct Stage {
-    /// All nodes,
+pub struct WorldConfig {
     pub nodes: usize,
-    /// and how many of them vote at first.
+    /// The number of initial voters.
     pub voters: usize,
     pub snapshot_entries: u64,
     pub lease_drift_permille: Option<u32>,
 }
 
-/// The cores, their disks and what is on its way.
+/// The cores, their disks and the messages in flight.
 pub struct World {
     pub traces: Traces,
     pub clients: Clients,
-    stage: Stage,
+    config: WorldConfig,
     bugs: Bugs,
     now: Duration,
     rafts: BTreeMap<NodeId, Raft>,
     disks: BTreeMap<NodeId, Disk>,
     queues: BTreeMap<Link, VecDeque<Message>>,
-    /// Copies of messages that arrive late.
+    /// Message copies saved by `keep`, for `late`.
     kept: BTreeMap<Link, VecDeque<Message>>,
     isolated: BTreeSet<NodeId>,
-    /// Nodes whose log is damaged.
-    ruined: BTreeSet<NodeId>,
-    /// Nodes that are killed right after their next sync, before they hear of it.
+    /// Nodes that cannot start because their log is corrupt.
+    corrupt: BTreeSet<NodeId>,
+    /// Nodes to kill after their next sync, before the core is notified.
     halting: BTreeSet<NodeId>,
-    /// What a healed cluster did not do.
-    pub not_served: Option<String>,
+    /// The reason why `serve` failed, if it did.
+    pub liveness_failure: Option<String>,
     lines: Vec<String>,
 }
 
 #[derive(Default)]
 struct Disk {
-    /// What is there after a loss of power.
+    /// The state that survives power loss.
     durable: Restored,
-    /// What was written and not yet synced.
+    /// The unsynced records.
     written: VecDeque<Record>,
-    /// Syncs that were asked for and are not done.
+    /// The pending syncs, oldest first.
     syncs: VecDeque<Sync>,
-    is_stalled: bool,
+    has_disk_stall: bool,
 }
 
 enum Sync {
-    /// Makes so many of the written records durable.
+    /// Makes this many of the unsynced records durable.
     Records(Ticket, usize),
     Snapshot(Finished),
 }
@@ -91,12 +90,12 @@ impl Disk {
 }
 
 impl World {
-    pub fn new(stage: Stage, bugs: Bugs) -> World {
-        let ids: Vec<NodeId> = (1..=stage.nodes).map(name).collect();
+    pub fn new(config: WorldConfig, bugs: Bugs) -> World {
+        let ids: Vec<NodeId> = (1..=config.nodes).map(name).collect();
         let mut world = World {
             traces: Traces::new(ids.clone()),
             clients: Clients::default(),
-            stage,
+            config,
             bugs,
             now: Duration::ZERO,
             rafts: BTreeMap::new(),
@@ -104,9 +103,9 @@ impl World {
             queues: BTreeMap::new(),
             kept: BTreeMap::new(),
             isolated: BTreeSet::new(),
-            ruined: BTreeSet::new(),
+            corrupt: BTreeSet::new(),
             halting: BTreeSet::new(),
-            not_served: None,
+            liveness_failure: None,
             lines: Vec::new(),
         };
         for id in &ids {
@@ -116,7 +115,7 @@ impl World {
         world
     }
 
-    /// Carries out a command; returns what the nodes did.
+    /// Runs a command and returns its output lines.
     pub fn run(&mut self, text: &str) -> Vec<String> {
         let mut words = text.split_whitespace();
         let what = words.next().expect("a command");
@@ -150,9 +149,11 @@ impl World {
                     voters: (1..slash).map(node).collect(),
                     learners: (slash + 1..words.len()).map(node).collect(),
                 };
-                self.administer(&node(0), request);
+                self.admin_request(&node(0), request);
             }
-            "transfer" => self.administer(&node(0), ClientRequest::TransferLeader { to: node(1) }),
+            "transfer" => {
+                self.admin_request(&node(0), ClientRequest::TransferLeader { to: node(1) })
+            }
             "deliver" => self.deliver(&link()),
             "drop" => drop(self.queues.remove(&link())),
             "keep" => {
@@ -172,10 +173,10 @@ impl World {
             "lose" => self.crash(&node(0), false),
             "restart" => self.restart(&node(0)),
             "flip" => self.flip(&node(0)),
-            "stall" => self.disk(&node(0)).is_stalled = true,
+            "disk-stall" => self.disk(&node(0)).has_disk_stall = true,
             "sync" => {
                 self.sync(&node(0));
-                self.carry_out(&node(0));
+                self.execute_effects(&node(0));
             }
             "serve" => self.serve(),
             other => panic!("unknown command {other}"),
@@ -193,30 +194,31 @@ impl World {
     }
 
     fn restart(&mut self, id: &NodeId) {
-        if self.ruined.contains(id) {
+        if self.corrupt.contains(id) {
             return;
         }
         let setup = Setup {
             id: id.clone(),
-            voters: (1..=self.stage.voters).map(name).collect(),
+            voters: (1..=self.config.voters).map(name).collect(),
             timing: TIMING,
             compaction: Compaction {
-                entries: self.stage.snapshot_entries,
+                entries: self.config.snapshot_entries,
                 growth: 0,
                 keep: 0,
                 chunk_bytes_max: 1 << 16,
             },
-            lease_drift_permille: self.stage.lease_drift_permille,
+            lease_drift_permille: self.config.lease_drift_permille,
             bugs: self.bugs,
             seed: id.as_str().bytes().map(u64::from).sum(),
             has_steady_timeouts: false,
         };
         let disk = self.disk(id).durable.clone();
         self.rafts.insert(id.clone(), Raft::new(setup, disk, self.now));
-        self.carry_out(id);
+        self.execute_effects(id);
     }
 
-    /// A killed process leaves what it wrote; a loss of power leaves what was synced.
+    /// Kills a node. With `keeps_written`, unsynced records survive, as after SIGKILL. Otherwise
+    /// they are lost, as after power loss.
     fn crash(&mut self, id: &NodeId, keeps_written: bool) {
         self.rafts.remove(id);
         let disk = self.disk(id);
@@ -225,10 +227,10 @@ impl World {
             disk.make_durable(disk.written.len());
         }
         disk.written.clear();
-        disk.is_stalled = false;
+        disk.has_disk_stall = false;
     }
 
-    /// A bit flips in the log's file, in the value of the last command.
+    /// Flips a bit in the value of the last command in the node's log file.
     fn flip(&mut self, id: &NodeId) {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let open = |bugs| Wal::open(dir.path(), id, bugs);
@@ -239,7 +241,7 @@ impl World {
             let index = Index(index);
             Record::Append { index, entry }
         }));
-        // Behind the damage there is more, so that it does not look like a torn end.
+        // Add a frame after the corruption, so that it does not look like a torn tail.
         records.push(records[0].clone());
         for record in records {
             wal.write(&[record]).expect("a log that can be written");
@@ -254,18 +256,18 @@ impl World {
             Ok((_, restored)) => self.disk(id).durable = restored,
             Err(_) => {
                 self.lines.push(format!("the log of {id} is damaged: it does not start"));
-                self.ruined.insert(id.clone());
+                self.corrupt.insert(id.clone());
             }
         }
     }
 
-    /// Long enough for every node to give up its leader.
+    /// Advances time past every node's election timeout, but ticks only this one.
     fn timeout(&mut self, id: &NodeId) {
         self.now += TIMING.election_timeout_max;
         self.input(id, Input::Tick);
     }
 
-    /// The value is also the request's id: proposed again, it is the same request.
+    /// The value is also the request id, so proposing it again is a retry.
     fn propose(&mut self, id: &NodeId, value: u64) {
         let token = self.clients.write(value);
         let change = Change::Write { key: "x".into(), value: value.into() };
@@ -273,8 +275,8 @@ impl World {
         self.input(id, Input::Request { token, request: ClientRequest::Propose(command) });
     }
 
-    fn administer(&mut self, id: &NodeId, request: ClientRequest) {
-        let token = self.clients.administer();
+    fn admin_request(&mut self, id: &NodeId, request: ClientRequest) {
+        let token = self.clients.allocate_token();
         self.input(id, Input::Request { token, request });
     }
 
@@ -299,26 +301,26 @@ impl World {
     fn input(&mut self, id: &NodeId, input: Input) {
         if let Some(raft) = self.rafts.get_mut(id) {
             raft.handle(self.now, input);
-            self.carry_out(id);
+            self.execute_effects(id);
         }
     }
 
-    /// Carries out what a node wants done, and what it wants done once that is durable.
-    fn carry_out(&mut self, id: &NodeId) {
+    /// Executes a node's effects, and completes its syncs unless a disk stall holds them.
+    fn execute_effects(&mut self, id: &NodeId) {
         loop {
             let Some(raft) = self.rafts.get_mut(id) else { return };
             for effect in raft.take_effects() {
-                self.carry_out_one(id, effect);
+                self.execute_effect(id, effect);
             }
             let disk = self.disk(id);
-            if disk.is_stalled || disk.syncs.is_empty() {
+            if disk.has_disk_stall || disk.syncs.is_empty() {
                 return;
             }
             self.sync(id);
         }
     }
 
-    /// The first sync that waits is done.
+    /// Completes the oldest pending sync.
     fn sync(&mut self, id: &NodeId) {
         let disk = self.disk(id);
         let done = match disk.syncs.pop_front().expect("a sync waits") {
@@ -340,7 +342,7 @@ impl World {
         }
     }
 
-    fn carry_out_one(&mut self, id: &NodeId, effect: Effect) {
+    fn execute_effect(&mut self, id: &NodeId, effect: Effect) {
         match effect {
             Effect::Persist(record) => self.disk(id).written.push_back(record),
             Effect::Sync(ticket) => {
@@ -351,7 +353,7 @@ impl World {
                 self.disk(id).syncs.push_back(Sync::Snapshot(draft.finish().unwrap()));
             }
             Effect::Trace { term, kind } => {
-                self.lines.extend(tell(id, term.0, &kind));
+                self.lines.extend(summarize(id, term.0, &kind));
                 self.traces.push(id, term, &kind);
             }
             Effect::Send { to, message } => {
@@ -366,18 +368,18 @@ impl World {
         }
     }
 
-    /// All faults end, what is down starts, and time passes: everybody must be served, and every
-    /// member must have what was.
+    /// Heals all faults and restarts all nodes. A write and a read must then succeed, and every
+    /// member must catch up.
     fn serve(&mut self) {
         self.isolated.clear();
-        for id in (1..=self.stage.nodes).map(name) {
-            self.disk(&id).is_stalled = false;
-            self.carry_out(&id);
+        for id in (1..=self.config.nodes).map(name) {
+            self.disk(&id).has_disk_stall = false;
+            self.execute_effects(&id);
             if !self.rafts.contains_key(&id) {
                 self.restart(&id);
             }
         }
-        let end = self.now + PATIENCE;
+        let end = self.now + LIVENESS_TIMEOUT;
         let mut asked = Vec::new();
         while self.now < end {
             self.settle();
@@ -409,9 +411,9 @@ impl World {
             let status = raft.status();
             format!("{id} {} of term {}, applied {}", status.role, status.term, status.applied)
         });
-        self.not_served = Some(format!(
+        self.liveness_failure = Some(format!(
             "{} s after the last fault not everybody serves: {}",
-            PATIENCE.as_secs(),
+            LIVENESS_TIMEOUT.as_secs(),
             states.collect::<Vec<_>>().join("; ")
         ));
     }
@@ -428,7 +430,7 @@ impl World {
         leaders.max_by_key(|(_, raft)| raft.status().term).map(|(id, _)| id.clone())
     }
 
-    /// Whether all members have applied what the leader has.
+    /// Whether there is a leader, and all its members have its applied index.
     fn all_caught_up(&self) -> bool {
         let Some(leader) = self.leader().map(|id| &self.rafts[&id]) else { return false };
         let has_all = |id: &NodeId| self.rafts[id].status().applied == leader.status().applied;
@@ -440,7 +442,7 @@ fn name(number: usize) -> NodeId {
     NodeId::new(format!("n{number}"))
 }
 
-/// Whether an answer is a result, so that its client was served.
+/// Whether an answer is a result rather than an error.
 pub fn is_result(answer: &Answer) -> bool {
     matches!(answer, Answer::Read(_) | Answer::Applied(_))
 }

@@ -1,5 +1,4 @@
-//! A tiny deterministic router: virtual time, delays drawn from a seed, clients that write and
-//! read, nodes that are killed between two effects.
+//! A minimal lockstep harness: virtual time, seeded delays, one client, and kills between effects.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -12,22 +11,22 @@ use rand::rngs::ChaCha8Rng;
 use rand::{Rng, SeedableRng};
 use serde_json::{Value as Json, json};
 
-use crate::process::{Answered, Process, init};
+use crate::process::{Process, StepOutput, init};
 
 pub const BINARY: &str = env!("CARGO_BIN_EXE_whitewater-raft");
 pub const MS: u64 = 1_000_000;
 
-/// What a run is to be.
+/// The parameters of a run.
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub nodes: usize,
     pub seed: u64,
     pub disk: Disk,
     pub bugs: Vec<String>,
-    /// A client sends an operation this often.
+    /// The interval between client operations.
     pub op_every_ns: u64,
-    /// Chance, in 1/1000 for each step, that the node halts after a drawn number of effects and
-    /// is killed there.
+    /// The probability per step, in thousandths, of killing the node after a random number of
+    /// effects.
     pub kill_permille: u64,
     pub trace: bool,
 }
@@ -50,13 +49,13 @@ struct Node {
     config: NodeConfig,
     process: Option<Process>,
     wake_ns: Option<u64>,
-    /// Syncs that this incarnation asked for.
+    /// The number of syncs that this incarnation requested.
     syncs: u64,
-    /// Draws what belongs to this node alone, so that nodes do not disturb each other.
+    /// A separate stream per node, so that nodes do not affect each other's draws.
     rng: ChaCha8Rng,
 }
 
-/// What is due at a time; ordered by time, then by number.
+/// A scheduled event. Ties in time are broken by insertion order.
 enum Event {
     Deliver {
         dest: String,
@@ -65,7 +64,7 @@ enum Event {
     Start {
         node: String,
     },
-    /// The disk of this node's incarnation has done so many syncs.
+    /// This incarnation has completed `count` syncs in total.
     Synced {
         node: String,
         incarnation: u32,
@@ -77,24 +76,25 @@ enum Event {
 /// A cluster, its network and its client.
 pub struct Cluster {
     plan: Plan,
-    /// In memory where the machine has such a place: a sync is then as cheap as the harness's.
+    /// On tmpfs if available, where syncs are cheap.
     dir: tempfile::TempDir,
     nodes: BTreeMap<String, Node>,
     events: BTreeMap<(u64, u64), Event>,
     number: u64,
     pub now_ns: u64,
-    /// Everything that nodes wrote, in order, with who wrote it.
+    /// All node output in order, prefixed with time and node.
     pub transcript: Vec<u8>,
     pub deliveries: u64,
     pub steps: u64,
     pub kills: u64,
-    /// The client's next value, and its operations that wait for an answer.
+    /// The last value written.
     value: u64,
-    asked: BTreeMap<u64, u64>,
+    pending: BTreeMap<u64, u64>,
     values_read: BTreeMap<u64, Json>,
     msg_id: u64,
     target: usize,
-    /// Keys whose write was acknowledged, in that order; each is written once, with itself.
+    /// The keys of acknowledged writes, in order. Each key is written once, with itself as the
+    /// value.
     pub acknowledged: Vec<u64>,
 }
 
@@ -117,7 +117,7 @@ impl Cluster {
             steps: 0,
             kills: 0,
             value: 0,
-            asked: BTreeMap::new(),
+            pending: BTreeMap::new(),
             values_read: BTreeMap::new(),
             msg_id: 0,
             target: 0,
@@ -139,7 +139,7 @@ impl Cluster {
                 peers: others.map(|other| (NodeId::new(other), String::new())).collect(),
                 trace: plan.trace.then(|| "in-band".into()),
                 timing: Timing::default(),
-                // So often that many of the kills fall on a snapshot.
+                // Snapshot often, so that many kills interrupt one.
                 options: [("snapshot_entries", 10), ("snapshot_growth", 0), ("snapshot_keep", 3)]
                     .map(|(name, value)| (name.to_owned(), value.into()))
                     .into(),
@@ -162,7 +162,7 @@ impl Cluster {
         self.events.insert((time_ns, self.number), event);
     }
 
-    /// Does the next thing that is due; false if nothing is due before `until_ns`.
+    /// Runs the next event. Returns false if none is due before `until_ns`.
     pub fn advance(&mut self, until_ns: u64) -> bool {
         let event = self.events.keys().next().map_or(u64::MAX, |&(time, _)| time);
         let wake = self.nodes.iter().filter_map(|(name, node)| Some((node.wake_ns?, name.clone())));
@@ -214,7 +214,7 @@ impl Cluster {
         }
     }
 
-    /// Reads every key whose write was acknowledged through the current leader; returns the lost ones.
+    /// Reads back every acknowledged write, and returns the keys of the lost ones.
     pub fn lost(&mut self) -> Vec<u64> {
         self.events.retain(|_, event| !matches!(event, Event::Operate));
         self.plan.kill_permille = 0;
@@ -229,7 +229,7 @@ impl Cluster {
             self.ask(json!({"type": "read", "key": key}));
             let id = self.msg_id;
             let until = self.now_ns + 1000 * MS;
-            while self.asked.contains_key(&id) && self.advance(until) {}
+            while self.pending.contains_key(&id) && self.advance(until) {}
             if let Some(value) = self.values_read.remove(&id) {
                 return value;
             }
@@ -262,24 +262,24 @@ impl Cluster {
         self.steps += 1;
         let halt_after =
             (node.rng.next_u64() % 1000 < self.plan.kill_permille).then(|| node.rng.next_u64() % 8);
-        let answered: Answered = process.step(self.now_ns, deliver, halt_after).unwrap();
+        let output: StepOutput = process.step(self.now_ns, deliver, halt_after).unwrap();
         self.transcript.extend_from_slice(format!("{} {name} ", self.now_ns).as_bytes());
-        self.transcript.extend_from_slice(&without_paths(&answered.bytes));
-        node.wake_ns = answered.wake_ns;
-        let syncs = answered.effects.iter().filter(|&&effect| effect == "fsync").count() as u64;
+        self.transcript.extend_from_slice(&without_paths(&output.bytes));
+        node.wake_ns = output.wake_ns;
+        let syncs = output.effects.iter().filter(|&&effect| effect == "fsync").count() as u64;
         if syncs > 0 && self.plan.disk == Disk::LateSync {
             node.syncs += syncs;
             let (incarnation, count) = (node.config.incarnation, node.syncs);
-            // The later of two may be done first: then both are.
+            // A later sync may complete first, which also completes the earlier ones.
             let takes = node.rng.next_u64() % (20 * MS);
             let (node, at) = (name.to_owned(), self.now_ns + takes);
             self.at(at, Event::Synced { node, incarnation, count });
         }
         let node = self.nodes.get_mut(name).unwrap();
         let delays: Vec<u64> =
-            answered.messages.iter().map(|_| MS + node.rng.next_u64() % (4 * MS)).collect();
+            output.messages.iter().map(|_| MS + node.rng.next_u64() % (4 * MS)).collect();
         let back_after_ns = (100 + node.rng.next_u64() % 900) * MS;
-        for ((dest, text), delay) in answered.messages.into_iter().zip(delays) {
+        for ((dest, text), delay) in output.messages.into_iter().zip(delays) {
             self.at(self.now_ns + delay, Event::Deliver { dest, text });
         }
         if halt_after.is_some() {
@@ -298,9 +298,9 @@ impl Cluster {
         body["msg_id"] = self.msg_id.into();
         let dest = self.nodes.keys().nth(self.target % self.nodes.len()).unwrap().clone();
         let text = json!({"src": "c1", "dest": dest, "body": body}).to_string();
-        self.asked.insert(self.msg_id, body["key"].as_u64().unwrap());
+        self.pending.insert(self.msg_id, body["key"].as_u64().unwrap());
         self.at(self.now_ns + MS, Event::Deliver { dest, text });
-        // A node that does not answer at all is not asked for ever.
+        // Rotate targets, in case the current one never replies.
         if self.msg_id.is_multiple_of(16) {
             self.target += 1;
         }
@@ -314,7 +314,7 @@ impl Cluster {
             return;
         }
         let id = body["in_reply_to"].as_u64().unwrap();
-        let key = self.asked.remove(&id).expect("an answer to something asked");
+        let key = self.pending.remove(&id).expect("an answer to something asked");
         match body["type"].as_str().unwrap() {
             "write_ok" => self.acknowledged.push(key),
             "read_ok" => {
@@ -332,7 +332,7 @@ impl Cluster {
     }
 }
 
-/// The temporary directory is another in each run, and may be quoted in no answer.
+/// Asserts that the output omits the temporary directory, which differs between runs.
 fn without_paths(bytes: &[u8]) -> Vec<u8> {
     let text = String::from_utf8_lossy(bytes);
     assert!(!text.contains("/tmp/") && !text.contains("/dev/shm/"), "a path in {text}");

@@ -1,5 +1,5 @@
-//! The node in lockstep, as a process: the same steps give the same bytes, a halt leaves behind
-//! what a crash at that point would, a forgetful disk forgets, and the node survives it.
+//! Tests of the node process in lockstep: determinism, crash points, and recovery after losing
+//! unsynced writes.
 
 mod cluster;
 mod page;
@@ -13,7 +13,7 @@ use protocol::lockstep::LOCKSTEP_VERSION;
 use protocol::trace::{TraceEvent, TraceKind};
 
 use cluster::{BINARY, Cluster, MS, Plan};
-use process::{Answered, Process, init};
+use process::{Process, StepOutput, init};
 
 #[test]
 fn the_same_steps_give_the_same_bytes() {
@@ -23,8 +23,8 @@ fn the_same_steps_give_the_same_bytes() {
             let mut cluster = Cluster::start(plan);
             cluster.run_until(8_000 * MS);
             assert!(cluster.kills > 0 && !cluster.acknowledged.is_empty());
-            let told = String::from_utf8_lossy(&cluster.transcript);
-            assert!(told.matches(r#""ev":"snap""#).count() > 10, "snapshots are taken");
+            let transcript = String::from_utf8_lossy(&cluster.transcript);
+            assert!(transcript.matches(r#""ev":"snap""#).count() > 10, "snapshots are taken");
             cluster.transcript
         };
         let first = run(7);
@@ -39,14 +39,14 @@ fn the_same_steps_give_the_same_bytes() {
     }
 }
 
-/// A node alone in the test's hands, with a place for its data that outlives its processes.
-struct Alone {
+/// A single node driven by the test. Its data directory survives restarts.
+struct SingleNode {
     dir: tempfile::TempDir,
     config: NodeConfig,
 }
 
-impl Alone {
-    fn new(peers: &[&str], disk: Disk, bugs: &[&str]) -> Alone {
+impl SingleNode {
+    fn new(peers: &[&str], disk: Disk, bugs: &[&str]) -> SingleNode {
         let dir = tempfile::tempdir().unwrap();
         let config = NodeConfig {
             format: LAUNCH_FORMAT,
@@ -64,22 +64,22 @@ impl Alone {
             bugs: bugs.iter().map(|&bug| bug.to_owned()).collect(),
             lockstep: Some(Lockstep { version: LOCKSTEP_VERSION, disk }),
         };
-        Alone { dir, config }
+        SingleNode { dir, config }
     }
 
-    /// Starts an incarnation; returns the answer to `init`, too.
-    fn launch(&mut self, now_ns: u64) -> (Process, Answered) {
+    /// Starts an incarnation, and also returns its output for `init`.
+    fn launch(&mut self, now_ns: u64) -> (Process, StepOutput) {
         self.launch_at(now_ns, None)
     }
 
-    fn launch_at(&mut self, now_ns: u64, halt_after: Option<u64>) -> (Process, Answered) {
+    fn launch_at(&mut self, now_ns: u64, halt_after: Option<u64>) -> (Process, StepOutput) {
         let mut command = Command::new(BINARY);
         command.args(["--mode", "lockstep"]);
         let mut process = Process::start(&mut command);
         let init = init(&self.config);
         self.config.incarnation += 1;
-        let answered = process.step(now_ns, &[&init], halt_after).unwrap();
-        (process, answered)
+        let output = process.step(now_ns, &[&init], halt_after).unwrap();
+        (process, output)
     }
 
     fn wal_bytes(&self) -> Vec<u8> {
@@ -87,11 +87,11 @@ impl Alone {
     }
 }
 
-/// What comes to the node: after `init`, the steps' deliveries and times. In both stories the
-/// first write holds term and vote, and the second and third an entry each.
-type Story = (&'static [&'static str], Vec<(u64, Vec<&'static str>)>);
+/// A node's peers, and the time and deliveries of each step after `init`. In both scenarios, the
+/// first write holds term and vote, and the second and third hold one entry each.
+type Scenario = (&'static [&'static str], Vec<(u64, Vec<&'static str>)>);
 
-fn stories() -> [Story; 2] {
+fn scenarios() -> [Scenario; 2] {
     let follower = vec![
         (
             10 * MS,
@@ -120,29 +120,30 @@ fn stories() -> [Story; 2] {
 }
 
 #[test]
-fn a_halt_leaves_behind_what_a_crash_there_would() {
+fn a_halt_is_equivalent_to_a_crash_at_that_effect() {
     let mut halts = 0;
-    for (peers, story) in stories() {
+    for (peers, steps) in scenarios() {
         for disk in [Disk::Real, Disk::ForgetUnsynced] {
-            for last in 0..story.len() {
+            for last in 0..steps.len() {
                 for k in 0.. {
-                    let mut alone = Alone::new(peers, disk, &[]);
-                    let (mut process, _) = alone.launch(0);
+                    let mut node = SingleNode::new(peers, disk, &[]);
+                    let (mut process, _) = node.launch(0);
                     let mut effects = Vec::new();
                     let mut messages = Vec::new();
                     let mut halted = None;
-                    for (nth, (now_ns, deliver)) in story[..=last].iter().enumerate() {
+                    for (nth, (now_ns, deliver)) in steps[..=last].iter().enumerate() {
                         let halt_after = (nth == last).then_some(k);
-                        let answered = process.step(*now_ns, deliver, halt_after).unwrap();
-                        halted = answered.wake_ns;
-                        effects.extend(answered.effects);
-                        messages.extend(answered.messages);
+                        let output = process.step(*now_ns, deliver, halt_after).unwrap();
+                        halted = output.wake_ns;
+                        effects.extend(output.effects);
+                        messages.extend(output.messages);
                     }
                     drop(process);
-                    check_restart(&mut alone, disk, &effects, &messages);
+                    check_restart(&mut node, disk, &effects, &messages);
                     halts += 1;
                     if halted.is_some() {
-                        // The step had no more effects, and ended with idle.
+                        // The step ended with `idle` before effect k + 1, so all crash points are
+                        // done.
                         break;
                     }
                 }
@@ -152,9 +153,14 @@ fn a_halt_leaves_behind_what_a_crash_there_would() {
     assert!(halts > 60, "only {halts} points to halt at");
 }
 
-/// A node that did these effects, and no more, is started again: it has what its disk promised,
-/// exactly, and so what its messages promised.
-fn check_restart(alone: &mut Alone, disk: Disk, effects: &[&str], messages: &[(String, String)]) {
+/// Restarts a node that was killed after `effects`. It must recover exactly the surviving writes,
+/// including all that its messages acknowledged.
+fn check_restart(
+    node: &mut SingleNode,
+    disk: Disk,
+    effects: &[&str],
+    messages: &[(String, String)],
+) {
     let survives = match disk {
         Disk::Real => effects,
         Disk::ForgetUnsynced => {
@@ -163,8 +169,8 @@ fn check_restart(alone: &mut Alone, disk: Disk, effects: &[&str], messages: &[(S
         Disk::LateSync => unreachable!("a sync that is never done keeps nothing"),
     };
     let writes = survives.iter().filter(|&&effect| effect == "write").count() as u64;
-    let (_process, answered) = alone.launch(10_000 * MS);
-    let TraceEvent { head, kind } = TraceEvent::parse(answered.trace[0].as_bytes()).unwrap();
+    let (_process, output) = node.launch(10_000 * MS);
+    let TraceEvent { head, kind } = TraceEvent::parse(output.trace[0].as_bytes()).unwrap();
     let TraceKind::Start(start) = kind else { panic!("the first event is start") };
     let context = format!("{disk:?} {effects:?} {messages:?}");
     assert_eq!(start.vote.is_some(), writes > 0, "{context}");
@@ -186,23 +192,23 @@ fn check_restart(alone: &mut Alone, disk: Disk, effects: &[&str], messages: &[(S
 }
 
 #[test]
-fn a_halt_within_init_is_kept_too_and_is_for_good() {
+fn a_halt_during_init_is_permanent() {
     for k in 0..=2 {
-        let mut alone = Alone::new(&["n1", "n3"], Disk::Real, &[]);
-        let (mut process, answered) = alone.launch_at(0, Some(k));
-        assert_eq!(answered.effects, ["trace", "message"][..k as usize]);
-        // It takes no step any more, and says nothing more, until its input ends.
+        let mut node = SingleNode::new(&["n1", "n3"], Disk::Real, &[]);
+        let (mut process, output) = node.launch_at(0, Some(k));
+        assert_eq!(output.effects, ["trace", "message"][..k as usize]);
+        // A halted node ignores further steps and writes nothing until EOF.
         process.send(20 * MS);
         let (status, rest) = process.end_and_read();
         assert_eq!(rest, "");
         assert_eq!(status.code(), Some(0));
-        let (_, answered) = alone.launch(30 * MS);
-        assert_eq!(answered.effects, ["trace", "message"]);
+        let (_, output) = node.launch(30 * MS);
+        assert_eq!(output.effects, ["trace", "message"]);
     }
 }
 
 #[test]
-fn what_was_acknowledged_survives_a_forgetful_disk() {
+fn acknowledged_writes_survive_the_loss_of_unsynced_writes() {
     for (seed, disk) in (1..=6).zip([Disk::ForgetUnsynced, Disk::LateSync].into_iter().cycle()) {
         let plan = Plan { disk, seed, kill_permille: 10, ..Plan::default() };
         let mut cluster = Cluster::start(plan);
@@ -231,14 +237,14 @@ fn a_node_that_acknowledges_too_early_is_caught_by_a_kill_of_all() {
 }
 
 #[test]
-fn a_late_sync_keeps_what_it_covers_and_a_halt_tears_it() {
+fn a_late_sync_persists_its_records_and_a_halt_tears_it() {
     let appended = r#"{"src":"n1","dest":"n2","body":{"type":"append_entries","term":5,"prev_index":0,"prev_term":0,"commit":0,"round":0,"entries":[[5,"noop"],[5,"noop"]]}}"#;
-    // What the second sync still does before the kill, and entries found afterwards.
+    // (Effects of the second sync before the kill, entries recovered.)
     for (effects, entries) in [(None, 0), (Some(0), 0), (Some(1), 1), (Some(9), 2)] {
-        let mut alone = Alone::new(&["n1", "n3"], Disk::LateSync, &[]);
-        let (mut process, _) = alone.launch(0);
-        let (_, story) = &stories()[0];
-        let asked = process.step(story[0].0, &story[0].1, None).unwrap();
+        let mut node = SingleNode::new(&["n1", "n3"], Disk::LateSync, &[]);
+        let (mut process, _) = node.launch(0);
+        let (_, steps) = &scenarios()[0];
+        let asked = process.step(steps[0].0, &steps[0].1, None).unwrap();
         assert_eq!(asked.effects, ["fsync"], "the vote waits for the disk");
         process.synced = Some(1);
         let voted = process.step(11 * MS, &[], None).unwrap();
@@ -250,8 +256,8 @@ fn a_late_sync_keeps_what_it_covers_and_a_halt_tears_it() {
             process.step(13 * MS, &[], Some(effects)).unwrap();
         }
         drop(process);
-        let (_process, answered) = alone.launch(20 * MS);
-        let TraceEvent { head, kind } = TraceEvent::parse(answered.trace[0].as_bytes()).unwrap();
+        let (_process, output) = node.launch(20 * MS);
+        let TraceEvent { head, kind } = TraceEvent::parse(output.trace[0].as_bytes()).unwrap();
         let TraceKind::Start(start) = kind else { panic!("the first event is start") };
         assert_eq!((head.term, start.vote, start.last), (5, Some("n1".into()), entries));
     }
@@ -260,36 +266,36 @@ fn a_late_sync_keeps_what_it_covers_and_a_halt_tears_it() {
 #[test]
 fn an_unsynced_write_is_in_the_file_only_on_a_real_disk() {
     let written = [Disk::Real, Disk::ForgetUnsynced].map(|disk| {
-        let mut alone = Alone::new(&["n1", "n3"], disk, &[]);
-        let (mut process, _) = alone.launch(0);
-        let before = alone.wal_bytes().len();
-        let (_, story) = &stories()[0];
-        let answered = process.step(story[0].0, &story[0].1, Some(1)).unwrap();
-        // What happens first to a vote is that it is written.
-        let write = answered.effects.iter().position(|&effect| effect == "write").unwrap();
-        assert_eq!(answered.effects.len(), 1);
-        (write, alone.wal_bytes().len() > before)
+        let mut node = SingleNode::new(&["n1", "n3"], disk, &[]);
+        let (mut process, _) = node.launch(0);
+        let before = node.wal_bytes().len();
+        let (_, steps) = &scenarios()[0];
+        let output = process.step(steps[0].0, &steps[0].1, Some(1)).unwrap();
+        // A vote's first effect is its write.
+        let write = output.effects.iter().position(|&effect| effect == "write").unwrap();
+        assert_eq!(output.effects.len(), 1);
+        (write, node.wal_bytes().len() > before)
     });
     assert_eq!(written, [(0, true), (0, false)]);
 }
 
 #[test]
-fn the_end_of_input_and_sigterm_end_a_node_with_0() {
-    let mut alone = Alone::new(&["n1", "n3"], Disk::Real, &[]);
-    let (process, _) = alone.launch(0);
+fn a_node_exits_0_on_eof_and_sigterm() {
+    let mut node = SingleNode::new(&["n1", "n3"], Disk::Real, &[]);
+    let (process, _) = node.launch(0);
     assert_eq!(process.end().code(), Some(0));
-    let (process, _) = alone.launch(0);
+    let (process, _) = node.launch(0);
     assert_eq!(process.terminate().code(), Some(0));
 }
 
 #[test]
-fn a_broken_conversation_is_refused_in_one_sentence() {
+fn a_protocol_violation_gives_a_one_line_error() {
     let refused = |input: &str| {
         let output = process::run_to_end(Command::new(BINARY).args(["--mode", "lockstep"]), input);
         let error = String::from_utf8(output.stderr).unwrap();
         (output.status.code(), error.lines().last().unwrap_or_default().to_owned())
     };
-    let mut alone = Alone::new(&["n1", "n3"], Disk::Real, &[]);
+    let mut node = SingleNode::new(&["n1", "n3"], Disk::Real, &[]);
     let step = |number: u64, deliver: &str| {
         format!("{{\"step\":{number},\"now_ns\":5,\"deliver\":[{deliver}]}}\n")
     };
@@ -297,22 +303,22 @@ fn a_broken_conversation_is_refused_in_one_sentence() {
     assert!(code == Some(1) && error.starts_with("error: not a step:"), "{error}");
     let (code, error) = refused(&step(0, ""));
     assert!(code == Some(1) && error.contains("step 0 delivers init"), "{error}");
-    let (code, error) = refused(&(step(0, &init(&alone.config)) + &step(2, "")));
+    let (code, error) = refused(&(step(0, &init(&node.config)) + &step(2, "")));
     assert!(code == Some(1) && error.contains("step 2 came where 1 was due"), "{error}");
-    alone.config.bugs.push("vote-thrice".to_owned());
-    let (code, error) = refused(&step(0, &init(&alone.config)));
+    node.config.bugs.push("vote-thrice".to_owned());
+    let (code, error) = refused(&step(0, &init(&node.config)));
     assert!(code == Some(2) && error.contains("unknown bug \"vote-thrice\""), "{error}");
-    alone.config.lockstep = None;
-    alone.config.bugs.clear();
-    let (code, error) = refused(&step(0, &init(&alone.config)));
+    node.config.lockstep = None;
+    node.config.bugs.clear();
+    let (code, error) = refused(&step(0, &init(&node.config)));
     assert!(code == Some(2) && error.contains("launch has no lockstep"), "{error}");
 }
 
-/// What a step costs; a measurement, not a test of speed.
+/// A benchmark of the cost of a step. It asserts nothing.
 ///
-/// `STEP_COST=1 cargo test --release -p whitewater-raft --test lockstep -- --nocapture step_costs`
+/// `STEP_COST=1 cargo test --release -p whitewater-raft --test lockstep -- --nocapture step_cost`
 #[test]
-fn what_steps_cost() {
+fn measure_step_cost() {
     if std::env::var_os("STEP_COST").is_none() {
         return;
     }

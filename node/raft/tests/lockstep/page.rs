@@ -1,4 +1,4 @@
-//! The conversations that PROTOCOL.md shows are what the nodes say, byte for byte.
+//! The example conversations in PROTOCOL.md match the nodes' output byte for byte.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -7,10 +7,10 @@ use std::process::{Command, Stdio};
 use crate::cluster::BINARY;
 
 const PAGE: &str = include_str!("../../../protocol/PROTOCOL.md");
-/// Where the page says that the data lies.
+/// The data directory in the examples.
 const DATA_DIR: &str = "/runs/a/nodes/n2/data";
 
-/// The page's conversation in which this stands, by incarnation.
+/// The example that contains `mark`, split by incarnation.
 fn conversation(mark: &str) -> Vec<&'static str> {
     let block = PAGE
         .split("```")
@@ -21,47 +21,50 @@ fn conversation(mark: &str) -> Vec<&'static str> {
     block.expect("the page shows it").split("\n\n").collect()
 }
 
-/// Sends the page's steps to a node, and reads as many lines as the page has after each.
+/// Sends an example's steps to a node, and returns the actual transcript.
 fn replay(mut command: Command, incarnation: &str, data_dir: &str) -> String {
     let mut node =
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
     let mut input = node.stdin.take().unwrap();
     let mut output = BufReader::new(node.stdout.take().unwrap());
-    let mut said = String::new();
+    let mut transcript = String::new();
     for line in incarnation.lines() {
         match line.strip_prefix("-> ") {
             Some(step) => {
                 let step = step.replace(DATA_DIR, data_dir);
                 input.write_all(format!("{step}\n").as_bytes()).unwrap();
-                said.push_str(line);
-                said.push('\n');
+                transcript.push_str(line);
+                transcript.push('\n');
             }
             None => {
-                said.push_str("<- ");
-                output.read_line(&mut said).unwrap();
+                transcript.push_str("<- ");
+                output.read_line(&mut transcript).unwrap();
             }
         }
     }
     node.kill().unwrap();
     node.wait().unwrap();
-    said
+    transcript
 }
 
 #[test]
-fn the_reference_node_says_what_the_page_shows() {
+fn the_reference_node_matches_protocol_md() {
     for disk in ["forget-unsynced", "late-sync"] {
         let dir = tempfile::tempdir().unwrap();
         for incarnation in conversation(&format!("\"disk\":\"{disk}\"")) {
             let mut command = Command::new(BINARY);
             command.args(["--mode", "lockstep"]);
-            let said = replay(command, incarnation, dir.path().to_str().unwrap());
-            assert!(said.trim_end() == incarnation.trim_end(), "PROTOCOL.md should show:\n{said}");
+            let transcript = replay(command, incarnation, dir.path().to_str().unwrap());
+            assert!(
+                transcript.trim_end() == incarnation.trim_end(),
+                "PROTOCOL.md should show:\n{transcript}"
+            );
         }
     }
 }
 
 #[test]
-fn the_example_in_python_says_what_the_page_shows() {
+fn the_python_example_matches_protocol_md() {
     if Command::new("python3").arg("--version").output().is_err() {
         eprintln!("SKIPPED the example node in Python: python3 is not installed");
         return;
@@ -70,7 +73,10 @@ fn the_example_in_python_says_what_the_page_shows() {
     for incarnation in conversation("\"type\": \"copy\"") {
         let mut command = Command::new("python3");
         command.arg(&path);
-        let said = replay(command, incarnation, DATA_DIR);
-        assert!(said.trim_end() == incarnation.trim_end(), "PROTOCOL.md should show:\n{said}");
+        let transcript = replay(command, incarnation, DATA_DIR);
+        assert!(
+            transcript.trim_end() == incarnation.trim_end(),
+            "PROTOCOL.md should show:\n{transcript}"
+        );
     }
 }

@@ -20,22 +20,21 @@ pub struct Process {
     output: BufReader<ChildStdout>,
     step: u64,
     line: Vec<u8>,
-    /// Syncs that the next step says are done.
+    /// The `synced` field of the next step.
     pub synced: Option<u64>,
 }
 
-/// What a node answered to a step.
+/// A node's output for one step.
 #[derive(Debug)]
-pub struct Answered {
+pub struct StepOutput {
     /// All lines, byte for byte.
     pub bytes: Vec<u8>,
-    /// The envelopes among them: addressee and text.
+    /// The destination and text of each message.
     pub messages: Vec<(String, String)>,
-    /// `write`, `fsync`, `trace` or `message`, an effect each.
+    /// The kind of each effect, such as `write`, `fsync`, `trace` or `message`.
     pub effects: Vec<&'static str>,
-    /// The trace events among them.
     pub trace: Vec<String>,
-    /// When the node wants to be woken, `None` if it halted or wants nothing.
+    /// The requested wake-up, or `None` if the node halted or requested none.
     pub wake_ns: Option<u64>,
 }
 
@@ -52,13 +51,13 @@ impl Process {
         Process { child, input, output, step: 0, line: Vec::new(), synced: None }
     }
 
-    /// Gives a step and reads its answer to the end, or to effect `halt_after`.
+    /// Sends a step, and reads its output up to `idle` or effect `halt_after`.
     pub fn step(
         &mut self,
         now_ns: u64,
         deliver: &[&str],
         halt_after: Option<u64>,
-    ) -> Result<Answered, Breach> {
+    ) -> Result<StepOutput, Breach> {
         self.line.clear();
         let envelopes = deliver.iter().map(|text| text.as_bytes());
         let synced = self.synced.take();
@@ -66,7 +65,7 @@ impl Process {
         let mut answer = Answer::to(self.step, now_ns, halt_after);
         self.step += 1;
         self.input.as_mut().unwrap().write_all(&self.line).expect("the node reads");
-        let mut answered = Answered {
+        let mut output = StepOutput {
             bytes: Vec::new(),
             messages: Vec::new(),
             effects: Vec::new(),
@@ -74,26 +73,26 @@ impl Process {
             wake_ns: None,
         };
         while !answer.is_over() {
-            let from = answered.bytes.len();
-            let count = self.output.read_until(b'\n', &mut answered.bytes).unwrap();
+            let from = output.bytes.len();
+            let count = self.output.read_until(b'\n', &mut output.bytes).unwrap();
             if count == 0 {
                 let node = NodeId::new("the node");
                 return Err(Breach::EndOfOutput { node, step: self.step - 1 });
             }
-            let effect = match answer.line(&answered.bytes[from..])? {
+            let effect = match answer.line(&output.bytes[from..])? {
                 AnswerLine::Idle(idle) => {
-                    answered.wake_ns = idle.wake_ns;
+                    output.wake_ns = idle.wake_ns;
                     continue;
                 }
                 AnswerLine::Effect(effect) => effect,
             };
-            answered.effects.push(match effect {
+            output.effects.push(match effect {
                 Effect::Message(message) => {
-                    answered.messages.push((message.dest.into_owned(), message.text.to_owned()));
+                    output.messages.push((message.dest.into_owned(), message.text.to_owned()));
                     "message"
                 }
                 Effect::Trace(event) => {
-                    answered.trace.push(event.to_owned());
+                    output.trace.push(event.to_owned());
                     "trace"
                 }
                 Effect::Write { .. } => "write",
@@ -101,22 +100,22 @@ impl Process {
                 Effect::Apply { .. } | Effect::Other => "other",
             });
         }
-        Ok(answered)
+        Ok(output)
     }
 
-    /// Gives a wake-up and waits for nothing.
+    /// Sends an empty step without reading its output.
     pub fn send(&mut self, now_ns: u64) {
         self.line.clear();
         push_step(&mut self.line, self.step, now_ns, [], None, None);
         self.input.as_mut().unwrap().write_all(&self.line).expect("the node reads");
     }
 
-    /// Ends the node's input; it must end by itself.
+    /// Closes stdin and waits for the node to exit.
     pub fn end(self) -> ExitStatus {
         self.end_and_read().0
     }
 
-    /// Ends the node's input; returns what it still said.
+    /// Closes stdin, and returns the exit status and the remaining output.
     pub fn end_and_read(mut self) -> (ExitStatus, String) {
         drop(self.input.take());
         let mut rest = String::new();
@@ -124,7 +123,7 @@ impl Process {
         (self.child.wait().unwrap(), rest)
     }
 
-    /// Asks the node to stop; it must end by itself.
+    /// Sends SIGTERM and waits for the node to exit.
     pub fn terminate(mut self) -> ExitStatus {
         kill(Pid::from_raw(self.child.id().cast_signed()), Signal::SIGTERM).unwrap();
         self.child.wait().unwrap()
@@ -148,14 +147,14 @@ pub fn init(config: &NodeConfig) -> String {
     .to_string()
 }
 
-/// CPU time of all children that have ended and were waited for.
+/// The CPU time of all reaped children.
 pub fn cpu_of_children() -> Duration {
     let usage = getrusage(UsageWho::RUSAGE_CHILDREN).unwrap();
     let time = usage.user_time() + usage.system_time();
     Duration::from_micros(time.num_microseconds().cast_unsigned())
 }
 
-/// Runs a node on this input until it ends.
+/// Runs a node on this input until it exits.
 pub fn run_to_end(command: &mut Command, input: &str) -> Output {
     let mut child = command
         .stdin(Stdio::piped())
@@ -163,7 +162,7 @@ pub fn run_to_end(command: &mut Command, input: &str) -> Output {
         .stderr(Stdio::piped())
         .spawn()
         .expect("the node can be started");
-    // A node that has ended before it read all is what some tests are about.
+    // Ignore EPIPE: some tests expect the node to exit before it has read everything.
     let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
     child.wait_with_output().unwrap()
 }

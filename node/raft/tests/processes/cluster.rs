@@ -1,4 +1,4 @@
-//! Real nodes on loopback, started and killed by a test, and a client that speaks to them.
+//! A cluster of node processes on loopback, and a client for it.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -14,15 +14,15 @@ use protocol::NodeId;
 use protocol::launch::{LAUNCH_FORMAT, NodeConfig, Timing};
 use serde_json::{Value as Json, json};
 
-/// How long a condition may take before the test fails: far longer than on the slowest machine.
-pub const PATIENCE: Duration = Duration::from_secs(120);
+/// The limit on every wait, generous enough for the slowest machine.
+pub const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(10);
 
 pub const BINARY: &str = env!("CARGO_BIN_EXE_whitewater-raft");
 
-/// Asks again until there is an answer.
+/// Polls until `ask` returns a value.
 pub fn wait_for<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(answer) = ask() {
             return answer;
@@ -32,7 +32,7 @@ pub fn wait_for<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-/// A cluster in a temporary directory; its processes end with it.
+/// A cluster in a temporary directory. Dropping it kills its processes.
 pub struct Cluster {
     pub dir: tempfile::TempDir,
     configs: BTreeMap<NodeId, NodeConfig>,
@@ -40,12 +40,11 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts this many nodes.
     pub fn start(nodes: usize) -> Cluster {
         let dir = tempfile::tempdir().unwrap();
         let pid = std::process::id();
-        // A network of its own on loopback, so that tests of other processes do not meet it; the
-        // listeners are held until all addresses are drawn, so that they differ.
+        // A loopback subnet derived from the pid avoids collisions with other test processes. The
+        // listeners stay open until all ports are chosen, so the ports are distinct.
         let network = format!("127.{}.{}", 16 + pid % 200, pid / 200 % 250);
         let mut held = Vec::new();
         let mut address = |nth: usize| {
@@ -105,7 +104,7 @@ impl Cluster {
         self.configs[node].incarnation
     }
 
-    /// Starts a node that does not run.
+    /// Starts a node's next incarnation.
     pub fn launch(&mut self, node: &NodeId) {
         let trace = self.trace_path(node, self.configs[node].incarnation);
         let config = self.configs.get_mut(node).unwrap();
@@ -135,7 +134,7 @@ impl Cluster {
         child.wait().unwrap();
     }
 
-    /// Asks a node to stop, and waits for its end.
+    /// Sends SIGTERM and waits for the node to exit.
     pub fn terminate(&mut self, node: &NodeId) -> ExitStatus {
         let mut child = self.running.remove(node).expect("it runs");
         let pid = nix::unistd::Pid::from_raw(child.id().cast_signed());
@@ -143,7 +142,7 @@ impl Cluster {
         wait_for("the node to stop", || child.try_wait().unwrap())
     }
 
-    /// Waits for the end of a node that cannot start; returns its status and its log.
+    /// Waits for a node to exit by itself, and returns its status and stderr.
     pub fn wait_for_exit(&mut self, node: &NodeId) -> (ExitStatus, String) {
         let mut child = self.running.remove(node).expect("it runs");
         let status = wait_for("the node to exit", || child.try_wait().unwrap());
@@ -154,10 +153,10 @@ impl Cluster {
     /// A connection to a node, if it listens.
     pub fn client(&self, node: &NodeId) -> Option<Client> {
         let stream = TcpStream::connect(&self.configs[node].client_addr).ok()?;
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         let reader = BufReader::new(stream.try_clone().unwrap());
-        // Message ids begin anew with each connection, so its name must be new, too: a command with
-        // a name and id that were used before is a retry.
+        // Message ids restart with each connection, so the client name must be new. Otherwise the
+        // node would deduplicate its commands as retries.
         static CLIENTS: AtomicU64 = AtomicU64::new(1);
         let name = format!("c{}", CLIENTS.fetch_add(1, Ordering::Relaxed));
         Some(Client { name, node: node.clone(), stream, reader, msg_id: 0 })
@@ -174,8 +173,8 @@ impl Cluster {
         })
     }
 
-    /// Asks the current leader until the answer is no error 11. Only for requests that
-    /// may be carried out twice.
+    /// Sends a request to the current leader, retrying on error 11 or a broken connection. The
+    /// request must be idempotent.
     pub fn ask(&self, body: &Json) -> Json {
         wait_for("an answer", || {
             let answer = self.leader().ask(body.clone())?;
@@ -209,7 +208,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// Asks and waits for the answer's body; `None` if the connection breaks.
+    /// Sends a request and returns the reply's body, or `None` if the connection breaks.
     pub fn ask(&mut self, mut body: Json) -> Option<Json> {
         self.msg_id += 1;
         body["msg_id"] = self.msg_id.into();
@@ -219,7 +218,7 @@ impl Client {
         Some(answer)
     }
 
-    /// Sends a line as it is and waits for the next answer's body.
+    /// Sends a raw line and returns the next reply's body.
     pub fn ask_line(&mut self, line: &str) -> Option<Json> {
         self.stream.write_all(format!("{line}\n").as_bytes()).ok()?;
         let mut answer = String::new();

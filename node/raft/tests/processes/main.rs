@@ -1,4 +1,4 @@
-//! Real nodes: the protocol, kill -9, restarts, traces, refusals.
+//! Tests of node processes in real time: the client protocol, SIGKILL, restarts, traces and errors.
 
 mod cluster;
 mod stdio;
@@ -53,7 +53,7 @@ fn clients_are_served_as_the_protocol_says() {
 }
 
 #[test]
-fn what_was_acknowledged_survives_kills_of_the_leader_and_of_all() {
+fn acknowledged_writes_survive_killing_the_leader_and_all_nodes() {
     let mut cluster = Cluster::start(3);
     let mut value = 0;
     for _ in 0..3 {
@@ -80,19 +80,20 @@ fn what_was_acknowledged_survives_kills_of_the_leader_and_of_all() {
             (status["applied"].as_u64() >= commit).then_some(())
         });
     }
-    // Only now: the last ones could not catch up alone.
+    // Stop nodes only after all have caught up, which requires a quorum.
     for id in cluster.ids() {
         assert_eq!(cluster.terminate(&id).code(), Some(0), "{id} after SIGTERM");
     }
     check_traces(&cluster);
 }
 
-/// Every line is an event, numbered without gaps, and equal entries have equal hashes everywhere.
+/// Every line parses, sequence numbers have no gaps, and entries with the same index and term have
+/// the same hash.
 fn check_traces(cluster: &Cluster) {
     let mut hashes = BTreeMap::new();
     for id in cluster.ids() {
         for incarnation in 0..cluster.incarnations(&id) {
-            // One that was killed before it could write anything has no trace.
+            // An incarnation killed during startup may have no trace.
             let text = std::fs::read(cluster.trace_path(&id, incarnation)).unwrap_or_default();
             let lines: Vec<&[u8]> = text.split_inclusive(|&byte| byte == b'\n').collect();
             for (nth, line) in lines.iter().enumerate() {
@@ -118,11 +119,11 @@ fn check_traces(cluster: &Cluster) {
     assert!(hashes.len() > 60, "every write is an entry");
 }
 
-/// SIGTERM: no client has to wait for an election timeout.
+/// A transfer on SIGTERM saves clients an election timeout.
 #[test]
-fn a_leader_that_is_told_to_stop_hands_over() {
+fn a_leader_transfers_on_sigterm() {
     let mut cluster = Cluster::start(3);
-    // It does not wait for ever: on a busy machine it may have to stop before that is done.
+    // Retry, because on a busy machine the shutdown deadline can precede the transfer.
     wait_for("a leader to hand over", || {
         cluster.ask(&write("k", 1));
         let leader = cluster.leader().node;
@@ -147,7 +148,7 @@ fn a_cluster_of_one_serves() {
 }
 
 #[test]
-fn a_damaged_log_is_refused_in_one_sentence() {
+fn a_corrupt_log_gives_a_one_line_error() {
     let mut cluster = Cluster::start(1);
     let id = cluster.ids().remove(0);
     for value in 0..5 {
@@ -156,7 +157,7 @@ fn a_damaged_log_is_refused_in_one_sentence() {
     cluster.kill(&id);
     let path = cluster.data_dir(&id).join("raft-1.wal");
     let mut bytes = std::fs::read(&path).unwrap();
-    // Behind what was written there are zeros.
+    // Skip the preallocated zeros.
     let middle = bytes.iter().rposition(|&byte| byte != 0).unwrap() / 2;
     bytes[middle] ^= 1;
     std::fs::write(&path, bytes).unwrap();

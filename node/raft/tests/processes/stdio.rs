@@ -1,4 +1,4 @@
-//! Nodes on stdio: each speaks over two pipes, and the test carries what they say.
+//! Nodes on stdio, with the test as their router.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
@@ -9,11 +9,11 @@ use std::thread;
 
 use serde_json::{Value as Json, json};
 
-use crate::cluster::{BINARY, PATIENCE};
+use crate::cluster::{BINARY, TIMEOUT};
 
 type Inputs = Arc<Mutex<BTreeMap<String, ChildStdin>>>;
 
-/// Three nodes; what they say to peers is carried at once, what they say to clients is kept.
+/// Three nodes. Peer messages are forwarded immediately, and client replies are queued.
 struct Pipes {
     dir: tempfile::TempDir,
     children: BTreeMap<String, Child>,
@@ -60,7 +60,7 @@ impl Pipes {
                 let message: Json = serde_json::from_str(&line).unwrap();
                 let dest = message["dest"].as_str().unwrap();
                 match inputs.lock().unwrap().get_mut(dest) {
-                    // A node that is not there any more misses it.
+                    // A message to a dead node is lost.
                     Some(input) => drop(writeln!(input, "{line}")),
                     None => drop(answers.send(message)),
                 }
@@ -77,14 +77,14 @@ impl Pipes {
         let line = json!({"src": "c1", "dest": name, "body": body}).to_string();
         writeln!(self.inputs.lock().unwrap().get_mut(name).unwrap(), "{line}").unwrap();
         loop {
-            let answer = self.answers.recv_timeout(PATIENCE).expect("an answer");
+            let answer = self.answers.recv_timeout(TIMEOUT).expect("an answer");
             if answer["body"]["in_reply_to"] == self.msg_id {
                 return answer["body"].clone();
             }
         }
     }
 
-    /// Asks one after the other until one leads.
+    /// Tries the nodes in turn until one does not reply with error 11.
     fn ask_the_leader(&mut self, body: &Json) -> Json {
         loop {
             for name in NAMES {

@@ -1,10 +1,10 @@
-//! Trace events in a few words.
+//! One-line summaries of trace events, for the scripts' expected output.
 
 use protocol::NodeId;
 use protocol::trace::{Entry, TraceKind};
 
-/// What of an event is worth a line.
-pub fn tell(id: &NodeId, term: u64, kind: &TraceKind) -> Option<String> {
+/// Returns `None` for events that scripts omit.
+pub fn summarize(id: &NodeId, term: u64, kind: &TraceKind) -> Option<String> {
     let list = |ids: &[NodeId]| ids.iter().map(NodeId::as_str).collect::<Vec<_>>().join(" ");
     Some(match kind {
         TraceKind::Start(start) if start.last > 0 => {
