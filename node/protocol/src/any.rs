@@ -1,40 +1,40 @@
 //! Requests and replies of any type.
 //!
-//! [`Request`] and [`Reply`] name what every node of the contract knows. Workloads ask for more: a
-//! transaction, an element of a queue. Such a body is an object of its own with a `type`.
+//! [`Request`] and [`Reply`] are the types that the protocol defines. Workloads add others, such as
+//! transactions and queue operations, as plain JSON objects with a `type`.
 
 use serde::Serialize;
 use serde_json::{Map, Value as Json};
 
 use crate::message::{Reply, Request};
 
-/// What is asked of a node.
+/// A request body of any type.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(untagged)]
 pub enum AnyRequest {
-    /// A request that has a type here.
+    /// A request that the protocol defines.
     Known(Request),
-    /// Any other: an object with `type`.
+    /// Any other object with a `type`.
     Other(Map<String, Json>),
 }
 
-/// What a node answers.
+/// A reply body of any type.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(untagged)]
 pub enum AnyReply {
-    /// The answer to a request that has a type here, or an error.
+    /// A reply that the protocol defines, including errors.
     Known(Reply),
-    /// Any other: an object with `type`.
+    /// Any other object with a `type`.
     Other(Map<String, Json>),
 }
 
 impl AnyRequest {
-    /// A request of any type with these fields; whatever is no object counts as none.
+    /// A request of type `kind`. `fields` is ignored unless it is an object.
     pub fn new(kind: &str, fields: Json) -> AnyRequest {
         AnyRequest::Other(body(kind, fields))
     }
 
-    /// Its `type`.
+    /// The request's `type`.
     pub fn kind(&self) -> &str {
         match self {
             AnyRequest::Known(request) => request.kind(),
@@ -44,7 +44,7 @@ impl AnyRequest {
 }
 
 impl AnyReply {
-    /// A reply of any type with these fields; whatever is no object counts as none.
+    /// A reply of type `kind`. `fields` is ignored unless it is an object.
     pub fn new(kind: &str, fields: Json) -> AnyReply {
         AnyReply::Other(body(kind, fields))
     }
@@ -83,7 +83,7 @@ mod tests {
     use crate::message::{Body, Envelope};
 
     #[test]
-    fn bodies_lie_in_envelopes_like_those_that_have_a_type() {
+    fn custom_and_known_bodies_share_the_envelope_format() {
         let line = |payload: AnyRequest| {
             let body = Body { msg_id: Some(3), in_reply_to: None, payload };
             serde_json::to_value(Envelope { src: "c1".into(), dest: "n1".into(), body }).unwrap()

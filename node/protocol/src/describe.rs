@@ -1,4 +1,4 @@
-//! What a node's `describe` command prints: one JSON object about the system.
+//! The output of a node's `describe` command: one JSON object.
 
 use std::collections::BTreeMap;
 
@@ -22,25 +22,25 @@ pub struct Describe {
     /// Seeded bugs that can be switched on.
     #[serde(default)]
     pub bugs: Vec<Bug>,
-    /// What can be set of a node, by name; `node.json` has the values.
+    /// The configurable options, by name. `node.json` carries their values.
     #[serde(default)]
     pub options: BTreeMap<String, NodeOption>,
 }
 
-/// Something that can be set of a node, the same on all nodes of a run.
+/// A node option. All nodes of a run get the same value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NodeOption {
-    /// What it does, in a sentence, with its unit.
+    /// A one-sentence description, with the unit.
     #[serde(default)]
     pub summary: String,
-    /// What holds where `node.json` does not name it: a number, a text, true or false.
+    /// The value if `node.json` omits the option: a number, string or boolean.
     pub default: Json,
-    /// Values of which a run's seed draws one, each as likely as it stands here; empty: the
-    /// default holds unless somebody asks for another.
+    /// Each run's seed picks uniformly from this list; repeat a value to weight it. If it is empty,
+    /// the default applies unless the user overrides it.
     #[serde(default)]
     pub draw: Vec<Json>,
-    /// Whether nodes trust each other's clocks with any value but the default.
+    /// Whether a non-default value makes the nodes rely on bounded clock drift.
     #[serde(default)]
     pub trusts_clocks: bool,
 }
@@ -50,7 +50,7 @@ pub struct NodeOption {
 pub struct Bug {
     /// Kebab-case name, as `--bug` takes it.
     pub name: String,
-    /// What is wrong, in a sentence.
+    /// A one-sentence description of the defect.
     pub summary: String,
     /// The check that it breaks, such as `election-safety`.
     pub property: String,

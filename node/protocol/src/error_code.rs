@@ -1,8 +1,8 @@
-//! Error codes of `error` replies, and which of them prove that nothing happened.
+//! The codes of `error` replies, and which of them are definite.
 //!
-//! The codes and their definiteness are Maelstrom's (its `doc/protocol.md`, "Errors"). A *definite*
-//! error proves that the request took no effect and never will; everything else leaves the outcome
-//! unknown. Codes that this table does not name are indefinite: no proof, no `fail`.
+//! Both follow Maelstrom's `doc/protocol.md`, "Errors". A *definite* error proves that the request
+//! took no effect and never will. Any other error, including an unlisted code, leaves the outcome
+//! unknown, so the operation is not recorded as `fail`.
 
 /// Code 0: the request timed out inside the system. Indefinite.
 pub const TIMEOUT: u32 = 0;
@@ -13,7 +13,7 @@ pub const NOT_SUPPORTED: u32 = 10;
 /// Code 11: the node cannot serve now (not the leader, shutting down); it has not proposed the
 /// request. Definite. May carry a `leader` hint.
 pub const TEMPORARILY_UNAVAILABLE: u32 = 11;
-/// Code 12: the request makes no sense to the node. Definite.
+/// Code 12: the request is malformed. Definite.
 pub const MALFORMED_REQUEST: u32 = 12;
 /// Code 13: the server crashed or lost track of the request. Indefinite.
 pub const CRASH: u32 = 13;
@@ -25,7 +25,7 @@ pub const KEY_DOES_NOT_EXIST: u32 = 20;
 pub const KEY_ALREADY_EXISTS: u32 = 21;
 /// Code 22: a compare-and-set found another value. Definite, and an observation of the state.
 pub const PRECONDITION_FAILED: u32 = 22;
-/// Code 30: a transaction met a conflict and was rolled back. Definite.
+/// Code 30: a transaction was aborted by a conflict. Definite.
 pub const TXN_CONFLICT: u32 = 30;
 
 /// Every code that the contract names: code, kebab-case name, definite.
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unnamed_codes_prove_nothing() {
+    fn unlisted_codes_are_indefinite() {
         assert!(!is_definite(2));
         assert!(!is_definite(1000));
         assert!(!is_definite(TIMEOUT));

@@ -1,25 +1,23 @@
-//! Cuts whole messages out of a byte stream, without I/O.
+//! Splits a byte stream into messages, without I/O.
 //!
-//! Client and admin messages are one JSON object a line. Peer streams are the system's own; a
-//! system file may declare how they are framed, so that proxies can drop whole messages.
+//! Client and admin messages are one JSON object per line. Peer streams are system-specific, but a
+//! system file may declare their framing so that proxies can drop whole messages.
 
 use serde::{Deserialize, Serialize};
 
-/// Longest frame accepted, in bytes. A longer one is an error of the sender, not a reason to
-/// allocate without bound.
+/// The frame size limit, which bounds allocation for a faulty sender.
 pub const FRAME_BYTES_MAX: usize = 64 << 20;
 
-/// How messages lie in a peer byte stream.
+/// The framing of a peer byte stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Framing {
-    /// Unknown: only whole flows can be delayed, stalled or cut.
+    /// Unknown framing: faults can only delay, block or reset whole connections.
     #[default]
     Opaque,
     /// Each message ends with a newline.
     Lines,
-    /// Each message is preceded by its length in bytes, a big-endian `u32` that does not count
-    /// itself.
+    /// Each message has a big-endian `u32` length prefix, which excludes itself.
     LengthPrefix,
 }
 
@@ -28,7 +26,7 @@ pub enum Framing {
 #[error("a frame of more than {FRAME_BYTES_MAX} bytes")]
 pub struct FrameTooLong;
 
-/// Collects bytes and gives back whole frames, delimiter or prefix included, in order.
+/// Buffers a stream and yields whole frames, including their delimiter or prefix.
 #[derive(Debug)]
 pub struct FrameDecoder {
     framing: Framing,
@@ -45,7 +43,7 @@ impl FrameDecoder {
         FrameDecoder { framing, buffer: Vec::new(), start: 0, scanned: 0 }
     }
 
-    /// Adds bytes as they came from the stream.
+    /// Appends received bytes.
     pub fn push(&mut self, bytes: &[u8]) {
         if self.start > 0 {
             self.buffer.drain(..self.start);
@@ -54,11 +52,11 @@ impl FrameDecoder {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// The next whole frame, `None` if more bytes are needed. With [`Framing::Opaque`] whatever
-    /// is there is a frame.
+    /// The next whole frame, or `None` if more bytes are needed. With [`Framing::Opaque`], all
+    /// buffered bytes form one frame.
     ///
     /// # Errors
-    /// [`FrameTooLong`]; the stream cannot be cut any further.
+    /// [`FrameTooLong`], after which the stream cannot be decoded.
     pub fn next_frame(&mut self) -> Result<Option<&[u8]>, FrameTooLong> {
         let pending = &self.buffer[self.start..];
         let len = match self.framing {
@@ -95,12 +93,12 @@ impl FrameDecoder {
         Ok(Some(&self.buffer[from..from + len]))
     }
 
-    /// Bytes that belong to a frame not yet whole.
+    /// The number of buffered bytes not yet returned in a frame.
     pub fn pending_bytes(&self) -> usize {
         self.buffer.len() - self.start
     }
 
-    /// The bytes of a frame not yet whole: at the end of a stream, what its sender left torn.
+    /// The buffered bytes not yet returned in a frame. At EOF, this is a truncated frame.
     pub fn rest(&self) -> &[u8] {
         &self.buffer[self.start..]
     }
@@ -133,7 +131,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn cuts_do_not_depend_on_how_the_bytes_arrive(
+        fn frames_do_not_depend_on_chunk_boundaries(
             bodies in prop::collection::vec(prop::collection::vec(0u8..=9, 0..20), 0..8),
             cuts in prop::collection::vec(0usize..200, 0..10),
         ) {

@@ -1,11 +1,9 @@
-//! The contract that a node under test meets.
+//! The protocol between the harness and a node under test.
 //!
-//! Types and codecs only: messages between clients and nodes ([`message`], [`any`]), the file a node is
-//! launched with ([`launch`]), the lockstep conversation ([`lockstep`]), what `describe` prints
-//! ([`describe`]), the events a node may trace ([`trace`]) and how lines are cut out of a byte
-//! stream ([`framing`]). Nothing here does I/O,
-//! reads a clock or draws a random number. The prose, with a worked conversation, is
-//! `PROTOCOL.md` beside this crate; where the two differ, that page is right and this is a bug.
+//! This crate has only types and codecs: client messages ([`message`], [`any`]), the launch
+//! configuration ([`launch`]), the lockstep protocol ([`lockstep`]), the output of `describe`
+//! ([`describe`]), trace events ([`trace`]) and stream framing ([`framing`]). It uses no I/O, clock
+//! or randomness. `PROTOCOL.md` is the specification, and takes precedence over this crate.
 
 #![forbid(unsafe_code)]
 

@@ -1,10 +1,10 @@
-//! The lockstep conversation: a step in, its effects and `idle` out, one JSON object a line.
+//! The lockstep protocol. The harness sends a step, and the node answers with its effects and
+//! `idle`, one JSON object per line.
 //!
-//! A node reads a [`Step`] and writes its answer with the `push_…` functions. The harness writes
-//! steps with [`push_step`] and gives every line of an answer to [`Answer::line`], which says
-//! what it is and holds it against the contract; whatever breaks it is a [`Breach`]. Envelopes
-//! and trace events are handed on as the text they came in: a router needs to read neither.
-//! `PROTOCOL.md` tells the same with a worked conversation.
+//! A node parses a [`Step`] and writes its answer with the `push_…` functions. The harness writes
+//! steps with [`push_step`] and passes each line of the answer to [`Answer::line`], which
+//! classifies it or reports a [`Breach`]. Envelopes and trace events are passed on as raw text,
+//! because routing needs little of their content. `PROTOCOL.md` has a worked example.
 
 mod breach;
 mod line;
@@ -18,51 +18,51 @@ use serde_json::value::RawValue;
 pub use breach::{Breach, quoted};
 pub use line::{AnswerLine, Effect, Idle, Routed};
 
-/// Version of the conversation; `launch.lockstep.version` in `init`.
+/// The protocol version, sent as `launch.lockstep.version` in `init`.
 pub const LOCKSTEP_VERSION: u32 = 1;
 
 /// The mode's name in `describe`.
 pub const MODE: &str = "lockstep";
-/// The feature of nodes that stop between two effects when `halt_after` says so.
+/// Feature: the node honours `halt_after`.
 pub const FEATURE_HALT: &str = "halt";
-/// The most that a node may write in answer to one step, in bytes.
+/// The size limit of the answer to one step.
 pub const ANSWER_BYTES_MAX: usize = 256 << 20;
-/// The feature of nodes that can lose what they have not yet synced, `forget-unsynced`.
+/// Feature: the node supports the disk model `forget-unsynced`.
 pub const FEATURE_FORGETFUL_DISK: &str = "forgetful-disk";
-/// The feature of nodes that go on while their disk syncs, `late-sync`.
+/// Feature: the node supports the disk model `late-sync`.
 pub const FEATURE_LATE_SYNC: &str = "late-sync";
 
-/// What a node has to do next.
+/// One step of input to a node.
 #[derive(Debug, Deserialize)]
 pub struct Step<'a> {
-    /// 0, 1, 2, … within an incarnation; to be echoed in `idle`.
+    /// The step number, from 0 in each incarnation. `idle` echoes it.
     pub step: u64,
-    /// The node's own clock. Never falls within an incarnation, and is the only time there is.
+    /// The node's virtual clock, its only source of time. Monotonic within an incarnation.
     pub now_ns: u64,
-    /// Envelopes that arrive now, in this order. None: a wake-up.
+    /// The envelopes to deliver, in order. Empty for a wake-up.
     #[serde(borrow, default)]
     pub deliver: Vec<&'a RawValue>,
-    /// So many of this incarnation's syncs are done now, earlier ones included; absent: none since
-    /// the last step. Only with [`crate::launch::Disk::LateSync`].
+    /// The total number of this incarnation's completed syncs, or absent if it is unchanged. Only
+    /// with [`crate::launch::Disk::LateSync`].
     #[serde(default)]
     pub synced: Option<u64>,
-    /// Block before the effect after this one; 0: before any.
+    /// Halt after this many effects, which may be 0.
     #[serde(default)]
     pub halt_after: Option<u64>,
 }
 
 impl<'a> Step<'a> {
-    /// Reads a step's line. Unknown fields are ignored.
+    /// Parses a step's line. Unknown fields are ignored.
     ///
     /// # Errors
-    /// What is missing or of the wrong type.
+    /// Invalid JSON, or a missing or mistyped field.
     pub fn parse(line: &'a [u8]) -> Result<Step<'a>, serde_json::Error> {
         serde_json::from_slice(line)
     }
 }
 
-/// Appends a step's line, newline included. `deliver` are envelopes as JSON text in one line;
-/// white space around them does no harm. The rest is as in [`Step`].
+/// Appends a [`Step`] and a newline. Each item of `deliver` is a single-line JSON envelope;
+/// surrounding whitespace is trimmed.
 pub fn push_step<'a>(
     line: &mut Vec<u8>,
     step: u64,
@@ -88,31 +88,31 @@ pub fn push_step<'a>(
     line.extend_from_slice(b"}\n");
 }
 
-/// Appends the line that says: so many bytes were handed to the disk, not yet durable.
+/// Appends a `write` effect: `bytes` were written, but are not yet durable.
 pub fn push_write(answer: &mut Vec<u8>, bytes: u64) {
     put(answer, format_args!("{{\"write\":{{\"bytes\":{bytes}}}}}\n"));
 }
 
-/// Appends the line that says: what was written is durable; with
-/// [`crate::launch::Disk::LateSync`]: it is being synced.
+/// Appends an `fsync` effect: all earlier writes are durable. With
+/// [`crate::launch::Disk::LateSync`], it only starts the sync.
 pub fn push_fsync(answer: &mut Vec<u8>) {
     answer.extend_from_slice(b"{\"fsync\":{}}\n");
 }
 
-/// Appends the line that says: the entry at `index` was applied.
+/// Appends an `apply` effect for the entry at `index`.
 pub fn push_apply(answer: &mut Vec<u8>, index: u64) {
     put(answer, format_args!("{{\"apply\":{{\"index\":{index}}}}}\n"));
 }
 
-/// Appends the line of a trace event, given as JSON text in one line.
+/// Appends a `trace` effect. `event` is single-line JSON.
 pub fn push_trace(answer: &mut Vec<u8>, event: &[u8]) {
     answer.extend_from_slice(b"{\"trace\":");
     answer.extend_from_slice(event.trim_ascii());
     answer.extend_from_slice(b"}\n");
 }
 
-/// Appends the last line of an answer. `wake_ns`, by the node's own clock and later than the
-/// step's `now_ns`: wake me then; `None`: nothing to do until a message comes.
+/// Appends `idle`, which ends an answer. `wake_ns` requests a wake-up on the node's clock, and must
+/// be later than the step's `now_ns`. Without it, the node sleeps until a message arrives.
 pub fn push_idle(answer: &mut Vec<u8>, step: u64, wake_ns: Option<u64>) {
     put(answer, format_args!(r#"{{"idle":{{"step":{step}"#));
     if let Some(wake_ns) = wake_ns {
@@ -125,7 +125,7 @@ fn put(line: &mut Vec<u8>, text: fmt::Arguments<'_>) {
     line.write_fmt(text).expect("writing to memory does not fail");
 }
 
-/// Holds the lines of one answer against the contract.
+/// Validates the answer to one step, line by line.
 #[derive(Clone, Debug)]
 pub struct Answer {
     step: u64,
@@ -136,15 +136,15 @@ pub struct Answer {
 }
 
 impl Answer {
-    /// The answer to a step that was sent with these values.
+    /// Expects the answer to a step with these parameters.
     pub fn to(step: u64, now_ns: u64, halt_after: Option<u64>) -> Answer {
         Answer { step, now_ns, halt_after, effects: 0, idle: false }
     }
 
-    /// Takes the next line, with or without its newline.
+    /// Parses and validates the next line, with or without its newline.
     ///
     /// # Errors
-    /// How it breaks the contract.
+    /// The line violates the protocol.
     pub fn line<'a>(&mut self, line: &'a [u8]) -> Result<AnswerLine<'a>, Breach> {
         if self.idle {
             return Err(Breach::AfterIdle { step: self.step, line: quoted(line) });
@@ -168,7 +168,7 @@ impl Answer {
         Ok(read)
     }
 
-    /// How many effects there were so far.
+    /// The number of effects so far.
     pub fn effects(&self) -> u64 {
         self.effects
     }
@@ -178,13 +178,13 @@ impl Answer {
         self.idle
     }
 
-    /// Whether the node has done all that it was to do before it is killed. An `idle` may still
-    /// come (the step had no further effect), no effect may.
+    /// Whether the node has reached `halt_after`. Only `idle` may follow, if the step had no
+    /// further effects.
     pub fn is_halted(&self) -> bool {
         self.halt_after == Some(self.effects) && !self.idle
     }
 
-    /// Whether nothing more is to be waited for.
+    /// Whether the answer is complete: the node is idle or halted.
     pub fn is_over(&self) -> bool {
         self.idle || self.is_halted()
     }
@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_step_is_read_as_it_was_written() {
+    fn a_step_round_trips() {
         let envelope = br#"{"src":"c1","dest":"n1","body":{"type":"read","msg_id":1,"key":"x"}}"#;
         let with_newline = [&envelope[..], b"\n"].concat();
         let mut line = Vec::new();
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_read_as_it_was_written() {
+    fn an_answer_round_trips() {
         let mut lines = Vec::new();
         push_write(&mut lines, 40);
         push_fsync(&mut lines);
@@ -240,13 +240,13 @@ mod tests {
     }
 
     #[test]
-    fn a_message_is_known_by_its_envelope() {
+    fn a_message_is_routed_by_its_envelope() {
         let text = r#"{"src":"n1","dest":"n2","body":{"type":"vo\u0074e","in_reply_to":7,"x":{}}}"#;
         let message = Routed::parse(text).unwrap();
         assert_eq!((&*message.src, &*message.dest, &*message.kind), ("n1", "n2", "vote"));
         assert_eq!((message.msg_id, message.in_reply_to), (None, Some(7)));
         assert_eq!(message.text, text);
-        // Bodies between nodes are their own affair.
+        // Peer message bodies are system-specific, and may use these fields differently.
         let text =
             r#"{"id":3,"src":"n1","dest":"n2","body":{"type":5,"msg_id":"a","in_reply_to":-1}}"#;
         let message = Routed::parse(text).unwrap();
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn an_effect_of_a_later_version_counts() {
+    fn an_unknown_effect_is_counted() {
         let mut answer = Answer::to(0, 0, None);
         let read = answer.line(br#"{"snapshot":{"index":9}}"#).unwrap();
         assert_eq!(read, AnswerLine::Effect(Effect::Other));
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn breaches_are_told_apart() {
+    fn each_breach_has_its_own_message() {
         let breach = |lines: &[&str], halt_after| {
             let mut answer = Answer::to(5, 100, halt_after);
             let mut outcomes: Vec<Option<Breach>> =
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_text_are_no_line() {
+    fn invalid_utf8_is_a_breach() {
         let line = b"{\"src\":\"n1\",\"dest\":\"n2\",\"body\":{\"type\":\"a\",\"x\":\"\xff\"}}";
         assert!(matches!(AnswerLine::parse(line), Err(Breach::NotALine { .. })));
     }

@@ -1,9 +1,10 @@
 //! Messages between clients (and the harness) and nodes: Maelstrom's envelope and lin-kv bodies.
 //!
-//! One JSON object a line, `{"src":"c1","dest":"n1","body":{"type":"read","msg_id":1,"key":"k"}}`.
-//! Keys and values are any JSON. Unknown fields are ignored; an unknown `type` is answered with
-//! error 10. `hello`, `status`, the `leader` hint in error 11 are additions of this contract, all
-//! optional: a node that answers `hello` with error 10 is a plain Maelstrom node.
+//! One JSON object per line:
+//! `{"src":"c1","dest":"n1","body":{"type":"read","msg_id":1,"key":"k"}}`. Keys and values are any
+//! JSON. Unknown fields are ignored, and an unknown `type` gets error 10. `hello`, `status` and the
+//! `leader` hint of error 11 are optional extensions: a node that answers `hello` with error 10 is
+//! a plain Maelstrom node.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -11,12 +12,12 @@ use serde_json::Value as Json;
 use crate::NodeId;
 use crate::launch::NodeConfig;
 
-/// A message: who sent it, to whom, and what it says. `B` is [`Body`] of a request or a reply.
+/// Maelstrom's envelope. `B` is the [`Body`] of a request or a reply.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Envelope<B> {
     /// The sender: a node (`n1`) or a client (`c1`).
     pub src: NodeId,
-    /// The addressee.
+    /// The recipient.
     pub dest: NodeId,
     /// The body.
     pub body: B,
@@ -31,12 +32,12 @@ pub struct Body<P> {
     /// In a reply: the `msg_id` of the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub in_reply_to: Option<u64>,
-    /// What is asked or answered.
+    /// The request or reply.
     #[serde(flatten)]
     pub payload: P,
 }
 
-/// What a client or the harness asks of a node.
+/// A request from a client or the harness.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum Request {
@@ -44,9 +45,9 @@ pub enum Request {
     Init {
         /// The receiving node's id.
         node_id: NodeId,
-        /// All nodes, the receiver among them.
+        /// All nodes, including the recipient.
         node_ids: Vec<NodeId>,
-        /// What `node.json` says in TCP mode. An addition of this contract.
+        /// The content of `node.json`. An extension to Maelstrom.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         launch: Option<Box<NodeConfig>>,
     },
@@ -66,9 +67,9 @@ pub enum Request {
     Cas {
         /// The key.
         key: Json,
-        /// The value that must be there.
+        /// The expected value.
         from: Json,
-        /// The value to put in its place.
+        /// The new value.
         to: Json,
     },
     /// Asks for the contract's version and the node's features. Optional.
@@ -76,27 +77,27 @@ pub enum Request {
         /// The harness's [`crate::PROTOCOL_VERSION`].
         version: u32,
     },
-    /// Asks for the node's view of itself. Optional; answered from local state, no quorum.
+    /// Asks for the node's status. Optional; answered from local state, without a quorum.
     Status {},
-    /// Asks the leader to hand its leadership over. Optional. Answered with `transfer_leader_ok`
-    /// once `to` leads.
+    /// Requests a leadership transfer. Optional. Answered with `transfer_leader_ok` once `to`
+    /// leads.
     TransferLeader {
-        /// To this voter.
+        /// The voter that is to become leader.
         to: NodeId,
     },
-    /// Asks the leader to change who the members are. Optional. Answered with
-    /// `change_members_ok` once the new members are in force and committed.
+    /// Requests a membership change. Optional. Answered with `change_members_ok` once the new
+    /// configuration is committed.
     ChangeMembers {
-        /// The voters to be.
+        /// The new voters.
         voters: Vec<NodeId>,
-        /// The members to be that get the log and do not vote.
+        /// The new learners, which receive the log but do not vote.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         learners: Vec<NodeId>,
     },
 }
 
 impl Request {
-    /// Its `type`.
+    /// The request's `type`.
     pub fn kind(&self) -> &'static str {
         match self {
             Request::Init { .. } => "init",
@@ -111,7 +112,7 @@ impl Request {
     }
 }
 
-/// What a node answers.
+/// A node's reply.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum Reply {
@@ -122,9 +123,9 @@ pub enum Reply {
         /// The key's value.
         value: Json,
     },
-    /// Written.
+    /// The write succeeded.
     WriteOk {},
-    /// Compared and set.
+    /// The compare-and-set succeeded.
     CasOk {},
     /// The node's version and features.
     HelloOk {
@@ -134,33 +135,34 @@ pub enum Reply {
         #[serde(default)]
         features: Vec<String>,
     },
-    /// The node's view of itself.
+    /// The node's status.
     StatusOk(Status),
-    /// The node asked for leads.
+    /// The requested node is the leader.
     TransferLeaderOk {},
-    /// The members asked for are in force.
+    /// The requested configuration is committed.
     ChangeMembersOk {},
     /// The request was refused or its outcome is unknown; see [`crate::error_code`].
     Error {
-        /// One of [`crate::error_code::ALL`], or a code of the system's own (then indefinite).
+        /// One of [`crate::error_code::ALL`], or a system-specific code, which is indefinite.
         code: u32,
-        /// For people.
+        /// A human-readable message.
         #[serde(default)]
         text: String,
-        /// With code 11: who leads, as far as the node knows.
+        /// With code 11: the leader, if known.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         leader: Option<NodeId>,
     },
 }
 
-/// A node's own view, for progress display, leader-aimed faults and the liveness check.
+/// A node's local status, for the progress display, faults that target the leader, and the liveness
+/// check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
-    /// `leader`, `follower`, `candidate` or a word of the system's own.
+    /// `leader`, `follower`, `candidate` or a system-specific role.
     pub role: String,
     /// Current term.
     pub term: u64,
-    /// Who leads this term, if known.
+    /// The leader of this term, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<NodeId>,
     /// Commit index.

@@ -13,7 +13,7 @@ impl NodeId {
         NodeId(Arc::from(name.as_ref()))
     }
 
-    /// The name as it stands in messages, traces and paths.
+    /// The name, as used in messages, traces and paths.
     pub fn as_str(&self) -> &str {
         &self.0
     }

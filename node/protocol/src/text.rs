@@ -1,4 +1,4 @@
-//! Strings of a line that is read without copying.
+//! Zero-copy JSON strings.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -6,7 +6,7 @@ use std::fmt;
 use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer};
 
-/// Text of the line itself, unless it is escaped.
+/// A string that borrows from the input unless it contains escapes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Text<'a>(pub(crate) Cow<'a, str>);
 

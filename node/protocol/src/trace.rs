@@ -1,8 +1,9 @@
-//! The events a node may trace, one JSON object a line.
+//! Trace events, one JSON object per line.
 //!
-//! A trace is optional; it unlocks the invariants. An event is written *after* what it claims is
-//! durable and *before* any message that depends on it is sent. `seq` counts from 0 without gaps
-//! within an incarnation. Nothing orders events of different nodes by `t_ns`.
+//! Tracing is optional, and enables the invariant checks. A node writes an event *after* the state
+//! that it claims is durable, and *before* sending any message that depends on it. `seq` counts
+//! from 0 without gaps within an incarnation. `t_ns` is never used to order events of different
+//! nodes.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -25,9 +26,9 @@ pub const TRACE_FORMAT: u32 = 1;
 /// One event of one incarnation of one node.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TraceEvent {
-    /// What all events carry.
+    /// The common fields.
     pub head: Head,
-    /// What happened.
+    /// The event-specific fields.
     pub kind: TraceKind,
 }
 
@@ -38,38 +39,38 @@ pub struct Head {
     pub v: u32,
     /// The node.
     pub node: NodeId,
-    /// Its incarnation: how often it had been started before in this run.
+    /// The incarnation: the number of earlier starts of this node in the run.
     pub inc: u32,
     /// 0, 1, 2, … within the incarnation.
     pub seq: u64,
-    /// Nanoseconds of the node's clock since `epoch_ns`; may be negative if that clock errs.
+    /// Nanoseconds since `epoch_ns` on the node's clock. Clock skew can make it negative.
     pub t_ns: i64,
     /// The node's current term.
     pub term: u64,
 }
 
-/// The chain hash of an entry: hash(chain hash before it, term, kind, payload).
+/// The chain hash of an entry: hash(previous chain hash, term, kind, payload).
 ///
-/// Equal (index, term) must mean equal chain hash. On the wire a string: up to 16 hex digits are
-/// the value itself, any other text (or a JSON integer) is folded into 64 bits; only equality
-/// matters.
+/// Entries with equal index and term must have equal hashes. On the wire, an integer or a string of
+/// up to 16 hex digits is the value itself, and any other string is hashed to 64 bits. Only
+/// equality matters.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ChainHash(pub u64);
 
-/// An entry as `append` names it: `[idx, term, kind, ch]`.
+/// A traced log entry: `[idx, term, kind, ch]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry(
     /// Log index, from 1.
     pub u64,
     /// Term in which it was created.
     pub u64,
-    /// `cmd`, `noop`, `cfg` or a word of the system's own.
+    /// `cmd`, `noop`, `cfg` or a system-specific kind.
     pub String,
     /// Chain hash.
     pub ChainHash,
 );
 
-/// Which client request an entry carries.
+/// Identifies the client request in an entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RequestId {
     /// The client, as in the request's `src`.
@@ -88,17 +89,17 @@ macro_rules! trace_kinds {
             pub struct $kind { $($(#[$fattr])* pub $field: $ty,)* }
         )*
 
-        /// What happened, by the event's `ev`.
+        /// The event-specific fields, selected by `ev`.
         #[derive(Clone, Debug, PartialEq)]
         #[expect(missing_docs, reason = "each variant is documented on the struct it holds")]
         pub enum TraceKind {
             $($kind($kind),)*
-            /// An event this version does not know: kept in the file, not judged.
+            /// An unknown event. It stays in the file, but is not checked.
             Other(String),
         }
 
         impl TraceKind {
-            /// The event's `ev`, also if the rest is [unreadable](TraceEvent::parse_head).
+            /// The event's `ev`, even if the rest is [unreadable](TraceEvent::parse_head).
             pub fn name(&self) -> &str {
                 match self {
                     $(TraceKind::$kind(_) => $ev,)*
@@ -112,9 +113,8 @@ macro_rules! trace_kinds {
         })*
 
         impl TraceEvent {
-            /// Reads an event from a line of a trace, by the definitions of the events alone: one
-            /// pass for the head, one for the tag, one for the rest. Slow, and the measure of
-            /// what [`TraceParser`] reads in one pass.
+            /// Parses a line with the derived deserialisers, in three passes: head, tag and body.
+            /// This is the slow reference for [`TraceParser`].
             fn parse_by_tag(line: &[u8]) -> Result<TraceEvent, serde_json::Error> {
                 #[derive(Deserialize)]
                 struct Ev { ev: String }
@@ -154,9 +154,9 @@ macro_rules! trace_kinds {
 }
 
 trace_kinds! {
-    /// The incarnation begins, with the state it found on disk.
+    /// The incarnation starts, with its recovered state.
     Start = "start" {
-        /// The vote found for the term found.
+        /// The recovered vote for `term`.
         vote: Option<NodeId>,
         /// First log index still held (1 if nothing was compacted).
         first: u64,
@@ -179,16 +179,16 @@ trace_kinds! {
         /// The entries kept, `[idx, term, kind, ch]`, from `first` to `last`.
         #[serde(default, deserialize_with = "or_null")]
         tail: Vec<Entry>,
-        /// Voters of the configuration in force.
+        /// Voters of the current configuration.
         #[serde(default, deserialize_with = "or_null")]
         cfg: Vec<NodeId>,
     }
-    /// `term` and `vote` are durable from here.
+    /// `term` and `vote` are now durable.
     HardState = "hard" {
         /// Candidate voted for in `term`.
         vote: Option<NodeId>,
     }
-    /// A vote was asked for and answered.
+    /// The node answered a vote request.
     Vote = "vote" {
         /// The candidate that asked.
         cand: NodeId,
@@ -202,13 +202,13 @@ trace_kinds! {
         /// Index of the candidate's last entry.
         cand_last_idx: u64,
     }
-    /// The node leads `term` from here.
+    /// The node became leader of `term`.
     Leader = "leader" {
         /// Its last log index at that moment, before any entry of the new term.
         last: u64,
         /// Term of that entry.
         last_term: u64,
-        /// Who voted for it, itself included.
+        /// The nodes that voted for it, including itself.
         #[serde(deserialize_with = "or_null")]
         granted_by: Vec<NodeId>,
     }
@@ -216,7 +216,7 @@ trace_kinds! {
     Step = "step" {
         /// `follower`, `candidate`, `leader`.
         role: String,
-        /// Why, in a few words.
+        /// A short free-text reason.
         #[serde(default)]
         reason: String,
     }
@@ -232,7 +232,7 @@ trace_kinds! {
     Trunc = "trunc" {
         /// First index removed.
         from_idx: u64,
-        /// Why, in a few words.
+        /// A short free-text reason.
         #[serde(default)]
         reason: String,
     }
@@ -245,7 +245,7 @@ trace_kinds! {
     Commit = "commit" {
         /// The new commit index.
         idx: u64,
-        /// The leader that said so; the node itself if it leads.
+        /// The leader that sent the commit index; the node itself if it leads.
         src: NodeId,
         /// On a leader: the matched index of each voter.
         #[serde(
@@ -267,7 +267,7 @@ trace_kinds! {
         /// The client request it carries, if any.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         req: Option<RequestId>,
-        /// What the state machine answered.
+        /// The state machine's result.
         #[serde(default, skip_serializing_if = "Json::is_null")]
         result: Json,
     }
@@ -288,7 +288,7 @@ trace_kinds! {
         #[serde(default, deserialize_with = "or_null")]
         cfg: Vec<NodeId>,
     }
-    /// A configuration is in force from here.
+    /// A configuration took effect.
     Cfg = "cfg" {
         /// Index of its entry.
         idx: u64,
@@ -311,13 +311,13 @@ trace_kinds! {
         ctx: Json,
         /// The read index.
         idx: u64,
-        /// Who confirmed the leadership, the leader included.
+        /// The nodes that confirmed the leadership, including the leader.
         #[serde(default, deserialize_with = "or_null")]
         acks: Vec<NodeId>,
     }
 }
 
-/// An empty list may be written as null: some languages do that by themselves.
+/// Accepts null for an empty collection, as Go encodes a nil slice.
 fn or_null<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
     deserializer: D,
 ) -> Result<T, D::Error> {
@@ -325,19 +325,18 @@ fn or_null<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
 }
 
 impl TraceEvent {
-    /// Reads an event from a line of a trace. Unknown fields are ignored. For many lines a
-    /// [`TraceParser`] is faster.
+    /// Parses one line. Unknown fields are ignored. A [`TraceParser`] is faster for many lines.
     ///
     /// # Errors
-    /// What is missing or of the wrong type, with its column.
+    /// Invalid JSON, or a missing or mistyped field, with its column.
     pub fn parse(line: &[u8]) -> Result<TraceEvent, serde_json::Error> {
         TraceParser::default().parse(line)
     }
 }
 
 impl TraceEvent {
-    /// Reads what can be read of a line that [`TraceEvent::parse`] refuses: which event it is, of
-    /// which node. Its kind is [`TraceKind::Other`] with the event's name and the problem, as in
+    /// Salvages the head and `ev` of a line that [`TraceEvent::parse`] rejects. The kind is
+    /// [`TraceKind::Other`] with the event's name and the problem, as in
     /// `synced: a text, not a number`.
     pub fn parse_head(line: &[u8], problem: &str) -> Option<TraceEvent> {
         #[derive(Deserialize)]
@@ -351,15 +350,15 @@ impl TraceEvent {
 }
 
 impl ChainHash {
-    /// What an empty text and null stand for: the node did not say which hash it is. Nothing equals
-    /// it, not even itself in another event.
+    /// The hash was omitted, as null or an empty string. Checks must treat it as unknown, not as
+    /// equal to another omitted hash.
     pub const UNSAID: ChainHash = ChainHash(0xcbf2_9ce4_8422_2325);
 
     fn from_text(text: &str) -> Self {
         let is_hex = !text.is_empty() && text.len() <= 16;
         match u64::from_str_radix(text, 16) {
             Ok(value) if is_hex => ChainHash(value),
-            // FNV-1a: the text is opaque to us, equality is all that is asked of it.
+            // FNV-1a. The text is opaque, and only compared for equality.
             _ => ChainHash(text.bytes().fold(Self::UNSAID.0, |hash, byte| {
                 (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
             })),
@@ -438,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_looks_as_protocol_md_says() {
+    fn the_line_format_matches_protocol_md() {
         let event = TraceEvent { head: head(), kind: Synced { idx: 9 }.into() };
         assert_eq!(
             event.to_line(),
@@ -447,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn foreign_chain_hashes_are_told_apart() {
+    fn foreign_chain_hashes_stay_distinct() {
         let parse = |text: &str| serde_json::from_str::<ChainHash>(text).unwrap();
         assert_eq!(parse("\"00000000000000ff\""), ChainHash(255));
         assert_eq!(parse("255"), ChainHash(255));

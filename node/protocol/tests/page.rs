@@ -1,5 +1,4 @@
-//! PROTOCOL.md and the types say the same: every example on the page is read by them, and its
-//! tables name all that they name.
+//! Keeps PROTOCOL.md consistent with the types: its examples parse, and its tables are complete.
 
 use std::collections::BTreeMap;
 
@@ -18,9 +17,9 @@ fn blocks() -> Vec<&'static str> {
 }
 
 #[test]
-fn every_example_is_what_the_types_say() {
+fn every_example_parses() {
     let mut kinds = [0; 4];
-    // Conversations in lockstep have a test of their own.
+    // Lockstep examples have their own test.
     for block in blocks().into_iter().filter(|block| !block.starts_with("-> {\"step\"")) {
         if block.starts_with("{\"format\"") {
             let config: NodeConfig = serde_json::from_str(block).unwrap();
@@ -31,7 +30,7 @@ fn every_example_is_what_the_types_say() {
         for line in block.lines() {
             if let Some(request) = line.strip_prefix("-> ") {
                 let request: Result<Envelope<Body<Request>>, _> = serde_json::from_str(request);
-                // The page shows two requests that a node must refuse.
+                // Two examples are deliberately invalid requests.
                 kinds[1] += usize::from(request.is_ok());
             } else if let Some(reply) = line.strip_prefix("<- ") {
                 serde_json::from_str::<Envelope<Body<Reply>>>(reply).unwrap();

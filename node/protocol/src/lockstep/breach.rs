@@ -1,15 +1,15 @@
-//! How a node breaks the contract, in words.
+//! Protocol violations by a node.
 
 use super::ANSWER_BYTES_MAX;
 use crate::NodeId;
 
-/// Lines, or parts of them, that errors quote are cut to this many characters.
+/// Error messages truncate quoted lines to this length.
 const QUOTED_CHARS_MAX: usize = 200;
 
-/// How a node broke the stdio or lockstep part of the contract.
+/// A violation of the stdio or lockstep protocol.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Breach {
-    /// It did not answer in real time.
+    /// The node did not answer a step within the real-time limit.
     #[error(
         "{node} did not answer step {step} within {limit_ms} ms of real time; it carried {carried}"
     )]
@@ -20,10 +20,10 @@ pub enum Breach {
         step: u64,
         /// How long the harness waited.
         limit_ms: u64,
-        /// What the step brought it, in words.
+        /// A description of the step's deliveries.
         carried: String,
     },
-    /// Its output ended while it was alive, or it ended unasked.
+    /// The node closed stdout or exited unexpectedly.
     #[error("the output of {node} ended in the middle of step {step}")]
     EndOfOutput {
         /// The node.
@@ -31,40 +31,40 @@ pub enum Breach {
         /// The step.
         step: u64,
     },
-    /// A line that says nothing.
+    /// A line is not a valid envelope, effect or `idle`.
     #[error(
         "a line that is no envelope and no effect: {line}; expected one JSON object with src, dest \
          and body, or with one of trace, write, fsync, apply, idle"
     )]
     NotALine {
-        /// Its beginning.
+        /// The truncated line.
         line: String,
     },
-    /// A line that does not end.
+    /// A line exceeds [`crate::framing::FRAME_BYTES_MAX`].
     #[error("a line of more than {} bytes", crate::framing::FRAME_BYTES_MAX)]
     LineTooLong,
-    /// An answer that does not end.
+    /// An answer exceeds [`ANSWER_BYTES_MAX`].
     #[error("an answer of more than {ANSWER_BYTES_MAX} bytes to step {step}")]
     AnswerTooLong {
         /// The step.
         step: u64,
     },
-    /// Something was written after `idle`.
+    /// Output followed `idle`.
     #[error("output after the idle of step {step}, before the next step: {line}")]
     AfterIdle {
         /// The step that had ended.
         step: u64,
-        /// The line's beginning.
+        /// The truncated line.
         line: String,
     },
-    /// Something was written that `halt_after` forbade.
+    /// An effect followed the one that `halt_after` names.
     #[error("step {step} was to halt after effect {effects}, but went on: {line}")]
     AfterHalt {
         /// The step.
         step: u64,
         /// `halt_after`.
         effects: u64,
-        /// The line's beginning.
+        /// The truncated line.
         line: String,
     },
     /// `idle` names another step.
@@ -80,12 +80,12 @@ pub enum Breach {
     WakesInThePast {
         /// The step.
         step: u64,
-        /// The wake-up asked for.
+        /// The requested wake-up time.
         wake_ns: u64,
         /// The time of the step.
         now_ns: u64,
     },
-    /// A message with another sender than the node.
+    /// A message's `src` is not the sending node.
     #[error("{node} sent a message as {src}")]
     ForgedSource {
         /// The node.
@@ -101,14 +101,14 @@ pub enum Breach {
         /// The `dest` it wrote.
         dest: String,
     },
-    /// An answer to a request that was never delivered, or was answered before.
+    /// A reply to a request that was never delivered, or was already answered.
     #[error("{node} answered {client} a request that it did not have: {line}")]
     AnswersNothing {
         /// The node.
         node: NodeId,
         /// The client.
         client: String,
-        /// The answer's beginning.
+        /// The truncated reply.
         line: String,
     },
     /// `init` was not answered with `init_ok`.
@@ -116,10 +116,10 @@ pub enum Breach {
     NoInitOk {
         /// The node.
         node: NodeId,
-        /// What came instead.
+        /// The actual reply.
         line: String,
     },
-    /// The same steps were answered otherwise when the run was repeated.
+    /// A repeated run produced different output for the same steps.
     #[error(
         "{node} is not deterministic: line {nth} of its answer to step {step} was {first}, and \
          {again} when the same run was repeated"
@@ -138,7 +138,7 @@ pub enum Breach {
     },
 }
 
-/// The beginning of a line, as breaches quote it.
+/// Trims and truncates a line for an error message.
 pub fn quoted(line: &[u8]) -> String {
     let text = String::from_utf8_lossy(line.trim_ascii());
     match text.char_indices().nth(QUOTED_CHARS_MAX) {

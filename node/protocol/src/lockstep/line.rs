@@ -1,4 +1,4 @@
-//! A line of an answer: what it is, and as much of it as a router needs.
+//! Parses the lines of an answer, only as deeply as routing requires.
 
 use std::borrow::Cow;
 
@@ -12,42 +12,42 @@ use crate::text::Text;
 /// One line of an answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AnswerLine<'a> {
-    /// Something happened.
+    /// An effect of the step.
     Effect(Effect<'a>),
     /// The step is over.
     Idle(Idle),
 }
 
-/// What happened in a step, in the order of the lines. Effects count from 1.
+/// An effect of a step. Effects are numbered from 1, in output order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect<'a> {
-    /// A message to another node, or an answer to a client.
+    /// A message to another node, or a reply to a client.
     Message(Routed<'a>),
     /// A trace event, as JSON text in one line ([`crate::trace::TraceEvent::parse`] reads it).
     Trace(&'a str),
-    /// So many bytes were handed to the disk and are not yet durable.
+    /// A write that is not yet durable.
     Write {
-        /// How many.
+        /// The number of bytes written.
         bytes: u64,
     },
-    /// What was written is durable; with [`crate::launch::Disk::LateSync`] it will be once a step
-    /// says so.
+    /// All earlier writes are durable. With [`crate::launch::Disk::LateSync`], the sync has only
+    /// started, and a later step completes it.
     Fsync,
     /// The entry at this index was applied.
     Apply {
         /// Its index in the log.
         index: u64,
     },
-    /// An effect that this version does not know: it counts, and is otherwise ignored.
+    /// An unknown effect. It counts towards `halt_after`, and is otherwise ignored.
     Other,
 }
 
-/// What a router needs to know of a message.
+/// A message with its routing fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Routed<'a> {
     /// The sender; in an answer always the node itself.
     pub src: Cow<'a, str>,
-    /// The addressee: a node or a client.
+    /// The recipient: a node or a client.
     pub dest: Cow<'a, str>,
     /// The body's `type`; empty if it has none that is a string.
     pub kind: Cow<'a, str>,
@@ -55,7 +55,7 @@ pub struct Routed<'a> {
     pub msg_id: Option<u64>,
     /// The body's `in_reply_to`, if it is a number from 0 to 2^64-1.
     pub in_reply_to: Option<u64>,
-    /// The whole envelope as it came, without its newline.
+    /// The raw envelope, without its newline.
     pub text: &'a str,
 }
 
@@ -90,7 +90,7 @@ impl<'a> AnswerLine<'a> {
     }
 }
 
-/// Every field that a line may have; which are there decides what it is.
+/// The union of all lines' fields. The fields present determine the line's kind.
 #[derive(Deserialize)]
 struct AnyLine<'a> {
     #[serde(borrow, default)]
@@ -132,7 +132,7 @@ struct ApplyBody {
 }
 
 fn read_line(text: &str) -> Option<AnswerLine<'_>> {
-    // A struct would be read from an array, too.
+    // serde would also accept an array for a struct.
     if !text.starts_with('{') {
         return None;
     }
@@ -162,8 +162,8 @@ fn read_line(text: &str) -> Option<AnswerLine<'_>> {
     }))
 }
 
-/// A value, or nothing where something of another type stands: bodies between nodes are the
-/// system's own and may use the names otherwise.
+/// Deserialises to `None` on a type mismatch. Peer message bodies are system-specific, and may use
+/// these field names differently.
 struct Lenient<T>(Option<T>);
 
 impl<T> Default for Lenient<T> {

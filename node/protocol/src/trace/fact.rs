@@ -8,8 +8,8 @@ use serde::{Deserialize, Deserializer};
 use super::{ChainHash, Entry, Head, TraceEvent, TraceKind, or_null};
 use crate::NodeId;
 
-/// An event of a partial trace. In a complete trace, it carries what [`TraceKind`] lacks: `ack`, and
-/// `fresh` of `start`. PROTOCOL.md defines the fields.
+/// An event of a partial trace. In a complete trace, it supplements [`TraceKind`] with `ack` events
+/// and the `fresh` field of `start`. PROTOCOL.md defines the fields.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -89,7 +89,7 @@ impl Fact {
         Ok((TraceEvent { head, kind: TraceKind::Other(fact.ev.clone()) }, fact))
     }
 
-    /// What `event`, parsed from this line of a complete trace, omits.
+    /// The data in a complete trace's `line` that its parsed `event` cannot represent, if any.
     pub fn supplementing(event: &TraceEvent, line: &[u8]) -> Option<Fact> {
         let parse = || serde_json::from_slice::<Fact>(line).ok();
         match event.kind.name() {
@@ -99,7 +99,7 @@ impl Fact {
         }
     }
 
-    /// The candidate, if this is a granted vote and no pre-vote.
+    /// The candidate, if this is a granted vote other than a pre-vote.
     pub fn binding_vote(&self) -> Option<&NodeId> {
         self.cand.as_ref().filter(|_| self.ev == "vote" && self.granted == Some(true) && !self.pre)
     }
@@ -133,7 +133,7 @@ impl Fact {
     }
 }
 
-/// A predicate for the node, with the fields that are present: `commits up to index 7 of term 2`.
+/// Formats a verb phrase from the fields that are present: `commits up to index 7 of term 2`.
 impl fmt::Display for Fact {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fn field<T: ToString>(label: &str, values: impl IntoIterator<Item = T>) -> String {

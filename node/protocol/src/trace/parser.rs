@@ -1,9 +1,9 @@
-//! Reads the lines of traces in one pass each.
+//! A single-pass parser for trace lines.
 //!
-//! All fields that any event may have are read into one struct, and the event is made of those
-//! that its `ev` asks for. Where that does not work out (a field is missing, or an event that we do
-//! not know has a field of a known name and another type), the line is read again by the
-//! definitions of the events, so that result and error are always theirs.
+//! The fast path deserialises the union of all events' fields, and builds the event that `ev`
+//! names. If that fails, because a field is missing or an unknown event reuses a field name with
+//! another type, [`TraceEvent::parse_by_tag`] parses the line again. Results and errors therefore
+//! always match the derived deserialisers.
 
 use std::collections::BTreeMap;
 
@@ -17,20 +17,20 @@ use super::{
 use crate::NodeId;
 use crate::text::Text;
 
-/// Most names that a parser keeps; a cluster has a few.
+/// The limit on interned names.
 const NAMES_MAX: usize = 64;
 
-/// Reads the lines of traces. It keeps the nodes' names, which events then share.
+/// Parses trace lines, and interns the node ids in them.
 #[derive(Clone, Debug, Default)]
 pub struct TraceParser {
     names: Vec<NodeId>,
 }
 
 impl TraceParser {
-    /// Reads an event from a line of a trace. Unknown fields are ignored.
+    /// Parses one line. Unknown fields are ignored.
     ///
     /// # Errors
-    /// What is missing or of the wrong type, with its column.
+    /// Invalid JSON, or a missing or mistyped field, with its column.
     pub fn parse(&mut self, line: &[u8]) -> Result<TraceEvent, serde_json::Error> {
         match self.parse_in_one_pass(line) {
             Some(event) => Ok(event),
@@ -145,7 +145,7 @@ impl TraceParser {
     }
 }
 
-/// Every field that an event may have. Those that an event must have are options.
+/// The union of all events' fields. A field that its event requires is an `Option` here.
 #[derive(Deserialize)]
 struct Fields<'a> {
     v: u32,
@@ -225,7 +225,7 @@ struct Request<'a> {
     msg_id: u64,
 }
 
-/// Refuses null, which an optional field of an event does not allow.
+/// Accepts an absent field but rejects null, as the derived deserialisers do.
 fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
     u64::deserialize(deserializer).map(Some)
 }
@@ -236,7 +236,7 @@ mod tests {
 
     const HEAD: &str = r#""v":1,"node":"n1","inc":0,"seq":7,"t_ns":-3,"term":2"#;
 
-    /// One line of every event, with all its fields and with those alone that it must have.
+    /// Every event kind, including variants with only the required fields.
     const EVENTS: [&str; 20] = [
         r#""ev":"start","vote":"n2","first":2,"last":2,"last_term":1,"commit":1,"applied":1,"snap_idx":1,"snap_term":1,"tail":[[2,1,"cmd","00ff"]],"cfg":["n1","n2"]"#,
         r#""ev":"start","vote":null,"first":1,"last":0,"last_term":0"#,
@@ -261,7 +261,7 @@ mod tests {
     ];
 
     #[test]
-    fn one_pass_reads_what_the_definitions_read() {
+    fn the_fast_path_matches_the_derived_deserialisers() {
         let mut parser = TraceParser::default();
         for event in EVENTS {
             let line = format!("{{{HEAD},{event}}}");
@@ -271,9 +271,9 @@ mod tests {
     }
 
     #[test]
-    fn whatever_one_pass_cannot_read_is_read_by_the_definitions() {
+    fn the_parser_falls_back_to_the_derived_deserialisers() {
         let mut parser = TraceParser::default();
-        // Each field in turn is left out, null, or of another type.
+        // Remove each field in turn, or replace it with null or another type.
         for event in EVENTS {
             let line = format!("{{{HEAD},{event}}}");
             let fields: serde_json::Map<String, Json> = serde_json::from_str(&line).unwrap();
