@@ -10,6 +10,7 @@ pub(crate) mod cpu_meter;
 mod early_stop;
 pub(crate) mod executor;
 pub(crate) mod explain;
+mod failure_pattern;
 pub(crate) mod frontend;
 pub(crate) mod guide;
 pub(crate) mod interrupts;

@@ -11,9 +11,10 @@ use super::versions::release;
 pub struct KnownBug {
     /// The signature of its failures.
     pub signature: String,
-    /// Other checks that it may violate in the same run.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub checks: Vec<String>,
+    /// Other checks that it may violate in the same run. `plan.json` keeps the released key.
+    #[serde(default, rename = "checks", alias = "may_violate")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub may_violate: Vec<String>,
     /// Text in the reason of the finding.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub contains: String,
@@ -81,13 +82,23 @@ mod tests {
     }
 
     #[test]
+    fn may_violate_is_read_under_both_names_and_stored_as_checks() {
+        for key in ["may_violate", "checks"] {
+            let text = format!("signature = 's'\nlink = 'l'\n{key} = ['replicas']");
+            let bug: KnownBug = toml::from_str(&text).unwrap();
+            assert_eq!(serde_json::to_value(bug).unwrap()["checks"][0], "replicas");
+        }
+    }
+
+    #[test]
     fn built_in_bugs_have_a_cause_versions_and_a_link() {
         let systems = built_in_names().into_iter().map(|name| System::load(name).unwrap());
         let bugs: Vec<KnownBug> = systems.flat_map(|system| system.known_bug).collect();
         assert!(!bugs.is_empty());
         for bug in bugs {
             let signature = Signature::from(bug.signature.as_str());
-            assert!(is_built_in(signature.check()) && bug.checks.iter().all(|it| is_built_in(it)));
+            assert!(is_built_in(signature.check()));
+            assert!(bug.may_violate.iter().all(|it| is_built_in(it)));
             assert!(!signature.cause().is_empty() && !bug.versions.is_empty(), "{bug:?}");
             assert!(bug.link.starts_with("https://"), "{bug:?}");
         }

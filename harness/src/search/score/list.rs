@@ -7,9 +7,9 @@ use results::scenario::{Mode, parse_toml};
 use results::{PartialSettings, RunVerdict, Settings};
 use serde::{Deserialize, Serialize};
 
-use crate::judge::compat::reason_contains;
-use crate::judge::signature::{Signature, findings, is_built_in};
+use crate::judge::signature::{Signature, findings};
 use crate::run::resolve_for_search;
+use crate::search::failure_pattern::{FailurePattern, is_check};
 use crate::search::frontend::Frontend;
 use crate::search::soak::lifecycle::own_checks;
 use crate::search::soak::plan::Cell;
@@ -36,8 +36,8 @@ pub struct List {
 #[serde(deny_unknown_fields)]
 struct Entry {
     name: String,
-    #[serde(default)]
-    checks: Vec<Signature>,
+    #[serde(default, alias = "checks")]
+    shown_by: Vec<Signature>,
     ignore: Option<Vec<Signature>>,
     #[serde(default)]
     contains: String,
@@ -50,12 +50,9 @@ struct Entry {
 pub struct Bug {
     pub name: String,
     pub scenario: Settings,
-    /// The checks or signatures that show it; empty: any.
-    checks: Vec<Signature>,
-    /// Those of other bugs of the system.
+    pattern: FailurePattern,
+    /// The signatures of the system's other bugs.
     ignore: Vec<Signature>,
-    /// Text of the finding.
-    contains: String,
 }
 
 /// The name of a bug's directory.
@@ -66,21 +63,15 @@ pub fn folder_of(name: &str) -> String {
 impl Bug {
     /// Whether its findings can be told from those of other bugs in the same runs.
     pub fn is_distinct(&self) -> bool {
-        !self.checks.is_empty() || !self.contains.is_empty()
+        !self.pattern.shown_by.is_empty() || !self.pattern.contains.is_empty()
     }
 
     /// The violated checks that count as finding it.
     pub fn shown_by(&self, verdict: &RunVerdict) -> Vec<String> {
         let mut found = findings(verdict);
         found.retain(|finding| {
-            let is_among = |patterns: &[Signature]| patterns.iter().any(|it| it.describes(finding));
-            let is_wanted = match self.checks.is_empty() {
-                true => !finding.check.is_implied(),
-                false => is_among(&self.checks),
-            };
-            is_wanted
-                && !is_among(&self.ignore)
-                && reason_contains(&finding.check.reason, &self.contains)
+            self.pattern.matches_finding(finding)
+                && !self.ignore.iter().any(|it| it.describes(finding))
         });
         let mut names = Vec::from_iter(found.iter().map(|finding| finding.check.name.clone()));
         names.dedup();
@@ -133,7 +124,7 @@ impl List {
                 system.seeded_bugs().filter(|it| listed.iter().all(|own| own.name != *it));
             self.bug.extend(unlisted.map(|name| Entry {
                 name: name.to_owned(),
-                checks: Vec::new(),
+                shown_by: Vec::new(),
                 ignore: None,
                 contains: String::new(),
                 scenario: PartialSettings::default(),
@@ -162,17 +153,16 @@ impl List {
                 "no bugs to score: the list has none, or the system no seeded ones".to_owned()
             );
         }
-        let bug = |Entry { name, checks, ignore, contains, scenario }: Entry| {
+        let bug = |Entry { name, shown_by, ignore, contains, scenario }: Entry| {
             let scenario = resolved(scenario).map_err(|why| format!("{name}: {why}"))?;
             let ignore = ignore.unwrap_or_else(|| self.ignore.clone());
             let own = own_checks(&[Cell { name: String::new(), scenario: scenario.clone() }]);
-            let mut named = checks.iter().chain(&ignore).map(Signature::check);
-            if let Some(unknown) =
-                named.find(|it| !is_built_in(it) && own.iter().all(|own| own != it))
-            {
+            let pattern = FailurePattern { shown_by, may_violate: Vec::new(), contains };
+            let ignored = ignore.iter().map(Signature::check);
+            if let Some(unknown) = pattern.checks().chain(ignored).find(|it| !is_check(it, &own)) {
                 return Err(format!("{name}: no check is called `{unknown}`"));
             }
-            Ok(Bug { name, scenario, checks, ignore, contains })
+            Ok(Bug { name, scenario, pattern, ignore })
         };
         self.bug.into_iter().map(bug).collect()
     }
@@ -199,6 +189,15 @@ mod tests {
         let list = List::read(Some(&path), &PartialSettings::default()).unwrap();
         let bugs = list.bugs(PartialSettings::default(), &NoSystems).unwrap();
         bugs.into_iter().map(|it| it.name).collect()
+    }
+
+    #[test]
+    fn checks_is_an_alias_of_shown_by() {
+        for key in ["shown_by", "checks"] {
+            let entry: Entry =
+                toml::from_str(&format!("name = 'a'\n{key} = ['liveness']")).unwrap();
+            assert_eq!(entry.shown_by, [Signature::from("liveness")]);
+        }
     }
 
     #[test]

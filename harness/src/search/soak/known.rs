@@ -6,8 +6,8 @@ use results::Overall;
 use serde::{Deserialize, Serialize};
 
 use super::log::{Cause, Record};
-use crate::judge::compat::reason_contains;
-use crate::judge::signature::{Signature, is_built_in};
+use crate::judge::signature::Signature;
+use crate::search::failure_pattern::{FailurePattern, is_check};
 use crate::system::KnownBug;
 
 /// The known failures of a soak.
@@ -22,34 +22,43 @@ pub struct Known {
     pub ignores_bugs: bool,
 }
 
-/// A failure that is known.
+/// A failure that a soak accepts.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(from = "FileEntry")]
 pub struct KnownFailure {
-    /// Its signature. Without one, the entry accepts every failure of `checks`.
-    #[serde(default)]
-    pub signature: Option<Signature>,
-    /// Checks that it may violate: a failure that violates another one, too, is another failure.
-    #[serde(default)]
-    pub checks: Vec<String>,
-    /// Text in the reason of the finding with the signature, or else of the first finding.
-    #[serde(default)]
-    pub contains: String,
-    /// Varied values that it needs, such as `nodes=3`; empty: any.
-    #[serde(default)]
-    pub only: String,
-    /// Why it is accepted, such as a link to the bug report.
+    /// Has at most one signature. Without one, the entry accepts every failure of `may_violate`.
+    pub pattern: FailurePattern,
+    /// The varied values that a cell must have, such as `nodes=3`; empty for any cell.
+    only: String,
+    /// Why the failure is accepted, such as a link to the bug report.
     pub reason: String,
     /// The last day on which it is accepted. A system file's bug is limited by version instead.
-    #[serde(deserialize_with = "required")]
     pub until: Option<Day>,
     /// For a system file's bug: the names of the cells that test an affected version.
-    #[serde(skip)]
     cells: Option<Vec<String>>,
 }
 
-fn required<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<Day>, D::Error> {
-    Day::deserialize(deserializer).map(Some)
+/// A `[[failure]]` table of a `--known` file.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct FileEntry {
+    signature: Option<Signature>,
+    #[serde(default, alias = "checks")]
+    may_violate: Vec<String>,
+    #[serde(default)]
+    contains: String,
+    #[serde(default)]
+    only: String,
+    reason: String,
+    until: Day,
+}
+
+impl From<FileEntry> for KnownFailure {
+    fn from(entry: FileEntry) -> KnownFailure {
+        let FileEntry { signature, may_violate, contains, only, reason, until } = entry;
+        let pattern = FailurePattern { shown_by: Vec::from_iter(signature), may_violate, contains };
+        KnownFailure { pattern, only, reason, until: Some(until), cells: None }
+    }
 }
 
 /// An open bug of a system, as `plan.json` keeps it for merges.
@@ -158,8 +167,8 @@ impl Known {
             .map_err(|error| format!("{}: {error}", results::shown(path)))?;
         let known: Known =
             results::scenario::parse_toml(&text, path).map_err(|error| error.to_string())?;
-        match known.failure.iter().find(|it| {
-            it.checks.is_empty() && it.signature.as_ref().is_none_or(|it| it.check().is_empty())
+        match known.failure.iter().find(|KnownFailure { pattern, .. }| {
+            pattern.may_violate.is_empty() && pattern.checks().all(str::is_empty)
         }) {
             None => Ok(known),
             Some(failure) => Err(format!(
@@ -178,12 +187,9 @@ impl Known {
         own_checks: &[String],
     ) -> Vec<String> {
         let values: Vec<&str> = cells.flat_map(|name| name.split(' ')).collect();
-        let is_check = |name: &str| is_built_in(name) || own_checks.iter().any(|own| own == name);
         let mut doubts = Vec::new();
         for known in &self.failure {
-            let named = known.signature.iter().map(Signature::check);
-            let named = named.chain(known.checks.iter().map(String::as_str));
-            for check in named.filter(|check| !is_check(check)) {
+            for check in known.pattern.checks().filter(|check| !is_check(check, own_checks)) {
                 doubts.push(format!(
                     "known failure \"{}\": no check is called `{check}`",
                     known.reason
@@ -200,9 +206,7 @@ impl Known {
     #[must_use]
     pub fn with_bugs(mut self, bugs: &[PlannedBug]) -> Known {
         let entry = |PlannedBug { bug, cells }: &PlannedBug| KnownFailure {
-            signature: Some(bug.signature.as_str().into()),
-            checks: bug.checks.clone(),
-            contains: bug.contains.clone(),
+            pattern: bug.into(),
             only: String::new(),
             reason: bug.link.clone(),
             until: None,
@@ -226,15 +230,14 @@ impl Known {
     /// remains must fit one entry without a signature.
     pub fn accept<'a>(&self, record: &'a Record, cell: &str) -> Acceptance<'a> {
         let shows = |known: &KnownFailure, cause: &Cause| {
-            known.signature.as_ref().is_some_and(|it| it.matches(&cause.signature))
-                && reason_contains(&cause.reason, &known.contains)
+            known.pattern.matches_logged(&cause.signature, &cause.reason)
         };
         let mut parts = Vec::new();
         for cause in &record.causes {
             let accompanies = |known: &KnownFailure| {
                 let explains =
                     |it: &Cause| shows(known, it) && may_accompany(&it.signature, &cause.signature);
-                known.checks.iter().any(|check| cause.signature.is_of(check))
+                known.pattern.may_violate.iter().any(|check| cause.signature.is_of(check))
                     && record.causes.iter().any(explains)
             };
             let own = self.latest(cell, |known| shows(known, cause));
@@ -249,13 +252,13 @@ impl Known {
         let is_open = |check: &&String| !is_partly_known || open().any(|part| part.is_of(check));
         let rest: Vec<&String> = record.violated.iter().filter(is_open).collect();
         let reason = open().find_map(|part| Some(&part.cause?.reason)).filter(|_| is_partly_known);
-        let by_checks = self.latest(cell, |known| {
-            known.signature.is_none()
-                && rest.iter().all(|check| known.checks.contains(check))
+        let by_checks = self.latest(cell, |KnownFailure { pattern, .. }| {
+            pattern.shown_by.is_empty()
+                && rest.iter().all(|check| pattern.may_violate.contains(check))
                 && [Some(&record.reason), reason]
                     .iter()
                     .flatten()
-                    .any(|it| reason_contains(it, &known.contains))
+                    .any(|it| pattern.matches_reason(it))
         });
         parts.iter_mut().for_each(|part| part.entry = part.entry.or(by_checks));
         let entries: Option<Vec<usize>> = parts.iter().map(|part| part.entry).collect();
@@ -294,6 +297,11 @@ pub mod tests {
         assert_eq!(find(&["linearizable", "log-matching"], "stale", "nodes=3"), None);
         assert_eq!(find(&["linearizable"], "a lost write", "nodes=3"), None);
         assert_eq!(find(&["linearizable"], "stale", "nodes=31"), None);
+    }
+
+    #[test]
+    fn checks_is_an_alias_of_may_violate() {
+        assert_eq!(known(&ENTRY.replace("checks", "may_violate")).unwrap(), known(ENTRY).unwrap());
     }
 
     #[test]

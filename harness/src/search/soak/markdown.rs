@@ -411,7 +411,7 @@ fn accepting(summary: &Summary, groups: &[&GroupSummary]) -> String {
             ),
             Some(signature) => format!("signature = {}", toml(signature)),
             // The version that recorded these runs had no signatures.
-            None => format!("checks = {}", toml(&group.checks)),
+            None => format!("may_violate = {}", toml(&group.checks)),
         };
         if listed.insert(keys.clone()) {
             let _ = writeln!(
@@ -555,7 +555,7 @@ mod tests {
         ] {
             assert!(text.contains(expected), "no {expected:?} in {text}");
         }
-        assert!(!text.contains("checks ="), "{text}");
+        assert!(!text.contains("may_violate ="), "{text}");
     }
 
     #[test]

@@ -306,9 +306,9 @@ impl Summary {
         undecided_groups.sort_by_key(|group| u64::MAX - group.count);
         undecided_groups.truncate(LISTED_MAX);
         let known = |(entry, known): (usize, &super::known::KnownFailure)| KnownSummary {
-            checks: known.checks.clone(),
+            checks: known.pattern.may_violate.clone(),
             reason: known.reason.clone(),
-            signature: known.signature.clone(),
+            signature: known.pattern.shown_by.first().cloned(),
             until: known.until.map(|day| day.to_string()).unwrap_or_default(),
             count: tally.accepted.get(&entry).map_or(0, |it| it.runs),
             accepted: tally
