@@ -9,7 +9,7 @@ use results::scenario::Overrides;
 use super::output::{GREEN, RED};
 use super::verdict_text::{TEXT_AT, cpu_time, plural};
 use super::{Format, output};
-use crate::search::corpus::{Row, run};
+use crate::search::regressions::{Row, run};
 
 /// The default directory of regression tests.
 pub const DEFAULT_DIR: &str = "results/corpus";

@@ -1,11 +1,10 @@
-//! Chooses and executes many runs: seed ranges, soaks, the corpus, replays and shrinking.
+//! Chooses and executes many runs: seed ranges, soaks, regression tests, replays and shrinking.
 //!
 //! Each is a strategy of the one `executor`. Nothing here prints: results are returned, and
 //! diagnostics go to a `Frontend`.
 
 pub(crate) mod campaign;
 mod capacity;
-pub(crate) mod corpus;
 pub(crate) mod cpu_meter;
 mod early_stop;
 pub(crate) mod executor;
@@ -15,6 +14,7 @@ pub(crate) mod frontend;
 pub(crate) mod guide;
 pub(crate) mod interrupts;
 pub(crate) mod launcher;
+pub(crate) mod regressions;
 pub(crate) mod replay;
 pub(crate) mod reproduce;
 pub(crate) mod score;

@@ -121,6 +121,6 @@ pub fn target(path: &Path) -> Result<Target, String> {
         return Ok(Target { scenario, run: Some((run, manifest, verdict)), violated });
     }
     let scenario = PartialSettings::read(path).and_then(crate::run::resolve).map_err(text)?;
-    let violated = Vec::from_iter(crate::search::corpus::expected(&scenario, path)?);
+    let violated = Vec::from_iter(crate::search::regressions::expected(&scenario, path)?);
     Ok(Target { scenario, run: None, violated })
 }

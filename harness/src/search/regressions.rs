@@ -1,7 +1,7 @@
-//! The corpus: saved scenarios as regression tests.
+//! Regression tests: saved scenarios with an expected result.
 //!
-//! What a scenario must do is said by its `mark`. One without a mark is known to fail; if that is because
-//! of a seeded bug, nothing may be violated without it.
+//! A scenario's `mark` says whether it must fail or stay fixed. An unmarked scenario must fail, and
+//! if it enables seeded bugs, it must violate nothing without them.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -106,7 +106,7 @@ impl Seen {
     /// Adds the results of the scenario's variations, and returns their failure rate.
     fn vary(
         &mut self,
-        Case { scenario, expected, .. }: &Case,
+        RegressionTest { scenario, expected, .. }: &RegressionTest,
         run: &RunDir,
         count: u32,
         workers: usize,
@@ -174,8 +174,8 @@ fn undecided(verdict: &RunVerdict, expected: &str) -> Option<Problem> {
 }
 
 impl Row {
-    fn new(case: &Case, seen: Seen, without: Option<Vec<String>>) -> Row {
-        let Case { name, scenario, expected } = case;
+    fn new(case: &RegressionTest, seen: Seen, without: Option<Vec<String>>) -> Row {
+        let RegressionTest { name, scenario, expected } = case;
         let untested = seen.untested.map(|reason| Problem { code: exit_code::UNKNOWN, reason });
         let problem = seen.problem.or(untested);
         let ok = match scenario.mark {
@@ -275,9 +275,9 @@ pub fn expected(scenario: &Settings, path: &Path) -> Result<Option<Signature>, S
     }
 }
 
-/// A scenario of the corpus.
+/// A regression test.
 #[derive(Debug)]
-pub struct Case {
+pub struct RegressionTest {
     name: String,
     scenario: Settings,
     /// Empty without `[expect]`.
@@ -288,7 +288,7 @@ pub struct Case {
 ///
 /// # Errors
 /// [`UsageError`]: there is none, one is wrong, or one does not say what it leads to.
-pub fn read(folder: &Path) -> Result<Vec<Case>, UsageError> {
+pub fn read(folder: &Path) -> Result<Vec<RegressionTest>, UsageError> {
     let fail =
         |why: String| UsageError(format!("regression tests in {}: {why}", results::shown(folder)));
     let entries = std::fs::read_dir(folder).map_err(|error| fail(error.to_string()))?;
@@ -312,7 +312,7 @@ pub fn read(folder: &Path) -> Result<Vec<Case>, UsageError> {
             }
             let name = path.file_stem().map(|stem| stem.to_string_lossy().into_owned());
             let expected = expected(&scenario, path).map_err(UsageError)?.unwrap_or_default();
-            Ok(Case { name: name.unwrap_or_default(), scenario, expected })
+            Ok(RegressionTest { name: name.unwrap_or_default(), scenario, expected })
         })
         .collect()
 }
@@ -330,16 +330,16 @@ pub fn run(
     runtime: &Handle,
 ) -> Result<(Vec<Row>, Duration), UsageError> {
     let mut scenarios = read(folder)?;
-    for Case { scenario, .. } in &mut scenarios {
+    for RegressionTest { scenario, .. } in &mut scenarios {
         scenario.apply(overrides);
         if let Some(system) = system {
             system.clone_into(&mut scenario.system);
         }
     }
-    let scratch = Scratch::new("corpus")
+    let scratch = Scratch::new("regressions")
         .map_err(|error| UsageError(format!("cannot create a temporary directory: {error}")))?;
     let mut prepared: Vec<Prepared> = Vec::new();
-    for Case { name, scenario, .. } in &scenarios {
+    for RegressionTest { name, scenario, .. } in &scenarios {
         // A system is built once.
         let next = match prepared.last().map(|last| last.for_scenario(scenario.clone())) {
             Some(Ok(next)) => next,
@@ -363,8 +363,8 @@ pub fn run(
     Ok((rows, cpu.elapsed()))
 }
 
-fn row(case: &Case, times: Option<u32>, workers: usize, launcher: &Launcher<'_>) -> Row {
-    let Case { scenario, expected, .. } = case;
+fn row(case: &RegressionTest, times: Option<u32>, workers: usize, launcher: &Launcher<'_>) -> Row {
+    let RegressionTest { scenario, expected, .. } = case;
     let run = |scenario: &Settings| {
         let finished = launcher.run(scenario);
         Seen::of(finished.as_ref().map(|run| &run.result), expected)
@@ -409,10 +409,10 @@ mod tests {
         Seen { is_found: violated.contains(&"a".to_owned()), violated, problem, ..Seen::default() }
     }
 
-    fn case(mark: Option<Mark>) -> Case {
+    fn case(mark: Option<Mark>) -> RegressionTest {
         let expect = Some(Expectation::new("a".to_owned(), None));
         let scenario = update!(Settings { mark, expect, ..Settings::default() });
-        Case { name: "x".to_owned(), scenario, expected: "a".into() }
+        RegressionTest { name: "x".to_owned(), scenario, expected: "a".into() }
     }
 
     #[test]
