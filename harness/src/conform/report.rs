@@ -2,11 +2,10 @@
 
 use std::path::PathBuf;
 
-use quick_junit::{NonSuccessKind, TestCaseStatus};
 use results::exit_code;
 use serde::Serialize;
 
-use crate::search::soak::junit;
+use crate::search::junit;
 
 /// The outcome of one row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -73,27 +72,23 @@ impl Report {
 
     /// JUnit XML, with one test case per row.
     pub fn junit(&self) -> String {
-        let names: Vec<String> =
-            self.rows.iter().map(|row| format!("{}: {}", row.id, row.title)).collect();
-        let cases = names.iter().map(String::as_str).zip(self.rows.iter().map(Row::junit));
-        let mut report = quick_junit::Report::new("whitewater");
-        report.add_test_suite(junit::suite(&format!("{}.{}", self.system, self.suite), cases));
-        report.to_string().expect("writing to memory cannot fail")
+        let cases = self.rows.iter().map(|row| (format!("{}: {}", row.id, row.title), row.junit()));
+        let name = format!("{}.{}", self.system, self.suite);
+        junit::document(&[junit::Suite { name, properties: Vec::new(), cases: cases.collect() }])
     }
 }
 
 impl Row {
-    fn junit(&self) -> TestCaseStatus {
+    fn junit(&self) -> junit::Status {
         match self.status {
-            Status::Pass => TestCaseStatus::success(),
+            Status::Pass => junit::Status::Passed,
             Status::Fail => {
                 let fix = self.fix.iter().map(|fix| format!("Fix: {fix}\n"));
                 let run = self.run_dir.iter().map(|dir| format!("Run: {}\n", dir.display()));
-                let mut status = TestCaseStatus::non_success(NonSuccessKind::Failure);
-                status.set_description(junit::escaped(&fix.chain(run).collect::<String>()));
-                junit::with_message(status, &self.detail)
+                let details = fix.chain(run).collect();
+                junit::Status::Failed { message: self.detail.clone(), kind: None, details }
             }
-            other => junit::skipped(&format!("{}: {}", other.label(), self.detail)),
+            other => junit::Status::Skipped(format!("{}: {}", other.label(), self.detail)),
         }
     }
 }

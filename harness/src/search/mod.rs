@@ -13,6 +13,7 @@ mod failure_pattern;
 pub(crate) mod frontend;
 pub(crate) mod guide;
 pub(crate) mod interrupts;
+pub(crate) mod junit;
 pub(crate) mod launcher;
 pub(crate) mod regressions;
 pub(crate) mod replay;

@@ -1,47 +1,23 @@
-//! `junit.xml`: a case for each check of each cell, as continuous integration shows tests.
-//!
-//! The elements are those that Jenkins and GitLab read: `testsuites`, `testsuite`, `testcase` with
-//! `failure`, `error` or `skipped`, and `properties`.
+//! A soak's `junit.xml`: a suite for each cell, with a test case for each check.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use quick_junit::{NonSuccessKind, Property, Report, TestCase, TestCaseStatus, TestSuite};
-
 use super::log::FaultTally;
 use super::summary::{CellSummary, CheckSummary, GroupSummary, State, Summary};
+use crate::search::junit::{Status, Suite, document};
 
-/// The file's text.
 pub fn xml(summary: &Summary) -> String {
-    let mut report = Report::new("whitewater");
-    for cell in &summary.cells {
-        let cases = cell.checks.iter().map(|it| (it.name.as_str(), status(summary, cell, it)));
-        let unchecked = cell.unchecked_properties.iter();
-        let unchecked = unchecked.map(|name| (name.as_str(), skipped("not checked in any run")));
-        let mut suite = suite(&cell.name, cases.chain(unchecked));
-        suite.add_property(Property::new("runs", cell.runs.to_string()));
-        if let Some(faults) = &cell.faults {
-            let kinds = faults.iter().map(|(kind, counts)| (format!("faults.{kind}"), *counts));
-            for (name, counts) in
-                [("faults".to_owned(), FaultTally::total(faults))].into_iter().chain(kinds)
-            {
-                for (what, count) in
-                    [("injected", counts.injected), ("effective", counts.effective)]
-                {
-                    suite.add_property(Property::new(
-                        escaped(&format!("{name}.{what}")),
-                        count.to_string(),
-                    ));
-                }
-            }
-        }
-        report.add_test_suite(suite);
+    let mut suites = Vec::from_iter(summary.cells.iter().map(|cell| suite(summary, cell)));
+    let errors =
+        errors(summary).into_iter().map(|(name, why)| (name.to_owned(), Status::Error(why)));
+    let stopped = summary.stopped_early.clone();
+    let stopped = stopped.map(|why| ("the plan was completed".to_owned(), Status::Skipped(why)));
+    let cases = Vec::from_iter(errors.chain(stopped));
+    if !cases.is_empty() {
+        suites.push(Suite { name: "soak".to_owned(), properties: Vec::new(), cases });
     }
-    let error = |why: &str| with_message(TestCaseStatus::non_success(NonSuccessKind::Error), why);
-    let errors = errors(summary).into_iter().map(|(name, why)| (name, error(&why)));
-    let stopped = summary.stopped_early.iter().map(|why| ("the plan was completed", skipped(why)));
-    report.add_test_suites(Some(suite("soak", errors.chain(stopped))).filter(|it| it.tests > 0));
-    report.to_string().expect("writing to memory cannot fail")
+    document(&suites)
 }
 
 /// What went wrong beside the checks: the name of a case, and a sentence.
@@ -57,29 +33,20 @@ pub fn errors(summary: &Summary) -> Vec<(&'static str, String)> {
     [problem, harness, undecided, running].into_iter().flatten().collect()
 }
 
-pub(crate) fn suite<'a>(
-    name: &str,
-    cases: impl Iterator<Item = (&'a str, TestCaseStatus)>,
-) -> TestSuite {
-    let mut suite = TestSuite::new(escaped(name));
-    for (case, status) in cases {
-        let mut case = TestCase::new(escaped(case), status);
-        case.set_classname(escaped(name));
-        suite.add_test_case(case);
+fn suite(summary: &Summary, cell: &CellSummary) -> Suite {
+    let mut properties = vec![("runs".to_owned(), cell.runs)];
+    if let Some(faults) = &cell.faults {
+        let total = ("faults".to_owned(), FaultTally::total(faults));
+        let kinds = faults.iter().map(|(kind, counts)| (format!("faults.{kind}"), *counts));
+        for (name, counts) in [total].into_iter().chain(kinds) {
+            properties.push((format!("{name}.injected"), counts.injected));
+            properties.push((format!("{name}.effective"), counts.effective));
+        }
     }
-    // quick-junit counts skipped cases as `disabled`; our format has `skipped`.
-    let skipped = std::mem::take(&mut suite.disabled);
-    suite.extra.insert("skipped".into(), skipped.to_string().into());
-    suite
-}
-
-pub(crate) fn with_message(mut status: TestCaseStatus, message: &str) -> TestCaseStatus {
-    status.set_message(escaped(message));
-    status
-}
-
-pub(crate) fn skipped(why: &str) -> TestCaseStatus {
-    with_message(TestCaseStatus::skipped(), why)
+    let checked = cell.checks.iter().map(|it| (it.name.clone(), status(summary, cell, it)));
+    let unchecked = (cell.unchecked_properties.iter())
+        .map(|name| (name.clone(), Status::Skipped("not checked in any run".to_owned())));
+    Suite { name: cell.name.clone(), properties, cases: checked.chain(unchecked).collect() }
 }
 
 /// Whether a failure did not show again when it was repeated. It happened all the same.
@@ -91,7 +58,7 @@ fn flaky(group: &GroupSummary) -> &'static str {
     if is_flaky(group) { " (flaky: it does not fail every time)" } else { "" }
 }
 
-fn status(summary: &Summary, cell: &CellSummary, check: &CheckSummary) -> TestCaseStatus {
+fn status(summary: &Summary, cell: &CellSummary, check: &CheckSummary) -> Status {
     let has = |group: &&GroupSummary| {
         group.checks.contains(&check.name) && group.cells.contains(&cell.name)
     };
@@ -103,36 +70,36 @@ fn status(summary: &Summary, cell: &CellSummary, check: &CheckSummary) -> TestCa
     }
     // Failures that are not accepted come first.
     match groups.first() {
-        Some(group) if group.counting > 0 => {
-            let mut status = TestCaseStatus::non_success(NonSuccessKind::Failure);
-            status.set_type(if is_flaky(group) { "flaky" } else { "violation" });
-            let all = Vec::from_iter(groups.iter().map(|it| details(it)));
-            status.set_description(escaped(&all.join("\n")));
-            with_message(
-                status,
-                &format!("{} of {} runs{}", check.violations, cell.runs, flaky(group)),
-            )
-        }
-        Some(group) if !group.is_known => {
-            skipped(&format!("failed in {} runs of an earlier version; fixed", check.violations))
-        }
+        Some(group) if group.counting > 0 => Status::Failed {
+            message: format!("{} of {} runs{}", check.violations, cell.runs, flaky(group)),
+            kind: Some(if is_flaky(group) { "flaky" } else { "violation" }),
+            details: Vec::from_iter(groups.iter().map(|it| details(it))).join("\n"),
+        },
+        Some(group) if !group.is_known => Status::Skipped(format!(
+            "failed in {} runs of an earlier version; fixed",
+            check.violations
+        )),
         Some(_) => {
             let reasons = BTreeSet::from_iter(groups.iter().flat_map(|it| it.known.clone()));
             let reasons = Vec::from_iter(reasons).join("; ");
             let signatures = groups.iter().filter_map(|it| it.signature.as_ref());
             let signatures: String = signatures.map(|it| format!(" [{it}]")).collect();
-            skipped(&format!("known failure in {} runs: {reasons}{signatures}", check.violations))
+            Status::Skipped(format!(
+                "known failure in {} runs: {reasons}{signatures}",
+                check.violations
+            ))
         }
-        None if check.violations > 0 => {
-            skipped(&format!("known failure in {} runs that have a new one too", check.violations))
-        }
+        None if check.violations > 0 => Status::Skipped(format!(
+            "known failure in {} runs that have a new one too",
+            check.violations
+        )),
         None if check.undecided > 0 => {
             let group = summary.undecided_groups.iter().find(|it| it.checks.contains(&check.name));
             let reason = group.map(|group| &group.first.reason).filter(|reason| !reason.is_empty());
             let why = reason.map_or(String::new(), |reason| format!(": {reason}"));
-            skipped(&format!("undecided in {} of {} runs{why}", check.undecided, cell.runs))
+            Status::Skipped(format!("undecided in {} of {} runs{why}", check.undecided, cell.runs))
         }
-        None => TestCaseStatus::success(),
+        None => Status::Passed,
     }
 }
 
@@ -151,20 +118,6 @@ fn details(group: &GroupSummary) -> String {
         let _ = writeln!(text, "Complete record: {}", path.display());
     }
     text
-}
-
-/// Text for an element or an attribute. Control characters and those that XML 1.0 forbids become `\u{…}`.
-pub(crate) fn escaped(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for char in text.chars() {
-        match char {
-            '\n' | '\t' => out.push(char),
-            control if results::is_control(control) => out.extend(char.escape_unicode()),
-            '\u{fffe}' | '\u{ffff}' => out.extend(char.escape_unicode()),
-            other => out.push(other),
-        }
-    }
-    out
 }
 
 #[cfg(test)]
@@ -197,7 +150,6 @@ mod tests {
 
     #[test]
     fn text_of_nodes_stays_text() {
-        assert_eq!(escaped("\u{7f}\u{9b}\u{202e}"), r"\u{7f}\u{9b}\u{202e}");
         let mut summary = summary();
         summary.problem = Some("</failure> \"&\u{1b}[1m".to_owned());
         assert!(xml(&summary).contains("&lt;/failure&gt; &quot;&amp;\\u{1b}[1m"));
