@@ -9,6 +9,7 @@ use results::Overall;
 use results::fault_group::Group;
 use results::vacuity::kind_of;
 
+use super::compat;
 use super::log::Record;
 
 /// At most one run in so many is exempt. More suggest a defect of the system or the scenario.
@@ -61,19 +62,14 @@ fn missed_groups(record: &Record) -> Option<BTreeSet<String>> {
     if record.verdict != Overall::Unknown || record.undecided != ["vacuity"] {
         return None;
     }
-    let group = |reason: &str| {
-        let named = reason.strip_prefix("fault ")?.strip_suffix(" times and never took effect")?;
-        let (group, _) = named.split_once(' ')?;
-        (group != Group::Upgrade.name()).then(|| group.to_owned())
-    };
-    record.reason.split("; ").map(group).collect()
+    let recorded = record.ineffective_groups.clone();
+    let groups = recorded.unwrap_or_else(|| compat::ineffective_groups(&record.reason));
+    (!groups.is_empty() && !groups.contains(Group::Upgrade.name())).then_some(groups)
 }
 
 #[cfg(test)]
 mod tests {
-    use results::FaultCount;
     use results::Overall::{Unknown, Valid};
-    use results::vacuity::{Activity, vacuous};
 
     use super::super::criteria::Criteria;
     use super::super::criteria::tests::USUAL;
@@ -84,23 +80,16 @@ mod tests {
     use super::*;
     use crate::search::guide::Origin;
 
-    /// A run that injects each fault once, with the verdict and reason of `vacuity`.
+    /// A run that injects each fault once. It is vacuous if one had no effect.
     fn run(faults: &[(&str, u64)]) -> Record {
-        let count = |&(fault, effective): &(&str, u64)| FaultCount {
-            fault: fault.to_owned(),
-            injected: 1,
-            effective,
-            skipped: 0,
-        };
-        let faults: Vec<FaultCount> = faults.iter().map(count).collect();
-        let tallies = faults
-            .iter()
-            .map(|it| (it.fault.clone(), FaultTally { injected: 1, effective: it.effective }));
+        let tallies = (faults.iter())
+            .map(|&(fault, effective)| (fault.to_owned(), FaultTally { injected: 1, effective }));
         let mut run = Record { faults: Some(tallies.collect()), ..record(0, Valid, &[]) };
-        run.reason =
-            vacuous(&Activity { ok: 1, ok_invoked_after_first_effect: 1, faults }, 1).join("; ");
-        if !run.reason.is_empty() {
+        let ineffective = faults.iter().filter(|(_, effective)| *effective == 0);
+        let groups = BTreeSet::from_iter(ineffective.map(|(fault, _)| kind_of(fault).to_owned()));
+        if !groups.is_empty() {
             (run.verdict, run.undecided) = (Unknown, vec!["vacuity".to_owned()]);
+            run.ineffective_groups = Some(groups);
         }
         run
     }
@@ -133,6 +122,16 @@ mod tests {
     }
 
     #[test]
+    fn only_a_record_without_the_field_is_judged_by_its_reason() {
+        let group = kind_of("transfer-leader");
+        let reason = format!("fault {group} was injected 1 times and never took effect");
+        for (ineffective_groups, is_exempt) in [(None, true), (Some(BTreeSet::new()), false)] {
+            let vacuous = Record { ineffective_groups, reason: reason.clone(), ..missed() };
+            assert_eq!(passes(&[(vacuous, 1), (tested(), 2)]), is_exempt);
+        }
+    }
+
+    #[test]
     fn only_decided_fresh_runs_of_the_same_cell_and_version_are_evidence() {
         let branch = Record { origin: Some(Origin::fresh(1)), ..tested() };
         let others = [
@@ -151,7 +150,7 @@ mod tests {
     #[test]
     fn a_run_with_another_deficit_counts() {
         let deficient = [
-            Record { reason: format!("only 3 succeeded; {}", missed().reason), ..missed() },
+            Record { ineffective_groups: Some(BTreeSet::new()), ..missed() },
             Record { undecided: vec!["vacuity".to_owned(), "liveness".to_owned()], ..missed() },
             run(&[("transfer-leader", 0)]),
             run(&[("kill-one", 1), ("upgrade", 0)]),

@@ -104,6 +104,10 @@ pub struct Record {
     /// The injected faults by kind; `None` from an older version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub faults: Option<Faults>,
+    /// For a vacuous run: the fault groups that never took effect, if they are its only deficit,
+    /// and otherwise empty. `None` for other runs, and in older records.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ineffective_groups: Option<BTreeSet<String>>,
     /// 99 of 100 successful operations took no longer, in milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub p99_ms: Option<f64>,
@@ -335,6 +339,7 @@ pub mod tests {
             ok: 300,
             ok_under_faults: None,
             faults: None,
+            ineffective_groups: None,
             p99_ms: None,
             outage_ms: None,
             ok_per_second: None,

@@ -8,6 +8,7 @@
 //! [`lifecycle`] starts or resumes a soak, and `strategy` schedules its runs, which `guides` choose.
 
 mod code_coverage;
+mod compat;
 pub mod criteria;
 pub mod discovery;
 mod downtime;

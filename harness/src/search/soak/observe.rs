@@ -1,5 +1,7 @@
 //! What a soak notes of a run, and the limits that a user sets to its performance.
 
+use std::collections::BTreeSet;
+
 use results::coverage::Coverage;
 use results::{Check, CheckVerdict, Overall, RunVerdict, Span};
 use serde::{Deserialize, Serialize};
@@ -116,6 +118,7 @@ impl Place {
             ok: 0,
             ok_under_faults: None,
             faults: Some(Default::default()),
+            ineffective_groups: None,
             p99_ms: None,
             outage_ms: None,
             ok_per_second: None,
@@ -155,6 +158,7 @@ pub fn record(place: Place, result: &RunResult, thresholds: Thresholds) -> Recor
     let mut record = Record {
         causes: signature::causes(verdict).into_iter().map(cause).collect(),
         faults: Some(faults.collect()),
+        ineffective_groups: ineffective_groups(verdict),
         ok_under_faults: verdict.stats.get(OK_UNDER_FAULTS).and_then(Json::as_u64),
         violated: names(CheckVerdict::Violation),
         undecided: names(CheckVerdict::Unknown),
@@ -184,6 +188,13 @@ pub fn record(place: Place, result: &RunResult, thresholds: Thresholds) -> Recor
         }
     }
     record
+}
+
+/// [`Record::ineffective_groups`], from the evidence of an undecided `vacuity` check.
+fn ineffective_groups(verdict: &RunVerdict) -> Option<BTreeSet<String>> {
+    let is_vacuous = |it: &&Check| it.name == "vacuity" && it.verdict == CheckVerdict::Unknown;
+    let evidence = &verdict.checks.iter().find(is_vacuous)?.evidence;
+    BTreeSet::deserialize(&evidence["ineffective_groups"]).ok()
 }
 
 /// Why a run did not hold: of the first check that says so.
@@ -290,6 +301,15 @@ mod tests {
             throughput_min: Some(90.0),
         };
         assert_eq!(crossed(mild, CheckVerdict::Valid), (String::new(), Overall::Valid));
+    }
+
+    #[test]
+    fn a_vacuous_run_is_recorded_with_its_ineffective_groups() {
+        let check = Check::new("vacuity", CheckVerdict::Unknown, "")
+            .with_evidence(json!({"ineffective_groups": ["kill"]}));
+        let result = RunResult::Judged(Box::new(RunVerdict::new("x", vec![check], Vec::new())));
+        let groups = record(place(), &result, Thresholds::default()).ineffective_groups;
+        assert_eq!(Vec::from_iter(groups.unwrap()), ["kill"]);
     }
 
     #[test]
