@@ -1,7 +1,9 @@
 //! Known failures: the entries of a `--known` file, and the open bugs that a system file lists.
 
 use std::path::Path;
+use std::time::Duration;
 
+use jiff::civil;
 use results::Overall;
 use serde::{Deserialize, Serialize};
 
@@ -116,44 +118,37 @@ impl KnownFailure {
     }
 }
 
-/// A day of the calendar (UTC), as TOML writes it: `2027-01-31`.
+/// A UTC date. Unlike [`results::Date`] it reaches beyond 2199, as `until = 2999-01-01` needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Day {
-    year: u16,
-    month: u8,
-    day: u8,
+pub struct Day(civil::Date);
+
+/// The UTC date and time of a Unix timestamp.
+pub fn utc(unix_ms: u64) -> civil::DateTime {
+    civil::datetime(1970, 1, 1, 0, 0, 0, 0).saturating_add(Duration::from_millis(unix_ms))
 }
 
 impl Day {
-    /// The day of a moment, given in milliseconds since 1970.
     pub fn of(unix_ms: u64) -> Day {
-        // Ids of runs begin with their day.
-        let id = results::RunId::new(unix_ms, 0);
-        let number = |range: std::ops::Range<usize>| id.as_str()[range].parse::<u16>().unwrap_or(0);
-        Day { year: number(0..4), month: number(4..6) as u8, day: number(6..8) as u8 }
+        Day(utc(unix_ms).date())
     }
 }
 
 impl std::fmt::Display for Day {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{:04}-{:02}-{:02}", self.year, self.month, self.day)
+        self.0.fmt(f)
     }
 }
 
 impl<'de> Deserialize<'de> for Day {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Day, D::Error> {
-        let wrong = || serde::de::Error::custom("expected a date such as 2027-01-31");
-        // With or without quotes.
-        let value = toml::Value::deserialize(deserializer)?;
-        let date = match &value {
-            toml::Value::Datetime(date) => *date,
-            toml::Value::String(text) => text.parse().map_err(|_| wrong())?,
-            _ => return Err(wrong()),
+        let text = match toml::Value::deserialize(deserializer)? {
+            toml::Value::Datetime(date) => date.to_string(),
+            toml::Value::String(text) => text,
+            _ => String::new(),
         };
-        match (date.date, date.time) {
-            (Some(date), None) => Ok(Day { year: date.year, month: date.month, day: date.day }),
-            _ => Err(wrong()),
-        }
+        // jiff also parses other ISO 8601 forms, such as a date with a time.
+        let day = text.parse().ok().map(Day).filter(|day| day.to_string() == text);
+        day.ok_or_else(|| serde::de::Error::custom("expected a date such as 2027-01-31"))
     }
 }
 
@@ -395,6 +390,7 @@ pub mod tests {
         for (from, to, expected) in [
             ("until = 2027-01-31\n", "", "known.toml:1:1: missing field `until`"),
             ("2027-01-31", "3", "a date such as"),
+            ("2027-01-31", "2027-01-31T12:00:00", "a date such as"),
             ("only", "where", "unknown field `where`"),
             ("\"linearizable\", \"liveness\"", "", "names no checks"),
         ] {

@@ -6,11 +6,11 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::time::Duration;
 
+use results::Span;
 use results::code_coverage::{Binary, Report, Totals};
-use results::{RunId, Span};
 
 use super::junit::is_flaky;
-use super::known::Day;
+use super::known::{Day, utc};
 use super::log::{FaultTally, Followed};
 use super::summary::{GroupSummary, KnownSummary, State, Summary};
 use crate::host::shell::quoted;
@@ -306,18 +306,10 @@ pub fn headline(summary: &Summary) -> String {
     }
     match summary.state {
         State::Running => {
-            // Also what is left of a soak whose harness was killed says this for ever.
-            let minute = RunId::new(summary.updated_unix_ms, 0);
-            let minute = &minute.as_str()[..13];
-            let (day, time) = minute.split_at(8);
-            let (hour, minute) = time[1..].split_at(2);
-            let _ = write!(
-                text,
-                "; still running at {hour}:{minute} UTC on {}-{}-{}",
-                &day[..4],
-                &day[4..6],
-                &day[6..]
-            );
+            // The last report of a killed soak says this forever, so it must show its age.
+            let now = utc(summary.updated_unix_ms);
+            let (hour, minute, day) = (now.hour(), now.minute(), now.date());
+            let _ = write!(text, "; still running at {hour:02}:{minute:02} UTC on {day}");
         }
         State::Interrupted => text += "; it was interrupted",
         State::Stopped => text += "; it was stopped",
