@@ -15,13 +15,13 @@ pub struct KnownBug {
     #[serde(default, rename = "checks", alias = "may_violate")]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub may_violate: Vec<String>,
-    /// Text in the reason of the finding.
+    /// Text that the finding's reason must contain.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub contains: String,
-    /// The releases that have it; empty: all.
+    /// The affected releases; empty if all are affected.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub versions: Vec<Releases>,
-    /// Its report.
+    /// The URL of the bug report.
     pub link: String,
 }
 
@@ -56,7 +56,7 @@ impl TryFrom<String> for Releases {
 }
 
 impl System {
-    /// The bugs that its version has.
+    /// The known bugs that affect this version of the system.
     pub fn known_bugs(&self) -> impl Iterator<Item = &KnownBug> {
         self.known_bug.iter().filter(|bug| {
             let has = |version: &str| bug.versions.iter().any(|it| it.contains(version));

@@ -1,4 +1,4 @@
-//! What a soak looks like while it goes on, and what is said of it at the end.
+//! The terminal output of a soak: its progress line and its final result.
 
 use std::io::IsTerminal as _;
 use std::path::Path;
@@ -15,33 +15,35 @@ use crate::host::shell::quoted;
 use crate::host::words::successes;
 use crate::search::soak::junit::{errors, is_flaky};
 use crate::search::soak::markdown::{
-    faults, frequency, headline, longer, size, unchecked, versions,
+    faults, frequency, headline, shrink_command, size, unchecked, versions,
 };
 use crate::search::soak::plan::Plan;
 use crate::search::soak::summary::{Example, GroupSummary, KnownSummary, Summary};
 use crate::search::soak::tally::Tally;
 
-/// Plain lines come this often.
+/// The interval between progress lines if stderr is not a terminal.
 const LINE_EVERY: Duration = Duration::from_secs(30);
-/// Kinds of failures that the end describes in full. The others get a line each.
+/// The maximum number of caveats, and of failure groups that are described in full. Further groups
+/// get one line each.
 const LISTED_MAX: usize = 5;
 
 /// The width of a signature in the progress line.
 const TITLE_COLUMNS: usize = 40;
 
-/// Shows how far a soak is.
+/// The progress display.
 pub struct Display {
     bar: Option<ProgressBar>,
     began: Instant,
     deadline: Option<Instant>,
-    /// Runs that were made before an interruption.
+    /// The runs that finished before the soak was resumed.
     before: u64,
     last: Option<Instant>,
     quiet: bool,
 }
 
 impl Display {
-    /// On a terminal a line that is drawn over, elsewhere a line now and then, or nothing.
+    /// Redraws one line on a terminal, and otherwise prints a line periodically. `quiet` disables
+    /// both.
     pub fn new(quiet: bool, deadline: Option<Instant>, before: u64) -> Display {
         let bar = (!quiet && std::io::stderr().is_terminal())
             .then(|| ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr()));
@@ -52,11 +54,11 @@ impl Display {
         Display { bar, began: Instant::now(), deadline, before, last: None, quiet }
     }
 
-    /// Shows it, if it is time to.
+    /// Updates the display.
     pub fn show(&mut self, tally: &Tally, plan: &Plan, kept_bytes: u64) {
         let left = self.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
-        let passed = self.began.elapsed();
-        let line = || describe(tally, plan, kept_bytes, self.before, passed, left);
+        let elapsed = self.began.elapsed();
+        let line = || describe(tally, plan, kept_bytes, self.before, elapsed, left);
         if let Some(bar) = &self.bar {
             let columns = text::columns_of_stderr().saturating_sub(1);
             bar.set_message(shortened(&line(), columns).into_owned());
@@ -86,12 +88,12 @@ fn describe(
     plan: &Plan,
     kept_bytes: u64,
     before: u64,
-    passed: Duration,
+    elapsed: Duration,
     left: Option<Duration>,
 ) -> String {
     let runs = tally.counts.runs;
-    let per_second = (runs - before.min(runs)) as f64 / passed.as_secs_f64().max(0.1);
-    let mut line = match plan.ours() {
+    let per_second = (runs - before.min(runs)) as f64 / elapsed.as_secs_f64().max(0.1);
+    let mut line = match plan.shard_runs() {
         Some(all) => format!("{runs} of {all} runs"),
         None => plural(runs, "run"),
     };
@@ -113,7 +115,7 @@ fn describe(
     line + &format!("; {:.1} MB kept", kept_bytes as f64 / 1e6)
 }
 
-/// Prints what a soak came to.
+/// Prints the result of a soak.
 pub fn print(summary: &Summary, folder: &Path, format: Format) {
     match format {
         Format::Json => output::print_json(summary),
@@ -122,7 +124,7 @@ pub fn print(summary: &Summary, folder: &Path, format: Format) {
     annotate(summary);
 }
 
-/// What a soak came to: in a line, then what to do about it.
+/// The outcome, followed by the failures, the totals and the path of the report.
 fn result(summary: &Summary, folder: &Path) -> Page {
     let mut page = output::results_page();
     let style = match summary.outcome {
@@ -195,7 +197,7 @@ fn result(summary: &Summary, folder: &Path) -> Page {
     page
 }
 
-/// What the owner of a soak must know about an entry of the known failures.
+/// Reports whether an entry of the known failures was used, is unused, or has expired.
 fn known(page: &mut Page, known: &KnownSummary) {
     let (title, KnownSummary { reason, until, count, .. }) = (known.title(), known);
     let mut note = |style, text: String| page.item(0, (style, "known"), TEXT_AT, &text);
@@ -213,7 +215,7 @@ fn known(page: &mut Page, known: &KnownSummary) {
         }
         _ => note(YELLOW, format!("{title}: {}, {reason}", plural(*count, "run"))),
     }
-    known.breadth().into_iter().for_each(|warning| note(YELLOW, warning));
+    known.breadth_warning().into_iter().for_each(|warning| note(YELLOW, warning));
 }
 
 fn failure(page: &mut Page, summary: &Summary, group: &GroupSummary, folder: &Path) {
@@ -224,24 +226,26 @@ fn failure(page: &mut Page, summary: &Summary, group: &GroupSummary, folder: &Pa
         page.paragraph(TEXT_AT, &versions);
     }
     page.paragraph(TEXT_AT, &first.reason);
-    let followed = group.shrunk.as_ref();
-    if let Some(scenario) = followed.and_then(|followed| followed.shrunk.as_ref()) {
+    let shrink_result = group.shrunk.as_ref();
+    if let Some(scenario) = shrink_result.and_then(|shrink_result| shrink_result.shrunk.as_ref()) {
         let often = if is_flaky(group) { "intermittently" } else { "every time" };
-        let text = format!("{}, fails {often}:", followed.map(size).unwrap_or_default());
+        let text = format!("{}, fails {often}:", shrink_result.map(size).unwrap_or_default());
         page.item(0, (BOLD, "smallest"), TEXT_AT, &text);
         let scenario = shown(folder.join(scenario));
         page.line(format!("{:TEXT_AT$}  whitewater run {}", "", quoted(&scenario)));
         return;
     }
-    if let Some(followed) = followed.filter(|followed| !followed.problem.is_empty()) {
-        page.item(0, (BOLD, "shrink"), TEXT_AT, &followed.problem);
+    if let Some(shrink_result) =
+        shrink_result.filter(|shrink_result| !shrink_result.problem.is_empty())
+    {
+        page.item(0, (BOLD, "shrink"), TEXT_AT, &shrink_result.problem);
     }
     if let Some(kept) = &group.kept
         && !group.is_threshold()
     {
         page.item(0, (BOLD, "next"), TEXT_AT, "Shrink it with a larger budget:");
         let kept = shown(folder.join(kept));
-        page.line(format!("{:TEXT_AT$}  {}", "", longer(group, &quoted(&kept))));
+        page.line(format!("{:TEXT_AT$}  {}", "", shrink_command(group, &quoted(&kept))));
         return;
     }
     if let Some(command) = summary.command(first, folder) {
@@ -254,7 +258,7 @@ fn failure(page: &mut Page, summary: &Summary, group: &GroupSummary, folder: &Pa
     }
 }
 
-/// Marks failures where the continuous integration shows such marks.
+/// Emits annotations when running on GitHub Actions.
 fn annotate(summary: &Summary) {
     if output::is_on_github() {
         let counting = summary.groups.iter().filter(|group| group.counting > 0);
@@ -262,7 +266,7 @@ fn annotate(summary: &Summary) {
         for (_, why) in errors(summary) {
             output::print_command(&command("error", summary.outcome, &why));
         }
-        for warning in summary.known_failures.iter().filter_map(KnownSummary::breadth) {
+        for warning in summary.known_failures.iter().filter_map(KnownSummary::breadth_warning) {
             output::print_command(&command("warning", "known failure", &warning));
         }
         if let Some(why) = &summary.stopped_early {
@@ -271,7 +275,8 @@ fn annotate(summary: &Summary) {
     }
 }
 
-/// A workflow command of GitHub Actions. Its values have the characters escaped that end them:
+/// A workflow command of GitHub Actions, with the delimiters in its values escaped.
+///
 /// <https://docs.github.com/actions/reference/workflows-and-actions/workflow-commands>
 fn command(level: &str, title: &str, message: &str) -> String {
     let data = |text: &str| {
@@ -331,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_line_tells_the_outcome_and_the_last_where_to_look() {
+    fn the_first_line_has_the_outcome_and_the_last_the_report() {
         let text = result(&summary(), Path::new("soaks/x")).into_text();
         let lines: Vec<&str> = text.lines().collect();
         assert!(lines[0].contains("failed") && lines[0].contains("100 runs in"), "{text}");

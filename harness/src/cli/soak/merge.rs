@@ -31,7 +31,7 @@ pub struct Arguments {
     format: Format,
 }
 
-/// Merges, reports; gives the exit code.
+/// Merges the shards, writes the reports, and returns the exit code.
 pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let criteria = arguments.criteria.criteria();
     let merged =
@@ -39,7 +39,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let Merged { plan, tally, missing } = match merged {
         Ok(merged) => merged,
         Err(why) => {
-            // The reports of an earlier merge must not pass for those of this one.
+            // Overwrite the reports of an earlier merge, which could be mistaken for this one's.
             if Reported::read(&arguments.out).is_some_and(|earlier| earlier.state == "merged") {
                 let now = machine::unix_ns() / 1_000_000;
                 let summary = Summary::not_started(&why, State::Merged, now, criteria);

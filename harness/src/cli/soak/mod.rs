@@ -1,4 +1,4 @@
-//! `whitewater soak`: runs for as long as there is time, and one answer at the end.
+//! `whitewater soak`: runs many seeds, and reports one outcome.
 
 mod display;
 mod merge;
@@ -109,8 +109,8 @@ struct CriteriaFlags {
     /// Fail on the open upstream bugs that the system file lists, too.
     #[arg(long, help_heading = "Verdict")]
     no_known_bugs: bool,
-    /// Maximum percentage of undecided runs. Unless it is 0, a few runs in which a random fault had no
-    /// effect do not count.
+    /// Maximum percentage of undecided runs. Unless it is 0, a few runs in which a random fault had
+    /// no effect do not count.
     #[arg(long, value_name = "PERCENT", default_value_t = 1.0, value_parser = percent,
           help_heading = "Verdict")]
     max_undecided: f64,
@@ -152,7 +152,7 @@ fn percent(text: &str) -> Result<f64, String> {
         .ok_or_else(|| "expected a number from 0 to 100".to_owned())
 }
 
-/// Runs, reports; gives the exit code.
+/// Runs the soak or the merge, and returns the exit code.
 pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     if let Some(Command::Merge(arguments)) = &arguments.command {
         return merge::main(arguments);
@@ -195,16 +195,17 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
         p99_max: arguments.max_latency,
         throughput_min: arguments.min_throughput,
     };
-    // Thresholds hold for the settings of a plain run.
+    // Thresholds are chosen for the defaults of `run`, so a soak with thresholds must use those.
     let resolve = if limits.names().next().is_some() { resolve } else { resolve_for_search };
     let cells = plan::cells(&scenario, &arguments.vary, arguments.length, resolve)?;
     let known = arguments.criteria.known()?;
-    for doubt in known.doubts(cells.iter().map(|cell| cell.name.as_str()), &own_checks(&cells)) {
-        output::print_note(&doubt);
+    for warning in known.warnings(cells.iter().map(|cell| cell.name.as_str()), &own_checks(&cells))
+    {
+        output::print_note(&warning);
     }
-    // Building takes none of the soak's time.
+    // Build before the soak's clock starts.
     let prepared = systems(&cells, &Terminal)?;
-    let asked = Plan {
+    let requested = Plan {
         format: PLAN_FORMAT,
         first_seed: first_seed.unwrap_or_else(machine::fresh_seed),
         is_seed_given: first_seed.is_some(),
@@ -221,7 +222,7 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
         cells,
     };
     Ok(Soak {
-        asked,
+        requested,
         prepared,
         known,
         criteria: arguments.criteria.criteria(),
@@ -240,7 +241,7 @@ fn guided_cells(
     prepared: &[Prepared],
     limits: Thresholds,
 ) -> Result<Vec<usize>, String> {
-    // Follow-ups lengthen outages, so thresholds would mean something else.
+    // The guided search's follow-up faults lengthen outages, which would distort the thresholds.
     let thresholds = limits.names().next().map(|_| "a soak without performance thresholds");
     let obstacles: Vec<_> = prepared.iter().map(|it| guide::obstacle(it).or(thresholds)).collect();
     match (search, obstacles.iter().flatten().next()) {

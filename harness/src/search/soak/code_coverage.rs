@@ -23,7 +23,8 @@ pub fn caveat(error: &Error) -> String {
     format!("code coverage is incomplete: {error}")
 }
 
-/// Reads the coverage of these soaks into a tally. Soaks of the same shard repeat each other's runs.
+/// Reads the coverage of these soaks into a tally. Soaks of the same shard repeat each other's
+/// runs, so each function gets the highest of their counts.
 pub fn load<'a>(tally: &mut Tally, soaks: impl IntoIterator<Item = (&'a PathBuf, &'a Plan)>) {
     let mut shards: BTreeMap<u64, Vec<&PathBuf>> = BTreeMap::new();
     for (folder, plan) in soaks {

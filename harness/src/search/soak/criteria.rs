@@ -10,18 +10,17 @@ use crate::search::statistics::Counts;
 /// A known crash costs its runs anyway, so the usual limit would make it impossible to accept one.
 const UNTESTED_MAX: f64 = 0.5;
 
-/// What a soak comes to in one word.
+/// The overall result of a soak, which determines its exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Nothing failed but what is known.
+    /// Every failure is accepted or fixed, and the [`Criteria`] are met.
     Passed,
-    /// Something failed that is not known, or was accepted for too long.
+    /// A failure is neither accepted nor fixed. An expired entry accepts nothing.
     Failed,
-    /// The nodes never served.
+    /// The nodes never served, or the configuration is invalid.
     NeverServed,
-    /// Too many runs could not be decided, or there was none.
+    /// Too little was tested, for example because too many runs are undecided.
     Undecided,
-    /// The harness failed.
     HarnessFailed,
 }
 
@@ -64,13 +63,14 @@ pub struct Criteria {
 }
 
 impl Criteria {
-    /// The runs that are exempt for a fault without effect. A limit of zero allows none.
+    /// The number of runs that are exempt because of an ineffective fault group.
+    /// `--max-undecided 0` exempts none.
     pub fn ineffective_runs(self, tally: &Tally) -> u64 {
         if self.undecided_max > 0.0 { tally.ineffective_runs() } else { 0 }
     }
 
-    /// The first criterion that is not met. `is_whole`: every cell should have been run.
-    pub fn unmet(self, tally: &Tally, is_whole: bool) -> Option<String> {
+    /// Describes the first unmet criterion. If `is_complete`, every cell needs a decided run.
+    pub fn unmet(self, tally: &Tally, is_complete: bool) -> Option<String> {
         let Counts { runs, undecided, harness_failed, .. } = tally.counts;
         if runs == 0 {
             return Some(
@@ -80,13 +80,13 @@ impl Criteria {
         let exempt = tally.vacuous_branches + self.ineffective_runs(tally);
         let open = undecided + tally.known_undecided - exempt;
         if open as f64 > self.undecided_max * (runs - exempt) as f64 {
-            let (checks, alike) = tally.undecided.iter().max_by_key(|(_, alike)| alike.count)?;
+            let (checks, set) = tally.undecided.iter().max_by_key(|(_, set)| set.count)?;
             return Some(format!(
                 "{open} of {runs} runs are undecided, more than --max-undecided allows; most often {}, \
                  first with seed {}: {}",
                 checks.join(", "),
-                alike.first.seed_text(),
-                alike.first.reason
+                set.first.seed_text(),
+                set.first.reason
             ));
         }
         let untested = tally.untested_runs();
@@ -107,11 +107,11 @@ impl Criteria {
         if let Some(version) = tally.versions.untested() {
             return Some(format!("the system changed, and version {version} has no decided run"));
         }
-        let calm = tally.cells.iter().filter(|cell| cell.lacks_faults()).count();
-        if calm > 0 {
+        let faultless = tally.cells.iter().filter(|cell| cell.lacks_faults()).count();
+        if faultless > 0 {
             let place = match tally.cells.len() {
                 1 => String::new(),
-                cells => format!(" in {calm} of {cells} combinations"),
+                cells => format!(" in {faultless} of {cells} combinations"),
             };
             return Some(format!(
                 "faults were asked for, but none took effect{place}: lower --fault-interval, select \
@@ -119,19 +119,19 @@ impl Criteria {
             ));
         }
         let (empty, cells) = (tally.cells_undecided(), tally.cells.len());
-        (is_whole && self.undecided_max < 1.0 && empty > 0)
+        (is_complete && self.undecided_max < 1.0 && empty > 0)
             .then(|| format!("{empty} of {cells} combinations have no decided run"))
     }
 }
 
 impl Tally {
-    /// The outcome. `is_whole`: every cell should have been run.
-    pub fn outcome(&self, today: Day, criteria: Criteria, is_whole: bool) -> Outcome {
+    /// The outcome on the given day. `is_complete` is as for [`Criteria::unmet`].
+    pub fn outcome(&self, today: Day, criteria: Criteria, is_complete: bool) -> Outcome {
         if self.groups.values().any(|group| self.counting(group, today) > 0) {
             Outcome::Failed
         } else if self.counts.harness_failed > 0 {
             Outcome::HarnessFailed
-        } else if criteria.unmet(self, is_whole).is_some() {
+        } else if criteria.unmet(self, is_complete).is_some() {
             Outcome::Undecided
         } else {
             Outcome::Passed
@@ -144,7 +144,7 @@ pub mod tests {
     use super::*;
 
     /// The defaults of the flags.
-    pub const USUAL: Criteria = Criteria { undecided_max: 0.01, runs_min: 0 };
+    pub const DEFAULTS: Criteria = Criteria { undecided_max: 0.01, runs_min: 0 };
 
     #[test]
     fn a_cell_that_asks_for_faults_needs_an_effective_one() {
@@ -163,7 +163,7 @@ pub mod tests {
                 let faults = effective.map(|it| [counts(it)].into());
                 tally.add(&Record { faults, ..record(run, *verdict, &[]) }, "");
             }
-            Criteria { undecided_max: 1.0, ..USUAL }.unmet(&tally, false).is_none()
+            Criteria { undecided_max: 1.0, ..DEFAULTS }.unmet(&tally, false).is_none()
         };
         assert!(passes("all", &[(Valid, Some(0)), (Valid, Some(1))]));
         assert!(!passes("all", &[(Valid, Some(0)), (Valid, Some(0))]));
@@ -184,7 +184,7 @@ pub mod tests {
             let mut open = record(1, Unknown, &[]);
             (open.origin, open.undecided) = (origin, vec![check.to_owned()]);
             tally.add(&open, "");
-            USUAL.unmet(&tally, true).is_none()
+            DEFAULTS.unmet(&tally, true).is_none()
         };
         assert!(passes(Some(Origin::fresh(1)), "vacuity"));
         assert!(!passes(None, "vacuity"));

@@ -1,4 +1,4 @@
-//! New states over time: whether the guided search still learns.
+//! The rate at which the guided search finds new states, which shows whether it has saturated.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -7,9 +7,9 @@ use serde::Serialize;
 
 use crate::host::words::plural;
 
-/// Most intervals of a plot.
+/// The maximum number of intervals in a plot.
 const INTERVALS_MAX: u64 = 12;
-/// Characters of the longest bar.
+/// The width of the longest bar.
 const BAR_MAX: f64 = 40.0;
 
 /// Explains the plot.
@@ -29,7 +29,7 @@ pub struct Discovery {
 }
 
 impl Discovery {
-    /// Sums up counts by second between two times, in milliseconds since 1970.
+    /// Buckets the new states of each second into intervals between two Unix timestamps.
     pub fn new(
         by_second: &BTreeMap<u64, u64>,
         branches: u64,

@@ -1,7 +1,7 @@
 //! Recognises a run that a crash cut short: the system was down for most of the workload phase.
 //!
 //! Such a run may meet `min_ok` before the crash, or after the final restart, so `vacuity` does not
-//! show it. It matters if the crash is a known failure, because the run then passes.
+//! detect it. This matters if the crash is a known failure, because the run then passes.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -20,13 +20,13 @@ const SLICES: u64 = 12;
 /// A run is cut short if a crash cost it more slices than this.
 const LOST_MAX: usize = 8;
 
-/// Whether a crash cut the run short. Unreadable files show no service.
+/// Whether a crash cut the run short. An unreadable history counts as an outage.
 pub fn is_cut_short(run: &RunDir) -> bool {
     let Ok(manifest) = Manifest::read(&run.manifest()) else { return true };
     let Some((ready, healed)) = manifest.times.ready.zip(manifest.times.healed_at) else {
         return true;
     };
-    // A crashed node restarts when a fault is healed at the earliest.
+    // A crashed node is not restarted before the next heal.
     let faults = read_fault_log(&run.faults()).map(|log| log.records).unwrap_or_default();
     let heals = faults.iter().filter(|it| it.op == FaultOp::Heal).map(|it| it.time);
     let down = manifest.exits.iter().map(|exit| {

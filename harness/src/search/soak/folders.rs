@@ -6,24 +6,24 @@ use results::Overall;
 
 use super::log::Record;
 
-/// How the known failures treat a failure.
+/// The status of a failure with respect to the known failures.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Standing {
+pub enum KnownStatus {
     New,
     Expired,
     Accepted,
 }
 
-/// Where runs like this one are kept.
-pub fn folder_of(record: &Record, standing: Standing) -> PathBuf {
+/// The directory for kept runs with this result, relative to the soak's directory.
+pub fn folder_of(record: &Record, status: KnownStatus) -> PathBuf {
     match record.verdict {
         Overall::Valid => PathBuf::from("samples/valid"),
         Overall::Violation => {
             let checks = joined(&record.violated);
-            PathBuf::from(match standing {
-                Standing::New => format!("failures/{checks}"),
-                Standing::Expired => format!("failures/{checks}.expired"),
-                Standing::Accepted => format!("known/{checks}"),
+            PathBuf::from(match status {
+                KnownStatus::New => format!("failures/{checks}"),
+                KnownStatus::Expired => format!("failures/{checks}.expired"),
+                KnownStatus::Accepted => format!("known/{checks}"),
             })
         }
         Overall::Unknown => {
@@ -33,10 +33,10 @@ pub fn folder_of(record: &Record, standing: Standing) -> PathBuf {
     }
 }
 
-/// Longest file name made of names.
+/// The maximum length of a [`joined`] name.
 const NAME_BYTES_MAX: usize = 120;
 
-/// Names as one file name.
+/// Joins check names into a file name. A long one is truncated, and ends with a hash.
 fn joined(names: &[String]) -> String {
     let plain = |char: char| if char.is_ascii_alphanumeric() { char } else { '-' };
     let names: Vec<String> = names.iter().map(|name| name.chars().map(plain).collect()).collect();

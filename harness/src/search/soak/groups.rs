@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::known::Part;
-use super::log::{Followed, Record};
+use super::log::{Record, ShrinkResult};
 use super::versions::Failure;
 use crate::judge::signature::Signature;
 use crate::search::guide::Origin;
 
-/// The first run of something, by its number.
+/// The lowest-numbered run of a set.
 #[derive(Clone, Debug, PartialEq)]
-pub struct First {
+pub struct FirstRun {
     pub run: u64,
     pub cell: usize,
     pub seed: u64,
@@ -19,8 +19,8 @@ pub struct First {
     pub kept: Option<std::path::PathBuf>,
 }
 
-impl First {
-    /// Its seed. That of a branch means nothing without the scenario.
+impl FirstRun {
+    /// The seed as reports show it. A branch also needs its scenario file.
     pub fn seed_text(&self) -> String {
         match self.origin.as_ref().zip(self.scenario()) {
             Some((origin, path)) => format!("{} and {}", origin.seed, path.display()),
@@ -28,13 +28,13 @@ impl First {
         }
     }
 
-    /// For a branch: the scenario that repeats it, within the soak's folder.
+    /// For a branch: the scenario file that reproduces it, relative to the soak's directory.
     pub fn scenario(&self) -> Option<std::path::PathBuf> {
         self.origin.as_ref().map(|_| format!("branches/{}.toml", self.run).into())
     }
 
-    pub(super) fn of(record: &Record) -> First {
-        First {
+    pub(super) fn of(record: &Record) -> FirstRun {
+        FirstRun {
             run: record.run,
             cell: record.cell,
             seed: record.seed,
@@ -45,37 +45,36 @@ impl First {
     }
 }
 
-/// Runs with something in common.
+/// A set of runs, represented by its size and its first run.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Alike {
+pub struct RunSet {
     pub count: u64,
-    pub first: First,
+    pub first: FirstRun,
 }
 
-impl Alike {
+impl RunSet {
     pub(super) fn add(&mut self, record: &Record) {
         self.count += 1;
         if record.run < self.first.run {
-            self.first = First::of(record);
+            self.first = FirstRun::of(record);
         }
     }
 }
 
-pub(super) fn add_to<K: Ord>(all: &mut BTreeMap<K, Alike>, key: K, record: &Record) {
+pub(super) fn add_to<K: Ord>(all: &mut BTreeMap<K, RunSet>, key: K, record: &Record) {
     match all.get_mut(&key) {
-        Some(alike) => alike.add(record),
-        None => drop(all.insert(key, Alike { count: 1, first: First::of(record) })),
+        Some(set) => set.add(record),
+        None => drop(all.insert(key, RunSet { count: 1, first: FirstRun::of(record) })),
     }
 }
 
-/// What failures of a group have in common. A run is in one group for each of its signatures.
+/// Identifies a group of failures. A run is in one group for each of its signatures.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct GroupKey {
-    /// Whether the known failures describe them.
+    /// Whether an entry of the known failures matches them, expired or not.
     pub is_known: bool,
-    /// Their signature.
     pub signature: Option<Signature>,
-    /// The violated checks, for records of versions without signatures.
+    /// The violated checks, for older records without signatures.
     pub(super) violated: Vec<String>,
 }
 
@@ -92,7 +91,7 @@ impl GroupKey {
     }
 }
 
-/// The failures that an entry of the known failures describes.
+/// The failures that one entry of the known failures matches.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Accepted {
     pub runs: u64,
@@ -103,25 +102,26 @@ pub struct Accepted {
 /// Failures that have a [`GroupKey`] in common.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Group {
-    pub all: Alike,
-    /// The checks that their runs violated: the new ones for a new failure, and otherwise the known.
+    pub all: RunSet,
+    /// The checks that their runs violated: only the new violations in a new group, and only the
+    /// known ones in a known group.
     pub checks: BTreeSet<String>,
-    /// The signatures of their runs, likewise.
+    /// The signatures of their runs, selected like `checks`.
     pub signatures: BTreeSet<Signature>,
     /// By run number.
     pub failures: BTreeMap<u64, Failure>,
-    /// By what their reasons have in common; of very many the first by the alphabet, which does not
-    /// depend on the order of the runs.
-    pub patterns: BTreeMap<String, Alike>,
-    /// How many there were in each cell.
+    /// By normalised reason. Beyond [`PATTERNS_MAX`] the alphabetically last are dropped, so that
+    /// the result does not depend on the order of the runs.
+    pub patterns: BTreeMap<String, RunSet>,
+    /// The number of failures in each cell.
     pub cells: BTreeMap<usize, u64>,
-    /// And with each version of the system.
+    /// The number of failures with each version of the system.
     pub systems: BTreeMap<String, u64>,
-    /// The entries of the known failures that describe them.
+    /// The indices of the matching entries of the known failures.
     pub known: BTreeSet<usize>,
-    /// What became of the first one.
-    pub followed: Option<Followed>,
-    /// The earliest run that was recorded completely, and where.
+    /// The result of shrinking one of the failures.
+    pub shrink_result: Option<ShrinkResult>,
+    /// The number and directory of the earliest kept run.
     pub kept: Option<(u64, std::path::PathBuf)>,
 }
 
@@ -129,7 +129,7 @@ impl Group {
     /// An empty group, to which this run will be added.
     pub(super) fn new(record: &Record) -> Group {
         Group {
-            all: Alike { count: 0, first: First::of(record) },
+            all: RunSet { count: 0, first: FirstRun::of(record) },
             checks: BTreeSet::new(),
             signatures: BTreeSet::new(),
             failures: BTreeMap::new(),
@@ -137,11 +137,11 @@ impl Group {
             cells: BTreeMap::new(),
             systems: BTreeMap::new(),
             known: BTreeSet::new(),
-            followed: None,
+            shrink_result: None,
             kept: None,
         }
     }
 }
 
-/// Patterns of a group that are remembered.
+/// The maximum number of patterns in a group.
 pub(super) const PATTERNS_MAX: usize = 1_000;

@@ -15,10 +15,10 @@ use crate::nemesis::heuristics::Heuristics;
 use crate::search::frontend::Frontend;
 use crate::search::guide::{Corpus, Guide, guided};
 
-/// A larger file is not one of ours.
+/// The maximum size of a corpus file. A soak never writes a larger one.
 const FILE_BYTES_MAX: u64 = 256 << 20;
 
-/// By cell.
+/// The corpus file and the guide of each guided cell.
 pub struct Guides(BTreeMap<usize, (PathBuf, Guide)>);
 
 impl Guides {
@@ -31,7 +31,7 @@ impl Guides {
                 Err(why) => frontend.note(&format!("no corpus from {why}")),
             }
         }
-        // Their names begin with their time.
+        // Newest first: directory names begin with a timestamp.
         soaks.sort_by(|a, b| b.file_name().cmp(&a.file_name()));
         let guide = |cell: &usize| {
             let scenario = plan.scenario(*cell);
@@ -70,7 +70,8 @@ impl Guides {
     }
 }
 
-/// The corpus of a scenario within a soak's folder. Other builds of the system, and of whitewater, share it.
+/// The path of a scenario's corpus, relative to a soak's directory. It does not depend on the build
+/// of the system or of whitewater.
 fn file_of(scenario: &Settings) -> PathBuf {
     let mut scenario = guided(scenario, &[]);
     scenario.binary = None;

@@ -12,17 +12,17 @@ use results::vacuity::kind_of;
 use super::compat;
 use super::log::Record;
 
-/// At most one run in so many is exempt. More suggest a defect of the system or the scenario.
+/// At most one run in ten is exempt. More would suggest a defect of the system or the scenario.
 const RUNS_PER_EXEMPTION: u64 = 10;
 
-/// The fault groups of one cell's runs with one version of the system.
+/// Counts how often each fault group took effect, for one cell and one version of the system.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Ineffective {
     /// Runs from a fresh seed. A branch repeats the faults of its parent, so it is no evidence.
     runs: u64,
     /// By group: the decided runs in which it took effect, minus the runs that it left undecided.
     balance: BTreeMap<String, i64>,
-    /// The undecided runs, by their groups without effect.
+    /// The number of undecided runs for each set of ineffective groups.
     missed: BTreeMap<BTreeSet<String>, u64>,
 }
 
@@ -56,8 +56,8 @@ impl Ineffective {
     }
 }
 
-/// The groups without effect, if they are the only reason why the run is undecided. An upgrade is
-/// requested of every run, so it is never such a group.
+/// The ineffective groups, if they are the only reason why the run is undecided. Every run must
+/// perform a requested upgrade, so an ineffective upgrade is never exempt.
 fn missed_groups(record: &Record) -> Option<BTreeSet<String>> {
     if record.verdict != Overall::Unknown || record.undecided != ["vacuity"] {
         return None;
@@ -72,7 +72,7 @@ mod tests {
     use results::Overall::{Unknown, Valid};
 
     use super::super::criteria::Criteria;
-    use super::super::criteria::tests::USUAL;
+    use super::super::criteria::tests::DEFAULTS;
     use super::super::log::FaultTally;
     use super::super::log::tests::record;
     use super::super::plan::{Shard, tests::plan};
@@ -110,7 +110,7 @@ mod tests {
     }
 
     fn passes(runs: &[(Record, usize)]) -> bool {
-        passes_in(Tally::new(2, Default::default()), USUAL, runs)
+        passes_in(Tally::new(2, Default::default()), DEFAULTS, runs)
     }
 
     #[test]
@@ -166,9 +166,9 @@ mod tests {
         let runs = [(missed(), 1), (tested(), 5)];
         let mut plan = plan(1, None, Shard::WHOLE);
         let tally = |plan: &_| Tally::of(plan, Default::default());
-        assert!(passes_in(tally(&plan), USUAL, &runs));
-        assert!(!passes_in(tally(&plan), Criteria { undecided_max: 0.0, ..USUAL }, &runs));
+        assert!(passes_in(tally(&plan), DEFAULTS, &runs));
+        assert!(!passes_in(tally(&plan), Criteria { undecided_max: 0.0, ..DEFAULTS }, &runs));
         plan.cells[0].scenario.fault = vec![toml::from_str("kind = 'transfer-leader'").unwrap()];
-        assert!(!passes_in(tally(&plan), USUAL, &runs));
+        assert!(!passes_in(tally(&plan), DEFAULTS, &runs));
     }
 }

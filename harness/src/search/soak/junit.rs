@@ -20,7 +20,7 @@ pub fn xml(summary: &Summary) -> String {
     document(&suites)
 }
 
-/// What went wrong beside the checks: the name of a case, and a sentence.
+/// The problems of the soak as a whole, each as the name of a test case and a message.
 pub fn errors(summary: &Summary) -> Vec<(&'static str, String)> {
     let problem = summary.problem.clone().map(|problem| ("the soak is whole", problem));
     let harness = summary.harness_failure.as_ref().map(|failure| {
@@ -49,9 +49,9 @@ fn suite(summary: &Summary, cell: &CellSummary) -> Suite {
     Suite { name: cell.name.clone(), properties, cases: checked.chain(unchecked).collect() }
 }
 
-/// Whether a failure did not show again when it was repeated. It happened all the same.
+/// Whether some rerun of the failure passed. A flaky failure still counts.
 pub fn is_flaky(group: &GroupSummary) -> bool {
-    group.shrunk.as_ref().is_some_and(|followed| followed.failed < followed.runs)
+    group.shrunk.as_ref().is_some_and(|shrink_result| shrink_result.failed < shrink_result.runs)
 }
 
 fn flaky(group: &GroupSummary) -> &'static str {
@@ -68,7 +68,7 @@ fn status(summary: &Summary, cell: &CellSummary, check: &CheckSummary) -> Status
     if groups.iter().any(is_own) {
         groups.retain(is_own);
     }
-    // Failures that are not accepted come first.
+    // The summary sorts unaccepted groups first.
     match groups.first() {
         Some(group) if group.counting > 0 => Status::Failed {
             message: format!("{} of {} runs{}", check.violations, cell.runs, flaky(group)),
@@ -108,8 +108,8 @@ fn details(group: &GroupSummary) -> String {
     let mut text =
         format!("{}\nFirst seen with seed {} ({}).\n", first.reason, first.seed_text, first.cell);
     if let Some(signature) = &group.signature {
-        let standing = if group.counting == 0 { " (accepted or fixed)" } else { "" };
-        let _ = writeln!(text, "Signature: {signature}{standing}");
+        let status = if group.counting == 0 { " (accepted or fixed)" } else { "" };
+        let _ = writeln!(text, "Signature: {signature}{status}");
     }
     if let Some(path) = group.shrunk.as_ref().and_then(|it| it.shrunk.as_ref()) {
         let _ = writeln!(text, "Smallest scenario that fails: {}", path.display());

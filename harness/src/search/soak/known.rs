@@ -16,10 +16,10 @@ use crate::system::KnownBug;
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Known {
-    /// The entries, in their order.
+    /// In file order, followed by the system files' bugs.
     #[serde(default)]
     pub failure: Vec<KnownFailure>,
-    /// Whether the system files' bugs are left out.
+    /// `--no-known-bugs`.
     #[serde(skip)]
     pub ignores_bugs: bool,
 }
@@ -63,7 +63,8 @@ impl From<FileEntry> for KnownFailure {
     }
 }
 
-/// An open bug of a system, as `plan.json` keeps it for merges.
+/// An open bug of a system under test. It is stored in `plan.json`, because a merge does not load
+/// system files.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PlannedBug {
     pub bug: KnownBug,
@@ -71,21 +72,21 @@ pub struct PlannedBug {
     pub cells: Vec<String>,
 }
 
-/// How the known failures treat a failed run.
+/// The result of matching a failed run against the known failures.
 #[derive(Debug, PartialEq)]
 pub struct Acceptance<'a> {
-    /// If all of the run is known: the entry that expires first.
+    /// If every failure of the run is accepted: the index of the entry that expires first.
     pub entry: Option<usize>,
-    /// Its failures, the most specific first; none unless the run is a violation.
+    /// The run's failures, most specific first. Empty unless the run is a violation.
     pub parts: Vec<Part<'a>>,
 }
 
 /// One failure of a run.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Part<'a> {
-    /// `None` stands for the whole of a record without causes.
+    /// `None` for an older record without causes, which counts as a single failure.
     pub cause: Option<&'a Cause>,
-    /// The entry that accepts it.
+    /// The index of the entry that accepts it.
     pub entry: Option<usize>,
 }
 
@@ -94,14 +95,14 @@ impl<'a> Part<'a> {
         self.cause.map(|cause| &cause.signature)
     }
 
-    /// Whether this check reported it.
+    /// Whether `check` may have reported this failure.
     pub fn is_of(self, check: &str) -> bool {
         self.signature().is_none_or(|signature| signature.is_of(check))
     }
 }
 
-/// Whether `other` can be a consequence of the failure `cause`, and so be accepted with it. A message
-/// never is: it names a bug of its own.
+/// Whether `other` can be a consequence of the failure `cause`, and so be accepted with it. A
+/// crash, alarm or assertion never can: its message identifies a separate bug.
 fn may_accompany(cause: &Signature, other: &Signature) -> bool {
     !other.is_message() && other.check() != cause.check()
 }
@@ -112,8 +113,8 @@ impl KnownFailure {
             && self.cells.as_ref().is_none_or(|cells| cells.iter().any(|name| name == cell))
     }
 
-    /// Orders entries by expiry.
-    fn lasts(&self) -> (bool, Option<Day>) {
+    /// A sort key. Entries without an expiry date come last.
+    fn expiry(&self) -> (bool, Option<Day>) {
         (self.until.is_none(), self.until)
     }
 }
@@ -153,10 +154,10 @@ impl<'de> Deserialize<'de> for Day {
 }
 
 impl Known {
-    /// Reads the file.
+    /// Reads a `--known` file.
     ///
     /// # Errors
-    /// What is wrong with it, with its line.
+    /// The file is unreadable or invalid.
     pub fn read(path: &Path) -> Result<Known, String> {
         let text = std::fs::read_to_string(path)
             .map_err(|error| format!("{}: {error}", results::shown(path)))?;
@@ -174,27 +175,27 @@ impl Known {
         }
     }
 
-    /// What looks like a slip, in sentences: entries that can describe no failure of these cells.
-    /// `own_checks`: the names of users' workloads, which are also the names of their checks.
-    pub fn doubts<'a>(
+    /// Warnings about likely typos: entries that name an unknown check, or a value that no cell
+    /// has. `own_checks` are the names of custom workloads, which also name their checks.
+    pub fn warnings<'a>(
         &self,
         cells: impl Iterator<Item = &'a str>,
         own_checks: &[String],
     ) -> Vec<String> {
         let values: Vec<&str> = cells.flat_map(|name| name.split(' ')).collect();
-        let mut doubts = Vec::new();
+        let mut warnings = Vec::new();
         for known in &self.failure {
             for check in known.pattern.checks().filter(|check| !is_check(check, own_checks)) {
-                doubts.push(format!(
+                warnings.push(format!(
                     "known failure \"{}\": no check is called `{check}`",
                     known.reason
                 ));
             }
             for value in known.only.split_whitespace().filter(|value| !values.contains(value)) {
-                doubts.push(format!("known failure \"{}\": no run has `{value}`", known.reason));
+                warnings.push(format!("known failure \"{}\": no run has `{value}`", known.reason));
             }
         }
-        doubts
+        warnings
     }
 
     /// Adds the bugs of the systems under test, unless they are switched off.
@@ -217,12 +218,12 @@ impl Known {
     fn latest(&self, cell: &str, is_match: impl Fn(&KnownFailure) -> bool) -> Option<usize> {
         let entries = self.failure.iter().enumerate();
         let matching = entries.filter(|(_, known)| known.applies_to(cell) && is_match(known));
-        matching.rev().max_by_key(|(_, known)| known.lasts()).map(|(entry, _)| entry)
+        matching.rev().max_by_key(|(_, known)| known.expiry()).map(|(entry, _)| entry)
     }
 
-    /// Compares a failed run of the cell with this name with the entries. Each cause needs an entry
-    /// with its signature, or one that lists its check beside the signature of another cause. What
-    /// remains must fit one entry without a signature.
+    /// Matches a failed run of the named cell against the entries. Each cause needs an entry with
+    /// its signature, or an entry that matches another cause and lists this one's check in
+    /// `may_violate`. All remaining causes must match a single entry without a signature.
     pub fn accept<'a>(&self, record: &'a Record, cell: &str) -> Acceptance<'a> {
         let shows = |known: &KnownFailure, cause: &Cause| {
             known.pattern.matches_logged(&cause.signature, &cause.reason)
@@ -257,7 +258,7 @@ impl Known {
         });
         parts.iter_mut().for_each(|part| part.entry = part.entry.or(by_checks));
         let entries: Option<Vec<usize>> = parts.iter().map(|part| part.entry).collect();
-        let entry = entries.into_iter().flatten().min_by_key(|entry| self.failure[*entry].lasts());
+        let entry = entries.into_iter().flatten().min_by_key(|entry| self.failure[*entry].expiry());
         Acceptance { entry, parts }
     }
 }
@@ -269,7 +270,7 @@ pub mod tests {
     use super::super::log::tests::{failed, record};
     use super::*;
 
-    /// What a file with this content says.
+    /// Parses the text of a `--known` file.
     pub fn known(text: &str) -> Result<Known, String> {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("known.toml");
@@ -281,7 +282,7 @@ pub mod tests {
                          contains = \"stale\"\nreason = \"bug 7\"\nuntil = 2027-01-31\n";
 
     #[test]
-    fn a_failure_is_known_if_all_of_it_is() {
+    fn a_run_is_known_only_if_all_its_violations_are() {
         let known = known(ENTRY).unwrap();
         let find = |checks: &[&str], reason: &str, cell: &str| {
             let record = Record { reason: reason.to_owned(), ..record(0, Violation, checks) };
@@ -345,25 +346,25 @@ pub mod tests {
     }
 
     #[test]
-    fn entries_that_can_describe_nothing_are_pointed_out() {
+    fn entries_that_cannot_match_get_a_warning() {
         let text = ENTRY.replace("liveness", "livenes").replace("nodes=3", "node=3");
-        let doubts = known(&text).unwrap().doubts(["nodes=3 faults=all"].into_iter(), &[]);
+        let warnings = known(&text).unwrap().warnings(["nodes=3 faults=all"].into_iter(), &[]);
         assert_eq!(
-            doubts,
+            warnings,
             [
                 "known failure \"bug 7\": no check is called `livenes`",
                 "known failure \"bug 7\": no run has `node=3`",
             ]
         );
-        assert!(known(ENTRY).unwrap().doubts(["faults=all nodes=3"].into_iter(), &[]).is_empty());
+        assert!(known(ENTRY).unwrap().warnings(["faults=all nodes=3"].into_iter(), &[]).is_empty());
     }
 
     #[test]
-    fn levels_questions_and_own_workloads_are_checks() {
+    fn isolation_levels_thresholds_and_custom_workloads_are_checks() {
         for name in ["strict-serializable", "snapshot-isolation", "bank", "outage", "tickets"] {
             let known = known(&ENTRY.replace("liveness", name)).unwrap();
-            let doubts = known.doubts(["nodes=3"].into_iter(), &["tickets".to_owned()]);
-            assert!(doubts.is_empty(), "{doubts:?}");
+            let warnings = known.warnings(["nodes=3"].into_iter(), &["tickets".to_owned()]);
+            assert!(warnings.is_empty(), "{warnings:?}");
         }
     }
 
@@ -375,7 +376,7 @@ pub mod tests {
     }
 
     #[test]
-    fn days_are_those_of_the_calendar() {
+    fn days_are_utc_dates_with_or_without_quotes() {
         let until = known(ENTRY).unwrap().failure[0].until.unwrap();
         assert_eq!(until.to_string(), "2027-01-31");
         let noon_ms = 1_801_396_800_000;
@@ -386,7 +387,7 @@ pub mod tests {
     }
 
     #[test]
-    fn a_file_that_says_too_little_is_refused_with_its_line() {
+    fn an_invalid_entry_is_rejected_with_its_line() {
         for (from, to, expected) in [
             ("until = 2027-01-31\n", "", "known.toml:1:1: missing field `until`"),
             ("2027-01-31", "3", "a date such as"),

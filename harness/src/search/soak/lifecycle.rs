@@ -9,12 +9,12 @@ use results::exit_code;
 use tokio::runtime::Handle;
 
 use super::criteria::Criteria;
-use super::follow::Follower;
 use super::guides::Guides;
 use super::known::{Known, PlannedBug};
 use super::markdown;
 use super::plan::{Cell, Plan};
-use super::store::{Finished, Interrupted, Store};
+use super::shrinker::Shrinker;
+use super::store::{Interrupted, Progress, Store};
 use super::strategy::{self, Setup};
 use super::summary::{Problem, State, Summary};
 use super::tally::Tally;
@@ -28,7 +28,7 @@ use crate::search::interrupts::Interrupts;
 
 /// A soak that is ready to start. The last six fields are the flags of the same names.
 pub struct Soak {
-    pub asked: Plan,
+    pub requested: Plan,
     /// The built system of each cell.
     pub prepared: Vec<Prepared>,
     pub known: Known,
@@ -41,7 +41,8 @@ pub struct Soak {
     pub shrink: Option<Duration>,
 }
 
-/// The names of users' workloads. Errors in their files are reported when the system is prepared.
+/// The names of the cells' custom workloads. Errors in their files are reported when the system is
+/// prepared.
 pub fn own_checks(cells: &[Cell]) -> Vec<String> {
     let workloads = cells.iter().flat_map(|cell| cell.scenario.workload.split(','));
     let paths = workloads.map(str::trim).filter(|name| OwnWorkload::is_path(name));
@@ -106,33 +107,45 @@ impl Soak {
         display: impl FnOnce(Option<Instant>, u64) -> D,
         publish: impl FnOnce(&Summary, &Path),
     ) -> anyhow::Result<u8> {
-        let Soak { asked, prepared, known, criteria, out, mut corpus, fresh, keep, jobs, shrink } =
-            self;
+        let Soak {
+            requested,
+            prepared,
+            known,
+            criteria,
+            out,
+            mut corpus,
+            fresh,
+            keep,
+            jobs,
+            shrink,
+        } = self;
         let is_real_time = prepared.iter().any(|it| !it.backend().is_deterministic());
-        if is_real_time && prepared.iter().any(Prepared::offers_lockstep) && asked.cells.len() == 1
+        if is_real_time
+            && prepared.iter().any(Prepared::offers_lockstep)
+            && requested.cells.len() == 1
         {
             frontend.note(
                 "this system supports --mode lockstep, which is deterministic and usually faster",
             );
         }
-        let tally = Tally::of(&asked, known);
-        let mut interrupted = Store::interrupted(&out, &asked, &tally)
+        let tally = Tally::of(&requested, known);
+        let mut interrupted = Store::interrupted(&out, &requested, &tally)
             .map_err(Error::msg)
             .context("cannot read earlier soaks")?;
         let next = interrupted.iter().position(|it| !it.is_over && !fresh);
         let next = next.map(|next| interrupted.remove(next));
-        // They do not go on, but their result is not reported yet.
+        // The other interrupted soaks are not resumed, but their results must still be reported.
         let unreported = interrupted.into_iter().filter(|it| !it.is_reported);
         let earlier: Vec<(Store, Summary)> =
             unreported.map(|it| conclude(it, criteria, frontend)).collect();
         let inherited = inherited_failure(&earlier).filter(|_| !fresh);
-        let (store, finished) = open(next, &out, asked, tally, frontend)
+        let (store, finished) = open(next, &out, requested, tally, frontend)
             .map_err(Error::msg)
             .context("cannot start the soak")?;
-        // Runs under way, the log and everybody else on the disk need space, too.
+        // Leave half of the free space for runs in progress, the log, and other users of the disk.
         let free = storage::free_bytes(store.folder()).unwrap_or(u64::MAX);
         let disk_max = store.kept_bytes().saturating_add(free / 2);
-        let store = store.keeping(keep, disk_max);
+        let store = store.with_quotas(keep, disk_max);
         corpus.extend((!fresh).then_some(out));
         let guides = Guides::load(store.plan(), &corpus, frontend);
         let interrupts = Interrupts::listen(runtime, frontend);
@@ -141,7 +154,7 @@ impl Soak {
         let prepared: Vec<Prepared> = prepared.into_iter().map(with_stalls).collect();
         let now = machine::unix_ns() / 1_000_000;
         let left = plan.ends_unix_ms().zip(plan.length).map(|(end, length)| {
-            // The clock may have been set back since it began.
+            // The clock may have been set back since the soak began.
             Duration::from_millis(end.saturating_sub(now)).min(length.0)
         });
         let setup = Setup {
@@ -152,14 +165,15 @@ impl Soak {
             inherited,
             deadline: left.map(|left| Instant::now() + left),
             jobs: jobs.map(|jobs| jobs as usize),
-            follower: Follower::new(shrink),
+            shrinker: Shrinker::new(shrink),
             frontend,
         };
         let (folder, display) =
             (store.folder().to_owned(), display(setup.deadline, finished.count));
         let summary = strategy::run(&setup, store, finished, guides, display);
         publish(&summary, &folder);
-        // Only now do they count as reported: had this soak been killed too, their failure would be lost.
+        // Mark the earlier soaks as reported only now. Otherwise a kill of this soak would lose
+        // their failures.
         for (store, summary) in &earlier {
             if let Err(error) = store.report(summary) {
                 frontend.note(&storage::explain(&error));
@@ -169,14 +183,14 @@ impl Soak {
     }
 }
 
-/// Goes on with an interrupted soak that did the same, or begins one.
+/// Resumes the interrupted soak, if there is one, or else creates a new soak.
 fn open(
     interrupted: Option<Interrupted>,
     out: &Path,
-    asked: Plan,
+    requested: Plan,
     tally: Tally,
     frontend: &dyn Frontend,
-) -> Result<(Store, Finished), String> {
+) -> Result<(Store, Progress), String> {
     if let Some(Interrupted { store, finished, .. }) = interrupted {
         let runs = plural(finished.count, "run");
         let folder = shown(store.folder());
@@ -187,9 +201,9 @@ fn open(
         store.link().map_err(|error| storage::explain(&error))?;
         return Ok((store, finished));
     }
-    let store = Store::create(out, machine::entropy() as u32, asked, tally);
+    let store = Store::create(out, machine::entropy() as u32, requested, tally);
     let store = store.map_err(|error| storage::explain(&error))?;
-    Ok((store, Finished { missing: Vec::new(), next: 0, count: 0 }))
+    Ok((store, Progress { missing: Vec::new(), next: 0, count: 0 }))
 }
 
 /// Summarises an interrupted soak that is not resumed.

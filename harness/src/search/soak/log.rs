@@ -1,7 +1,7 @@
-//! `runs.jsonl`: one line for each run that ended, and for what was found out about failures later.
+//! `runs.jsonl`: the append-only log of a soak, with a line for each finished run.
 //!
-//! A line is written at once, when all that belongs to it is in place. Whatever ends the harness, runs
-//! with a whole line are finished, and all others are made again.
+//! A line is appended in one write, after the files that it names are in place. However the harness
+//! exits, a run is finished if it has a complete line, and is otherwise repeated on resume.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, OpenOptions};
@@ -18,111 +18,96 @@ use crate::search::guide::Origin;
 /// Version of the `runs.jsonl` format; field `v` of every line.
 pub const RUNS_FORMAT: u32 = 1;
 
-/// Longest line that is read; ours are far shorter.
+/// The maximum length of a line. Valid lines are far shorter.
 const LINE_BYTES_MAX: u64 = 1 << 20;
 
 /// A line of `runs.jsonl`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "about", rename_all = "kebab-case")]
 pub enum Line {
-    /// A run that ended.
+    /// A finished run.
     Run(Record),
     /// A failed run, repeated on another version of the system.
     Rerun(Record),
-    /// Checks that runs of a cell have: written when they are seen for the first time.
-    Checks {
-        /// The cell.
-        cell: usize,
-        /// Their names.
-        checks: Vec<String>,
-    },
-    /// The protocol properties that no run of a cell has checked: written when they become fewer.
-    Unchecked {
-        /// The cell.
-        cell: usize,
-        /// Their names.
-        properties: BTreeSet<String>,
-    },
-    /// A caveat of a run, such as a write outside a node's directory: written when first seen.
-    Caveat {
-        /// As in the run's verdict.
-        text: String,
-    },
-    /// What became of the first failure of its kind.
-    Followed(Followed),
-    /// A `sometimes` assertion or a log pattern: written when first seen, and when it first occurs.
-    Coverage(Coverage),
-    /// A line of a later version.
+    /// Checks that appeared in a cell's runs for the first time.
+    Checks { cell: usize, checks: Vec<String> },
+    /// The protocol properties that no run of a cell has checked. Logged whenever the set shrinks.
+    Unchecked { cell: usize, properties: BTreeSet<String> },
+    /// A caveat of a run, such as a write outside a node's directory. Logged when first seen.
+    Caveat { text: String },
+    /// The result of shrinking the first failure of a group.
+    #[serde(rename = "followed")]
+    ShrinkResult(ShrinkResult),
+    /// A `sometimes` assertion or a log pattern. Logged when first seen, and when first exercised.
+    #[serde(rename = "coverage")]
+    Exercised(Coverage),
+    /// A kind of line that a later version added.
     #[serde(other)]
     Unknown,
 }
 
-/// A run that ended.
+/// The result of a finished run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Record {
-    /// Its number in the plan.
+    /// The run's number in the plan.
     pub run: u64,
-    /// Its cell.
     pub cell: usize,
-    /// Its seed.
     pub seed: u64,
-    /// For a branch of the guided search: the run that `seed` continues, and that branch.
+    /// For a branch of the guided search: the seed and branches that reproduce it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<Origin>,
-    /// States that it was the first to reach; `None` outside the guided search.
+    /// The number of states that no earlier run reached; `None` outside the guided search.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub new_states: Option<u64>,
-    /// The soak's CPU time since its previous record, in milliseconds; `None` from an older version.
+    /// The soak's CPU time since its previous record; `None` in older records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu_ms: Option<u64>,
     /// The version of the system under test.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub system: String,
-    /// What it came to.
     pub verdict: Overall,
-    /// Checks that were violated and thresholds that were crossed, sorted.
+    /// The violated checks and exceeded thresholds, sorted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub violated: Vec<String>,
-    /// Its distinct failures, the most specific first; empty from an older version.
+    /// The distinct failures, most specific first; empty in older records.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub causes: Vec<Cause>,
-    /// Checks that could not decide, sorted.
+    /// The undecided checks, sorted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub undecided: Vec<String>,
     /// Whether a crash left the system down for most of the workload phase.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cut_short: bool,
-    /// Why it failed or was not decided, in a sentence.
+    /// Why the run failed or is undecided.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
-    /// Operations that succeeded.
+    /// The number of successful operations.
     #[serde(default)]
     pub ok: u64,
-    /// Of those, the ones between the first effective fault and the last heal.
+    /// The successful operations between the first effective fault and the last heal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ok_under_faults: Option<u64>,
-    /// The injected faults by kind; `None` from an older version.
+    /// The injected faults by kind; `None` in older records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub faults: Option<Faults>,
     /// For a vacuous run: the fault groups that never took effect, if they are its only deficit,
     /// and otherwise empty. `None` for other runs, and in older records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ineffective_groups: Option<BTreeSet<String>>,
-    /// 99 of 100 successful operations took no longer, in milliseconds.
+    /// The p99 latency of successful operations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub p99_ms: Option<f64>,
-    /// The longest time after a fault without a success, in milliseconds.
+    /// The longest outage after a fault.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outage_ms: Option<f64>,
-    /// Successful operations a second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ok_per_second: Option<f64>,
-    /// The counts of its [`Coverage`]; `None` if it was not judged, or by an older version.
+    /// How often the run exercised each situation; `None` if it was not judged, and in older
+    /// records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exercised: Option<BTreeMap<String, u64>>,
-    /// When it ended, in milliseconds since 1970.
     pub ended_unix_ms: u64,
-    /// Where its whole record is kept, within the soak's folder.
+    /// The kept run directory, relative to the soak's directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept: Option<PathBuf>,
 }
@@ -160,30 +145,29 @@ impl FaultTally {
     }
 }
 
-/// What became of the first failure of its kind.
+/// The result of shrinking the first failure of a group.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Followed {
-    /// The run.
+pub struct ShrinkResult {
     pub run: u64,
-    /// What it violated.
+    /// The checks that the original run violated.
     pub violated: Vec<String>,
     /// The signature of its group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signature: Option<Signature>,
-    /// Times that the result was run again, and how often it failed.
+    /// The number of confirmation runs.
     pub runs: u64,
-    /// Of those, the ones that failed.
+    /// The number of confirmation runs that failed.
     pub failed: u64,
-    /// The shrunk scenario, within the soak's folder.
+    /// The shrunk scenario, relative to the soak's directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shrunk: Option<PathBuf>,
-    /// Its fault events.
+    /// The number of fault events in the shrunk scenario.
     #[serde(default)]
     pub fault_events: u64,
-    /// Its operations.
+    /// The number of operations in the shrunk scenario.
     #[serde(default)]
     pub operations: u64,
-    /// Why there is none, in a sentence.
+    /// Why there is no shrunk scenario.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub problem: String,
 }
@@ -196,16 +180,17 @@ struct Versioned<'a> {
     line: &'a Line,
 }
 
-/// Adds lines.
+/// Appends to `runs.jsonl`.
 pub struct RunLog {
     file: File,
     path: PathBuf,
-    /// Whether the last line may have been written in part.
+    /// Whether the last write failed, and may have left a partial line.
     is_torn: bool,
 }
 
 impl RunLog {
-    /// Opens the file, or makes it. A line that was cut stays, on its own.
+    /// Opens or creates the file. A torn last line is terminated, so that it cannot corrupt the
+    /// next.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -226,10 +211,10 @@ impl RunLog {
         Ok(RunLog { file, path: path.to_path_buf(), is_torn: false })
     }
 
-    /// Adds a line. When this returns, a killed process loses nothing of it.
+    /// Appends a line. It then survives SIGKILL, but not a power loss: there is no fsync.
     ///
     /// # Errors
-    /// [`Error::Io`]: a part of it may have been written, which no reader takes for a line.
+    /// [`Error::Io`]. A partial line may have been written, which readers skip.
     pub fn add(&mut self, line: &Line) -> Result<(), Error> {
         let versioned = Versioned { v: RUNS_FORMAT, line };
         let mut text = if self.is_torn { vec![b'\n'] } else { Vec::new() };
@@ -241,32 +226,32 @@ impl RunLog {
     }
 }
 
-/// Hands over every whole line, and gives the number of those that are damaged: cut by an interruption.
+/// Calls `take` for every intact line, and returns the number of damaged lines.
 ///
 /// # Errors
-/// The file cannot be read, or was written by a later version; in a sentence.
+/// The file is unreadable, or has a newer format.
 pub fn read(path: &Path, take: impl FnMut(Line)) -> Result<u64, String> {
     read_from(path, 0, take).map(|read| read.damaged)
 }
 
-/// What reading came to.
+/// The result of [`read_from`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Read {
-    /// Damaged lines.
+    /// The number of damaged lines.
     pub damaged: u64,
-    /// Where the last whole line ends.
+    /// The byte offset after the last complete line.
     pub end: u64,
 }
 
-/// The same for the lines that begin at `from` or behind it.
+/// Like [`read`], but starts at the byte offset `from`.
 ///
 /// # Errors
-/// The same.
+/// As for [`read`].
 pub fn read_from(path: &Path, from: u64, mut take: impl FnMut(Line)) -> Result<Read, String> {
     let problem = |problem: String| format!("{}: {problem}", results::shown(path));
     let file = match File::open(path) {
         Ok(file) => file,
-        // The harness was killed before it noted anything.
+        // The harness was killed before it created the log.
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Read::default()),
         Err(error) => return Err(problem(error.to_string())),
     };
@@ -285,7 +270,7 @@ pub fn read_from(path: &Path, from: u64, mut take: impl FnMut(Line)) -> Result<R
         if text.ends_with(b"\n") {
             end = at;
         }
-        // A record is one only with the end of its line: a number may have been cut.
+        // A line without its newline may be truncated.
         let parsed = match text.strip_suffix(b"\n") {
             Some(line) => serde_json::from_slice::<Line>(line).ok(),
             None => None,
@@ -302,9 +287,9 @@ pub fn read_from(path: &Path, from: u64, mut take: impl FnMut(Line)) -> Result<R
     }
 }
 
-/// The version of a line, if it is newer than what is read here.
+/// The format version of a line, if it is newer than [`RUNS_FORMAT`].
 fn newer_version(text: &[u8]) -> Option<u64> {
-    // Lines begin with their version, so that hardly any is parsed for it.
+    // Fast path: lines begin with their version.
     if text.starts_with(b"{\"v\":1,") {
         return None;
     }
@@ -320,7 +305,7 @@ fn newer_version(text: &[u8]) -> Option<u64> {
 pub mod tests {
     use super::*;
 
-    /// A run that ended so.
+    /// A record with this verdict and these violated checks.
     pub fn record(run: u64, verdict: Overall, violated: &[&str]) -> Record {
         Record {
             run,
@@ -381,7 +366,15 @@ pub mod tests {
     }
 
     #[test]
-    fn wherever_it_is_cut_whole_lines_stay_and_further_ones_are_added() {
+    fn lines_keep_their_released_kinds() {
+        let followed = r#"{"about":"followed","run":1,"violated":[],"runs":3,"failed":3}"#;
+        assert!(matches!(serde_json::from_str(followed), Ok(Line::ShrinkResult(_))));
+        let exercised = serde_json::to_value(Line::Exercised(Coverage::default())).unwrap();
+        assert_eq!(exercised["about"], "coverage");
+    }
+
+    #[test]
+    fn truncation_at_any_byte_keeps_complete_lines_and_allows_appends() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("runs.jsonl");
         let line = |run| Line::Run(record(run, Overall::Valid, &[]));
@@ -394,7 +387,7 @@ pub mod tests {
             RunLog::open(&path).unwrap().add(&line(9)).unwrap();
             let (found, damaged) = lines(&path);
             let expected: Vec<Line> = (0..kept).chain([9]).map(line).collect();
-            // A line that lacks nothing but its end is made whole by the next one.
+            // Reopening completes a line that lacks only its newline.
             let is_completed = cut < whole.len() && whole[cut] == b'\n';
             if is_completed {
                 assert_eq!(found.len(), expected.len() + 1, "cut at {cut}");
@@ -407,7 +400,7 @@ pub mod tests {
     }
 
     #[test]
-    fn a_later_version_is_refused_and_its_other_lines_are_not() {
+    fn a_newer_format_is_rejected_but_an_unknown_kind_of_line_is_not() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("runs.jsonl");
         std::fs::write(&path, "{\"v\":1,\"about\":\"weather\",\"run\":3}\n").unwrap();

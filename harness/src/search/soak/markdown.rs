@@ -1,4 +1,4 @@
-//! `summary.md`: what a soak came to, on a page for people.
+//! `summary.md`: the report of a soak.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -11,20 +11,20 @@ use results::code_coverage::{Binary, Report, Totals};
 
 use super::junit::is_flaky;
 use super::known::{Day, utc};
-use super::log::{FaultTally, Followed};
+use super::log::{FaultTally, ShrinkResult};
 use super::summary::{GroupSummary, KnownSummary, State, Summary};
 use crate::host::shell::quoted;
 use crate::host::words::successes;
 use crate::judge::unchecked_text;
 
-/// Cells that are listed; `summary.json` has them all.
+/// The maximum number of cells listed. `summary.json` has all of them.
 const CELLS_MAX: usize = 100;
-/// Packages and files that are listed per binary.
+/// The maximum number of packages, and of files, listed per binary.
 const COVERAGE_ROWS_MAX: usize = 20;
-/// For how long the example accepts a failure.
+/// The time until a suggested known-failure entry expires.
 const ACCEPTED_FOR: Duration = Duration::from_hours(14 * 24);
 
-/// The file's text. Paths are given as they are reached from where the soak was started.
+/// Renders the report. `folder` is the soak's directory, as it should appear in commands.
 pub fn page(summary: &Summary, folder: &Path) -> String {
     let mut out = format!("# whitewater soak: {}\n\n{}\n", title(summary), headline(summary));
     let groups = |wanted: fn(&GroupSummary) -> bool| {
@@ -41,7 +41,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
         let _ = write!(out, "\n## {}\n\n{}", escaped(&group.title), body(summary, group, folder));
     }
     if !counting.is_empty() {
-        out += &accepting(summary, &counting);
+        out += &suggested_entries(summary, &counting);
     }
     for group in groups(|group| group.counting == 0 && !group.is_known) {
         let checks = escaped(&group.title);
@@ -77,7 +77,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
             let (title, seed, kept) = (escaped(title), &first.seed_text, escaped(&kept));
             let _ = writeln!(out, "| {title} | {count} | {seed} | {kept} |");
         }
-        for warning in summary.known_failures.iter().filter_map(KnownSummary::breadth) {
+        for warning in summary.known_failures.iter().filter_map(KnownSummary::breadth_warning) {
             let _ = write!(out, "\nWarning: {}\n", escaped(&warning));
         }
     }
@@ -179,7 +179,7 @@ fn tested(summary: &Summary) -> String {
     out
 }
 
-/// The functions that the runs reached, and the largest parts that they did not.
+/// The code coverage section: the functions reached, and the largest unreached parts.
 fn code_coverage(report: &Report, state: State) -> String {
     let mut out = "\n## Code coverage\n\n".to_owned();
     for line in report.binaries.iter().map(Binary::headline).chain(report.remarks()) {
@@ -222,7 +222,7 @@ fn coverage_table<'a>(unit: &str, rows: impl Iterator<Item = (&'a str, Totals)>)
     out
 }
 
-/// How many faults there were.
+/// The numbers of injected and effective faults.
 pub fn faults(summary: &Summary) -> String {
     match summary.faults.as_ref().map(FaultTally::total) {
         None => "not counted by the version that ran this soak".to_owned(),
@@ -251,7 +251,7 @@ fn title(summary: &Summary) -> String {
     }
 }
 
-/// What it came to in a sentence.
+/// The result in one sentence.
 pub fn headline(summary: &Summary) -> String {
     if summary.cells.is_empty() {
         return "Nothing was tested.".to_owned();
@@ -318,7 +318,7 @@ pub fn headline(summary: &Summary) -> String {
     text + "."
 }
 
-/// How often a failure was seen.
+/// The number of failures in a group, and their rate.
 pub fn frequency(group: &GroupSummary) -> String {
     let (low, high) = group.interval_95;
     let runs = if group.count == 1 { "run" } else { "runs" };
@@ -332,25 +332,25 @@ pub fn frequency(group: &GroupSummary) -> String {
 }
 
 fn is_shrunk(group: &GroupSummary) -> bool {
-    group.shrunk.as_ref().is_some_and(|followed| followed.shrunk.is_some())
+    group.shrunk.as_ref().is_some_and(|shrink_result| shrink_result.shrunk.is_some())
 }
 
-/// A path as a shell takes it.
-fn typed(folder: &Path, within: &Path) -> String {
+/// Joins two paths, and quotes the result for a shell.
+fn shell_path(folder: &Path, within: &Path) -> String {
     quoted(&folder.join(within).to_string_lossy()).into_owned()
 }
 
-/// How small a failure was made.
-pub fn size(followed: &Followed) -> String {
+/// The size of a shrunk scenario.
+pub fn size(shrink_result: &ShrinkResult) -> String {
     let counted = |count: u64, one: &str| match count {
         1 => format!("1 {one}"),
         count => format!("{count} {one}s"),
     };
-    let faults = counted(followed.fault_events, "fault event");
-    format!("{faults}, {}", counted(followed.operations, "operation"))
+    let faults = counted(shrink_result.fault_events, "fault event");
+    format!("{faults}, {}", counted(shrink_result.operations, "operation"))
 }
 
-/// A share with two digits that count.
+/// A fraction as a percentage with two significant digits.
 fn percent(share: f64) -> String {
     let percent = share * 100.0;
     let digits = if percent >= 10.0 || percent == 0.0 {
@@ -361,7 +361,8 @@ fn percent(share: f64) -> String {
     format!("{percent:.digits$} %")
 }
 
-/// Which versions of the system it was seen with, if there were several.
+/// The versions on which a failure occurred, and the state of its reruns. `None` if the soak tested
+/// one version and no rerun is pending.
 pub fn versions(summary: &Summary, group: &GroupSummary) -> Option<String> {
     let seen: Vec<String> =
         group.systems.iter().map(|(system, runs)| format!("{system} ({runs})")).collect();
@@ -379,16 +380,16 @@ pub fn versions(summary: &Summary, group: &GroupSummary) -> Option<String> {
     (summary.systems.len() > 1 || pending > 0).then_some(text)
 }
 
-/// What shrinks a failure that was not shrunk in the time that it had.
-pub fn longer(group: &GroupSummary, kept: &str) -> String {
+/// The command that shrinks a kept run with a larger budget.
+pub fn shrink_command(group: &GroupSummary, kept: &str) -> String {
     // The run may have other findings, and `shrink` would take the first.
     let signature = group.signature.as_ref();
     let check = signature.map(|it| format!(" --check {}", quoted(&it.recurrence().to_string())));
     format!("whitewater shrink --budget 10m {kept}{}", check.unwrap_or_default())
 }
 
-/// How to accept the failures that are not known yet.
-fn accepting(summary: &Summary, groups: &[&GroupSummary]) -> String {
+/// The section that suggests `--known` entries for the failures that count.
+fn suggested_entries(summary: &Summary, groups: &[&GroupSummary]) -> String {
     let until = Day::of(summary.updated_unix_ms + ACCEPTED_FOR.as_millis() as u64);
     let mut out =
         "\n## To accept them until they are fixed\n\nCopy the entries to accept into the \
@@ -415,7 +416,8 @@ fn accepting(summary: &Summary, groups: &[&GroupSummary]) -> String {
     out.trim_end().to_owned() + "\n```\n"
 }
 
-/// A string or a list of strings in TOML, on one line and without a character that ends a code block.
+/// A string or a list of strings as one line of TOML. Backticks are escaped, because they could
+/// close the code block.
 fn toml(value: &impl serde::Serialize) -> String {
     let json = serde_json::to_string(value).expect("names are text");
     let escaped = |char: char| match results::is_control(char) || char == '`' {
@@ -447,18 +449,18 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     if is_flaky(group) {
         out += "- flaky: it does not reproduce every time\n";
     }
-    if let Some(followed) = &group.shrunk {
-        match &followed.shrunk {
+    if let Some(shrink_result) = &group.shrunk {
+        match &shrink_result.shrunk {
             Some(path) => {
                 let _ = writeln!(
                     out,
                     "- shrunk to {}: {}",
-                    size(followed),
-                    code(&format!("whitewater run {}", typed(folder, path)))
+                    size(shrink_result),
+                    code(&format!("whitewater run {}", shell_path(folder, path)))
                 );
             }
             None => {
-                let _ = writeln!(out, "- not shrunk: {}", escaped(&followed.problem));
+                let _ = writeln!(out, "- not shrunk: {}", escaped(&shrink_result.problem));
             }
         }
     }
@@ -466,7 +468,8 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
         && !is_shrunk(group)
         && !group.is_threshold()
     {
-        let _ = writeln!(out, "- next: {}", code(&longer(group, &typed(folder, kept))));
+        let _ =
+            writeln!(out, "- next: {}", code(&shrink_command(group, &shell_path(folder, kept))));
     }
     if let Some(kept) = &group.kept {
         let _ = writeln!(out, "- complete record: {}", code(&results::shown(&folder.join(kept))));
@@ -486,15 +489,15 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     out
 }
 
-/// A code span for one line. CommonMark has no escapes there: the delimiter must be longer than every run of
-/// backticks inside.
+/// A code span for one line. CommonMark has no escapes there: the delimiter must be longer than
+/// every run of backticks inside.
 fn code(text: &str) -> String {
     let longest = text.split(|char| char != '`').map(str::len).max().unwrap_or(0);
     let (delimiter, pad) = ("`".repeat(longest + 1), if longest > 0 { " " } else { "" });
     format!("{delimiter}{pad}{text}{pad}{delimiter}")
 }
 
-/// Text in which nothing means anything to Markdown or HTML.
+/// Escapes Markdown and HTML syntax, and control characters.
 fn escaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for char in text.chars() {
@@ -518,7 +521,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_page_says_what_is_new_known_and_undecided() {
+    fn the_page_lists_new_known_and_undecided_runs() {
         let text = page(&summary(), Path::new("soaks/x"));
         for expected in [
             "# whitewater soak: failed\n\n100 runs in ",
@@ -558,7 +561,7 @@ mod tests {
     }
 
     #[test]
-    fn shares_have_two_digits_that_count() {
+    fn percentages_have_two_significant_digits() {
         let texts = [0.0, 0.5, 0.034, 0.0021, 0.000_04, 1.0].map(percent);
         assert_eq!(texts, ["0 %", "50 %", "3.4 %", "0.21 %", "0.0040 %", "100 %"]);
     }

@@ -1,4 +1,4 @@
-//! Puts the results of several soaks of one plan together. Their order makes no difference.
+//! Merges the shards of a soak. The result does not depend on their order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash as _, Hasher as _};
@@ -14,25 +14,25 @@ use super::plan::{Plan, Shard};
 use super::reports::Reported;
 use super::tally::Tally;
 
-/// Folders are searched for soaks so deep.
+/// The maximum directory depth of the search for soaks.
 const DEPTH_MAX: usize = 4;
-/// Missing shards that are named.
+/// The maximum number of missing shards that a message lists.
 const LISTED_MAX: usize = 10;
 
-/// What several soaks came to.
+/// The combined result of several shards.
 #[derive(Debug)]
 pub struct Merged {
-    /// The plan that all of them took a share of.
+    /// The common plan, as a single shard.
     pub plan: Plan,
     pub tally: Tally,
-    /// What is missing of the plan, in a sentence.
+    /// Describes the missing shards and runs, if there are any.
     pub missing: Option<String>,
 }
 
 /// The soaks at these paths or below them.
 ///
 /// # Errors
-/// A path that holds none, in a sentence.
+/// A path is unreadable, or contains no soak.
 pub fn find(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
     let mut all = Vec::new();
     for path in paths {
@@ -58,7 +58,7 @@ fn search(path: &Path, depth: usize, found: &mut Vec<PathBuf>) -> std::io::Resul
     }
     for entry in std::fs::read_dir(path)? {
         let entry = entry?;
-        // Links such as `latest` lead to what is found anyway.
+        // Symlinks such as `latest` are skipped: their targets are found anyway.
         if entry.file_type()?.is_dir() {
             search(&entry.path(), depth - 1, found)?;
         }
@@ -66,25 +66,25 @@ fn search(path: &Path, depth: usize, found: &mut Vec<PathBuf>) -> std::io::Resul
     Ok(())
 }
 
-/// Adds them up. A run that was made several times counts once, with its worst result and the
-/// signatures of all its results.
+/// Merges the soaks in these directories. A run with several results counts once, with its worst
+/// result and the signatures of all its results.
 ///
 /// # Errors
-/// They are not of one plan, or none can be read; in a sentence.
+/// The plans differ, no plan is readable, or a log is unreadable.
 pub fn merge(folders: &[PathBuf], known: Known) -> Result<Merged, String> {
     let mut plans: Vec<(&PathBuf, Plan)> = Vec::new();
     let mut missing = Vec::new();
     for folder in folders {
         match Plan::read(&folder.join("plan.json")) {
             Ok(plan) => plans.push((folder, plan)),
-            // What one machine has lost must not cost the results of all others.
+            // One damaged shard must not discard the results of the others.
             Err(problem) => missing.push(problem),
         }
     }
     let Some((first, plan)) = plans.first() else {
         return Err(missing.pop().unwrap_or_else(|| "there is no soak".to_owned()));
     };
-    if let Some((other, _)) = plans.iter().find(|(_, other)| !plan.is_part_of_same(other)) {
+    if let Some((other, _)) = plans.iter().find(|(_, other)| !plan.is_same_plan(other)) {
         return Err(format!(
             "{} and {} are not shards of one plan: scenario, run length, --vary, --seed, --runs, \
              --search, thresholds and the number of shards must be the same",
@@ -130,7 +130,7 @@ pub fn merge(folders: &[PathBuf], known: Known) -> Result<Merged, String> {
             finished.insert(own.shard.number);
         }
     }
-    // With a number of runs, the missing ones are counted below.
+    // If the plan has a number of runs, the missing runs are counted below instead.
     if plan.runs.is_none() {
         let unfinished = shards.difference(&finished).take(LISTED_MAX);
         missing.extend(
@@ -143,7 +143,7 @@ pub fn merge(folders: &[PathBuf], known: Known) -> Result<Merged, String> {
     if let Some(runs) = plan.runs.filter(|runs| *runs > made) {
         missing.push(format!("{} of {runs} runs are missing", runs - made));
     }
-    // With a number of runs, those that are missing are counted above.
+    // If the plan has a number of runs, damaged lines were counted above as missing runs.
     if damaged > 0 && plan.runs.is_none() {
         missing.push(format!("{damaged} damaged lines of runs.jsonl were skipped"));
     }
@@ -168,7 +168,7 @@ fn add_up(
     mut tally: Tally,
 ) -> Result<Tally, String> {
     let (mut reruns, mut duplicates) = (BTreeMap::new(), BTreeMap::new());
-    let mut followed = Vec::new();
+    let mut shrink_result = Vec::new();
     for folder in folders {
         read(&log(folder), |line| match line {
             Line::Run(mut record) => {
@@ -189,11 +189,11 @@ fn add_up(
             Line::Caveat { text } => _ = tally.caveats.insert(text),
             Line::Checks { cell, checks } => tally.add_checks(cell, checks),
             Line::Unchecked { cell, properties } => _ = tally.add_unchecked(cell, properties),
-            Line::Followed(mut one) => {
+            Line::ShrinkResult(mut one) => {
                 one.shrunk = one.shrunk.map(|shrunk| folder.join(shrunk));
-                followed.push(one);
+                shrink_result.push(one);
             }
-            Line::Coverage(coverage) => tally.add_coverage(coverage),
+            Line::Exercised(exercised) => tally.add_exercised(exercised),
             Line::Unknown => {}
         })?;
     }
@@ -203,14 +203,14 @@ fn add_up(
     for record in reruns.values().filter(|record| plan.has(record)) {
         tally.add_rerun(record, &plan.cells[record.cell].name);
     }
-    followed.into_iter().for_each(|followed| tally.add_followed(followed));
+    shrink_result.into_iter().for_each(|shrink_result| tally.add_shrink_result(shrink_result));
     Ok(tally)
 }
 
-/// How bad a result is; then a number that only the same result has.
+/// Orders the results of one run: by severity, then by a hash that breaks ties deterministically.
 fn rank(record: &Record, plan: &Plan, known: &Known) -> (u8, u64) {
     let cell = plan.cells.get(record.cell).map_or("", |cell| &cell.name);
-    // What was decided counts more than what was not.
+    // A decided result supersedes an undecided one.
     let severity = match record.verdict {
         Overall::HarnessFailure => 0,
         Overall::Unknown => 1,
@@ -248,17 +248,17 @@ mod tests {
         let failed = |run| record(run, Overall::Violation, &["a"]);
         soak(out.path(), "one", &shard(1), &[valid(0), failed(2)]);
         soak(out.path(), "deep/two", &shard(2), &[failed(1), valid(3)]);
-        // The first machine was lost, and its share made again.
+        // Shard 1 was run twice.
         soak(out.path(), "again", &shard(1), &[failed(0), valid(2)]);
         let mut folders = find(&[out.path().to_owned()]).unwrap();
         assert_eq!(folders.len(), 3);
         let merged = merge(&folders, Known::default()).unwrap();
         assert_eq!((merged.tally.counts.runs, merged.tally.counts.failed), (4, 3));
-        assert_eq!((merged.plan.ours(), merged.missing), (Some(4), None));
+        assert_eq!((merged.plan.shard_runs(), merged.missing), (Some(4), None));
         folders.reverse();
         assert_eq!(merge(&folders, Known::default()).unwrap().tally, merged.tally);
 
-        // What is missing is said.
+        // Missing shards and runs are reported.
         let missing = |folders: &[PathBuf]| merge(folders, Known::default()).unwrap().missing;
         let first: Vec<PathBuf> =
             folders.iter().filter(|folder| !folder.ends_with("two")).cloned().collect();
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_was_made_twice_keeps_the_signatures_of_both() {
+    fn a_duplicate_run_keeps_the_signatures_of_both_results() {
         let out = tempfile::tempdir().unwrap();
         let plan = plan(1, Some(1), Shard::WHOLE);
         let folders = [["crash: gap", "crash: nil"], ["crash: gap", "replicas: leases"]]
@@ -284,22 +284,22 @@ mod tests {
         let out = tempfile::tempdir().unwrap();
         let timed = Plan { length: "1h".parse().ok(), ..plan(1, None, Shard::WHOLE) };
         let folders = [soak(out.path(), "one", &timed, &[record(0, Overall::Valid, &[])])];
-        let is_whole = || merge(&folders, Known::default()).unwrap().missing.is_none();
-        assert!(!is_whole(), "killed before its first report");
+        let is_complete = || merge(&folders, Known::default()).unwrap().missing.is_none();
+        assert!(!is_complete(), "killed before its first report");
         for (state, runs, expected) in
             [("ended", 1, true), ("running", 1, false), ("stopped", 1, false), ("ended", 2, false)]
         {
             let summary = serde_json::json!({"state": state, "runs": runs}).to_string();
             std::fs::write(folders[0].join("summary.json"), summary).unwrap();
-            assert_eq!(is_whole(), expected, "{state} {runs}");
+            assert_eq!(is_complete(), expected, "{state} {runs}");
         }
         let mut strict = timed.clone();
         strict.limits.throughput_min = Some(1.0);
-        assert!(!strict.is_part_of_same(&timed));
+        assert!(!strict.is_same_plan(&timed));
     }
 
     #[test]
-    fn soaks_of_different_plans_are_refused_and_so_is_nothing() {
+    fn different_plans_and_empty_directories_are_rejected() {
         let out = tempfile::tempdir().unwrap();
         let error = find(&[out.path().to_owned()]).unwrap_err();
         assert!(error.contains("no plan.json"), "{error}");

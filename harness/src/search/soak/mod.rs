@@ -1,11 +1,12 @@
-//! Many runs, and what they come to together.
+//! Soaks: long series of runs with one combined outcome.
 //!
-//! [`plan`] says what is run, [`log`] has a line for each run that ended, [`tally`] adds them up in
-//! `groups`, and [`known`] has the failures that are accepted. [`summary`] puts the result into words and
-//! numbers, [`junit`] and [`markdown`] write it down for others. [`store`] keeps all of it in a folder,
-//! and [`reports`] writes the files for readers. `code_coverage` stores the functions reached.
-//! [`versions`] decides which failures are fixed, and [`criteria`] whether enough was tested to pass.
-//! [`lifecycle`] starts or resumes a soak, and `strategy` schedules its runs, which `guides` choose.
+//! [`lifecycle`] starts or resumes a soak. `strategy` schedules the runs of its [`plan`], and
+//! `guides` choose them in a guided search. The [`store`] appends each finished run to the [`log`],
+//! and adds it to the [`tally`], which groups failures by signature.
+//!
+//! The outcome depends on the accepted failures ([`known`]), the fixed ones ([`versions`]), and
+//! whether enough was tested ([`criteria`]). The [`summary`] states it, and [`reports`] writes it
+//! as JSON, [`markdown`] and [`junit`].
 
 mod code_coverage;
 mod compat;
@@ -13,7 +14,6 @@ pub mod criteria;
 pub mod discovery;
 mod downtime;
 mod folders;
-mod follow;
 mod groups;
 mod guides;
 mod ineffective;
@@ -27,6 +27,7 @@ pub mod observe;
 pub mod pattern;
 pub mod plan;
 pub mod reports;
+mod shrinker;
 pub mod store;
 mod strategy;
 pub mod summary;

@@ -1,4 +1,4 @@
-//! What a soak notes of a run, and the limits that a user sets to its performance.
+//! Converts a run's result into a log record, and applies the performance thresholds.
 
 use std::collections::BTreeSet;
 
@@ -12,25 +12,26 @@ use crate::judge::{OK_UNDER_FAULTS, signature};
 use crate::run::RunResult;
 use crate::run::page::THRESHOLDS_STAT;
 
-/// What stands for nodes that never served, among the checks.
+/// The check name under which a run is undecided if its nodes never served.
 const START: &str = "start";
 
-/// Bytes of a cause's reason that are logged. A run has at most a few hundred causes.
+/// The logged reason of a cause is truncated to this length. A run has at most a few hundred
+/// causes.
 const REASON_BYTES_MAX: usize = 2_000;
 
-/// Limits that a correct but slow system crosses. Crossing one is a failure like others.
+/// Performance thresholds. A run that crosses one fails, even if the system is correct.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Thresholds {
     /// Maximum time without a successful operation after a fault.
     pub outage_max: Option<Span>,
-    /// Longest latency of 99 of 100 successful operations.
+    /// Maximum p99 latency of successful operations.
     pub p99_max: Option<Span>,
     /// Minimum successful operations per second.
     pub throughput_min: Option<f64>,
 }
 
 impl Thresholds {
-    /// The names of the thresholds, as checks.
+    /// The check names under which thresholds are reported.
     pub const NAMES: [&str; 3] = signature::THRESHOLDS;
 
     /// Whether all of these checks are thresholds. Such a failure cannot be shrunk.
@@ -75,8 +76,9 @@ impl Thresholds {
         unmet.collect()
     }
 
-    /// Notes the crossed thresholds in a verdict's stats; returns whether there are any. They stay out of
-    /// `checks`, which `check`, `replay` and `shrink` must be able to reproduce without the soak.
+    /// Adds the crossed thresholds to a verdict's stats, and returns whether there are any. They
+    /// stay out of `checks`, which `check`, `replay` and `shrink` must be able to reproduce without
+    /// the soak.
     pub fn note(self, record: &Record, verdict: &mut RunVerdict) -> bool {
         let mut crossed = self.unmet(record);
         crossed.retain(|check| record.violated.contains(&check.name));
@@ -87,7 +89,7 @@ impl Thresholds {
     }
 }
 
-/// Where a run stands in the plan, and what it ran.
+/// Identifies a run: its position in the plan, and the version that it tests.
 #[derive(Clone, Debug)]
 pub struct Place {
     pub run: u64,
@@ -98,7 +100,7 @@ pub struct Place {
 }
 
 impl Place {
-    /// A run of which nothing is known but this.
+    /// A record without findings or measurements.
     pub fn record(self, verdict: Overall, reason: String) -> Record {
         let Place { run, cell, seed, system, ended_unix_ms } = self;
         Record {
@@ -129,7 +131,7 @@ impl Place {
     }
 }
 
-/// What a run came to.
+/// The log record of a run.
 pub fn record(place: Place, result: &RunResult, thresholds: Thresholds) -> Record {
     let verdict = match result {
         RunResult::Judged(verdict) => verdict,
@@ -169,7 +171,7 @@ pub fn record(place: Place, result: &RunResult, thresholds: Thresholds) -> Recor
         ok_per_second: number("ok_per_second"),
         ..place.record(verdict.verdict, reason(verdict))
     };
-    // A run that was cut short, or in which the harness failed, says nothing of how fast it would have been.
+    // The performance of an incomplete run, or of one with a harness failure, is meaningless.
     if record.verdict != Overall::HarnessFailure && !is_cut_short(result) {
         for check in thresholds.unmet(&record) {
             if check.verdict == CheckVerdict::Violation {
@@ -197,7 +199,7 @@ fn ineffective_groups(verdict: &RunVerdict) -> Option<BTreeSet<String>> {
     BTreeSet::deserialize(&evidence["ineffective_groups"]).ok()
 }
 
-/// Why a run did not hold: of the first check that says so.
+/// The reason of the first check with the run's verdict, or of the first harness failure.
 fn reason(verdict: &RunVerdict) -> String {
     let wanted = match verdict.verdict {
         Overall::Violation => CheckVerdict::Violation,
@@ -209,7 +211,7 @@ fn reason(verdict: &RunVerdict) -> String {
                 .map_or(String::new(), |it| format!("while {}: {}", it.during, it.reason));
         }
     };
-    // Where a node breaks the contract, everything else may follow from that.
+    // A breach of the node contract may be the cause of every other undecided check.
     let checks = || verdict.checks.iter().filter(|check| check.verdict == wanted);
     let breach = checks().find(|check| check.name == "node-contract");
     let first = match wanted {
@@ -219,7 +221,7 @@ fn reason(verdict: &RunVerdict) -> String {
     first.map_or(String::new(), |check| check.reason.clone())
 }
 
-/// Whether a run was ended before it was through.
+/// Whether a run did not complete.
 pub fn is_cut_short(result: &RunResult) -> bool {
     match result {
         RunResult::Judged(verdict) => verdict
@@ -230,13 +232,13 @@ pub fn is_cut_short(result: &RunResult) -> bool {
     }
 }
 
-/// What a run exercised.
-pub fn coverage(result: &RunResult) -> Option<Coverage> {
+/// The situations, `sometimes` assertions and log patterns that a run exercised.
+pub fn exercised(result: &RunResult) -> Option<Coverage> {
     let RunResult::Judged(verdict) = result else { return None };
     Coverage::of(verdict)
 }
 
-/// Names of the checks that were made.
+/// The names of the checks that were not skipped.
 pub fn checks(result: &RunResult) -> Vec<String> {
     let RunResult::Judged(verdict) = result else { return Vec::new() };
     let made = verdict.checks.iter().filter(|check| check.verdict != CheckVerdict::Skipped);
@@ -265,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_is_noted_with_the_reason_of_its_worst_check() {
+    fn a_record_has_the_reason_of_its_worst_check() {
         use CheckVerdict::{Unknown, Valid, Violation};
         let checks = [("b", Unknown), ("c", Violation), ("a", Violation), ("d", Valid)];
         let record = record(place(), &judged(&checks), Thresholds::default());
@@ -276,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_that_is_crossed_is_a_failure() {
+    fn a_crossed_threshold_is_a_failure() {
         let span = |text: &str| Some(text.parse().unwrap());
         let crossed = |thresholds, verdict| {
             let record = record(place(), &judged(&[("a", verdict)]), thresholds);
@@ -325,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_that_never_serve_leave_it_undecided() {
+    fn a_run_whose_nodes_never_serve_is_undecided() {
         let result = RunResult::NeverServed("no answer".to_owned());
         let record = record(place(), &result, Thresholds::default());
         assert_eq!(

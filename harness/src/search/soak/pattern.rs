@@ -1,9 +1,10 @@
-//! What two failures have in common whose numbers differ.
+//! Normalises the reasons of findings, so that those that differ only in their values compare
+//! equal.
 
-/// Longest pattern, in characters: the beginning of a sentence tells failures apart.
+/// The maximum length of a pattern. The start of a reason suffices to distinguish failures.
 const CHARS_MAX: usize = 240;
 
-/// The reason of a finding without what differs from run to run: numbers, and what is quoted.
+/// The reason with its numbers and quoted strings replaced by placeholders.
 pub fn of(reason: &str) -> String {
     let mut pattern = String::with_capacity(reason.len().min(CHARS_MAX));
     let mut chars = reason.chars().peekable();
@@ -53,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_has_an_end() {
+    fn long_reasons_and_unclosed_quotes_are_truncated() {
         let long = of(&"é ".repeat(4000));
         assert_eq!(long.chars().count(), CHARS_MAX + 1);
         assert_eq!(of("one \"quote"), "one \"…\"");

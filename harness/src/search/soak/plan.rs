@@ -1,7 +1,7 @@
-//! What a soak runs: each combination of the values that are varied, with fresh seeds. `plan.json`.
+//! `plan.json`: the cells of a soak, one for each combination of the varied values, and its seeds.
 //!
-//! Runs are numbered from 0. Number, combination and seed follow from each other, so that a soak can go on
-//! after an interruption, and several machines can take shares of one plan without talking to each other.
+//! Runs are numbered from 0, and a run's number determines its cell and seed. A soak can therefore
+//! resume after an interruption, and machines can run shards of one plan without coordination.
 
 use std::path::Path;
 use std::time::Duration;
@@ -18,11 +18,12 @@ use crate::search::guide;
 
 /// Version of the `plan.json` format.
 pub const PLAN_FORMAT: u32 = 1;
-/// Most combinations of values.
+/// The maximum number of cells.
 pub const CELLS_MAX: usize = 1_000;
-/// A default run takes at most a third of its cell's time: startup, recovery and judging need the rest.
+/// A default run takes at most a third of its cell's time: startup, recovery and judging need the
+/// rest.
 const RUNS_PER_CELL_MIN: u64 = 3;
-/// A shorter run in real time would hardly see a fault.
+/// The minimum length of a real-time run. A shorter one would rarely include a fault.
 const TIME_LIMIT_MIN: Duration = Duration::from_secs(2);
 
 /// The content of `plan.json`.
@@ -30,25 +31,24 @@ const TIME_LIMIT_MIN: Duration = Duration::from_secs(2);
 pub struct Plan {
     /// [`PLAN_FORMAT`].
     pub format: u32,
-    /// The combinations of values.
     pub cells: Vec<Cell>,
-    /// The seed of run 0; each run has the next one.
+    /// The seed of run 0. Run n has the seed `first_seed + n`.
     pub first_seed: u64,
-    /// Whether the user chose it.
+    /// Whether the user chose `first_seed`.
     pub is_seed_given: bool,
-    /// How many runs there are, all shards together; null: as many as there is time for.
+    /// The total number of runs across all shards; null if there is no limit.
     pub runs: Option<u64>,
-    /// How long it goes on; null: until all runs are made or it is stopped.
+    /// The duration of the soak; null if there is no limit.
     pub length: Option<Span>,
-    /// The share of the plan that this soak runs.
     pub shard: Shard,
-    /// Limits that make a run fail.
+    /// The performance thresholds.
     #[serde(default)]
     pub limits: Thresholds,
     /// The cells that use the guided search.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub guided: Vec<usize>,
-    /// The heuristics that this search omits. Its failed seeds must keep their schedules if the default changes.
+    /// The heuristics that this search omits. Its failed seeds must keep their schedules if the
+    /// default changes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub heuristics_off: Vec<String>,
     /// The open bugs that the system files list for the tested versions.
@@ -60,7 +60,6 @@ pub struct Plan {
     /// Whether the user chose the search.
     #[serde(skip)]
     pub is_search_given: bool,
-    /// When the soak began, in milliseconds since 1970.
     pub began_unix_ms: u64,
 }
 
@@ -69,21 +68,21 @@ pub struct Plan {
 pub struct Cell {
     /// The varied values, such as `nodes=3 faults=kill`; `default` if nothing is varied.
     pub name: String,
-    /// What its runs do; each has a seed of its own.
+    /// The scenario of its runs, without a seed.
     pub scenario: Settings,
 }
 
-/// A share of a plan, such as `2/5`.
+/// One of several disjoint parts of a plan, such as `2/5`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shard {
-    /// Which one, from 1.
+    /// The 1-based index of this shard.
     pub number: u64,
-    /// How many there are.
+    /// The number of shards.
     pub of: u64,
 }
 
 impl Shard {
-    /// All of it.
+    /// The only shard of an unsharded plan.
     pub const WHOLE: Shard = Shard { number: 1, of: 1 };
 }
 
@@ -108,7 +107,7 @@ impl std::fmt::Display for Shard {
 pub struct Variation {
     /// As in a scenario file; `option.NAME` for an option of the nodes.
     pub key: String,
-    /// As they were typed.
+    /// The unparsed values from the command line.
     pub values: Vec<String>,
 }
 
@@ -129,7 +128,7 @@ impl std::str::FromStr for Variation {
     }
 }
 
-/// The beginning of a key that names an option of the nodes.
+/// The prefix of a key that names a node option.
 const OPTION: &str = "option.";
 /// Keys whose value is a list: `kill+pause` is one value.
 const LISTS: [&str; 2] = ["faults", "bug"];
@@ -137,7 +136,7 @@ const LISTS: [&str; 2] = ["faults", "bug"];
 const NAMES: [&str; 3] = ["system", "binary", "workload"];
 
 impl Variation {
-    /// What this value means, as a scenario that says nothing else.
+    /// A partial scenario that sets only this key to `value`.
     fn scenario(&self, value: &str) -> Result<PartialSettings, String> {
         let plain = || serde_json::from_str(value).unwrap_or_else(|_| Json::from(value));
         if let Some(option) = self.key.strip_prefix(OPTION) {
@@ -164,11 +163,11 @@ impl Variation {
     }
 }
 
-/// Every combination of the varied values, put over the scenario. Default run lengths are shortened to fit the
-/// soak's `length`.
+/// One cell for each combination of the varied values, which override `scenario`. Default run
+/// lengths are shortened to fit the soak's `length`.
 ///
 /// # Errors
-/// A key or value that makes no sense, or too many combinations.
+/// A key or value is invalid, or there are too many combinations.
 pub fn cells(
     scenario: &PartialSettings,
     vary: &[Variation],
@@ -188,11 +187,11 @@ pub fn cells(
             ));
         }
         let mut next = Vec::with_capacity(combined.len() * variation.values.len());
-        for (names, under) in &combined {
+        for (names, base) in &combined {
             for value in &variation.values {
                 let mut names = names.clone();
                 names.push(format!("{}={value}", variation.key));
-                next.push((names, under.clone().overlaid_by(variation.scenario(value)?)));
+                next.push((names, base.clone().overlaid_by(variation.scenario(value)?)));
             }
         }
         combined = next;
@@ -238,7 +237,6 @@ impl Plan {
         }
     }
 
-    /// The combination that a run tries.
     pub fn cell_of(&self, run: u64) -> usize {
         (run % self.cells.len() as u64) as usize
     }
@@ -253,39 +251,38 @@ impl Plan {
         }
     }
 
-    /// The seed of a run.
     pub fn seed_of(&self, run: u64) -> u64 {
         self.first_seed.wrapping_add(run)
     }
 
-    /// Whether a run belongs to this shard. Each shard gets as many runs of each combination as the
-    /// others, give or take one.
-    pub fn is_ours(&self, run: u64) -> bool {
+    /// Whether a run belongs to this shard. The shards' numbers of runs of any cell differ by at
+    /// most one.
+    pub fn is_in_shard(&self, run: u64) -> bool {
         let cells = self.cells.len() as u64;
         let (round, cell) = (run / cells, run % cells);
         (round + cell) % self.shard.of == self.shard.number - 1
     }
 
-    /// The first run of this shard from this number on, if there is any.
+    /// This shard's first run with a number of at least `run`.
     pub fn next_from(&self, run: u64) -> Option<u64> {
         let mut candidates = run..self.runs.unwrap_or(u64::MAX);
-        candidates.find(|run| self.is_ours(*run))
+        candidates.find(|run| self.is_in_shard(*run))
     }
 
-    /// How many runs this shard has; `None` if there is no end.
-    pub fn ours(&self) -> Option<u64> {
+    /// The number of runs in this shard; `None` if there is no limit.
+    pub fn shard_runs(&self) -> Option<u64> {
         let cells = self.cells.len() as u64;
         let of = self.shard.of;
         self.runs.map(|runs| {
-            // Everything repeats after so many runs, of which each shard has as many as cells.
+            // The assignment repeats with this period, in which each shard has `cells` runs.
             let period = cells.saturating_mul(of);
-            let rest = (runs / period * period..runs).filter(|run| self.is_ours(*run)).count();
+            let rest = (runs / period * period..runs).filter(|run| self.is_in_shard(*run)).count();
             runs / period * cells + rest as u64
         })
     }
 
-    /// Whether this is a share of the same plan as the other.
-    pub fn is_part_of_same(&self, other: &Plan) -> bool {
+    /// Whether both are shards of the same plan.
+    pub fn is_same_plan(&self, other: &Plan) -> bool {
         (self.first_seed, self.runs, self.shard.of)
             == (other.first_seed, other.runs, other.shard.of)
             && self.limits == other.limits
@@ -293,37 +290,38 @@ impl Plan {
             && (self.guided.is_empty() || self.heuristics_off == other.heuristics_off)
     }
 
-    /// Whether an interrupted soak tested the same as is asked for now. Other settings may differ,
-    /// because the `[defaults]` of a system file supply them.
-    pub fn is_asked_for_by(&self, asked: &Plan) -> bool {
+    /// Whether this plan of an interrupted soak tests the same subject as `requested`. Other
+    /// settings may differ, because the `[defaults]` of a system file supply them.
+    pub fn matches_request(&self, requested: &Plan) -> bool {
         let subject = |Cell { name, scenario }: &Cell| {
             let system = (scenario.system.clone(), scenario.overrides());
             (name.clone(), system, scenario.mode, scenario.bug.clone())
         };
-        let is_same_seed = match asked.is_seed_given {
-            true => self.first_seed == asked.first_seed,
+        let is_same_seed = match requested.is_seed_given {
+            true => self.first_seed == requested.first_seed,
             false => !self.is_seed_given,
         };
         is_same_seed
-            && (self.runs, self.length, self.shard) == (asked.runs, asked.length, asked.shard)
-            && self.limits == asked.limits
-            && self.cells.iter().map(subject).eq(asked.cells.iter().map(subject))
+            && (self.runs, self.length, self.shard)
+                == (requested.runs, requested.length, requested.shard)
+            && self.limits == requested.limits
+            && self.cells.iter().map(subject).eq(requested.cells.iter().map(subject))
     }
 
-    /// Whether a run with this number, cell and seed is in this plan. A line that was damaged may say
-    /// anything.
+    /// Whether a record's run number, cell and seed belong to this plan. Those of a corrupt line
+    /// may not.
     pub fn has(&self, record: &Record) -> bool {
         self.runs.is_none_or(|runs| record.run < runs)
             && record.cell == self.cell_of(record.run)
             && record.seed == self.seed_of(record.run)
     }
 
-    /// Whether it has an end of its own, so that it can be interrupted before.
+    /// Whether the plan has a limit on runs or time, so that stopping can leave it unfinished.
     pub fn has_end(&self) -> bool {
         self.runs.is_some() || self.length.is_some()
     }
 
-    /// When the time is up, in milliseconds since 1970.
+    /// The deadline.
     pub fn ends_unix_ms(&self) -> Option<u64> {
         let length = self.length?.0.as_millis();
         Some(self.began_unix_ms.saturating_add(u64::try_from(length).unwrap_or(u64::MAX)))
@@ -342,7 +340,7 @@ impl Plan {
     /// Reads the file.
     ///
     /// # Errors
-    /// What is wrong with it, in a sentence.
+    /// The file is unreadable, invalid, or of a newer format.
     pub fn read(path: &Path) -> Result<Plan, String> {
         let problem = |problem: String| format!("{}: {problem}", results::shown(path));
         let text = std::fs::read(path).map_err(|error| problem(error.to_string()))?;
@@ -369,7 +367,7 @@ pub mod tests {
 
     use super::*;
 
-    /// A plan with so many cells that differ in nothing.
+    /// A plan whose cells all have the default scenario.
     pub fn plan(cells: usize, runs: Option<u64>, shard: Shard) -> Plan {
         let cell = |at| Cell { name: format!("cell={at}"), scenario: Settings::default() };
         Plan {
@@ -438,7 +436,7 @@ pub mod tests {
     }
 
     #[test]
-    fn values_that_make_no_sense_are_refused() {
+    fn invalid_variations_are_rejected() {
         for (vary, expected) in [
             (&["nodes"][..], "KEY=VALUE"),
             (&["nodes=3,"], "KEY=VALUE"),
@@ -471,7 +469,7 @@ pub mod tests {
     }
 
     #[test]
-    fn shares_are_typed_as_fractions() {
+    fn shards_are_parsed_as_fractions() {
         assert_eq!("2/5".parse(), Ok(Shard { number: 2, of: 5 }));
         for wrong in ["0/5", "6/5", "2", "a/5", "0/0"] {
             assert!(wrong.parse::<Shard>().unwrap_err().contains("2/5"), "{wrong}");
@@ -480,7 +478,7 @@ pub mod tests {
 
     proptest! {
         #[test]
-        fn each_run_belongs_to_one_shard_and_all_shards_have_as_much(
+        fn shards_partition_the_runs_evenly(
             cells in 1..12_usize, of in 1..9_u64, runs in 0..400_u64,
         ) {
             let plan = |number| plan(cells, Some(runs), Shard { number, of });
@@ -497,7 +495,7 @@ pub mod tests {
                     count += 1;
                     next = plan.next_from(run + 1);
                 }
-                prop_assert_eq!(plan.ours(), Some(count));
+                prop_assert_eq!(plan.shard_runs(), Some(count));
                 let (least, most) = (of_cells.iter().min(), of_cells.iter().max());
                 prop_assert!(most.unwrap() - least.unwrap() <= 1, "{:?}", of_cells);
                 counts.push(count);

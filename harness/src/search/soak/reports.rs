@@ -1,4 +1,4 @@
-//! The files that a soak or a merge writes for its readers: reports, and the scenarios that they name.
+//! Writes the reports of a soak or a merge, and the scenario files that they cite.
 
 use std::fs;
 use std::path::Path;
@@ -15,7 +15,7 @@ pub(super) fn io(doing: &'static str, path: &Path) -> impl FnOnce(std::io::Error
     move |source| Error::Io { doing, path, source }
 }
 
-/// Makes a folder with the scenario of each cell, to repeat runs by their seeds.
+/// Writes the scenario file of each cell. With a seed, it reproduces a run.
 ///
 /// # Errors
 /// [`Error::Io`].
@@ -38,7 +38,7 @@ pub fn write_reports(folder: &Path, summary: &Summary) -> Result<(), Error> {
     for example in summary.examples() {
         if let (Some(path), Some(scenario)) = (&example.scenario, &example.branch)
             && let path = folder.join(path)
-            // Merges of different nights share a folder.
+            // A merge may reuse the directory of an earlier merge, whose files are stale.
             && (summary.state == State::Merged || !path.exists())
         {
             let parent = path.parent().unwrap_or(folder);
@@ -48,20 +48,21 @@ pub fn write_reports(folder: &Path, summary: &Summary) -> Result<(), Error> {
             write_atomically(&path, text.as_bytes())?;
         }
     }
-    // The exports take megabytes, so interim reports omit them. If they fill the disk, no report may
-    // say `passed`.
+    // The coverage exports take megabytes, so interim reports omit them. They are written first, so
+    // that no report says `passed` if they fill the disk.
     let report = summary.code_coverage.as_ref().filter(|_| summary.state != State::Running);
     code_coverage::export(folder, report.map(|report| (&*summary.functions, report)))?;
-    // Commands on the page are typed where the soak was started.
+    // The report's commands are meant to be run from the soak's working directory.
     let here = std::env::current_dir().unwrap_or_default();
     let shown = folder.strip_prefix(&here).unwrap_or(folder);
     write_atomically(&folder.join("summary.md"), markdown::page(summary, shown).as_bytes())?;
     write_atomically(&folder.join("junit.xml"), junit::xml(summary).as_bytes())?;
-    // The last one, because it says whether the soak has ended.
+    // Written last, because its `state` marks the soak as reported.
     write_atomically(&folder.join("summary.json"), summary.to_json().as_bytes())
 }
 
-/// Removes the `latest` link, so that a soak that dies during its build does not show its predecessor's result.
+/// Removes the `latest` link, so that a soak that dies during its build does not show its
+/// predecessor's result.
 pub fn unlink_latest(out: &Path) {
     let latest = out.join("latest");
     if latest.is_symlink() {
@@ -70,7 +71,8 @@ pub fn unlink_latest(out: &Path) {
     }
 }
 
-/// Writes the reports of a soak that could not start. Its folder has no plan, so it is never resumed.
+/// Writes the reports of a soak that could not start. Its folder has no plan, so it is never
+/// resumed.
 ///
 /// # Errors
 /// [`Error::Io`].

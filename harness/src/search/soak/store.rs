@@ -1,17 +1,17 @@
-//! The folder of a soak: its plan, a line for each run, the reports, and complete records of a few runs.
+//! The directory of a soak: its plan, its log, the reports, and a few kept runs.
 //!
 //! ```text
 //! <out>/latest -> <id>           the newest soak
-//! <out>/<id>/plan.json           what is run
-//!            runs.jsonl          a line for each run that ended
-//!            summary.json, summary.md, junit.xml    what it came to so far
+//! <out>/<id>/plan.json           the cells, seeds and limits
+//!            runs.jsonl          a line for each finished run
+//!            summary.json, summary.md, junit.xml    the reports
 //!            coverage.json.zst, coverage.lcov, coverage.html    the functions reached
 //!            cells/<n>.toml      the scenario of each combination
 //!            branches/<run>.toml the scenario of each branch that a report names
-//!            corpus/<key>.json   what the guided search has learnt of a cell
+//!            corpus/<key>.json   the guided search's saved states for a cell
 //!            failures/<checks>/  the first run of each signature
-//!            samples/            a run that held, and one of each kind that could not be decided
-//!            running/            runs under way
+//!            samples/            one valid run, and one undecided run of each kind
+//!            running/            runs in progress
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,10 +25,10 @@ use results::{Error, Overall, RunDir, RunId, RunVerdict, compressed};
 
 use super::code_coverage;
 use super::criteria::Criteria;
-use super::folders::{Standing, folder_of};
+use super::folders::{KnownStatus, folder_of};
 use super::groups::{Group, GroupKey};
 use super::known::Day;
-use super::log::{Followed, Line, Record, RunLog, read};
+use super::log::{Line, Record, RunLog, ShrinkResult, read};
 use super::plan::Plan;
 use super::reports::{Reported, io, write_reports, write_scenarios};
 use super::summary::{State, Summary};
@@ -38,71 +38,69 @@ use crate::judge::signature::Signature;
 use crate::judge::unchecked_in;
 use crate::run::page;
 
-/// A soak's folder, open for more runs.
+/// A soak's directory, locked and open for more runs.
 pub struct Store {
     folder: PathBuf,
-    /// Locked while the soak goes on: the kernel releases it whatever ends the harness.
+    /// Locked while the soak runs. The kernel releases the lock however the harness exits.
     _lock: File,
     log: RunLog,
     tally: Tally,
     plan: Plan,
-    /// Bytes that complete records may take.
+    /// The quota for kept runs, in bytes.
     keep_max: u64,
-    /// The same for the first run of a signature, which `keep_max` does not limit.
+    /// The higher quota that applies to the first run of a signature.
     disk_max: u64,
     kept_bytes: u64,
-    /// Samples that are there already.
-    sampled: BTreeSet<PathBuf>,
+    /// The directories that already hold a kept run, or whose sample exceeded the quota.
+    occupied: BTreeSet<PathBuf>,
     /// The folder of the kept run of each signature. Signatures of one run share it.
-    folders: BTreeMap<(Standing, Signature), PathBuf>,
-    /// Whether the first run of a signature was not kept for want of room.
+    folders: BTreeMap<(KnownStatus, Signature), PathBuf>,
+    /// Whether the first run of some signature was discarded for lack of space.
     is_over_budget: bool,
 }
 
-/// A soak whose harness was killed.
+/// A soak that was killed or stopped before the end of its plan.
 pub struct Interrupted {
-    /// Its folder, locked.
     pub store: Store,
-    /// What it had done.
-    pub finished: Finished,
-    /// Whether its time is up.
+    pub finished: Progress,
+    /// Whether it cannot be resumed, because its deadline has passed or its settings differ.
     pub is_over: bool,
-    /// Whether it was ended in order, with a report.
+    /// Whether it stopped gracefully, and wrote a final report.
     pub is_reported: bool,
 }
 
-/// What an interrupted soak had done.
-pub struct Finished {
-    /// Runs below `next` that have not ended.
+/// How far a soak has progressed through its plan.
+pub struct Progress {
+    /// The unfinished runs below `next`.
     pub missing: Vec<u64>,
-    /// Runs from here on have not begun.
+    /// One more than the highest finished run.
     pub next: u64,
-    /// How many had ended.
+    /// The number of finished runs.
     pub count: u64,
 }
 
-/// A failure that is the first of its kind.
+/// The first failure of a group, which is to be shrunk.
 #[derive(Clone, Debug)]
 pub struct FirstFailure {
     pub run: u64,
     pub violated: Vec<String>,
     /// The signature of its group.
     pub signature: Option<Signature>,
-    /// Its complete record.
+    /// Its kept run directory.
     pub record: PathBuf,
 }
 
 /// A kind of failure. The signature is `None` for a record without causes.
-type Kind = (Standing, Option<Signature>);
+type Kind = (KnownStatus, Option<Signature>);
 
-/// Distinct caveats that a soak keeps. They name nodes and paths, so there can be many.
+/// The maximum number of distinct caveats. They name nodes and paths, so there can be many.
 const CAVEATS_MAX: usize = 10;
 
-/// Files of which a run cannot be repeated without.
-const NEEDED_TO_REPEAT: [&str; 3] = ["run.json", "faults.jsonl", "verdict.json"];
+/// The files that `replay` needs.
+const REPLAY_FILES: [&str; 3] = ["run.json", "faults.jsonl", "verdict.json"];
 
 impl Store {
-    /// Makes the folder of a new soak.
+    /// Creates the directory of a new soak.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -110,7 +108,7 @@ impl Store {
         let id = RunId::new(plan.began_unix_ms, random);
         let folder = out.join(id.as_str());
         write_scenarios(&folder, &plan)?;
-        // A folder with a plan is whole.
+        // The plan is written last, because it marks the directory as a resumable soak.
         let busy = || io("lock", &folder)(std::io::ErrorKind::WouldBlock.into());
         let lock = lock(&folder)?.ok_or_else(busy)?;
         plan.write(&folder.join("plan.json"))?;
@@ -118,28 +116,29 @@ impl Store {
         Store::open(folder, lock, plan, tally)
     }
 
-    /// Soaks that did what is asked for now and were interrupted, the newest first.
+    /// Opens the interrupted soaks in `out` that match the requested plan, newest first. Soaks that
+    /// are still running are skipped.
     ///
     /// # Errors
-    /// Their files cannot be read or written; in a sentence.
+    /// The files of such a soak cannot be read or written.
     pub fn interrupted(
         out: &Path,
-        asked: &Plan,
+        requested: &Plan,
         tally: &Tally,
     ) -> Result<Vec<Interrupted>, String> {
         let Ok(entries) = fs::read_dir(out) else { return Ok(Vec::new()) };
         let mut folders: Vec<PathBuf> =
             entries.filter_map(Result::ok).map(|entry| entry.path()).collect();
-        // Their names begin with their time. Links are no soaks of their own.
+        // Directory names begin with a timestamp. `latest` is a symlink to one of them.
         folders.sort();
         let mut interrupted = Vec::new();
         for folder in folders.into_iter().rev().filter(|folder| !folder.is_symlink()) {
             let Ok(plan) = Plan::read(&folder.join("plan.json")) else { continue };
-            // With other settings it cannot go on, but its unreported failures still count.
-            let is_over = plan.cells != asked.cells
-                || (asked.is_search_given && plan.guided != asked.guided)
-                || plan.ends_unix_ms().is_some_and(|end| end <= asked.began_unix_ms);
-            // One that was stopped has reported, and goes on only as long as there is time.
+            // A soak with other settings cannot resume, but its unreported failures still count.
+            let is_over = plan.cells != requested.cells
+                || (requested.is_search_given && plan.guided != requested.guided)
+                || plan.ends_unix_ms().is_some_and(|end| end <= requested.began_unix_ms);
+            // A stopped soak has reported its result, so it matters only if it can resume.
             let state = Reported::read(&folder).map(|reported| reported.state);
             let is_reported = state.as_deref().is_some_and(|state| state != "running");
             let is_left = match state.as_deref() {
@@ -147,7 +146,7 @@ impl Store {
                 Some("stopped") => plan.has_end() && !is_over,
                 Some(_) => false,
             };
-            if !plan.is_asked_for_by(asked) || !is_left {
+            if !plan.matches_request(requested) || !is_left {
                 continue;
             }
             let text = |error: Error| error.to_string();
@@ -162,7 +161,7 @@ impl Store {
     fn open(folder: PathBuf, lock: File, plan: Plan, tally: Tally) -> Result<Store, Error> {
         let running = folder.join("running");
         if running.exists() {
-            // The harness was killed while these went on.
+            // These runs were in progress when the harness was killed.
             fs::remove_dir_all(&running).map_err(io("remove", &running))?;
         }
         fs::create_dir_all(&running).map_err(io("create the directory", &running))?;
@@ -176,27 +175,28 @@ impl Store {
             keep_max: u64::MAX,
             disk_max: u64::MAX,
             kept_bytes: kept_bytes.iter().sum(),
-            sampled: BTreeSet::new(),
+            occupied: BTreeSet::new(),
             folders: BTreeMap::new(),
             is_over_budget: false,
             folder,
         })
     }
 
-    /// Says which version of the system is tested now, and drops the code coverage of other versions.
+    /// Sets the version that each cell now tests, and drops the code coverage of other versions.
     pub fn set_current(&mut self, current: Vec<Current>) {
         let is_current = |version: &str| current.iter().any(|it| it.version == version);
         self.tally.code_coverage_mut().retain_versions(is_current);
         self.tally.versions.set_current(current);
     }
 
-    /// Lets kept runs take `keep_max` bytes, and the first run of a signature up to `disk_max`.
+    /// Sets the quotas: `keep_max` bytes for kept runs, and `disk_max` for the first run of a
+    /// signature.
     #[must_use]
-    pub fn keeping(self, keep_max: u64, disk_max: u64) -> Store {
+    pub fn with_quotas(self, keep_max: u64, disk_max: u64) -> Store {
         Store { keep_max: keep_max.min(disk_max), disk_max, ..self }
     }
 
-    fn read_log(&mut self) -> Result<Finished, String> {
+    fn read_log(&mut self) -> Result<Progress, String> {
         let mut ended = BTreeSet::new();
         let (mut tally, mut kept) = (self.tally.clone(), Vec::new());
         let mut take = |line: Line| match line {
@@ -216,24 +216,24 @@ impl Store {
             Line::Caveat { text } => _ = tally.caveats.insert(text),
             Line::Checks { cell, checks } => tally.add_checks(cell, checks),
             Line::Unchecked { cell, properties } => _ = tally.add_unchecked(cell, properties),
-            Line::Followed(followed) => tally.add_followed(followed),
-            Line::Coverage(coverage) => tally.add_coverage(coverage),
+            Line::ShrinkResult(shrink_result) => tally.add_shrink_result(shrink_result),
+            Line::Exercised(exercised) => tally.add_exercised(exercised),
             Line::Unknown => {}
         };
         read(&self.folder.join("runs.jsonl"), &mut take)?;
         code_coverage::load(&mut tally, [(&self.folder, &self.plan)]);
         self.tally = tally;
-        kept.iter().for_each(|record| self.note_kept(record));
+        kept.iter().for_each(|record| self.register_kept(record));
         let next = ended.last().map_or(0, |last| last + 1);
-        let missing = (0..next).filter(|run| self.plan.is_ours(*run) && !ended.contains(run));
-        Ok(Finished { missing: missing.collect(), next, count: ended.len() as u64 })
+        let missing = (0..next).filter(|run| self.plan.is_in_shard(*run) && !ended.contains(run));
+        Ok(Progress { missing: missing.collect(), next, count: ended.len() as u64 })
     }
 
     pub fn folder(&self) -> &Path {
         &self.folder
     }
 
-    /// Makes `latest` lead to this soak.
+    /// Points the `latest` symlink at this soak.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -251,20 +251,20 @@ impl Store {
         &self.tally
     }
 
-    /// Bytes that complete records take.
+    /// The total size of the kept runs.
     pub fn kept_bytes(&self) -> u64 {
         self.kept_bytes
     }
 
-    /// Whether the first run of a signature was not kept for want of room.
+    /// Whether the first run of some signature was discarded for lack of space.
     pub fn is_over_budget(&self) -> bool {
         self.is_over_budget
     }
 
-    /// Failures whose first one was kept but not looked into yet.
-    pub fn not_followed(&self, today: Day) -> Vec<FirstFailure> {
+    /// The first failure of each group that counts, has a kept run, and has not been shrunk.
+    pub fn unshrunk_failures(&self, today: Day) -> Vec<FirstFailure> {
         let is_open = |(_, group): &(&GroupKey, &Group)| {
-            self.tally.counting(group, today) > 0 && group.followed.is_none()
+            self.tally.counting(group, today) > 0 && group.shrink_result.is_none()
         };
         let groups = self.tally.groups.iter().filter(is_open);
         let first = |(key, group): (&GroupKey, &Group)| {
@@ -276,19 +276,20 @@ impl Store {
         groups.filter_map(first).collect()
     }
 
-    /// The number of signatures of this run that were looked into.
-    pub fn followed_of(&self, run: u64) -> usize {
-        let followed = self.tally.groups.values().filter_map(|group| group.followed.as_ref());
-        followed.filter(|it| it.run == run).count()
+    /// The number of this run's signatures that have a shrink result.
+    pub fn shrunk_signatures(&self, run: u64) -> usize {
+        let shrink_result =
+            self.tally.groups.values().filter_map(|group| group.shrink_result.as_ref());
+        shrink_result.filter(|it| it.run == run).count()
     }
 
-    /// Takes a run that ended: keeps its record if it is the first with one of its signatures, and
-    /// notes what it came to. Returns its failures that are the first of their kind and not
-    /// accepted. A run that has failed before is a rerun.
+    /// Logs and tallies a finished run, and keeps its directory if it is the first with one of its
+    /// signatures. Returns the unaccepted failures for which it was kept. A run whose number has
+    /// failed before is a rerun.
     ///
     /// # Errors
-    /// It cannot be noted; the run counts as not made.
-    pub fn take(
+    /// The log cannot be written. The run then counts as unfinished.
+    pub fn add_run(
         &mut self,
         mut record: Record,
         checks: Vec<String>,
@@ -304,16 +305,16 @@ impl Store {
             self.tally.add_checks(cell, new_checks);
         }
         let (folder, firsts) = self.place(&record);
-        let is_first = !self.sampled.contains(&folder);
+        let is_first = !self.occupied.contains(&folder);
         let mut functions = CodeCoverage::default();
         if let Some(run) = run {
             match CodeCoverage::read(run.path()) {
                 Ok(read) => functions = read,
-                Err(error) => self.note_caveat(&code_coverage::caveat(&error))?,
+                Err(error) => self.log_caveat(&code_coverage::caveat(&error))?,
             }
             record.kept = match is_first {
                 true => self.keep(run, &record, &folder),
-                false => self.keep_what_repeats(run, &record, &folder),
+                false => self.keep_replay_files(run, &record, &folder),
             };
         }
         let name = self.plan.cells.get(cell).map_or("", |cell| &cell.name);
@@ -328,12 +329,12 @@ impl Store {
             functions.add_version(&record.system);
             self.tally.code_coverage_mut().merge(functions);
         }
-        self.note_kept(&record);
+        self.register_kept(&record);
         if is_first && record.verdict != Overall::Violation {
             // A sample that did not fit is not tried again.
-            self.sampled.insert(folder);
+            self.occupied.insert(folder);
         }
-        let unaccepted = firsts.into_iter().filter(|(standing, _)| *standing != Standing::Accepted);
+        let unaccepted = firsts.into_iter().filter(|(status, _)| *status != KnownStatus::Accepted);
         let first = |(_, signature)| {
             let (violated, kept) = (record.violated.clone(), record.kept.as_ref()?);
             Some(FirstFailure {
@@ -346,60 +347,60 @@ impl Store {
         Ok(unaccepted.filter_map(first).collect())
     }
 
-    /// Notes that a run, if it was kept, is an example of each of its signatures.
-    fn note_kept(&mut self, record: &Record) {
+    /// Registers a kept run as the example of each of its signatures that has none.
+    fn register_kept(&mut self, record: &Record) {
         let Some(folder) = record.kept.as_deref().and_then(Path::parent) else { return };
-        for (standing, signature) in self.kinds_of(record) {
+        for (status, signature) in self.kinds_of(record) {
             if let Some(signature) = signature {
-                self.folders.entry((standing, signature)).or_insert_with(|| folder.to_owned());
+                self.folders.entry((status, signature)).or_insert_with(|| folder.to_owned());
             }
         }
-        self.sampled.insert(folder.to_owned());
+        self.occupied.insert(folder.to_owned());
     }
 
-    /// The failures of a run, those that are not accepted first.
+    /// The failures of a run, unaccepted ones first.
     fn kinds_of(&self, record: &Record) -> Vec<Kind> {
         let name = self.plan.cells.get(record.cell).map_or("", |cell| &cell.name);
-        let standing = |entry| match entry {
-            None => Standing::New,
+        let status = |entry| match entry {
+            None => KnownStatus::New,
             Some(entry) if self.tally.is_expired(entry, Day::of(record.ended_unix_ms)) => {
-                Standing::Expired
+                KnownStatus::Expired
             }
-            Some(_) => Standing::Accepted,
+            Some(_) => KnownStatus::Accepted,
         };
         let parts = self.tally.known().accept(record, name).parts.into_iter();
-        let mut kinds =
-            Vec::from_iter(parts.map(|it| (standing(it.entry), it.signature().cloned())));
-        kinds.sort_by_key(|(standing, _)| *standing);
+        let mut kinds = Vec::from_iter(parts.map(|it| (status(it.entry), it.signature().cloned())));
+        kinds.sort_by_key(|(status, _)| *status);
         kinds
     }
 
-    /// The folder for a run, and its failures of which no run is kept yet. If there are any, the
-    /// folder is new. Folders are named after checks, and numbered if the name is taken.
+    /// The directory for a run, and its failures that have no kept run yet. If there are any, the
+    /// directory is a new one. It is named after the violated checks, and numbered if that name is
+    /// taken.
     fn place(&self, record: &Record) -> (PathBuf, Vec<Kind>) {
-        let kept_in = |(standing, signature): &Kind| match signature {
-            Some(signature) => self.folders.get(&(*standing, signature.clone())).cloned(),
-            None => Some(folder_of(record, *standing)).filter(|it| self.sampled.contains(it)),
+        let kept_in = |(status, signature): &Kind| match signature {
+            Some(signature) => self.folders.get(&(*status, signature.clone())).cloned(),
+            None => Some(folder_of(record, *status)).filter(|it| self.occupied.contains(it)),
         };
         let mut kinds = self.kinds_of(record);
         let usual = kinds.first().and_then(kept_in);
         kinds.retain(|kind| kept_in(kind).is_none());
-        let Some((standing, _)) = kinds.first() else {
-            return (usual.unwrap_or_else(|| folder_of(record, Standing::New)), kinds);
+        let Some((status, _)) = kinds.first() else {
+            return (usual.unwrap_or_else(|| folder_of(record, KnownStatus::New)), kinds);
         };
-        let plain = folder_of(record, *standing);
+        let plain = folder_of(record, *status);
         let numbered = (2..).map(|number| plain.with_added_extension(number.to_string()));
         let mut folders = [plain.clone()].into_iter().chain(numbered);
-        (folders.find(|folder| !self.sampled.contains(folder)).unwrap_or_default(), kinds)
+        (folders.find(|folder| !self.occupied.contains(folder)).unwrap_or_default(), kinds)
     }
 
-    /// Logs the caveats of a run and the protocol properties that it did not check, if they are news.
+    /// Logs a run's new caveats, and its cell's unchecked properties if they changed.
     ///
     /// # Errors
     /// The log cannot be written.
-    pub fn note_limits(&mut self, cell: usize, verdict: &RunVerdict) -> Result<(), Error> {
+    pub fn log_limitations(&mut self, cell: usize, verdict: &RunVerdict) -> Result<(), Error> {
         for text in verdict.caveats() {
-            self.note_caveat(text)?;
+            self.log_caveat(text)?;
         }
         match unchecked_in(verdict) {
             Some(properties) if self.tally.add_unchecked(cell, properties.clone()) => {
@@ -409,40 +410,41 @@ impl Store {
         }
     }
 
-    fn note_caveat(&mut self, text: &str) -> Result<(), Error> {
+    fn log_caveat(&mut self, text: &str) -> Result<(), Error> {
         if self.tally.caveats.len() < CAVEATS_MAX && self.tally.caveats.insert(text.to_owned()) {
             self.log.add(&Line::Caveat { text: text.to_owned() })?;
         }
         Ok(())
     }
 
-    /// Logs the `sometimes` assertions and log patterns of a run, as far as they are new.
+    /// Logs the `sometimes` assertions and log patterns that a run is the first to report or
+    /// exercise.
     ///
     /// # Errors
     /// The log cannot be written.
-    pub fn cover(&mut self, coverage: Coverage) -> Result<(), Error> {
-        for news in coverage.news(self.tally.coverage.get_or_insert_default()) {
-            self.log.add(&Line::Coverage(news.clone()))?;
-            self.tally.add_coverage(news);
+    pub fn log_exercised(&mut self, exercised: Coverage) -> Result<(), Error> {
+        for news in exercised.news(self.tally.exercised.get_or_insert_default()) {
+            self.log.add(&Line::Exercised(news.clone()))?;
+            self.tally.add_exercised(news);
         }
         Ok(())
     }
 
-    /// Notes what became of a first failure.
+    /// Logs the result of shrinking a failure.
     ///
     /// # Errors
-    /// It cannot be noted.
-    pub fn follow(&mut self, followed: Followed) -> Result<(), Error> {
-        self.log.add(&Line::Followed(followed.clone()))?;
-        self.tally.add_followed(followed);
+    /// The log cannot be written.
+    pub fn add_shrink_result(&mut self, shrink_result: ShrinkResult) -> Result<(), Error> {
+        self.log.add(&Line::ShrinkResult(shrink_result.clone()))?;
+        self.tally.add_shrink_result(shrink_result);
         Ok(())
     }
 
-    /// Moves a run's directory to what is kept, if there is room for it.
+    /// Moves a run directory into `folder`, if the quota allows. Returns its new relative path.
     fn keep(&mut self, run: &RunDir, record: &Record, folder: &Path) -> Option<PathBuf> {
         compress_traces(run);
         let bytes = size_of(run.path());
-        // Failures need the room more than samples do.
+        // Samples get only part of the quota, to leave space for failures.
         let is_sample = folder.starts_with("samples");
         let most = if is_sample { self.keep_max / 4 } else { self.disk_max };
         if self.kept_bytes.saturating_add(bytes) > most {
@@ -458,7 +460,8 @@ impl Store {
             && let Ok(run) = RunDir::open(&target)
             && let Ok(mut verdict) = RunVerdict::read(&run.verdict())
         {
-            // Neither write is essential: the log has the failure, and `whitewater report` makes a page.
+            // Neither write is essential: the log has the failure, and `whitewater report` makes a
+            // page.
             if self.plan.limits.note(record, &mut verdict) {
                 let _ = verdict.write(&run.verdict());
             }
@@ -468,8 +471,9 @@ impl Store {
         Some(kept)
     }
 
-    /// Runs in lockstep are repeated by their seed. Those in real time need the times of their faults.
-    fn keep_what_repeats(
+    /// Keeps the files that `replay` needs for a failed real-time run. A lockstep run needs only
+    /// its seed. Always returns `None`, because these files are not a complete run.
+    fn keep_replay_files(
         &mut self,
         run: &RunDir,
         record: &Record,
@@ -479,23 +483,23 @@ impl Store {
         if record.verdict != Overall::Violation || mode == results::scenario::Mode::Lockstep {
             return None;
         }
-        let bytes: u64 = NEEDED_TO_REPEAT.iter().map(|name| size_of(&run.path().join(name))).sum();
-        // Half of the disk's share is reserved for the first runs of signatures.
+        let bytes: u64 = REPLAY_FILES.iter().map(|name| size_of(&run.path().join(name))).sum();
+        // Half of `disk_max` is reserved for the first runs of signatures.
         if self.kept_bytes.saturating_add(bytes) > self.keep_max.min(self.disk_max / 2) {
             return None;
         }
         let others = folder.join("others").join(run.id());
         let target = self.folder.join(&others);
         fs::create_dir_all(&target).ok()?;
-        for name in NEEDED_TO_REPEAT {
-            // A run that was ended early may lack one.
+        for name in REPLAY_FILES {
+            // A run that was cancelled may lack the file.
             let _ = fs::rename(run.path().join(name), target.join(name));
         }
         self.kept_bytes += bytes;
         None
     }
 
-    /// Writes what it has come to.
+    /// Writes the code coverage and the reports.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -504,22 +508,21 @@ impl Store {
         write_reports(&self.folder, summary)
     }
 
-    /// What it has come to.
     pub fn summary(&self, state: State, now_unix_ms: u64, criteria: Criteria) -> Summary {
         Summary::new(&self.plan, &self.tally, state, now_unix_ms, criteria)
     }
 }
 
-/// Locks a soak's folder; `None` if another process has it.
+/// Locks a soak's directory; `None` if another process holds the lock.
 fn lock(folder: &Path) -> Result<Option<File>, Error> {
     let path = folder.join(".lock");
     let file = File::create(&path).map_err(io("create", &path))?;
-    // Some shared disks know no locks. Then there is nothing that could tell.
+    // Some network file systems do not support locks. The soak then runs without one.
     let is_busy = matches!(file.try_lock(), Err(TryLockError::WouldBlock));
     Ok((!is_busy).then_some(file))
 }
 
-/// Traces are most of a record. One that cannot be compressed stays as it is.
+/// Compresses a run's traces, which are most of its size. On an error, a trace stays uncompressed.
 fn compress_traces(run: &RunDir) {
     let files = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
     let dirs =
@@ -545,7 +548,7 @@ fn size_of(path: &Path) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::super::criteria::tests::USUAL;
+    use super::super::criteria::tests::DEFAULTS;
     use super::super::known::tests::known;
     use super::super::log::tests::{failed, record};
     use super::super::plan::Shard;
@@ -564,15 +567,15 @@ mod tests {
     }
 
     #[test]
-    fn the_first_of_each_kind_is_kept_as_far_as_there_is_room() {
+    fn the_first_run_of_each_kind_is_kept_within_the_quota() {
         let out = tempfile::tempdir().unwrap();
         let plan = plan(1, None, Shard::WHOLE);
         let store = Store::create(out.path(), 1, plan, empty()).unwrap();
-        let mut store = store.keeping(4_500, 4_500);
+        let mut store = store.with_quotas(4_500, 4_500);
         let mut take = |number: u64, verdict, violated: &[&str]| {
             let run = run(&store, number as u32);
             let record = record(number, verdict, violated);
-            let first = store.take(record, vec!["a".to_owned()], Some(&run)).unwrap();
+            let first = store.add_run(record, vec!["a".to_owned()], Some(&run)).unwrap();
             (first.first().map(|first| first.run), run.path().exists())
         };
         assert_eq!(take(0, Overall::Valid, &[]), (None, false));
@@ -583,28 +586,28 @@ mod tests {
         assert_eq!(take(5, Overall::Violation, &["b"]), (Some(5), false));
         assert_eq!(take(6, Overall::Violation, &["c"]), (None, true), "no room");
         assert!(store.is_over_budget());
-        let followed = store.not_followed(Day::of(0));
-        assert_eq!(followed.len(), 3);
-        assert!(followed[0].record.join("run.json").exists());
+        let shrink_result = store.unshrunk_failures(Day::of(0));
+        assert_eq!(shrink_result.len(), 3);
+        assert!(shrink_result[0].record.join("run.json").exists());
         assert_eq!(store.tally().counts.failed, 5);
     }
 
     #[test]
-    fn an_interrupted_soak_goes_on_where_it_was() {
+    fn an_interrupted_soak_resumes_with_its_tally() {
         let out = tempfile::tempdir().unwrap();
-        let asked = plan(1, Some(9), Shard::WHOLE);
-        let mut store = Store::create(out.path(), 1, asked.clone(), empty()).unwrap();
-        let resumed = || Store::interrupted(out.path(), &asked, &empty()).unwrap().pop();
+        let requested = plan(1, Some(9), Shard::WHOLE);
+        let mut store = Store::create(out.path(), 1, requested.clone(), empty()).unwrap();
+        let resumed = || Store::interrupted(out.path(), &requested, &empty()).unwrap().pop();
         for number in [0, 1, 4] {
             let failure = record(number, Overall::Violation, &["a"]);
-            store.take(failure, Vec::new(), Some(&run(&store, number as u32))).unwrap();
+            store.add_run(failure, Vec::new(), Some(&run(&store, number as u32))).unwrap();
         }
         run(&store, 5);
         assert!(resumed().is_none(), "it still goes on");
         let before = store.tally().clone();
         let folder = store.folder().to_owned();
         drop(store);
-        let other = Plan { runs: Some(10), ..asked.clone() };
+        let other = Plan { runs: Some(10), ..requested.clone() };
         assert!(Store::interrupted(out.path(), &other, &empty()).unwrap().is_empty());
         let Interrupted { mut store, finished, is_over, .. } =
             resumed().expect("it was interrupted");
@@ -612,10 +615,10 @@ mod tests {
         assert_eq!((finished.missing, finished.next, finished.count), (vec![2, 3], 5, 3));
         assert_eq!(store.tally(), &before);
         assert_eq!(fs::read_dir(folder.join("running")).unwrap().count(), 0);
-        // What is kept already is not kept again.
+        // This failure already has a kept run.
         let again = record(2, Overall::Violation, &["a"]);
-        assert!(store.take(again, Vec::new(), Some(&run(&store, 2))).unwrap().is_empty());
-        let summary = store.summary(State::Ended, 9, USUAL);
+        assert!(store.add_run(again, Vec::new(), Some(&run(&store, 2))).unwrap().is_empty());
+        let summary = store.summary(State::Ended, 9, DEFAULTS);
         store.report(&summary).unwrap();
         drop(store);
         assert!(resumed().is_none(), "it has ended");
@@ -624,18 +627,21 @@ mod tests {
     #[test]
     fn each_signature_has_a_folder_also_after_an_interruption() {
         let out = tempfile::tempdir().unwrap();
-        let asked = plan(1, Some(9), Shard::WHOLE);
+        let requested = plan(1, Some(9), Shard::WHOLE);
         let take = |store: &mut Store, number: u64, signature| {
             let run = run(store, number as u32);
-            let first =
-                store.take(failed(number, &[signature]), Vec::new(), Some(&run)).unwrap().pop()?;
+            let first = store
+                .add_run(failed(number, &[signature]), Vec::new(), Some(&run))
+                .unwrap()
+                .pop()?;
             Some(first.record.parent()?.file_name()?.to_str()?.to_owned())
         };
-        let mut store = Store::create(out.path(), 1, asked.clone(), empty()).unwrap();
+        let mut store = Store::create(out.path(), 1, requested.clone(), empty()).unwrap();
         assert_eq!(take(&mut store, 0, "crash: gap").unwrap(), "unexpected-exit");
         assert_eq!(take(&mut store, 1, "crash: nil").unwrap(), "unexpected-exit.2");
         drop(store);
-        let mut store = Store::interrupted(out.path(), &asked, &empty()).unwrap().remove(0).store;
+        let mut store =
+            Store::interrupted(out.path(), &requested, &empty()).unwrap().remove(0).store;
         assert_eq!(take(&mut store, 2, "crash: nil"), None);
         assert_eq!(take(&mut store, 3, "crash: range").unwrap(), "unexpected-exit.3");
     }
@@ -643,28 +649,28 @@ mod tests {
     #[test]
     fn every_signature_of_a_run_gets_a_kept_run_whatever_the_quota() {
         let out = tempfile::tempdir().unwrap();
-        let asked = plan(1, Some(9), Shard::WHOLE);
+        let requested = plan(1, Some(9), Shard::WHOLE);
         let entry = "[[failure]]\nsignature = 'crash: gap'\nchecks = ['replicas']\nreason = 'r'\n\
                      until = 2999-01-31\n";
         let empty = || Tally::new(1, known(entry).unwrap());
         let take = |store: &mut Store, number: u64, signatures: &[&str]| {
             let run = run(store, number as u32);
-            let firsts = store.take(failed(number, signatures), Vec::new(), Some(&run)).unwrap();
+            let firsts = store.add_run(failed(number, signatures), Vec::new(), Some(&run)).unwrap();
             (firsts.len(), !run.path().exists())
         };
-        let store = Store::create(out.path(), 1, asked.clone(), empty()).unwrap();
-        let mut store = store.keeping(0, u64::MAX);
+        let store = Store::create(out.path(), 1, requested.clone(), empty()).unwrap();
+        let mut store = store.with_quotas(0, u64::MAX);
         assert_eq!(take(&mut store, 0, &["crash: gap"]), (0, true));
         assert_eq!(take(&mut store, 1, &["crash: gap", "replicas: leases"]), (0, true));
         assert_eq!(take(&mut store, 2, &["crash: gap", "stream: a", "stream: b"]), (2, true));
         drop(store);
-        let store = Store::interrupted(out.path(), &asked, &empty()).unwrap().remove(0).store;
-        let mut store = store.keeping(0, u64::MAX);
+        let store = Store::interrupted(out.path(), &requested, &empty()).unwrap().remove(0).store;
+        let mut store = store.with_quotas(0, u64::MAX);
         assert_eq!(take(&mut store, 3, &["stream: b"]), (0, false));
         assert_eq!(take(&mut store, 4, &["stream: a", "stream: c"]), (1, true));
         let kept = |group: &Group| group.kept.as_ref().map(|(run, _)| *run);
         let runs = Vec::from_iter(store.tally().groups.values().map(kept));
         assert_eq!(runs, [2, 2, 4, 0, 1].map(Some));
-        assert_eq!(store.not_followed(Day::of(0)).len(), 3);
+        assert_eq!(store.unshrunk_failures(Day::of(0)).len(), 3);
     }
 }

@@ -9,11 +9,11 @@ use tokio::runtime::Handle;
 
 use super::criteria::Criteria;
 use super::downtime;
-use super::follow::Follower;
 use super::guides::Guides;
 use super::known::Day;
-use super::log::Followed;
+use super::log::ShrinkResult;
 use super::observe::{self, Place, Thresholds};
+use super::shrinker::Shrinker;
 use super::store::{self, FirstFailure, Store};
 use super::summary::{Problem, State, Summary};
 use super::tally::Tally;
@@ -33,20 +33,21 @@ use crate::search::launcher::{Failure, Unwatched, caught};
 
 /// How often the reports are written.
 const REPORT_EVERY: Duration = Duration::from_secs(10);
-/// The corpus is written as often as the reports, unless that takes more than one part in so many.
-const SAVE_SHARE: u32 = 200;
-/// Runs that are ended have so long to be judged.
+/// The corpus is saved as often as the reports, but saving may take only 1/200 of the time.
+const SAVE_TIME_DIVISOR: u32 = 200;
+/// The time that cancelled runs get for judging.
 const JUDGING_MAX: Duration = Duration::from_secs(5);
-/// So many runs whose nodes never served are enough if there is no other run.
+/// The soak aborts after this many runs if all are undecided, and the last one's nodes never
+/// served.
 const NEVER_SERVED_MAX: u64 = 3;
-/// So many runs that could not be decided are enough if there is no other run.
+/// The soak aborts after this many runs if all are undecided.
 const UNDECIDED_MAX: u64 = 50;
-/// The harness may fail so often before it matters that it fails in half of the runs.
+/// The soak aborts after this many harness failures, if they are at least half of its runs.
 const HARNESS_FAILURES_MAX: u64 = 50;
 
-/// What a soak is made of.
+/// The fixed inputs of the scheduler.
 pub struct Setup<'a> {
-    /// The system of each cell, built.
+    /// The built system of each cell.
     pub prepared: &'a [Prepared],
     pub runtime: &'a Handle,
     pub interrupts: &'a Interrupts,
@@ -54,9 +55,9 @@ pub struct Setup<'a> {
     /// The unreported failure of an earlier soak, which fails this one.
     pub inherited: Option<Problem>,
     pub deadline: Option<Instant>,
-    /// Runs at once, if the user says so.
+    /// `--jobs`.
     pub jobs: Option<usize>,
-    pub follower: Follower,
+    pub shrinker: Shrinker,
     pub frontend: &'a dyn Frontend,
 }
 
@@ -78,7 +79,7 @@ enum Job {
 
 enum Output {
     Run(Place, Result<Repeated, Failure>, Option<(Proposal, Option<Reached>)>),
-    Shrink(Option<Followed>),
+    Shrink(Option<ShrinkResult>),
 }
 
 /// A soak in progress.
@@ -89,7 +90,7 @@ struct Scheduler<'a, D> {
     guides: Guides,
     next_save: Instant,
     cpu: CpuMeter,
-    /// The part of it that records have, in milliseconds.
+    /// The CPU time already attributed to records, in milliseconds.
     cpu_recorded: u64,
     /// The file stamps and version of each cell's system.
     systems: Vec<(FileStamps, String)>,
@@ -109,7 +110,7 @@ struct Scheduler<'a, D> {
     garbage: Vec<PathBuf>,
     reported: Instant,
     over_since: Option<Instant>,
-    is_judging_cut: bool,
+    is_judging_interrupted: bool,
     problem: Option<Problem>,
 }
 
@@ -121,7 +122,7 @@ fn today() -> Day {
 pub fn run(
     setup: &Setup<'_>,
     store: Store,
-    finished: store::Finished,
+    finished: store::Progress,
     guides: Guides,
     display: impl FnMut(&Store),
 ) -> Summary {
@@ -131,7 +132,7 @@ pub fn run(
     let running = folder.join("running");
     let mut scheduler = Scheduler {
         setup,
-        failures: store.not_followed(today()).into(),
+        failures: store.unshrunk_failures(today()).into(),
         store,
         display,
         guides,
@@ -149,11 +150,12 @@ pub fn run(
         garbage: Vec::new(),
         reported: Instant::now(),
         over_since: None,
-        is_judging_cut: false,
+        is_judging_interrupted: false,
         problem: None,
     };
     scheduler.refresh_versions();
-    // A resumed soak must not keep its last summary, which says that all its failures were reported.
+    // A resumed soak must not keep its last summary, which says that all its failures were
+    // reported.
     scheduler.report();
     scheduler.gauge = workers.is_none().then(Gauge::start);
     // The scheduler applies its own limit, which varies.
@@ -177,7 +179,7 @@ pub fn run(
             let place = Place { ended_unix_ms: machine::unix_ns() / 1_000_000, ..place };
             Output::Run(place, repeated, proposal.map(|it| (it, reached)))
         }
-        Job::Shrink(failure, earlier, is_deterministic) => Output::Shrink(setup.follower.follow(
+        Job::Shrink(failure, earlier, is_deterministic) => Output::Shrink(setup.shrinker.shrink(
             &failure,
             earlier,
             &folder,
@@ -205,10 +207,10 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
             // A crossed threshold is not a check that shrinking could preserve.
             let named = failure.signature.as_ref().map(|it| vec![it.check().to_owned()]);
             let is_threshold = Thresholds::are_all(named.as_ref().unwrap_or(&failure.violated));
-            if self.setup.follower.is_on() && !is_threshold {
+            if self.setup.shrinker.is_enabled() && !is_threshold {
                 self.is_shrinking = true;
                 let backend = self.setup.prepared[plan.cell_of(failure.run)].backend();
-                let earlier = self.store.followed_of(failure.run);
+                let earlier = self.store.shrunk_signatures(failure.run);
                 return Some(Job::Shrink(failure, earlier, backend.is_deterministic()));
             }
         }
@@ -251,9 +253,9 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
                 }
                 self.record(place, repeated, guided);
             }
-            Output::Shrink(followed) => {
+            Output::Shrink(shrink_result) => {
                 self.is_shrinking = false;
-                if let Some(Err(error)) = followed.map(|it| self.store.follow(it)) {
+                if let Some(Err(error)) = shrink_result.map(|it| self.store.add_shrink_result(it)) {
                     self.stop(exit_code::HARNESS_FAILURE, storage::explain(&error));
                 }
             }
@@ -262,7 +264,8 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
 
     fn tick(&mut self) {
         if let Some(since) = self.over_since {
-            if since.elapsed() >= JUDGING_MAX && !std::mem::replace(&mut self.is_judging_cut, true)
+            if since.elapsed() >= JUDGING_MAX
+                && !std::mem::replace(&mut self.is_judging_interrupted, true)
             {
                 judge::interrupt();
             }
@@ -300,7 +303,7 @@ impl<D> Scheduler<'_, D> {
         }
     }
 
-    /// Writes the corpora. A failure costs later soaks only their head start.
+    /// Saves the corpora. An error is not fatal: later soaks merely start without them.
     fn save(&mut self) {
         let began = Instant::now();
         if let Err(error) = self.guides.save(self.store.folder()) {
@@ -308,7 +311,7 @@ impl<D> Scheduler<'_, D> {
                 .frontend
                 .note(&format!("the corpus was not saved: {}", storage::explain(&error)));
         }
-        self.next_save = Instant::now() + REPORT_EVERY.max(began.elapsed() * SAVE_SHARE);
+        self.next_save = Instant::now() + REPORT_EVERY.max(began.elapsed() * SAVE_TIME_DIVISOR);
     }
 
     fn summary(&self, state: State) -> Summary {
@@ -389,14 +392,16 @@ impl<D> Scheduler<'_, D> {
             }
             let is_current = self.store.tally().versions.is_current(&record);
             let kinds = self.store.tally().groups.len();
-            let coverage = finished.as_ref().and_then(|it| observe::coverage(&it.result));
-            let covered = coverage.map_or(Ok(()), |coverage| self.store.cover(coverage));
-            let covered = covered.and_then(|()| match finished.as_ref().map(|it| &it.result) {
-                Some(RunResult::Judged(verdict)) => self.store.note_limits(record.cell, verdict),
+            let exercised = finished.as_ref().and_then(|it| observe::exercised(&it.result));
+            let logged = exercised.map_or(Ok(()), |exercised| self.store.log_exercised(exercised));
+            let logged = logged.and_then(|()| match finished.as_ref().map(|it| &it.result) {
+                Some(RunResult::Judged(verdict)) => {
+                    self.store.log_limitations(record.cell, verdict)
+                }
                 _ => Ok(()),
             });
             let run_dir = finished.as_ref().map(|it| &it.run_dir);
-            match covered.and_then(|()| self.store.take(record, checks, run_dir)) {
+            match logged.and_then(|()| self.store.add_run(record, checks, run_dir)) {
                 Ok(first) => self.failures.extend(first),
                 Err(error) => self.stop(exit_code::HARNESS_FAILURE, storage::explain(&error)),
             }
@@ -404,12 +409,12 @@ impl<D> Scheduler<'_, D> {
             if !is_current && self.store.tally().pending_reruns(today()).contains(&run) {
                 self.reruns.insert(run);
             }
-            // A kill before the next periodic report must not leave one without this failure.
+            // Report at once, so that a kill cannot leave a report that omits this failure.
             if self.store.tally().groups.len() > kinds {
                 self.report();
             }
             if let Some(problem) =
-                hopeless(self.store.tally(), finished.as_ref().map(|it| &it.result))
+                reason_to_abort(self.store.tally(), finished.as_ref().map(|it| &it.result))
             {
                 self.stop(problem.exit_code, problem.text);
             }
@@ -421,8 +426,8 @@ impl<D> Scheduler<'_, D> {
     }
 }
 
-/// Why further runs would come to nothing, if so.
-fn hopeless(tally: &Tally, last: Option<&RunResult>) -> Option<Problem> {
+/// The reason to abort the soak, if further runs would be useless.
+fn reason_to_abort(tally: &Tally, last: Option<&RunResult>) -> Option<Problem> {
     let counts = tally.counts;
     if let Some(RunResult::Unsupported(why)) = last {
         return Some(Problem { exit_code: exit_code::USAGE, text: why.clone() });
@@ -435,8 +440,8 @@ fn hopeless(tally: &Tally, last: Option<&RunResult>) -> Option<Problem> {
         return Some(Problem { exit_code: exit_code::USAGE, text });
     }
     if counts.runs == counts.undecided && counts.runs >= UNDECIDED_MAX {
-        let first = tally.undecided.values().min_by_key(|alike| alike.first.run);
-        let why = first.map_or("", |alike| alike.first.reason.as_str());
+        let first = tally.undecided.values().min_by_key(|set| set.first.run);
+        let why = first.map_or("", |set| set.first.reason.as_str());
         let text = format!("none of {} runs could be decided: {why}", counts.runs);
         return Some(Problem { exit_code: exit_code::UNKNOWN, text });
     }

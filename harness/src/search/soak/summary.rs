@@ -1,4 +1,4 @@
-//! `summary.json`: what a soak has come to so far, for programs. The pages for people say the same.
+//! `summary.json`: the current result of a soak. All other reports are rendered from it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::criteria::{Criteria, Outcome};
 use super::discovery::Discovery;
-use super::groups::{Alike, Group, GroupKey};
+use super::groups::{Group, GroupKey, RunSet};
 use super::known::{Day, Known};
 use super::log::Faults;
 use super::observe::Thresholds;
@@ -25,22 +25,22 @@ use crate::search::statistics::wilson;
 
 /// Version of the `summary.json` format.
 pub const SUMMARY_FORMAT: u32 = 1;
-/// Most patterns and kinds of undecided runs that are listed, the most frequent first.
+/// The maximum length of the lists of patterns, undecided groups and accepted signatures.
 const LISTED_MAX: usize = 50;
 
-/// Whether the soak goes on.
+/// The lifecycle state of a soak.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum State {
-    /// It does, or the harness was killed.
+    /// In progress, or killed and not concluded since.
     Running,
-    /// The time was up, or all runs are made.
+    /// The deadline passed, or all planned runs finished.
     Ended,
-    /// The user or a full disk ended it.
+    /// Stopped by a signal, or by a problem such as a full disk.
     Stopped,
-    /// The harness was killed, and the time was up before it was started again.
+    /// Killed, and concluded by a later soak that did not resume it.
     Interrupted,
-    /// It was put together from several soaks.
+    /// The result of `soak merge`.
     Merged,
 }
 
@@ -55,15 +55,16 @@ pub struct Summary {
     pub began_unix_ms: u64,
     pub updated_unix_ms: u64,
     pub runs: u64,
-    /// How many there will be, if that is known.
+    /// The number of planned runs; null without `--runs`.
     pub planned: Option<u64>,
     /// CPU time of the harness, the nodes and all helpers; null if no run recorded it.
     pub cpu_ms: Option<u64>,
     pub violations: u64,
     pub undecided: u64,
-    /// Of those, the vacuous branches, which `undecided_max` does not limit.
+    /// The undecided runs that are vacuous branches. They are exempt from `undecided_max`.
     pub vacuous_branches: u64,
-    /// Likewise, the runs with an ineffective group of faults that most runs of their cell tested.
+    /// Also exempt: runs that are undecided only for an ineffective fault group, which took effect
+    /// in most runs of their cell.
     pub ineffective_runs: u64,
     /// Runs with an accepted failure.
     pub known_runs: u64,
@@ -72,38 +73,40 @@ pub struct Summary {
     /// Runs with a failure of an earlier version that is fixed.
     #[serde(skip)]
     pub fixed_runs: u64,
-    /// Share of the runs that may be undecided.
+    /// The maximum fraction of undecided runs.
     pub undecided_max: f64,
-    /// Why the outcome is `undecided`, unless `problem` says it.
+    /// Why the outcome is `undecided`, unless the reason is in `problem`.
     pub undecided_reason: Option<String>,
-    /// Why the soak ended before its plan did.
+    /// Why the soak stopped before completing its plan.
     pub stopped_early: Option<String>,
-    /// What keeps it from being a whole result, such as a full disk or runs that were not made.
+    /// Why the result is incomplete, such as a full disk or missing runs.
     pub problem: Option<String>,
     pub harness_failures: u64,
-    /// Why the harness failed first, if it did.
+    /// The first harness failure.
     pub harness_failure: Option<Example>,
     /// Successful operations.
     pub ok: u64,
-    /// Those between a run's first effective fault and its last heal; null if no run counted them.
+    /// Successful operations between a run's first effective fault and its last heal; null if no
+    /// run counted them.
     pub ok_under_faults: Option<u64>,
     /// Faults by kind; null if no run counted them.
     pub faults: Option<Faults>,
     /// The protocol properties that no run of some cell checked.
     pub unchecked_properties: BTreeSet<String>,
-    /// The first caveats of its runs.
+    /// The distinct caveats of the runs, up to a limit.
     pub caveats: BTreeSet<String>,
     /// Failures by signature: new ones first, then the most frequent. A run may be in several.
     pub groups: Vec<GroupSummary>,
-    /// Undecided runs by the checks that could not decide.
+    /// The undecided runs, grouped by their undecided checks.
     pub undecided_groups: Vec<UndecidedSummary>,
     pub known_failures: Vec<KnownSummary>,
     pub cells: Vec<CellSummary>,
-    /// Combinations of which no run was decided.
+    /// The number of cells without a decided run.
     pub cells_undecided: usize,
     /// Runs of each version of the system under test.
     pub systems: BTreeMap<String, SystemSummary>,
-    /// What the runs exercised; `None` if none recorded it.
+    /// The situations, `sometimes` assertions and log patterns exercised; null if no run recorded
+    /// them.
     pub exercised: Option<Report>,
     /// The functions reached; null if no run was traced.
     pub code_coverage: Option<code_coverage::Report>,
@@ -114,35 +117,35 @@ pub struct Summary {
     pub discovery: Option<Discovery>,
 }
 
-/// Why a soak cannot go on.
+/// An error that aborts a soak, or makes its result incomplete.
 #[derive(Clone, Debug)]
 pub struct Problem {
-    /// What it means for the exit code.
+    /// The soak exits with this code, unless its runs give a worse one.
     pub exit_code: u8,
     pub text: String,
 }
 
-/// One run that shows it.
+/// A run that represents a group.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Example {
     pub run: u64,
     pub seed: u64,
     pub cell: String,
     pub reason: String,
-    /// For a branch: the scenario that repeats it, within the soak's folder.
+    /// For a branch: the scenario file that reproduces it, relative to the soak's directory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scenario: Option<PathBuf>,
     /// The content of that file.
     #[serde(skip)]
     pub branch: Option<Settings>,
-    /// The seed, for people.
+    /// The seed as reports show it. For a branch it also names the scenario file.
     #[serde(skip)]
     pub seed_text: String,
 }
 
 #[derive(Clone, Debug, Serialize)]
 pub struct GroupSummary {
-    /// Null for runs of a version without signatures, which are grouped by their checks.
+    /// Null for older records without signatures, which are grouped by their checks.
     pub signature: Option<Signature>,
     /// All signatures of its runs.
     pub signatures: BTreeSet<Signature>,
@@ -151,7 +154,7 @@ pub struct GroupSummary {
     pub title: String,
     /// The checks that its runs violated.
     pub checks: Vec<String>,
-    /// Whether the known failures describe it.
+    /// Whether an entry of the known failures matches it, expired or not.
     pub is_known: bool,
     pub count: u64,
     /// Failures that are neither accepted nor fixed.
@@ -160,20 +163,20 @@ pub struct GroupSummary {
     pub reruns_passed: u64,
     /// Failures of an earlier version without a decided rerun.
     pub reruns_pending: u64,
-    /// Failures a run, and the limits between which the true share lies with 95 %.
+    /// Failures per run. `interval_95` is its 95% confidence interval.
     pub rate: f64,
     pub interval_95: (f64, f64),
     pub first: Example,
-    /// The cells that it happened in.
+    /// The cells in which it occurred.
     pub cells: Vec<String>,
     pub systems: BTreeMap<String, u64>,
     pub patterns: Vec<PatternSummary>,
-    /// Entries of the known failures that describe some of them.
+    /// The `reason` of each known failure that matches one of its runs.
     pub known: Vec<String>,
-    /// The complete record of a failure, within the soak's folder.
+    /// The kept directory of a failed run, relative to the soak's directory.
     pub kept: Option<PathBuf>,
     /// The shrunk scenario, or why there is none.
-    pub shrunk: Option<super::log::Followed>,
+    pub shrunk: Option<super::log::ShrinkResult>,
 }
 
 impl GroupSummary {
@@ -208,9 +211,9 @@ pub struct KnownSummary {
     /// Empty for a bug that the system file lists.
     pub until: String,
     pub count: u64,
-    /// The runs that it accepted, by signature.
+    /// The number of accepted runs, by signature.
     pub accepted: BTreeMap<Signature, u64>,
-    /// Its day is past, so that its failures count.
+    /// Whether `until` has passed, so that its failures count again.
     pub is_expired: bool,
 }
 
@@ -226,7 +229,7 @@ impl KnownSummary {
     }
 
     /// A warning if it accepted several signatures: they may be different bugs.
-    pub fn breadth(&self) -> Option<String> {
+    pub fn breadth_warning(&self) -> Option<String> {
         let accepted = self.accepted.iter().take(LISTED_MAX);
         let accepted = accepted.map(|(signature, runs)| format!("{signature} ({runs})"));
         (self.accepted.len() > 1).then(|| {
@@ -243,7 +246,7 @@ impl KnownSummary {
 #[derive(Clone, Debug, Serialize)]
 pub struct CellSummary {
     pub name: String,
-    /// The scenario file of its runs, within the soak's folder.
+    /// The cell's scenario file, relative to the soak's directory.
     pub scenario: PathBuf,
     pub runs: u64,
     pub violations: u64,
@@ -255,12 +258,12 @@ pub struct CellSummary {
     pub faults: Option<Faults>,
 }
 
-/// What runs of a cell said about a check.
+/// The results of one check in one cell.
 #[derive(Clone, Debug, Serialize)]
 pub struct CheckSummary {
     pub name: String,
     pub violations: u64,
-    /// Of those, the ones that are known.
+    /// The violations that are known failures.
     pub known: u64,
     pub undecided: u64,
 }
@@ -271,13 +274,12 @@ pub struct SystemSummary {
     pub violations: u64,
 }
 
-/// The scenario file of a cell, within the soak's folder.
+/// A cell's scenario file, relative to the soak's directory.
 pub fn scenario_of(cell: usize) -> PathBuf {
     PathBuf::from(format!("cells/{cell}.toml"))
 }
 
 impl Summary {
-    /// Puts it together.
     pub fn new(
         plan: &Plan,
         tally: &Tally,
@@ -286,9 +288,10 @@ impl Summary {
         criteria: Criteria,
     ) -> Summary {
         let today = Day::of(now_unix_ms);
-        // A share, or a soak that was stopped, need not have come to each combination.
-        let is_whole = plan.shard == Shard::WHOLE && matches!(state, State::Ended | State::Merged);
-        let outcome = tally.outcome(today, criteria, is_whole);
+        // A shard, or a stopped soak, need not have reached every cell.
+        let is_complete =
+            plan.shard == Shard::WHOLE && matches!(state, State::Ended | State::Merged);
+        let outcome = tally.outcome(today, criteria, is_complete);
         let names = Names(plan);
         let mut groups: Vec<GroupSummary> =
             tally.groups.iter().map(|(key, group)| names.group(key, group, tally, today)).collect();
@@ -296,11 +299,11 @@ impl Summary {
         let mut undecided_groups: Vec<UndecidedSummary> = tally
             .undecided
             .iter()
-            .map(|(checks, alike)| UndecidedSummary {
+            .map(|(checks, set)| UndecidedSummary {
                 checks: checks.clone(),
-                count: alike.count,
-                first: names.example(alike),
-                kept: alike.first.kept.clone(),
+                count: set.count,
+                first: names.example(set),
+                kept: set.first.kept.clone(),
             })
             .collect();
         undecided_groups.sort_by_key(|group| u64::MAX - group.count);
@@ -339,7 +342,7 @@ impl Summary {
             began_unix_ms: plan.began_unix_ms,
             updated_unix_ms: now_unix_ms,
             runs: tally.counts.runs,
-            planned: if state == State::Merged { plan.runs } else { plan.ours() },
+            planned: if state == State::Merged { plan.runs } else { plan.shard_runs() },
             violations: tally.counts.failed,
             undecided: tally.counts.undecided,
             vacuous_branches: tally.vacuous_branches,
@@ -350,19 +353,19 @@ impl Summary {
             cpu_ms: tally.cpu_ms,
             undecided_max: criteria.undecided_max,
             undecided_reason: criteria
-                .unmet(tally, is_whole)
+                .unmet(tally, is_complete)
                 .filter(|_| outcome == Outcome::Undecided),
             stopped_early: stopped_early(plan, tally.counts.runs, state),
             problem: None,
             harness_failures: tally.counts.harness_failed,
-            harness_failure: tally.harness_failures.as_ref().map(|alike| names.example(alike)),
+            harness_failure: tally.harness_failures.as_ref().map(|set| names.example(set)),
             groups,
             undecided_groups,
             known_failures: tally.known().failure.iter().enumerate().map(known).collect(),
             cells_undecided: tally.cells_undecided(),
             cells: (0..plan.cells.len()).map(|cell| names.cell(cell, tally)).collect(),
             systems: systems.collect(),
-            exercised: tally.coverage.as_ref().map(Coverage::report),
+            exercised: tally.exercised.as_ref().map(Coverage::report),
             code_coverage: tally.code_coverage.report(),
             functions: Arc::clone(&tally.code_coverage),
             discovery: (tally.discoveries.as_ref()).map(|it| {
@@ -378,7 +381,7 @@ impl Summary {
             .ended_by(&Problem { exit_code: exit_code::USAGE, text: why.to_owned() })
     }
 
-    /// The same of a soak that could not go on.
+    /// Adds a problem, which may worsen the outcome.
     #[must_use]
     pub fn ended_by(self, problem: &Problem) -> Summary {
         let exit_code = exit_code::worst(self.exit_code, problem.exit_code);
@@ -391,7 +394,7 @@ impl Summary {
         }
     }
 
-    /// The command that repeats a run, given the soak's folder.
+    /// The command that reproduces a run, given the soak's directory.
     pub fn command(&self, run: &Example, folder: &Path) -> Option<String> {
         let cell = self.cells.iter().find(|cell| cell.name == run.cell)?;
         let scenario = shown(folder.join(run.scenario.as_ref().unwrap_or(&cell.scenario)));
@@ -399,7 +402,7 @@ impl Summary {
         Some(format!("whitewater run {}{seed}", quoted(&scenario)))
     }
 
-    /// All runs that it names.
+    /// Every run that the summary cites.
     pub fn examples(&self) -> impl Iterator<Item = &Example> {
         let patterns = self.groups.iter().flat_map(|it| &it.patterns).map(|it| &it.first);
         let undecided = self.undecided_groups.iter().map(|it| &it.first);
@@ -407,7 +410,6 @@ impl Summary {
         failures.chain(patterns).chain(undecided).chain(&self.harness_failure)
     }
 
-    /// The file's text.
     pub fn to_json(&self) -> String {
         let mut text = serde_json::to_string_pretty(self).expect("a summary has string keys");
         text.push('\n');
@@ -422,7 +424,7 @@ fn stopped_early(plan: &Plan, runs: u64, state: State) -> Option<String> {
         State::Stopped => "it was stopped early",
         State::Interrupted => "it was interrupted and stopped early",
     };
-    match (plan.ours(), plan.length) {
+    match (plan.shard_runs(), plan.length) {
         (Some(all), _) => (runs < all).then(|| format!("{cause}, after {runs} of {all} runs")),
         (None, Some(length)) if state != State::Ended => {
             Some(format!("{cause}, before its {length} were over"))
@@ -431,7 +433,7 @@ fn stopped_early(plan: &Plan, runs: u64, state: State) -> Option<String> {
     }
 }
 
-/// Names the cells of a plan.
+/// Builds the parts of a summary that need the plan's cell names and scenarios.
 struct Names<'a>(&'a Plan);
 
 impl Names<'_> {
@@ -439,8 +441,8 @@ impl Names<'_> {
         self.0.cells.get(cell).map(|cell| cell.name.clone()).unwrap_or_default()
     }
 
-    fn example(&self, alike: &Alike) -> Example {
-        let first = &alike.first;
+    fn example(&self, set: &RunSet) -> Example {
+        let first = &set.first;
         let origin = first.origin.as_ref().filter(|_| first.cell < self.0.cells.len());
         Example {
             run: first.run,
@@ -459,10 +461,10 @@ impl Names<'_> {
         let mut patterns: Vec<PatternSummary> = group
             .patterns
             .iter()
-            .map(|(pattern, alike)| PatternSummary {
+            .map(|(pattern, set)| PatternSummary {
                 pattern: pattern.clone(),
-                count: alike.count,
-                first: self.example(alike),
+                count: set.count,
+                first: self.example(set),
             })
             .collect();
         patterns.sort_by_key(|pattern| u64::MAX - pattern.count);
@@ -488,7 +490,7 @@ impl Names<'_> {
             patterns,
             known: known.map(|(_, known)| known.reason.clone()).collect(),
             kept: group.kept.as_ref().map(|(_, path)| path.clone()),
-            shrunk: group.followed.clone(),
+            shrunk: group.shrink_result.clone(),
         }
     }
 
@@ -522,15 +524,16 @@ impl Names<'_> {
 pub mod tests {
     use results::Overall;
 
-    use super::super::criteria::tests::USUAL;
+    use super::super::criteria::tests::DEFAULTS;
     use super::super::known::tests::known;
     use super::super::log::tests::{failed, record};
-    use super::super::log::{Followed, Record};
+    use super::super::log::{Record, ShrinkResult};
     use super::super::plan::Shard;
     use super::super::plan::tests::plan;
     use super::*;
 
-    /// Of a soak whose runs have these signatures. `crash: gap` is known, with `replicas`.
+    /// The summary of runs with these signatures. `crash: gap` is known, and may violate
+    /// `replicas`.
     pub fn summary_of(runs: &[&[&str]]) -> Summary {
         let entry = "[[failure]]\nsignature = 'crash: gap'\nchecks = ['replicas']\nreason = 'bug 7'\n\
                      until = 2999-01-31\n";
@@ -540,10 +543,10 @@ pub mod tests {
             let kept = Some(format!("kept/{run}").into());
             tally.add(&Record { kept, ..failed(run, signatures) }, &plan.cells[0].name);
         }
-        Summary::new(&plan, &tally, State::Ended, 1_801_396_800_000, USUAL)
+        Summary::new(&plan, &tally, State::Ended, 1_801_396_800_000, DEFAULTS)
     }
 
-    /// Of a soak with a new failure, a known one, one that is no longer seen, and an undecided run.
+    /// A summary with a new failure, a known one, an unused entry, and an undecided run.
     pub fn summary() -> Summary {
         let known = known(
             "[[failure]]\nchecks = [\"liveness\"]\nreason = \"bug <7>\"\nuntil = 2999-01-31\n\
@@ -570,7 +573,7 @@ pub mod tests {
             }
             tally.add(&record, &plan.cells[record.cell].name);
         }
-        tally.add_followed(Followed {
+        tally.add_shrink_result(ShrinkResult {
             run: 7,
             violated: vec!["linearizable".to_owned()],
             signature: None,
@@ -581,11 +584,11 @@ pub mod tests {
             operations: 7,
             problem: String::new(),
         });
-        Summary::new(&plan, &tally, State::Ended, 1_801_396_800_000, USUAL)
+        Summary::new(&plan, &tally, State::Ended, 1_801_396_800_000, DEFAULTS)
     }
 
     #[test]
-    fn new_failures_come_first_with_what_is_needed_to_repeat_them() {
+    fn new_failures_come_first_with_their_seed_and_cell() {
         let summary = summary();
         assert_eq!((summary.outcome, summary.exit_code), ("failed", 1));
         let groups: Vec<_> = summary

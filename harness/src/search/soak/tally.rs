@@ -1,4 +1,4 @@
-//! What the runs of a soak come to together. Runs may be added in any order: the result is the same.
+//! Aggregates the runs of a soak. The result does not depend on the order in which they are added.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,10 +7,10 @@ use results::Overall;
 use results::code_coverage::CodeCoverage;
 use results::coverage::Coverage;
 
-use super::groups::{Accepted, Alike, First, Group, GroupKey, PATTERNS_MAX, add_to};
+use super::groups::{Accepted, FirstRun, Group, GroupKey, PATTERNS_MAX, RunSet, add_to};
 use super::ineffective::Ineffective;
 use super::known::{Acceptance, Day, Known};
-use super::log::{FaultTally, Faults, Followed, Record};
+use super::log::{FaultTally, Faults, Record, ShrinkResult};
 use super::observe::Thresholds;
 use super::pattern;
 use super::plan::Plan;
@@ -20,15 +20,15 @@ use crate::nemesis;
 use crate::search::guide::Origin;
 use crate::search::statistics::Counts;
 
-/// One combination of values.
+/// The totals of one cell.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct CellTally {
     pub counts: Counts,
-    /// Every check that its runs have.
+    /// Every check that appeared in its runs.
     pub checks: BTreeSet<String>,
-    /// Runs that violated a check, and how many of them are known.
+    /// By check: the runs that violated it, and how many of them are known failures.
     pub violated: BTreeMap<String, (u64, u64)>,
-    /// Runs in which a check could not decide.
+    /// By check: the runs in which it was undecided.
     pub undecided: BTreeMap<String, u64>,
     /// The protocol properties that no run checked.
     pub unchecked: Option<BTreeSet<String>>,
@@ -36,18 +36,18 @@ pub struct CellTally {
     pub untested: u64,
     /// Whether its scenario asks for faults.
     wants_faults: bool,
-    /// `None` if no record has them.
+    /// `None` if no record has fault counts.
     pub faults: Option<Faults>,
-    /// Whether a decided run had an effective fault, or is from a version that did not count them.
+    /// Whether a decided run had an effective fault, or has an older record without fault counts.
     may_have_had_fault: bool,
     /// Whether its scenario has scripted faults, which every run must test.
     has_script: bool,
-    /// By the version of the system; empty with a script.
+    /// By the version of the system. Empty if the scenario has scripted faults.
     ineffective: BTreeMap<String, Ineffective>,
 }
 
 impl CellTally {
-    /// Whether it asks for faults, and all its decided runs were without an effective one.
+    /// Whether the cell requests faults and has decided runs, but none with an effective fault.
     pub fn lacks_faults(&self) -> bool {
         let Counts { runs, undecided, harness_failed, .. } = self.counts;
         self.wants_faults && !self.may_have_had_fault && runs > undecided + harness_failed
@@ -74,52 +74,52 @@ pub fn add_faults(all: &mut Faults, more: &Faults) {
     }
 }
 
-/// All runs.
+/// The totals of a soak.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Tally {
     pub counts: Counts,
     pub cells: Vec<CellTally>,
     /// Successful operations.
     pub ok: u64,
-    /// Those between a run's first effective fault and its last heal; `None` if no record has them.
+    /// Successful operations between a run's first effective fault and its last heal; `None` if no
+    /// record has the count.
     pub ok_under_faults: Option<u64>,
-    /// The first caveats of its runs.
+    /// The distinct caveats of the runs, up to a limit.
     pub caveats: BTreeSet<String>,
-    /// By entry of the known failures.
+    /// By the index of the entry in the known failures.
     pub accepted: BTreeMap<usize, Accepted>,
-    /// Runs that violated something.
+    /// The failed runs, grouped by signature.
     pub groups: BTreeMap<GroupKey, Group>,
-    /// Runs that could not be decided, by the checks that could not.
-    pub undecided: BTreeMap<Vec<String>, Alike>,
-    /// Runs that the harness failed in.
-    pub harness_failures: Option<Alike>,
+    /// The undecided runs, grouped by their undecided checks.
+    pub undecided: BTreeMap<Vec<String>, RunSet>,
+    pub harness_failures: Option<RunSet>,
     /// By the version of the system under test.
     pub systems: BTreeMap<String, Counts>,
     /// When the newest run ended.
     pub last_unix_ms: u64,
     /// Runs with a known failure in which another check is undecided.
     pub known_undecided: u64,
-    /// `None` if no run recorded it.
-    pub coverage: Option<Coverage>,
+    /// `None` if no run recorded what it exercised.
+    pub exercised: Option<Coverage>,
     /// The functions reached. Summaries share the table, which is large.
     pub code_coverage: Arc<CodeCoverage>,
     pub versions: Versions,
-    /// New states of the guided search, by the second since 1970; `None` without that search.
+    /// The number of new states in each second of Unix time; `None` outside the guided search.
     pub discoveries: Option<BTreeMap<u64, u64>>,
     /// Runs that were branches.
     pub branches: u64,
-    /// Branches that were undecided only because they were vacuous. The search cut them short, so
-    /// they say nothing of the scenario.
+    /// Branches that were undecided only because they were vacuous. The search chose their length,
+    /// so they are no evidence against the scenario.
     pub vacuous_branches: u64,
-    /// `None` if no record has it.
+    /// `None` if no record has a CPU time.
     pub cpu_ms: Option<u64>,
-    /// The failed runs that were branches, for their reruns.
+    /// The origins of failed branches by run number, which their reruns need.
     pub failed_branches: BTreeMap<u64, Origin>,
     known: Known,
 }
 
 impl Tally {
-    /// Of no runs of a plan yet.
+    /// An empty tally for a plan, whose known bugs are added to `known`.
     pub fn of(plan: &Plan, known: Known) -> Tally {
         let mut tally = Tally::new(plan.cells.len(), known.with_bugs(&plan.known_bugs));
         for (tally, cell) in tally.cells.iter_mut().zip(&plan.cells) {
@@ -129,7 +129,7 @@ impl Tally {
         tally
     }
 
-    /// Of no runs yet, in so many cells.
+    /// An empty tally with this number of cells.
     pub fn new(cells: usize, known: Known) -> Tally {
         Tally {
             counts: Counts::default(),
@@ -145,7 +145,7 @@ impl Tally {
             last_unix_ms: 0,
             known,
             known_undecided: 0,
-            coverage: None,
+            exercised: None,
             code_coverage: Arc::default(),
             versions: Versions::default(),
             discoveries: None,
@@ -156,17 +156,15 @@ impl Tally {
         }
     }
 
-    /// Runs that are undecided only for a fault without effect, which most runs of their cell tested.
+    /// The number of undecided runs that [`Ineffective`] exempts from `--max-undecided`.
     pub fn ineffective_runs(&self) -> u64 {
         self.cells.iter().flat_map(|cell| cell.ineffective.values()).map(Ineffective::exempt).sum()
     }
 
-    /// The known failures that runs are compared with.
     pub fn known(&self) -> &Known {
         &self.known
     }
 
-    /// Adds a run of the cell with this name.
     pub fn add(&mut self, record: &Record, cell_name: &str) {
         self.counts.add(record.verdict);
         self.branches += u64::from(record.origin.is_some());
@@ -183,7 +181,7 @@ impl Tally {
             }
         }
         if let Some(counts) = &record.exercised {
-            self.coverage.get_or_insert_default().add_counts(counts);
+            self.exercised.get_or_insert_default().add_counts(counts);
         }
         self.systems.entry(record.system.clone()).or_default().add(record.verdict);
         self.last_unix_ms = self.last_unix_ms.max(record.ended_unix_ms);
@@ -204,7 +202,7 @@ impl Tally {
                 } else if let Some(cell) = self.cells.get_mut(record.cell) {
                     cell.untested += 1;
                 }
-                if acceptance.entry.is_some() && leaves_checks_open(record) {
+                if acceptance.entry.is_some() && has_unexplained_undecided(record) {
                     self.known_undecided += 1;
                     let reason = "undecided in a run with a known failure".to_owned();
                     let open = Record { reason, ..record.clone() };
@@ -219,13 +217,13 @@ impl Tally {
             Overall::HarnessFailure => match &mut self.harness_failures {
                 Some(failures) => failures.add(record),
                 None => {
-                    self.harness_failures = Some(Alike { count: 1, first: First::of(record) });
+                    self.harness_failures = Some(RunSet { count: 1, first: FirstRun::of(record) });
                 }
             },
         }
     }
 
-    /// Adds a rerun of a failed seed. It is not another run of the plan.
+    /// Adds a rerun of a failed seed. It does not count as a run of the plan.
     pub fn add_rerun(&mut self, record: &Record, cell_name: &str) {
         let acceptance = self.known.accept(record, cell_name);
         let is_known = acceptance.entry.is_some() && !record.cut_short;
@@ -236,7 +234,7 @@ impl Tally {
         self.add_failure(record, &acceptance, true);
     }
 
-    /// Adds the failures that only this copy of an added run has.
+    /// Adds a second result of a run that is already counted. Only its new signatures are added.
     pub fn add_duplicate(&mut self, record: &Record, cell_name: &str) {
         self.add_failure(record, &self.known.accept(record, cell_name), false);
     }
@@ -283,12 +281,12 @@ impl Tally {
             }
             *group.cells.entry(cell).or_default() += 1;
             group.known.extend(part.entry);
-            let is_alike =
+            let has_same_status =
                 |check: &&String| part.is_of(check) || is_new(check) == part.entry.is_none();
-            group.checks.extend(record.violated.iter().filter(is_alike).cloned());
-            let alike =
+            group.checks.extend(record.violated.iter().filter(has_same_status).cloned());
+            let same_status =
                 acceptance.parts.iter().filter(|it| it.entry.is_some() == part.entry.is_some());
-            group.signatures.extend(alike.filter_map(|it| it.signature().cloned()));
+            group.signatures.extend(same_status.filter_map(|it| it.signature().cloned()));
         }
         if added.is_empty() {
             return;
@@ -312,22 +310,21 @@ impl Tally {
     }
 
     /// Adds `sometimes` assertions and log patterns.
-    pub fn add_coverage(&mut self, coverage: Coverage) {
-        self.coverage.get_or_insert_default().add(coverage);
+    pub fn add_exercised(&mut self, exercised: Coverage) {
+        self.exercised.get_or_insert_default().add(exercised);
     }
 
     pub fn code_coverage_mut(&mut self) -> &mut CodeCoverage {
         Arc::make_mut(&mut self.code_coverage)
     }
 
-    /// Adds checks that runs of a cell have.
     pub fn add_checks(&mut self, cell: usize, checks: impl IntoIterator<Item = String>) {
         if let Some(cell) = self.cells.get_mut(cell) {
             cell.checks.extend(checks);
         }
     }
 
-    /// Adds the protocol properties that a run of a cell did not check; whether that is news.
+    /// Intersects a cell's unchecked properties with those of a run. Returns whether they changed.
     pub fn add_unchecked(&mut self, cell: usize, properties: BTreeSet<String>) -> bool {
         let Some(CellTally { unchecked, .. }) = self.cells.get_mut(cell) else { return false };
         let before = unchecked.as_ref().map(BTreeSet::len);
@@ -335,26 +332,26 @@ impl Tally {
         before != unchecked.as_ref().map(BTreeSet::len)
     }
 
-    /// Adds what became of a failure; of several the smallest result counts. Its runs must have been
-    /// added before.
-    pub fn add_followed(&mut self, followed: Followed) {
+    /// Adds the result of shrinking a failure, whose run must have been added. A group keeps its
+    /// smallest result.
+    pub fn add_shrink_result(&mut self, shrink_result: ShrinkResult) {
         // The failure may have become known since it was shrunk.
         let mut groups =
-            self.groups.iter_mut().filter(|(_, it)| it.failures.contains_key(&followed.run));
+            self.groups.iter_mut().filter(|(_, it)| it.failures.contains_key(&shrink_result.run));
         let is_own = |key: &GroupKey| match &key.signature {
-            Some(signature) => followed.signature.as_ref() == Some(signature),
-            None => key.violated == followed.violated,
+            Some(signature) => shrink_result.signature.as_ref() == Some(signature),
+            None => key.violated == shrink_result.violated,
         };
         let Some((_, group)) = groups.find(|(key, _)| is_own(key)) else { return };
-        let size = |it: &Followed| {
+        let size = |it: &ShrinkResult| {
             (it.shrunk.is_none(), it.fault_events + it.operations, it.run, it.shrunk.clone())
         };
-        if group.followed.as_ref().is_none_or(|other| size(&followed) < size(other)) {
-            group.followed = Some(followed);
+        if group.shrink_result.as_ref().is_none_or(|other| size(&shrink_result) < size(other)) {
+            group.shrink_result = Some(shrink_result);
         }
     }
 
-    /// Whether an entry describes failures, but only until a day that is past.
+    /// Whether an entry of the known failures has expired.
     pub fn is_expired(&self, entry: usize, today: Day) -> bool {
         self.known
             .failure
@@ -382,7 +379,7 @@ impl Tally {
         failures.filter(|it| self.versions.needs_rerun(it)).map(|it| it.run).collect()
     }
 
-    /// Cells of which no run was decided.
+    /// The number of cells without a decided run.
     pub fn cells_undecided(&self) -> usize {
         let is_undecided = |CellTally { counts, untested, .. }: &&CellTally| {
             counts.runs == counts.undecided + counts.harness_failed + untested
@@ -408,14 +405,14 @@ fn is_untested(record: &Record, acceptance: &Acceptance<'_>) -> bool {
         && (record.cut_short || record.undecided.iter().any(|it| is_about_extent(it)))
 }
 
-/// Whether a check says how much a run tested, rather than what it found.
+/// Whether a check is about how much a run tested, rather than about the system's correctness.
 fn is_about_extent(check: &str) -> bool {
     matches!(check, "vacuity" | "completed")
 }
 
-/// Whether a failed run is undecided apart from its failure. A violation explains a vacuous or incomplete run;
-/// a crossed threshold does not.
-fn leaves_checks_open(record: &Record) -> bool {
+/// Whether a failed run has an undecided check that its failure does not explain. A violation
+/// explains a vacuous or incomplete run; a crossed threshold does not.
+fn has_unexplained_undecided(record: &Record) -> bool {
     let is_explained =
         |check: &String| is_about_extent(check) && !Thresholds::are_all(&record.violated);
     !record.undecided.iter().all(is_explained)
@@ -425,7 +422,7 @@ fn leaves_checks_open(record: &Record) -> bool {
 mod tests {
     use proptest::prelude::*;
 
-    use super::super::criteria::tests::USUAL;
+    use super::super::criteria::tests::DEFAULTS;
     use super::super::criteria::{Criteria, Outcome};
     use super::super::known::tests::known;
     use super::super::log::tests::{failed, record};
@@ -441,12 +438,12 @@ mod tests {
     }
 
     #[test]
-    fn what_it_comes_to() {
+    fn the_outcome_follows_from_verdicts_and_known_failures() {
         use Overall::{HarnessFailure, Unknown, Valid, Violation};
         let (before, after) = (Day::of(1_801_396_800_000), Day::of(1_801_483_200_000));
         let valid: Vec<Record> = (0..99).map(|run| record(run, Valid, &[])).collect();
         let with = |more: &[Record]| tally(&[&valid[..], more].concat());
-        let outcome = |more: &[Record]| with(more).outcome(before, USUAL, false);
+        let outcome = |more: &[Record]| with(more).outcome(before, DEFAULTS, false);
         assert_eq!(outcome(&[]), Outcome::Passed);
         assert_eq!(outcome(&[record(99, Unknown, &[])]), Outcome::Passed, "1 of 100");
         let two = [record(99, Unknown, &[]), record(100, Unknown, &[])];
@@ -455,15 +452,19 @@ mod tests {
         let known = record(99, Violation, &["a"]);
         assert_eq!(outcome(std::slice::from_ref(&known)), Outcome::Passed);
         assert_eq!(
-            with(std::slice::from_ref(&known)).outcome(after, USUAL, false),
+            with(std::slice::from_ref(&known)).outcome(after, DEFAULTS, false),
             Outcome::Failed,
             "for too long"
         );
         let new = record(100, Violation, &["a", "b"]);
         assert_eq!(outcome(&[known, new]), Outcome::Failed);
-        assert_eq!(tally(&[]).outcome(before, USUAL, false), Outcome::Undecided, "nothing was run");
         assert_eq!(
-            with(&[]).outcome(before, USUAL, true),
+            tally(&[]).outcome(before, DEFAULTS, false),
+            Outcome::Undecided,
+            "nothing was run"
+        );
+        assert_eq!(
+            with(&[]).outcome(before, DEFAULTS, true),
             Outcome::Undecided,
             "two cells of three"
         );
@@ -475,7 +476,7 @@ mod tests {
 
     fn outcome_on(tally: &mut Tally, version: &str, is_deterministic: bool) -> Outcome {
         tally.versions.set_current(vec![Current { version: version.to_owned(), is_deterministic }]);
-        tally.outcome(Day::of(0), USUAL, false)
+        tally.outcome(Day::of(0), DEFAULTS, false)
     }
 
     #[test]
@@ -515,7 +516,8 @@ mod tests {
         let mut tally = tally(&[on("old", 0, Overall::Valid, &[])]);
         assert_eq!(outcome_on(&mut tally, "new", true), Outcome::Undecided);
         tally.add(&on("new", 1, Overall::Valid, &[]), "default");
-        let with_min = |runs_min| tally.outcome(Day::of(0), Criteria { runs_min, ..USUAL }, false);
+        let with_min =
+            |runs_min| tally.outcome(Day::of(0), Criteria { runs_min, ..DEFAULTS }, false);
         assert_eq!([1, 2].map(with_min), [Outcome::Passed, Outcome::Undecided]);
     }
 
@@ -529,7 +531,7 @@ mod tests {
                 ..record(0, Overall::Violation, &["a"])
             };
             let runs = [run, record(1, Overall::Valid, &[])];
-            assert_eq!(tally(&runs).outcome(Day::of(0), USUAL, false), expected);
+            assert_eq!(tally(&runs).outcome(Day::of(0), DEFAULTS, false), expected);
         }
     }
 
@@ -542,14 +544,14 @@ mod tests {
             tally(runs).outcome(Day::of(0), criteria, false) == Outcome::Passed
         };
         for untested in [cut(0), open(0, "vacuity"), open(0, "completed")] {
-            assert!(passes(USUAL, &[untested.clone(), known(1)]));
-            assert!(!passes(Criteria { runs_min: 2, ..USUAL }, &[untested.clone(), known(1)]));
+            assert!(passes(DEFAULTS, &[untested.clone(), known(1)]));
+            assert!(!passes(Criteria { runs_min: 2, ..DEFAULTS }, &[untested.clone(), known(1)]));
             let most = [untested, known(1), cut(2)];
-            assert!(!passes(USUAL, &most));
-            assert!(passes(Criteria { undecided_max: 1.0, ..USUAL }, &most));
+            assert!(!passes(DEFAULTS, &most));
+            assert!(passes(Criteria { undecided_max: 1.0, ..DEFAULTS }, &most));
         }
         let cells = [known(0), Record { cell: 1, ..known(1) }, Record { cell: 2, ..cut(2) }];
-        assert_eq!(tally(&cells).outcome(Day::of(0), USUAL, true), Outcome::Undecided);
+        assert_eq!(tally(&cells).outcome(Day::of(0), DEFAULTS, true), Outcome::Undecided);
     }
 
     #[test]

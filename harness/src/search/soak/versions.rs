@@ -1,8 +1,8 @@
 //! Decides whether failures of an earlier version of the system under test are fixed.
 //!
-//! A new digest proves nothing: a comment changes it, too. A failure counts until its seed has passed on the
-//! current version. In real time a seed does not determine the run, so a rare failure would pass its rerun by
-//! chance; there the failure rate must also have dropped significantly.
+//! A new digest proves nothing: a comment changes it, too. A failure counts until its seed has
+//! passed on the current version. In real time a seed does not determine the run, so a rare failure
+//! would pass its rerun by chance; there the failure rate must also have dropped significantly.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -83,7 +83,8 @@ impl Versions {
         self.add(record);
     }
 
-    /// Whether a failure is of an earlier version, and has no decided rerun on the current one.
+    /// Whether a failure occurred on an earlier version, and has no decided rerun on the current
+    /// one.
     pub fn needs_rerun(&self, failure: &Failure) -> bool {
         self.successor(failure).is_some() && self.rerun(failure).is_none()
     }
@@ -97,7 +98,7 @@ impl Versions {
         }
     }
 
-    /// How many of these failures, which are of one kind, are fixed.
+    /// The number of fixed failures among these, which must belong to one group.
     pub fn fixed(&self, failures: &[&Failure]) -> u64 {
         let passed = failures.iter().copied().filter(|failure| self.has_passed(failure));
         let (exact, real_time): (Vec<&Failure>, Vec<&Failure>) =
@@ -141,8 +142,8 @@ impl Versions {
     }
 }
 
-/// Fisher's exact test, one-sided: the probability that all `failed` failures fall among the `before` runs and
-/// none among the `after` runs, if both have the same failure rate.
+/// Fisher's exact test, one-sided: the probability that all `failed` failures fall among the
+/// `before` runs and none among the `after` runs, if both have the same failure rate.
 fn p_value(failed: u64, before: u64, after: u64) -> f64 {
     (0..failed.min(before)).map(|at| (before - at) as f64 / (before + after - at) as f64).product()
 }

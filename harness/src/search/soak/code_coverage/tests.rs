@@ -1,7 +1,7 @@
 use results::code_coverage::Function;
 use results::{Overall, RunDir};
 
-use super::super::criteria::tests::USUAL;
+use super::super::criteria::tests::DEFAULTS;
 use super::super::known::Known;
 use super::super::log::tests::record;
 use super::super::merge::{find, merge};
@@ -30,11 +30,11 @@ fn take(store: &mut Store, number: u32, reached: &str) {
     let mut coverage = CodeCoverage::default();
     coverage.add_binary("db", NAMES.map(function).into());
     coverage.write(&run).unwrap();
-    store.take(record(number.into(), Overall::Valid, &[]), Vec::new(), Some(&run)).unwrap();
+    store.add_run(record(number.into(), Overall::Valid, &[]), Vec::new(), Some(&run)).unwrap();
 }
 
 fn report(store: &Store, state: State) {
-    store.report(&store.summary(state, 9, USUAL)).unwrap();
+    store.report(&store.summary(state, 9, DEFAULTS)).unwrap();
 }
 
 fn headline(tally: &Tally) -> String {
@@ -106,6 +106,6 @@ fn a_damaged_file_is_a_caveat_and_an_unwritable_one_an_error() {
     let mut store = resume(out.path());
     assert!(store.tally().caveats.first().unwrap().starts_with("code coverage is incomplete"));
     take(&mut store, 0, "put");
-    let error = store.report(&store.summary(State::Running, 9, USUAL)).unwrap_err();
+    let error = store.report(&store.summary(State::Running, 9, DEFAULTS)).unwrap_err();
     assert!(error.to_string().contains("coverage.json.zst: cannot replace"), "{error}");
 }

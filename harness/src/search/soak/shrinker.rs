@@ -1,0 +1,155 @@
+//! Shrinks the first failure of each group while the soak continues.
+//!
+//! `whitewater shrink` runs as a child process. That isolates its memory, threads and signal
+//! handlers from the soak, and lets the soak kill it.
+
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use results::exit_code;
+use serde_json::Value as Json;
+
+use crate::host::command::end_with_us;
+use crate::search::soak::log::ShrinkResult;
+use crate::search::soak::store::FirstFailure;
+
+/// The default budget: twice that of `shrink`, because the soak's runs compete for the CPUs.
+const BUDGET: Duration = Duration::from_mins(2);
+const BUDGET_IN_REAL_TIME: Duration = Duration::from_mins(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The time that the child gets beyond its budget, for its confirmation runs.
+const CONFIRMATION_GRACE: Duration = Duration::from_secs(30);
+/// The time between SIGINT and SIGKILL.
+const SIGINT_GRACE: Duration = Duration::from_secs(5);
+
+pub struct Shrinker {
+    budget: Option<Duration>,
+}
+
+impl Shrinker {
+    /// `budget` applies to each failure. Zero disables shrinking, and `None` selects the default.
+    pub fn new(budget: Option<Duration>) -> Shrinker {
+        Shrinker { budget }
+    }
+
+    pub fn is_enabled(&self) -> bool {
+        self.budget != Some(Duration::ZERO)
+    }
+
+    /// Shrinks a failure until `is_over`. Returns `None` if it was interrupted without a result.
+    /// `earlier` counts the signatures of the same run that were already shrunk into its directory.
+    pub fn shrink(
+        &self,
+        failure: &FirstFailure,
+        earlier: usize,
+        soak: &Path,
+        is_deterministic: bool,
+        is_over: impl Fn() -> bool,
+    ) -> Option<ShrinkResult> {
+        let budget = self.budget.unwrap_or(match is_deterministic {
+            true => BUDGET,
+            false => BUDGET_IN_REAL_TIME,
+        });
+        let unshrunk = |problem: String| ShrinkResult {
+            run: failure.run,
+            violated: failure.violated.clone(),
+            signature: failure.signature.clone(),
+            runs: 0,
+            failed: 0,
+            shrunk: None,
+            fault_events: 0,
+            operations: 0,
+            problem,
+        };
+        let folder = failure.record.parent()?;
+        let number = if earlier == 0 { String::new() } else { format!(".{}", earlier + 1) };
+        let scenario = folder.join(format!("shrunk{number}.toml"));
+        let (report, log) = (scenario.with_extension("json"), format!("shrink{number}.log"));
+        let mut child = match start(failure, budget, &scenario, &report, &folder.join(&log)) {
+            Ok(child) => child,
+            Err(error) => return Some(unshrunk(format!("it could not be started: {error}"))),
+        };
+        let (code, was_interrupted) = wait(&mut child, budget + CONFIRMATION_GRACE, is_over);
+        let text = std::fs::read(&report).unwrap_or_default();
+        let report: Json = serde_json::from_slice(&text).unwrap_or_default();
+        let number = |name: &str| report.get(name).and_then(Json::as_u64).unwrap_or(0);
+        if scenario.exists() && report.is_object() {
+            let relative = scenario.strip_prefix(soak).unwrap_or(&scenario);
+            return Some(ShrinkResult {
+                runs: number("confirmations"),
+                failed: number("failed"),
+                shrunk: Some(relative.to_owned()),
+                fault_events: number("fault_events"),
+                operations: number("operations"),
+                ..unshrunk(String::new())
+            });
+        }
+        match code {
+            _ if was_interrupted => None,
+            Some(code) if code == i32::from(exit_code::UNKNOWN) => {
+                let problem = "the failure was not reproduced".to_owned();
+                Some(ShrinkResult { runs: 1, ..unshrunk(problem) })
+            }
+            _ => Some(unshrunk(format!("it could not be shrunk: its log is {log}"))),
+        }
+    }
+}
+
+fn start(
+    failure: &FirstFailure,
+    budget: Duration,
+    scenario: &Path,
+    report: &Path,
+    log: &Path,
+) -> std::io::Result<Child> {
+    // An attempt of a killed soak may have left this file.
+    let _ = std::fs::remove_file(scenario);
+    let log = std::fs::File::create(log)?;
+    let mut command = Command::new(std::env::current_exe()?);
+    // If the soak is killed, the child must exit too, or a resumed soak would shrink the same
+    // failure concurrently. The child's guardian then kills its nodes.
+    end_with_us(&mut command);
+    command
+        .arg("shrink")
+        .arg(&failure.record)
+        .args(["--format", "json", "--jobs", "1", "--budget"])
+        .arg(results::Span(budget).to_string())
+        .args(failure.signature.iter().map(|it| format!("--check={}", it.recurrence())))
+        .arg("--out")
+        .arg(scenario)
+        .stdin(Stdio::null())
+        .stdout(std::fs::File::create(report)?)
+        .stderr(log)
+        // Keep the terminal's SIGINT from the child: the soak decides when to stop it.
+        .process_group(0);
+    tracer::spawn(&mut command)
+}
+
+/// Waits for the child. Once `is_over` or after `timeout`, sends SIGINT, and later SIGKILL. Returns
+/// the exit code, and whether a signal was sent.
+fn wait(child: &mut Child, timeout: Duration, is_over: impl Fn() -> bool) -> (Option<i32>, bool) {
+    let began = Instant::now();
+    let mut interrupted_at: Option<Instant> = None;
+    loop {
+        match child.try_wait() {
+            Ok(Some(status)) => return (status.code(), interrupted_at.is_some()),
+            Ok(None) => {}
+            Err(_) => return (None, interrupted_at.is_some()),
+        }
+        if interrupted_at.is_none() && (is_over() || began.elapsed() >= timeout) {
+            interrupted_at = Some(Instant::now());
+            // The child has not been reaped, so its PID cannot have been reused.
+            let _ = kill(Pid::from_raw(child.id() as i32), Signal::SIGINT);
+        }
+        if interrupted_at.is_some_and(|interrupted_at| interrupted_at.elapsed() >= SIGINT_GRACE) {
+            let _ = child.kill();
+            let _ = child.wait();
+            return (None, true);
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
