@@ -15,22 +15,21 @@ use super::launcher::{Failure, Unwatched, caught};
 use crate::driver::Watcher;
 use crate::run::{Prepared, Repeated, RunResult, storage_problem};
 
-/// When nothing has come for so long, it is said which runs are waited for. One whose nodes send
-/// more and more to each other gets nowhere in virtual time.
+/// After this long without a result, a note lists the pending seeds. A run with a message storm
+/// makes no progress in virtual time.
 const SILENCE: Duration = Duration::from_secs(30);
 
-/// Once a violation is found that was looked for, earlier seeds have so long to find one, too.
-const EARLIER_SEEDS: Duration = Duration::from_secs(10);
+/// With `until_violation`, the time that earlier seeds get to finish once a seed has failed.
+const EARLIER_SEEDS_GRACE: Duration = Duration::from_secs(10);
 
 /// Runs of several seeds.
 pub struct Campaign<'a> {
-    /// What is run.
     pub prepared: &'a Prepared,
     /// Parent directory for run directories.
     pub out: &'a Path,
-    /// Times that each seed is run.
+    /// The number of runs of each seed.
     pub repeat: u32,
-    /// Seeds that run in parallel.
+    /// The number of seeds that run in parallel.
     pub jobs: usize,
     /// Accumulates the CPU time of all runs, including cancelled ones.
     pub cpu: &'a CpuMeter,
@@ -38,18 +37,17 @@ pub struct Campaign<'a> {
     pub watcher: &'a (dyn Fn() -> Box<dyn Watcher> + Sync),
     /// Receives notes about slow seeds.
     pub note: &'a (dyn Fn(&str) + Sync),
-    /// Whether what comes after a violation is of no interest.
+    /// Whether to cancel later seeds after a violation.
     pub until_violation: bool,
-    /// How the user ends it.
     pub interrupts: &'a Interrupts,
 }
 
-/// What came of a seed.
+/// A seed and its result.
 type Outcome = (u64, Result<Repeated, Failure>);
 
 impl Campaign<'_> {
-    /// Runs every seed and hands over what came of it, in the order of the seeds, until `take` says
-    /// that it is enough or the user does.
+    /// Runs the seeds and passes their results to `take` in seed order, until `take` asks to stop
+    /// or the user interrupts.
     pub fn run(
         &self,
         runtime: &Handle,
@@ -153,7 +151,7 @@ impl<F: FnMut(u64, Result<Repeated, Failure>) -> bool> Strategy for SeedRange<'_
 
     fn tick(&mut self) {
         let silence = self.silent_since.elapsed();
-        if self.is_found && silence >= EARLIER_SEEDS {
+        if self.is_found && silence >= EARLIER_SEEDS_GRACE {
             self.campaign.interrupts.end_runs_from(0);
             self.silent_since = Instant::now();
         } else if self.notes_silence && silence >= SILENCE {
@@ -183,7 +181,7 @@ mod tests {
     use super::*;
     use crate::run::{Finished, resolve};
 
-    /// A run that was found to be so; `None`: its nodes never served.
+    /// A run with this verdict; `None` if its nodes never served.
     fn outcome(seed: u64, verdict: Option<CheckVerdict>, out: &Path) -> Outcome {
         let judged = |verdict| {
             let checks = vec![Check::new("linearizable", verdict, "")];
@@ -200,8 +198,9 @@ mod tests {
         (seed, Ok(Repeated { runs: vec![finished], difference: None, is_alike: true }))
     }
 
-    /// Which seeds are reported of these that end in this order, if it is enough after one of `last`.
-    fn told(
+    /// The seeds that are reported if runs finish in this order, and `take` stops at any seed in
+    /// `last`.
+    fn reported(
         until_violation: bool,
         ended: &[(u64, Option<CheckVerdict>)],
         last: &[u64],
@@ -228,28 +227,28 @@ mod tests {
             until_violation,
             interrupts: &Interrupts::default(),
         };
-        let mut told = Vec::new();
+        let mut reported = Vec::new();
         let mut range = SeedRange::new(&campaign, 1..9, true, |seed, _| {
-            told.push(seed);
+            reported.push(seed);
             !last.contains(&seed)
         });
         for &(seed, verdict) in ended {
             range.observe(outcome(seed, verdict, out.path()));
         }
         range.finish();
-        told
+        reported
     }
 
     #[test]
-    fn a_violation_is_told_whatever_ends_the_campaign() {
+    fn a_violation_is_reported_however_the_campaign_ends() {
         let (valid, violation) = (Some(CheckVerdict::Valid), Some(CheckVerdict::Violation));
         let in_order = [(2, violation), (3, violation), (1, valid)];
-        assert_eq!(told(false, &in_order, &[]), [1, 2, 3]);
-        assert_eq!(told(true, &in_order, &[2, 3]), [1, 2], "the first is enough");
-        // Nodes of two seeds never serve, which is enough to see twice.
+        assert_eq!(reported(false, &in_order, &[]), [1, 2, 3]);
+        assert_eq!(reported(true, &in_order, &[2, 3]), [1, 2], "the first is enough");
+        // The nodes of two seeds never serve, and the campaign stops at the second.
         let ended = [(3, valid), (4, violation), (1, None), (2, None)];
-        assert_eq!(told(false, &ended, &[2]), [1, 2, 4]);
-        // The user ended it before seed 1 began.
-        assert_eq!(told(false, &[(2, violation)], &[]), [2]);
+        assert_eq!(reported(false, &ended, &[2]), [1, 2, 4]);
+        // The user interrupted before seed 1 began.
+        assert_eq!(reported(false, &[(2, violation)], &[]), [2]);
     }
 }

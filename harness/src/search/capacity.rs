@@ -1,9 +1,8 @@
-//! How many runs in real time this machine bears at once.
+//! Estimates how many real-time runs this machine can execute in parallel.
 //!
-//! Runs that take processor time from each other are other runs: elections time out that would not
-//! have, and what fails alone may not fail beside others. (No correct system is accused: what
-//! a run proves does not depend on how fast it went.) So what runs need is measured, and only as
-//! many go on side by side as leave some of the machine idle.
+//! CPU contention changes a run: it causes election timeouts, and may hide a failure. It causes no
+//! false positive, because a proven violation does not depend on speed. The resource usage of a run
+//! is therefore measured, and parallelism is limited to leave part of the machine idle.
 
 use std::time::{Duration, Instant};
 
@@ -11,26 +10,26 @@ use nix::sys::resource::{UsageWho, getrusage};
 
 use super::cpu_meter::own_and_reaped;
 
-/// Share of the processors that runs may keep busy.
+/// The fraction of the CPUs that runs may use.
 const BUSY_MAX: f64 = 0.7;
-/// Share of the free memory that they may take.
+/// The fraction of the free memory that runs may use.
 const MEMORY_MAX: f64 = 0.5;
-/// Runs at once for each processor, however little they need.
+/// The maximum number of parallel runs per CPU.
 const RUNS_PER_PROCESSOR: usize = 4;
 
-/// What one run needs.
+/// The resource usage of one run.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Need {
-    /// Processors that it keeps busy.
+    /// The average number of busy CPUs.
     pub processors: f64,
-    /// Memory, in bytes: of its nodes, at most.
+    /// An upper bound on the memory of its nodes, in bytes.
     pub memory: f64,
-    /// Processors that everybody else on the machine kept busy meanwhile. Beside them a run gets less
-    /// than it needs, and seems to need less.
+    /// The CPUs that other processes used meanwhile. Under such contention, `processors` is an
+    /// underestimate.
     pub others: f64,
 }
 
-/// What there is.
+/// The available resources.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Machine {
     pub processors: usize,
@@ -39,24 +38,24 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// This one, now.
+    /// The current resources of this machine.
     pub fn here() -> Machine {
         let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
         let free = meminfo.lines().find_map(|line| line.strip_prefix("MemAvailable:"));
         let free = free.and_then(|kib| kib.trim().trim_end_matches(" kB").parse::<f64>().ok());
         Machine {
             processors: super::executor::processors(),
-            // Where the system does not say, nothing is known to be short.
+            // If free memory is unknown, it imposes no limit.
             memory: free.map_or(f64::INFINITY, |kib| kib * 1024.0),
         }
     }
 
-    /// Most runs that are ever made at once on so many processors.
+    /// The upper limit on parallel runs for this number of CPUs.
     pub fn runs_max(processors: usize) -> usize {
         processors * RUNS_PER_PROCESSOR
     }
 
-    /// How many such runs fit on it at once; at least one.
+    /// The number of such runs that fit in parallel; at least one.
     pub fn fits(&self, need: Need) -> usize {
         let free = (self.processors as f64 - need.others).max(0.0);
         let by_processors = free * BUSY_MAX / need.processors.max(1e-3);
@@ -65,23 +64,23 @@ impl Machine {
     }
 }
 
-/// Measures what runs need.
+/// Measures the resource usage of runs.
 #[derive(Debug)]
 pub struct Gauge {
     began: Instant,
-    /// Processor time of this program and of all that it started and that ended.
+    /// The CPU time of this process and its reaped descendants at the start.
     processor_time: Duration,
-    /// Of all processors together: the time that they were busy, and all time, in ticks.
+    /// The busy and total ticks of all CPUs at the start.
     machine: Option<(f64, f64)>,
 }
 
 impl Gauge {
-    /// Begins to measure.
     pub fn start() -> Gauge {
         Gauge { began: Instant::now(), processor_time: own_and_reaped(), machine: ticks() }
     }
 
-    /// What each of `runs` runs of `nodes` nodes needed that went on side by side since, and ended.
+    /// The usage per run, given that `runs` parallel runs of `nodes` nodes have finished since the
+    /// start.
     pub fn stop(self, runs: usize, nodes: u32) -> Need {
         let spent = own_and_reaped().saturating_sub(self.processor_time).as_secs_f64();
         let wall = self.began.elapsed().as_secs_f64().max(1e-3);
@@ -111,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn as_many_as_leave_the_machine_some_rest() {
+    fn parallel_runs_leave_part_of_the_machine_idle() {
         let machine = Machine { processors: 2, memory: 8e9 };
         let need = |processors, memory| Need { processors, memory, others: 0.0 };
         let fits = |processors: f64, memory: f64| machine.fits(need(processors, memory));
@@ -126,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn what_children_spend_is_measured() {
+    fn the_cpu_time_of_children_is_measured() {
         let gauge = Gauge::start();
         let spin = "i=0; while [ $i -lt 200000 ]; do i=$((i+1)); done";
         assert!(std::process::Command::new("sh").args(["-c", spin]).status().unwrap().success());

@@ -1,4 +1,4 @@
-//! Ends a lockstep run as soon as a search knows what it wanted from it.
+//! Stops a lockstep run as soon as it shows the failure that a search is looking for.
 
 use std::time::{Duration, Instant};
 
@@ -10,32 +10,31 @@ use crate::driver::Watcher;
 use crate::judge;
 use crate::judge::signature::Signature;
 
-/// The run gets this many times the real time that the latest check of its records took.
-const RUN_PER_CHECK: u32 = 30;
-/// An undecided check only lets the run continue.
+/// The interval between checks, as a multiple of the last check's duration.
+const INTERVAL_FACTOR: u32 = 30;
+/// The budget of one check. If it is exceeded, the run simply continues.
 const BUDGET: BudgetLimits = BudgetLimits { time: Duration::from_secs(1), bytes: 1 << 30 };
 
-/// What a search wants from a run.
+/// The failure to look for in a run, and the condition for cancelling the run.
 #[derive(Clone, Copy)]
 pub struct Question<'a> {
-    /// Whether the run has this failure.
     pub failure: &'a Signature,
     /// True once the answer is no longer needed.
     pub is_cancelled: &'a (dyn Fn() -> bool + Sync),
 }
 
-/// Judges the records so far, as those of a killed harness, and interrupts the run at the failure.
+/// Judges the partial records of a run, and interrupts the run once they show the failure.
 pub struct EarlyStop<'a> {
     question: Option<Question<'a>>,
     interrupt: mpsc::Sender<()>,
     run: Option<RunDir>,
     next_check: Instant,
-    /// The records have shown the failure.
+    /// Whether the records have shown the failure.
     pub has_found: bool,
 }
 
 impl<'a> EarlyStop<'a> {
-    /// Without a question, the run is left alone.
+    /// Without a question, the run is never interrupted.
     pub fn new(question: Option<Question<'a>>, interrupt: mpsc::Sender<()>) -> Self {
         let next_check = Instant::now() + Duration::from_secs(1);
         EarlyStop { question, interrupt, run: None, next_check, has_found: false }
@@ -54,10 +53,10 @@ impl Watcher for EarlyStop<'_> {
             let options = judge::Options { limits: Some(BUDGET), ..judge::Options::default() };
             let verdict = judge::run_dir(run, options);
             self.has_found = verdict.is_ok_and(|it| question.failure.find(&it).is_some());
-            self.next_check = Instant::now() + began.elapsed() * RUN_PER_CHECK;
+            self.next_check = Instant::now() + began.elapsed() * INTERVAL_FACTOR;
         }
         if self.has_found || (question.is_cancelled)() {
-            // It is full if the run has been interrupted already.
+            // The channel is full if the run has already been interrupted.
             let _ = self.interrupt.try_send(());
             self.question = None;
         }

@@ -11,19 +11,18 @@ use tokio::sync::mpsc;
 use super::frontend::Frontend;
 use crate::judge;
 
-/// What comes sooner than this after a signal belongs to it: `timeout` signals a process and then
-/// the process's whole group, which is not meant as a second request.
+/// Signals within this interval count as one request: `timeout` signals a process, and then its
+/// process group.
 const DEBOUNCE: Duration = Duration::from_millis(500);
 
-/// Hears SIGINT, SIGTERM and SIGHUP.
+/// Receives SIGINT, SIGTERM and SIGHUP.
 pub struct Signals {
     signals: [Signal; 3],
     last: Option<Instant>,
 }
 
 impl Signals {
-    /// Listens from now on, inside a runtime. `None` where signals cannot be listened for: they
-    /// then end the program as they always would.
+    /// Installs the handlers, which requires a tokio runtime. Returns `None` if that fails.
     pub fn listen() -> Option<Signals> {
         let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
         match kinds.map(signal) {
@@ -43,15 +42,15 @@ impl Signals {
                 _ = terminate.recv() => {}
                 _ = hangup.recv() => {}
             }
-            if is_another(&mut self.last, Instant::now()) {
+            if is_new_request(&mut self.last, Instant::now()) {
                 return;
             }
         }
     }
 }
 
-/// Ctrl-C and its like: the first ends the run in order, the second ends the harness at once (the
-/// guardian then kills the nodes).
+/// Handles termination signals. The first stops the runs gracefully. The second exits immediately,
+/// and the guardian then kills the nodes.
 #[derive(Clone, Default)]
 pub struct Interrupts {
     state: Arc<Mutex<State>>,
@@ -60,13 +59,13 @@ pub struct Interrupts {
 #[derive(Default)]
 struct State {
     came: bool,
-    /// Runs under way, by their seeds.
+    /// The seed and the interrupt channel of each run in progress.
     listeners: Vec<(u64, mpsc::Sender<()>)>,
-    /// Runs of this seed or a later one are not needed any more.
+    /// Runs with this seed or a later one are cancelled.
     unwanted_from: Option<u64>,
-    /// What the runs before have come to, as an exit code.
+    /// The exit code of the runs so far.
     code: u8,
-    /// What is to be done before the harness ends at once.
+    /// Called before an immediate exit.
     before_exit: Option<Box<dyn Fn() + Send>>,
 }
 
@@ -90,25 +89,26 @@ impl Interrupts {
     fn on_signal(state: &Mutex<State>, error: impl Fn(&str)) {
         let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
         if state.came {
-            if let Some(last_steps) = &state.before_exit {
-                last_steps();
+            if let Some(callback) = &state.before_exit {
+                callback();
             }
             error("interrupted twice: the run was not checked");
             std::process::exit(exit_code::worst(exit_code::HARNESS_FAILURE, state.code).into());
         }
         state.came = true;
-        // A run that goes on is stopped and then judged in full; only judging itself is cut short.
-        let told = state.listeners.iter().filter(|(_, run)| run.try_send(()).is_ok()).count();
-        if told == 0 {
+        // A run in progress is stopped and then judged in full. Judging is interrupted only if the
+        // signal arrives during it.
+        let notified = state.listeners.iter().filter(|(_, run)| run.try_send(()).is_ok()).count();
+        if notified == 0 {
             judge::interrupt();
         }
     }
 
-    /// For a run that begins, of this seed: how it hears that it is to end.
+    /// Registers a new run, and returns the channel on which it is interrupted.
     pub fn receiver(&self, seed: u64) -> mpsc::Receiver<()> {
         let (sender, receiver) = mpsc::channel(1);
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        // Who asked for an end while another run was judged means this one, too.
+        // A signal that arrived before this run began applies to it too.
         if state.came || state.unwanted_from.is_some_and(|from| seed >= from) {
             let _ = sender.try_send(());
         }
@@ -117,8 +117,7 @@ impl Interrupts {
         receiver
     }
 
-    /// Ends runs of this seed and later ones, those under way and those to come: what comes of them
-    /// is of no interest any more.
+    /// Cancels current and future runs with this seed or a later one.
     pub fn end_runs_from(&self, seed: u64) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.unwanted_from = Some(state.unwanted_from.map_or(seed, |from| from.min(seed)));
@@ -127,36 +126,36 @@ impl Interrupts {
         }
     }
 
-    /// Does this before a second Ctrl-C ends the harness at once.
-    pub fn before_exit(&self, last_steps: impl Fn() + Send + 'static) {
+    /// Sets a callback to run before a second signal exits the harness.
+    pub fn before_exit(&self, callback: impl Fn() + Send + 'static) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        state.before_exit = Some(Box::new(last_steps));
+        state.before_exit = Some(Box::new(callback));
     }
 
-    /// What the runs so far have come to: reported also if the user ends the rest at once.
+    /// Records the exit code of the runs so far, so that an immediate exit still reports it.
     pub fn remember(&self, code: u8) {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).code = code;
     }
 
-    /// Whether anybody waits for a run of this seed.
+    /// Whether the run with this seed has not been cancelled.
     pub fn is_wanted(&self, seed: u64) -> bool {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.unwanted_from.is_none_or(|from| seed < from)
     }
 
-    /// Whether a request has come.
+    /// Whether a termination signal has arrived.
     pub fn came(&self) -> bool {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).came
     }
 }
 
-/// Whether a signal that comes now is a request of its own; `last` is when the last request came.
-fn is_another(last: &mut Option<Instant>, now: Instant) -> bool {
-    let is_another = last.is_none_or(|last| now.duration_since(last) >= DEBOUNCE);
-    if is_another {
+/// Whether a signal at `now` is a new request. `last` is the time of the previous request.
+fn is_new_request(last: &mut Option<Instant>, now: Instant) -> bool {
+    let is_new_request = last.is_none_or(|last| now.duration_since(last) >= DEBOUNCE);
+    if is_new_request {
         *last = Some(now);
     }
-    is_another
+    is_new_request
 }
 
 #[cfg(test)]
@@ -176,7 +175,7 @@ mod tests {
     #[test]
     fn a_signal_to_the_process_and_its_group_is_one_request() {
         let (mut last, began) = (None, Instant::now());
-        let mut at = |after: Duration| is_another(&mut last, began + after);
+        let mut at = |after: Duration| is_new_request(&mut last, began + after);
         assert!(at(Duration::ZERO));
         assert!(!at(Duration::from_micros(90)));
         assert!(!at(DEBOUNCE / 2));

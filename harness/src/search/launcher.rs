@@ -18,21 +18,21 @@ use crate::host::{doctor, panics};
 use crate::judge::signature::{Signature, findings};
 use crate::run::{Finished, Prepared, Repeated, RunResult, UsageError};
 
-/// A run is stopped at most so long after it is no longer wanted.
-const LOOK: Duration = Duration::from_millis(100);
+/// The interval at which `should_stop` is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs scenarios of one system.
 #[derive(Clone, Copy)]
 pub struct Launcher<'a> {
-    /// The system, built; its own scenario does not matter.
+    /// The built system. Its own scenario is ignored.
     pub prepared: &'a Prepared,
-    /// Where the runs are recorded.
+    /// The parent directory for run directories.
     pub out: &'a Path,
     pub runtime: &'a Handle,
-    /// Whether runs are no longer wanted: those in real time are then stopped where they are.
+    /// True once no more runs are needed. Real-time runs in progress are then interrupted.
     pub should_stop: &'a (dyn Fn() -> bool + Sync),
-    /// Progress after the last heal is waited for no longer than this, whatever scenarios say: a
-    /// cluster that a bug has broken may never make any, and most findings do not turn on it.
+    /// Caps the scenario's recovery limit. A cluster that a bug has broken may never recover, and
+    /// most findings do not depend on recovery.
     pub recovery_max: Option<Duration>,
     /// Receives the first storage problem of any run, for searches that discard their runs.
     pub storage_problem: Option<&'a OnceLock<String>>,
@@ -64,7 +64,7 @@ impl<'a> Launcher<'a> {
         }
     }
 
-    /// Like [`Launcher::run`], for callers that must not take a full disk for a result.
+    /// Like [`Launcher::run`], for callers that must not mistake a full disk for a result.
     ///
     /// # Errors
     /// The run failed because of its storage. The error names the disk.
@@ -117,9 +117,9 @@ impl<'a> Launcher<'a> {
             loop {
                 tokio::select! {
                     finished = &mut run => return finished.ok(),
-                    () = tokio::time::sleep(LOOK) => {
+                    () = tokio::time::sleep(POLL_INTERVAL) => {
                         if (self.should_stop)() || self.question.is_some_and(|it| (it.is_cancelled)()) {
-                            // It is full when the run was asked to stop already.
+                            // The channel is full if the run has already been interrupted.
                             let _ = interrupt.try_send(());
                         }
                     }
@@ -130,7 +130,7 @@ impl<'a> Launcher<'a> {
             && watcher.has_found
             && says(verdict, question.failure).is_none()
         {
-            // Later records have changed the finding, so only a whole run can tell.
+            // Later records have changed the finding, so only a complete run can decide.
             let _ = std::fs::remove_dir_all(finished.run_dir.path());
             return Launcher { question: None, ..*self }.launch(given);
         }
@@ -148,15 +148,15 @@ pub fn require_privileges(prepared: &Prepared) -> Result<(), UsageError> {
         .map_err(|why| UsageError(format!("system {system} needs {why}")))
 }
 
-/// Why there is no run of a seed.
+/// Why a seed has no result.
 pub enum Failure {
-    /// It could not begin.
+    /// The run could not start.
     Usage(UsageError),
-    /// The harness panicked; where, and what it said.
+    /// The harness panicked, with this location and message.
     Panic(String),
 }
 
-/// Makes a run. A panic is a failure of that run: the others are reported all the same.
+/// Executes a run, and converts a panic into an error, so that other runs are still reported.
 pub fn caught(run: impl FnOnce() -> Result<Repeated, UsageError>) -> Result<Repeated, Failure> {
     let before = panics::count();
     match std::panic::catch_unwind(AssertUnwindSafe(run)) {
@@ -168,7 +168,7 @@ pub fn caught(run: impl FnOnce() -> Result<Repeated, UsageError>) -> Result<Repe
     }
 }
 
-/// Whether the run has this failure; `None` if it was not carried through and shows nothing.
+/// Whether the run has this failure; `None` if it is incomplete and does not show it.
 pub fn says(verdict: &RunVerdict, failure: &Signature) -> Option<bool> {
     if failure.find(verdict).is_some() {
         return Some(true);
@@ -179,13 +179,13 @@ pub fn says(verdict: &RunVerdict, failure: &Signature) -> Option<bool> {
     is_whole.then_some(false)
 }
 
-/// The checks that a verdict says are violated.
+/// The names of the violated checks.
 pub fn violations(verdict: &RunVerdict) -> Vec<String> {
     let violated = verdict.checks.iter().filter(|check| check.verdict == CheckVerdict::Violation);
     violated.map(|check| check.name.clone()).collect()
 }
 
-/// For each finding of a verdict, the pattern by which another run has it again.
+/// For each finding of a verdict, the pattern that matches its recurrence in another run.
 pub fn recurrences(verdict: &RunVerdict) -> Vec<Signature> {
     let mut seen = BTreeSet::new();
     let all = findings(verdict).into_iter().map(|finding| finding.signature.recurrence());

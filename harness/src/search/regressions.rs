@@ -22,67 +22,65 @@ use crate::judge::signature::{Signature, causes};
 use crate::run::{Prepared, RunResult, UsageError};
 use crate::search::launcher::{Launcher, violations};
 
-/// Runs of a marked scenario in real time, where a bug shows now and then: until it fails, and no more
-/// than this.
-const TIMES_IN_REAL_TIME: u32 = 10;
+/// The default maximum number of runs of a marked real-time scenario, whose failure is
+/// intermittent.
+const REAL_TIME_RUNS_MAX: u32 = 10;
 
-/// What became of a scenario.
+/// The result of a regression test.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Row {
-    /// The scenario's name: its file's.
+    /// The stem of the scenario's file name.
     pub name: String,
-    /// What it must do; null if it has no mark.
+    /// The expected result; null if the scenario has no mark.
     pub mark: Option<Mark>,
     /// The check that it is known to violate.
     pub expected: String,
     /// The signature of that failure, or only the check.
     pub signature: Signature,
-    /// What it violates.
+    /// The violated checks.
     pub found: Vec<String>,
     /// The signatures of its failures.
     pub signatures: BTreeSet<Signature>,
-    /// What it violates without its seeded bugs; null if it has none, or a mark.
+    /// The checks violated without its seeded bugs; null if it has no seeded bug, or has a mark.
     pub without_bug: Option<Vec<String>>,
     /// The failure rate of its variations, if it has `variants`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub variants: Option<Rate>,
-    /// Whether all is as it should be.
+    /// Whether the test passed.
     pub ok: bool,
-    /// Why it could not be decided, if so.
+    /// Why the test is undecided, if it is.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<Problem>,
 }
 
-/// Why it cannot be decided whether a scenario fails.
+/// The reason why a test is undecided.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Problem {
-    /// The exit code that says it.
+    /// The corresponding exit code.
     #[serde(skip)]
     pub code: u8,
-    /// In words.
     pub reason: String,
 }
 
-/// What runs of a scenario showed.
+/// The combined findings of a scenario's runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Seen {
-    /// Checks that were violated.
+struct Observed {
     violated: Vec<String>,
     signatures: BTreeSet<Signature>,
     /// Whether the expected failure is among them.
     is_found: bool,
-    /// Why the expected check did not decide, if so.
+    /// Why the expected check is undecided, if it is.
     problem: Option<Problem>,
-    /// Why a `must-stay-fixed` scenario did not happen as written in any run.
+    /// For a `must-stay-fixed` scenario: why no run followed its script.
     untested: Option<String>,
 }
 
-impl Seen {
-    /// What a run says, of which this failure is expected.
-    fn of(result: Option<&RunResult>, expected: &Signature) -> Seen {
-        let problem = |code: u8, reason: &str| Seen {
+impl Observed {
+    /// The findings of one run, compared with the expected failure.
+    fn of(result: Option<&RunResult>, expected: &Signature) -> Observed {
+        let problem = |code: u8, reason: &str| Observed {
             problem: Some(Problem { code, reason: reason.to_owned() }),
-            ..Seen::default()
+            ..Observed::default()
         };
         match result {
             None => problem(exit_code::USAGE, "it could not be run"),
@@ -92,7 +90,7 @@ impl Seen {
             Some(RunResult::Judged(verdict)) => {
                 let is_untested =
                     |it: &&Check| it.name == REGRESSION && it.verdict == CheckVerdict::Unknown;
-                Seen {
+                Observed {
                     violated: violations(verdict),
                     signatures: causes(verdict).into_iter().map(|it| it.signature).collect(),
                     is_found: expected.find(verdict).is_some(),
@@ -137,7 +135,8 @@ impl Seen {
         Some(tally.all)
     }
 
-    /// What was violated. A system that does not even serve is not as it should be either.
+    /// The violated checks. A system that never served fails the test too, so it gets a
+    /// placeholder.
     fn or_not_run(self) -> Vec<String> {
         match self.problem {
             Some(problem) if problem.code == exit_code::USAGE => vec!["(not run)".to_owned()],
@@ -146,7 +145,7 @@ impl Seen {
     }
 }
 
-/// Why the run does not tell whether this check holds, if it does not.
+/// Why the run leaves the expected check undecided, if it does.
 fn undecided(verdict: &RunVerdict, expected: &str) -> Option<Problem> {
     if let Some(failure) = verdict.harness_failures.first() {
         let reason = format!("harness failure while {}: {}", failure.during, failure.reason);
@@ -159,8 +158,10 @@ fn undecided(verdict: &RunVerdict, expected: &str) -> Option<Problem> {
             || (skipped && check.verdict == CheckVerdict::Skipped);
         is_open.then(|| format!("{name} is undecided: {}", check.reason))
     };
-    let is_made = expected.is_empty() || verdict.checks.iter().any(|check| check.name == expected);
-    // Without an expected check, any of them may be the one that would fail. Short scenarios are vacuous.
+    let has_check =
+        expected.is_empty() || verdict.checks.iter().any(|check| check.name == expected);
+    // Without an expected check, any undecided check may hide the failure. `vacuity` is ignored,
+    // because short scenarios are vacuous.
     let mut names = verdict.checks.iter().map(|check| check.name.as_str());
     let mut any = || {
         names.find_map(|it| is_open(it, false).filter(|_| !["vacuity", REGRESSION].contains(&it)))
@@ -168,27 +169,27 @@ fn undecided(verdict: &RunVerdict, expected: &str) -> Option<Problem> {
     let own = if expected.is_empty() { any() } else { is_open(expected, true) };
     match is_open("completed", false).or(own).or_else(|| is_open("outside-files", false)) {
         Some(reason) => problem(reason),
-        None if !is_made => problem(format!("there is no check {expected}")),
+        None if !has_check => problem(format!("there is no check {expected}")),
         None => None,
     }
 }
 
 impl Row {
-    fn new(case: &RegressionTest, seen: Seen, without: Option<Vec<String>>) -> Row {
+    fn new(case: &RegressionTest, observed: Observed, without: Option<Vec<String>>) -> Row {
         let RegressionTest { name, scenario, expected } = case;
-        let untested = seen.untested.map(|reason| Problem { code: exit_code::UNKNOWN, reason });
-        let problem = seen.problem.or(untested);
+        let untested = observed.untested.map(|reason| Problem { code: exit_code::UNKNOWN, reason });
+        let problem = observed.problem.or(untested);
         let ok = match scenario.mark {
-            Some(Mark::MustStayFixed) => seen.violated.is_empty() && problem.is_none(),
-            _ => seen.is_found && without.as_ref().is_none_or(Vec::is_empty),
+            Some(Mark::MustStayFixed) => observed.violated.is_empty() && problem.is_none(),
+            _ => observed.is_found && without.as_ref().is_none_or(Vec::is_empty),
         };
         Row {
             name: name.to_owned(),
             mark: scenario.mark,
             expected: scenario.expect.iter().map(|it| it.violation.as_str()).collect(),
             signature: expected.clone(),
-            found: seen.violated,
-            signatures: seen.signatures,
+            found: observed.violated,
+            signatures: observed.signatures,
             without_bug: without,
             variants: None,
             ok,
@@ -196,22 +197,23 @@ impl Row {
         }
     }
 
-    /// A correct system that is accused, or a bug that is back, is worse than a failure that is not
-    /// seen again.
+    /// A false positive or a regression is a violation. An expected failure that did not occur is
+    /// only undecided.
     pub fn exit_code(&self) -> u8 {
         if self.ok {
             return exit_code::VALID;
         }
-        let is_back = self.mark == Some(Mark::MustStayFixed) && !self.found.is_empty();
-        let is_accused = self.without_bug.as_ref().is_some_and(|violated| !violated.is_empty());
+        let has_regressed = self.mark == Some(Mark::MustStayFixed) && !self.found.is_empty();
+        let is_false_positive =
+            self.without_bug.as_ref().is_some_and(|violated| !violated.is_empty());
         match &self.problem {
-            _ if is_back || is_accused => exit_code::VIOLATION,
+            _ if has_regressed || is_false_positive => exit_code::VIOLATION,
             Some(problem) if self.mark.is_some() => problem.code,
             _ => exit_code::UNKNOWN,
         }
     }
 
-    /// What became of it, in a sentence.
+    /// The result in one sentence.
     pub fn words(&self) -> String {
         let found = match self.found.is_empty() {
             true => "nothing".to_owned(),
@@ -284,10 +286,10 @@ pub struct RegressionTest {
     expected: Signature,
 }
 
-/// The scenarios of a folder, by name.
+/// Reads the regression tests in a directory, sorted by name.
 ///
 /// # Errors
-/// [`UsageError`]: there is none, one is wrong, or one does not say what it leads to.
+/// The directory has no scenario, or one is invalid or lacks its seed or expected result.
 pub fn read(folder: &Path) -> Result<Vec<RegressionTest>, UsageError> {
     let fail =
         |why: String| UsageError(format!("regression tests in {}: {why}", results::shown(folder)));
@@ -304,7 +306,7 @@ pub fn read(folder: &Path) -> Result<Vec<RegressionTest>, UsageError> {
             let scenario = PartialSettings::read(path)
                 .and_then(crate::run::resolve_standalone)
                 .map_err(|error| UsageError(error.to_string()))?;
-            // One that must hold need not say how it once failed.
+            // A `must-stay-fixed` scenario need not name its original failure.
             let needs_expect = scenario.mark != Some(Mark::MustStayFixed);
             if (needs_expect && scenario.expect.is_none()) || scenario.seed.is_none() {
                 let why = format!("{} has no `seed` and `[expect]`", results::shown(path));
@@ -367,32 +369,33 @@ fn row(case: &RegressionTest, times: Option<u32>, workers: usize, launcher: &Lau
     let RegressionTest { scenario, expected, .. } = case;
     let run = |scenario: &Settings| {
         let finished = launcher.run(scenario);
-        Seen::of(finished.as_ref().map(|run| &run.result), expected)
+        Observed::of(finished.as_ref().map(|run| &run.result), expected)
     };
     let is_once = scenario.mark.is_none() || launcher.prepared.backend().is_deterministic();
-    let times = if is_once { 1 } else { times.unwrap_or(TIMES_IN_REAL_TIME) };
+    let times = if is_once { 1 } else { times.unwrap_or(REAL_TIME_RUNS_MAX) };
     let first = launcher.run(scenario);
-    let mut seen = Seen::of(first.as_ref().map(|run| &run.result), expected);
+    let mut observed = Observed::of(first.as_ref().map(|run| &run.result), expected);
     for _ in 1..times {
-        if !seen.violated.is_empty() {
+        if !observed.violated.is_empty() {
             break;
         }
         let next = run(scenario);
         // In real time a trigger need not fire in every run.
-        let untested = seen.untested.and(next.untested.clone());
-        seen = Seen { problem: seen.problem.or(next.problem.clone()), untested, ..next };
+        let untested = observed.untested.and(next.untested.clone());
+        observed =
+            Observed { problem: observed.problem.or(next.problem.clone()), untested, ..next };
     }
     let mut variants = None;
     if let (Some(count), Some(first)) = (scenario.variants.filter(|it| *it > 0), &first) {
-        variants = seen.vary(case, &first.run_dir, count, workers, launcher);
+        variants = observed.vary(case, &first.run_dir, count, workers, launcher);
     }
     if scenario.mark.is_some() {
-        return Row { variants, ..Row::new(case, seen, None) };
+        return Row { variants, ..Row::new(case, observed, None) };
     }
     let without = (!scenario.bug.is_empty())
         .then(|| run(&update!(Settings { bug: Vec::new(), ..scenario.clone() })).or_not_run());
-    let seen = Seen { violated: seen.clone().or_not_run(), ..seen };
-    Row { variants, ..Row::new(case, seen, without) }
+    let observed = Observed { violated: observed.clone().or_not_run(), ..observed };
+    Row { variants, ..Row::new(case, observed, without) }
 }
 
 #[cfg(test)]
@@ -405,8 +408,13 @@ mod tests {
         list.iter().map(|&name| name.to_owned()).collect()
     }
 
-    fn seen(violated: Vec<String>, problem: Option<Problem>) -> Seen {
-        Seen { is_found: violated.contains(&"a".to_owned()), violated, problem, ..Seen::default() }
+    fn observed(violated: Vec<String>, problem: Option<Problem>) -> Observed {
+        Observed {
+            is_found: violated.contains(&"a".to_owned()),
+            violated,
+            problem,
+            ..Observed::default()
+        }
     }
 
     fn case(mark: Option<Mark>) -> RegressionTest {
@@ -416,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn what_counts_as_right() {
+    fn an_unmarked_scenario_must_fail_only_with_its_bug() {
         for (found, without, ok, code) in [
             (names(&["a", "b"]), Some(names(&[])), true, exit_code::VALID),
             (names(&["a"]), None, true, exit_code::VALID),
@@ -424,14 +432,14 @@ mod tests {
             (names(&[]), None, false, exit_code::UNKNOWN),
             (names(&["a"]), Some(names(&["a"])), false, exit_code::VIOLATION),
         ] {
-            let seen = seen(found, None);
-            let row = Row::new(&case(None), seen, without);
+            let observed = observed(found, None);
+            let row = Row::new(&case(None), observed, without);
             assert_eq!((row.ok, row.exit_code()), (ok, code), "{row:?}");
         }
     }
 
     #[test]
-    fn a_mark_decides_what_is_right() {
+    fn a_mark_sets_the_expected_result() {
         use Mark::{MustFail, MustStayFixed};
         let open = || Some(Problem { code: exit_code::HARNESS_FAILURE, reason: "w".to_owned() });
         for (mark, found, problem, code) in [
@@ -445,8 +453,8 @@ mod tests {
             (MustStayFixed, &["b"], open(), exit_code::VIOLATION),
             (MustStayFixed, &[], open(), exit_code::HARNESS_FAILURE),
         ] {
-            let seen = seen(names(found), problem);
-            let row = Row::new(&case(Some(mark)), seen, None);
+            let observed = observed(names(found), problem);
+            let row = Row::new(&case(Some(mark)), observed, None);
             assert_eq!(row.exit_code(), code, "{row:?}");
             assert_eq!(row.ok, code == exit_code::VALID, "{row:?}");
             assert!(!row.words().is_empty());
@@ -454,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn a_check_that_was_not_made_does_not_hold() {
+    fn a_missing_or_skipped_check_is_undecided() {
         use CheckVerdict::{Skipped, Unknown, Valid};
         let code = |checks: &[(&str, CheckVerdict)]| {
             let checks = checks.iter().map(|(name, it)| Check::new(name, *it, "")).collect();

@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn wilson_intervals_as_published() {
-        // Figures of the formula's well-known examples, to four digits.
+        // Published examples, to four digits.
         for (hits, times, low, high) in [
             (0, 10, 0.0, 0.2775),
             (10, 10, 0.7225, 1.0),

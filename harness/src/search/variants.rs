@@ -227,8 +227,9 @@ impl VariationResults {
         }
     }
 
-    /// 0 only without violations and harness failures, and if most of `wanted` runs were decided.
-    /// Branches alone are such a majority, but do not test a system that takes another path.
+    /// The exit code. It is 0 only without violations and harness failures, and if most of the
+    /// `wanted` runs were decided. Decided branches alone do not suffice: they do not test a system
+    /// whose run diverges from the recorded one.
     pub fn exit_code(&self, wanted: u32) -> u8 {
         let is_varied = self.undecided == 0 || self.by_kind.contains_key(&Kind::OtherSeed);
         match self.worst_undecided {

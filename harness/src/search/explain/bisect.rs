@@ -27,7 +27,8 @@ struct Sampler<M> {
 }
 
 impl<M: FnMut(u64, Range<u32>) -> Option<Rate>> Sampler<M> {
-    /// Runs all branches at a time, or only until the rest cannot move their rate across `threshold`.
+    /// Runs the branches that start at `time`: all of them, or only until the rest cannot move
+    /// their rate across `threshold`.
     fn probe(&mut self, time: u64, threshold: Option<f64>) -> Option<Rate> {
         loop {
             let (rate, tried) = self.probes.get(&time).copied().unwrap_or_default();
@@ -60,7 +61,8 @@ impl<M: FnMut(u64, Range<u32>) -> Option<Rate>> Sampler<M> {
             let is_below = self.probe(middle * RESOLUTION, Some(threshold))?.share() < threshold;
             *(if is_below { &mut low } else { &mut high }) = middle;
         }
-        // A curtailed sample is biased, so the reported rise and its significance rest on whole ones.
+        // A curtailed sample is biased, so the reported rise and its significance use only complete
+        // samples.
         loop {
             let probes = self.probes();
             let cited = [rise(&probes)?, significant_rise(&probes)?];
@@ -71,8 +73,8 @@ impl<M: FnMut(u64, Range<u32>) -> Option<Rate>> Sampler<M> {
 }
 
 /// Probes 0 and `end`, then bisects for the rate halfway between theirs, until `measure` gives up.
-/// That runs some of a time's `samples` branches, by number, `workers` at once.
-/// The rate need not be monotonic; then one of its crossings is found. Returns probes by time.
+/// `measure` runs a range of a time's `samples` branches, at most `workers` per call. If the rate
+/// is not monotonic, one of its crossings is found. Returns the probes in order of time.
 pub fn bisect(
     end: u64,
     samples: u32,

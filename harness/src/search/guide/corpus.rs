@@ -1,4 +1,5 @@
-//! The states that runs have reached: how often, and where to find them again.
+//! The corpus: the states that runs have reached, with their counts and the moments that reproduce
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,16 +12,17 @@ use super::source::Signal;
 
 /// Version of the stored form.
 const FORMAT: u32 = 1;
-/// States of one signal. Further ones are ignored.
+/// The maximum number of states per signal. Further ones are ignored.
 const STATES_MAX: usize = 20_000;
-/// Sites of one state. A new one replaces the oldest, so that node options and seeds keep changing.
+/// The maximum number of sites per state. A new one replaces the oldest, so that node options and
+/// seeds keep changing.
 const SITES_MAX: usize = 3;
 /// Share of branches that go to crash points while some are untried.
 const UNTRIED_SHARE: f64 = 0.7;
-/// Unreferenced runs are dropped when there are so many more than at the last time.
+/// Unreferenced runs are dropped once this many runs have been added since the last collection.
 const GARBAGE_MAX: usize = 1_000;
 
-/// A moment of a run.
+/// A moment of a run at which a state occurred, and from which a branch can start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Site {
     /// The key of its run in [`Corpus::runs`].
@@ -47,9 +49,9 @@ impl Site {
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct State {
-    /// Runs that reached it after their last branch.
+    /// The number of runs that reached the state after their last branch.
     runs: u64,
-    /// Branches from it.
+    /// The number of branches from the state.
     picks: u64,
     /// Oldest first.
     sites: Vec<Site>,
@@ -59,7 +61,8 @@ impl State {
     /// Rare states are preferred until they have been tried often.
     fn weight(&self, signal: Signal, overhead: u64) -> f64 {
         let earliest = self.sites.iter().map(|site| site.weight(overhead)).fold(0.0, f64::max);
-        // The code that is reached early is that of every request, which fresh runs stall anyway.
+        // Sites that are reached early lie on the path of every request, where fresh runs stall
+        // anyway.
         let earliest = if signal == Signal::Site { f64::from(earliest > 0.0) } else { earliest };
         earliest / (self.runs.max(1) as f64 + self.picks as f64).powi(2)
     }
@@ -79,11 +82,11 @@ pub(super) struct Pick {
     run: u64,
 }
 
-/// What the guided search knows of one scenario.
+/// The states that the guided search has reached in one scenario.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Corpus {
     states: BTreeMap<Signal, BTreeMap<String, State>>,
-    /// By a digest of the value.
+    /// The origins of runs, keyed by their digest.
     runs: BTreeMap<u64, Origin>,
     #[serde(skip)]
     runs_max: usize,
@@ -101,7 +104,7 @@ impl Corpus {
         self.states.values().map(BTreeMap::len).sum()
     }
 
-    /// A lower bound of the runs that it has counted.
+    /// A lower bound on the number of runs added.
     pub(super) fn breadth(&self) -> u64 {
         self.states.values().flat_map(BTreeMap::values).map(|it| it.runs).max().unwrap_or(0)
     }
@@ -139,8 +142,8 @@ impl Corpus {
         self.runs_max = self.runs.len() + GARBAGE_MAX;
     }
 
-    /// Chooses a site to branch from. The signal is drawn first, so that a noisy one cannot take over.
-    /// `overhead` is the cost of a branch apart from its prefix, in virtual ns.
+    /// Chooses a site to branch from. The signal is drawn first, so that a noisy one cannot take
+    /// over. `overhead` is the cost of a branch apart from its prefix, in virtual ns.
     pub(super) fn pick(&mut self, overhead: u64, draw: &mut Draw) -> Option<(Pick, Site, Origin)> {
         let crash_points = self.states.get(&Signal::CrashPoint).into_iter().flatten();
         let untried = crash_points.filter(|(_, it)| it.picks == 0 && !it.sites.is_empty());
@@ -163,7 +166,8 @@ impl Corpus {
         Some((pick, site, self.runs.get(&site.run)?.clone()))
     }
 
-    /// Removes a site. A branch that missed its state has not tried it.
+    /// Removes a site. If `is_missed`, the branch did not reach the state, and does not count as a
+    /// pick.
     pub(super) fn forget(&mut self, pick: &Pick, is_missed: bool) {
         if let Some(state) =
             self.states.get_mut(&pick.signal).and_then(|it| it.get_mut(&pick.state))
@@ -173,7 +177,8 @@ impl Corpus {
         }
     }
 
-    /// Adds another corpus of the scenario. Shards inherit common counts, so the larger one stays.
+    /// Merges another corpus of the same scenario. Shards inherit the same counts, so it takes
+    /// their maximum, not their sum.
     pub fn merge(&mut self, other: Corpus) {
         self.runs.extend(other.runs);
         for (signal, states) in other.states {
@@ -189,16 +194,16 @@ impl Corpus {
         }
     }
 
-    /// The stored form.
+    /// Serialises the corpus.
     pub fn encode(&mut self) -> Vec<u8> {
         self.collect_garbage();
         serde_json::to_vec(&Stored { format: FORMAT, corpus: &*self }).expect("a corpus is JSON")
     }
 
-    /// Reads the stored form.
+    /// Deserialises a corpus.
     ///
     /// # Errors
-    /// It is damaged, or of a later version.
+    /// The data is corrupt, or has a newer format.
     pub fn decode(bytes: &[u8]) -> Result<Corpus, String> {
         let text = |error: serde_json::Error| error.to_string();
         match serde_json::from_slice::<Stored<serde::de::IgnoredAny>>(bytes).map_err(text)?.format {

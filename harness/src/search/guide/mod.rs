@@ -1,8 +1,8 @@
 //! The guided search: it branches from moments at which earlier runs reached a rare state.
 //!
 //! [`signals`] reads the states of a run, the [`Corpus`] counts them and remembers where they
-//! occurred, and the [`Guide`] chooses the next run. A run is a scenario with a seed and branches, so
-//! it replays without the corpus.
+//! occurred, and the [`Guide`] chooses the next run. A run is a scenario with a seed and branches,
+//! so it replays without the corpus.
 
 mod corpus;
 mod protocol_states;
@@ -28,19 +28,20 @@ use source::Signal;
 
 /// Share of runs that start from a fresh seed, which also draws new node options and fault kinds.
 const FRESH_SHARE: f64 = 0.7;
-/// Before a corpus has seen runs, nothing is rare: the share of branches grows by one in so many per run.
+/// Rarity is meaningless in an empty corpus, so the share of branches ramps up by 1/16 per run.
 const WARM_RUNS: f64 = 16.0;
-/// Share of branches that hit the node of their state at once.
+/// Share of branches that immediately inject a fault on the node of their state.
 const STRIKE_SHARE: f64 = 0.9;
-/// Shares of branches that begin shortly before and shortly after their state; the others begin at it.
+/// Shares of branches that begin shortly before and shortly after their state; the others begin at
+/// it.
 const BEFORE_SHARE: f64 = 0.3;
 const AFTER_SHARE: f64 = 0.2;
-/// A branch goes on for a part or a multiple of the mean fault interval plus duration. A short one is
-/// cheap, and shows a stuck node before later faults or snapshots repair it.
+/// The range of a branch's length, in multiples of the mean fault interval plus duration. A short
+/// branch is cheap, and exposes a stuck node before later faults or snapshots repair it.
 const SUFFIX_PACES: (f64, f64) = (0.25, 4.0);
-/// A branch has time for so many times `min_ok` operations, so that it is not vacuous.
+/// A branch lasts long enough for this multiple of `min_ok` operations, so that it is not vacuous.
 const MIN_OK_MARGIN: f64 = 4.0;
-/// A run with so many branches is not branched again.
+/// A run with this many branches is not branched again.
 const DEPTH_MAX: usize = 16;
 
 /// How a search chooses its runs.
@@ -52,7 +53,7 @@ pub enum Search {
     Random,
 }
 
-/// What determines a run of a scenario.
+/// The seed and branches that determine a run of a scenario.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
     pub seed: u64,
@@ -101,7 +102,8 @@ pub fn guided(scenario: &Settings, off: &[String]) -> Settings {
     update!(Settings { heuristics: Some(changes.collect()), ..scenario.clone() })
 }
 
-/// What the guided search needs and this scenario lacks. A branch moves faults and ends the run early.
+/// The requirement of the guided search that this scenario does not meet, if any. Branches move
+/// faults and end the run early, which not every scenario allows.
 pub fn obstacle(prepared: &Prepared) -> Option<&'static str> {
     let scenario = prepared.scenario();
     let is_scripted = !scenario.fault.is_empty()
@@ -119,8 +121,8 @@ pub fn obstacle(prepared: &Prepared) -> Option<&'static str> {
     }
 }
 
-/// The states of a finished run. Only a valid or vacuous run has any: branches of another would inherit
-/// its failure.
+/// The states of a finished run. Only a valid or vacuous run has any: branches of another would
+/// inherit its failure.
 pub fn reached(finished: &Finished, prepared: &Prepared) -> Option<Reached> {
     let mut heuristics = prepared.heuristics;
     for (fault, heuristic) in [("kill-one", Heuristic::CrashPoints), ("stall", Heuristic::Sites)] {
@@ -141,11 +143,11 @@ pub fn reached(finished: &Finished, prepared: &Prepared) -> Option<Reached> {
 pub struct Guide {
     pub corpus: Corpus,
     heuristics: Heuristics,
-    /// The scenario's `time_limit`, in ns like the following.
+    /// The scenario's `time_limit`, in ns.
     length: u64,
     /// The mean fault interval plus duration.
     pace: Duration,
-    /// The shortest workload.
+    /// The minimum length of the workload phase, in ns.
     shortest: u64,
 }
 
@@ -205,10 +207,11 @@ impl Guide {
         branch
     }
 
-    /// Takes the [`reached`] states of a proposed run, and returns the number of new ones.
+    /// Adds the [`reached`] states of a proposed run, and returns the number of new ones.
     pub fn learn(&mut self, proposal: &Proposal, reached: Option<&Reached>) -> u64 {
         let branched_at = proposal.origin.branches.last().map_or(0, |it| nanos(it.at.0));
-        // A failure must not be found over and over, and another version takes another path.
+        // Forget a site whose branch failed, so that the failure is not found repeatedly, or missed
+        // its state, as it may on another version.
         if let Some(pick) = &proposal.pick {
             let is_expected = pick.time < branched_at || pick.signal == Signal::CrashPoint;
             let is_missed = reached.map(|it| is_expected && !it.has(pick.signal, &pick.state));

@@ -1,8 +1,8 @@
 //! Abstract protocol states: an event of a node, with up to two conditions that hold at it.
 //!
-//! Conditions are relative ("behind in term", "log diverges"), so that node names, terms and indexes
-//! do not make a state new. Pairs keep the number of states in the thousands. Events of other
-//! families than Raft are paired only with the node's previous event.
+//! Conditions are relative ("behind in term", "log diverges"), so that node names, terms and
+//! indexes do not make a state new. Pairs keep the number of states in the thousands. Events of
+//! other families than Raft are paired only with the node's previous event.
 
 use std::collections::HashSet;
 
@@ -12,7 +12,7 @@ use serde::de::IgnoredAny;
 
 use super::source::Signal;
 
-/// A node's previous event is a condition for so many nanoseconds.
+/// How long a node's previous event remains a condition.
 const RECENT_NS: u64 = 300_000_000;
 /// Events of the steady state, which do not count as a node's previous event.
 const STEADY: &[&str] = &["append", "synced", "commit", "read", "hard", "status", "snap take"];
@@ -179,7 +179,7 @@ impl Node {
 pub(super) struct Cluster {
     names: Vec<String>,
     nodes: Vec<Node>,
-    /// The latest leader as it last was, whose log others are compared with.
+    /// The last known state of the latest leader. Other logs are compared with its log.
     leader: Node,
     /// Each event with all of its conditions, so that the steady state costs one lookup.
     reported: HashSet<(String, Vec<&'static str>, Option<String>)>,
@@ -196,14 +196,16 @@ impl Cluster {
         self.reported.clear();
     }
 
-    /// Takes an event of a node. Returns its states, unless it had the same conditions before.
+    /// Applies an event of a node. Returns its states, unless it has occurred under the same
+    /// conditions before.
     pub fn step(&mut self, time: u64, at: usize, mut event: Event) -> Vec<(Signal, String)> {
         let changes_role = event.role.as_ref().is_some_and(|it| *it != self.nodes[at].role);
         if event.ev == "status" && changes_role {
             event.ev = "step".to_owned();
         }
         let label = event.label();
-        // The state that an event meets says more than the one that it leaves, except at a start.
+        // The conditions before an event are more informative than those after it, except for
+        // `start`.
         let met = (event.ev != "start").then(|| self.conditions(at));
         let node = &mut self.nodes[at];
         node.apply(&mut event);

@@ -15,7 +15,7 @@ use super::source::Signal;
 use crate::manifest::Manifest;
 use crate::nemesis::heuristics::{Heuristic, Heuristics};
 
-/// Events, lines or messages that are read per node. The rest of a longer run is not examined.
+/// The maximum number of events, lines or messages read per node.
 const RECORDS_MAX: usize = 200_000;
 
 /// A state at a moment of a run.
@@ -34,7 +34,7 @@ pub struct Occurrence {
 pub struct Reached {
     /// When its workload began.
     pub(super) ready: u64,
-    /// Each at its first occurrence before the last branch, and at its first after it.
+    /// The first occurrence of each state before the last branch, and its first after it.
     pub(super) states: Vec<Occurrence>,
 }
 
@@ -48,7 +48,7 @@ impl Reached {
 struct Collector {
     window: RangeInclusive<u64>,
     branched_at: u64,
-    /// By signal, whether it follows the last branch, and name.
+    /// The key is the signal, whether the state follows the last branch, and the state's name.
     first: BTreeMap<(Signal, bool, String), Place>,
 }
 
@@ -194,7 +194,8 @@ fn messages(run: &RunDir, manifest: &Manifest, found: &mut Collector) {
     });
 }
 
-/// A line's template. Absolute paths may name a temporary directory of the run, so they are variable too.
+/// A line's template. Absolute paths may name a temporary directory of the run, so they are
+/// variable too.
 fn log_template(line: &[u8]) -> String {
     let text = String::from_utf8_lossy(line);
     let words =

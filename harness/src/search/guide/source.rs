@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 pub enum Signal {
     /// Traces or status samples, faults and assertions.
     Protocol,
-    /// The same, with two conditions.
+    /// Like `Protocol`, with two conditions per state.
     ProtocolPair,
     Log,
     Message,

@@ -25,7 +25,7 @@ fn teach(guide: &mut Guide, proposal: &Proposal, states: Vec<Occurrence>) -> u64
 }
 
 /// A guide after 200 runs, of which only seed 7 reached `rare`.
-fn taught(rare: Occurrence) -> Guide {
+fn trained(rare: Occurrence) -> Guide {
     let mut guide = guide();
     for seed in 0..200 {
         let states = [state("common", 500)].into_iter().chain((seed == 7).then(|| rare.clone()));
@@ -42,7 +42,7 @@ fn branches(guide: &mut Guide, seeds: std::ops::Range<u64>) -> Vec<Proposal> {
 #[test]
 fn branches_begin_around_a_rare_state_and_fresh_seeds_go_on() {
     assert_eq!(guide().propose(5).origin, Origin::fresh(5));
-    let all = branches(&mut taught(state("rare", 2_000)), 1_000..1_060);
+    let all = branches(&mut trained(state("rare", 2_000)), 1_000..1_060);
     assert!((15..55).contains(&all.len()), "{}", all.len());
     let rare: Vec<Branch> =
         all.iter().filter(|it| it.origin.seed == 7).map(|it| it.origin.branches[0]).collect();
@@ -55,7 +55,7 @@ fn branches_begin_around_a_rare_state_and_fresh_seeds_go_on() {
 
 #[test]
 fn a_branch_of_a_branch_repeats_its_prefix_and_counts_only_what_follows() {
-    let mut guide = taught(state("rare", 1_000));
+    let mut guide = trained(state("rare", 1_000));
     let parent = branches(&mut guide, 1_000..1_020).into_iter().find(|it| it.origin.seed == 7);
     let parent = parent.unwrap();
     let states = vec![state("inherited", 600), state("rare", 1_000), state("deeper", 1_500)];
@@ -70,7 +70,7 @@ fn a_branch_of_a_branch_repeats_its_prefix_and_counts_only_what_follows() {
 #[test]
 fn a_site_is_dropped_once_its_branch_fails_or_misses_the_state() {
     for reached in [None, Some(Reached { ready: READY, states: Vec::new() })] {
-        let mut guide = taught(state("rare", 2_000));
+        let mut guide = trained(state("rare", 2_000));
         let is_after = |it: &Proposal| nanos(it.origin.branches[0].at.0) > 2_000 * MS;
         let proposal = branches(&mut guide, 1_000..1_020).into_iter().find(is_after).unwrap();
         guide.learn(&proposal, reached.as_ref());
@@ -100,13 +100,13 @@ fn every_crash_point_is_tried_exactly_and_the_rarest_first() {
         assert_eq!((nanos(branch.at.0), branch.strike), (point(at).time, Some(2)));
         tried.extend((!tried.contains(&at)).then_some(at));
     }
-    // The weighted choice may come to one earlier.
+    // The weighted choice may pick one of them earlier.
     assert_eq!((tried.len(), tried[0], tried[5]), (6, 0, 5), "{tried:?}");
 }
 
 #[test]
 fn a_stored_corpus_proposes_the_same_and_merges_idempotently() {
-    let mut first = taught(state("rare", 2_000));
+    let mut first = trained(state("rare", 2_000));
     let bytes = first.corpus.encode();
     let mut second = guide();
     second.corpus.merge(Corpus::decode(&bytes).unwrap());

@@ -8,25 +8,25 @@ use serde_json::Value as Json;
 
 use crate::manifest::Manifest;
 
-/// Where two records of a run part.
+/// The first line at which a replay differs from the recorded run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
     /// Which record, such as `history` or `trace of n2, incarnation 0`.
     pub of: String,
     /// The file of the recorded run that holds it.
     pub file: PathBuf,
-    /// Its line, from 1.
+    /// The 1-based line number.
     pub line: usize,
-    /// When, in ns of the run, as far as the line says.
+    /// The line's time in the run, in ns, if it has one.
     pub time: Option<u64>,
-    /// What was recorded; nothing if the record ended before.
+    /// The recorded line; `None` if the recorded file ends earlier.
     pub recorded: Option<String>,
-    /// What stands there now.
+    /// The replay's line; `None` if its file ends earlier.
     pub now: Option<String>,
 }
 
-/// The earliest difference between the records of two runs; `None` if there is none. The records of a run
-/// that `was_cut_off` end somewhere, which is no difference.
+/// The earliest difference between the records of two runs. If the recorded run `was_cut_off`, the
+/// early end of its records is not a difference.
 ///
 /// # Errors
 /// A record cannot be read.
@@ -76,7 +76,8 @@ pub fn first_difference(
 }
 
 impl Difference {
-    /// Whether a record of so many lines just ends here, perhaps in the middle of its last.
+    /// Whether the difference is only that a record of `lines` lines is truncated, perhaps within
+    /// its last line.
     fn is_cut(&self, lines: usize) -> bool {
         match (&self.recorded, &self.now) {
             (None, _) => true,
@@ -119,7 +120,7 @@ fn messages(run: &RunDir) -> Result<Vec<String>, Error> {
     Ok(log.records.iter().map(text).collect())
 }
 
-/// The traces of a run: what to call each, and its path below `nodes`.
+/// The traces of a run, each as a label and a path below `nodes`.
 fn traces(run: &RunDir) -> Result<Vec<(String, std::path::PathBuf)>, Error> {
     let nodes = run.nodes_dir();
     let list = |path: &Path| -> Result<Vec<std::ffi::OsString>, Error> {

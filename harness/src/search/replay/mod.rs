@@ -68,7 +68,7 @@ impl Replay {
         Ok(Replay { recorded, manifest, scenario, prepared })
     }
 
-    /// The same for variations, which do not end where the recorded run was interrupted.
+    /// Adapts the replay for variations, which do not stop where the recorded run was interrupted.
     #[must_use]
     pub fn for_variations(self) -> Replay {
         Replay { prepared: self.prepared.without_stops(), ..self }
@@ -80,7 +80,7 @@ impl Replay {
             .or_else(|_| judge::run_dir(&self.recorded, judge::Options::default()).map_err(usage))
     }
 
-    /// Refuses a real-time run for `feature`.
+    /// Fails if the run is a real-time run, which `feature` does not support.
     pub fn require_lockstep(&self, feature: &str) -> Result<(), UsageError> {
         if self.prepared.backend().is_deterministic() {
             return Ok(());
@@ -125,7 +125,7 @@ fn with_recorded_version(name: &str, manifest: &Manifest) -> String {
     }
 }
 
-/// What differs from when the run was recorded, in sentences.
+/// Describes the changes since the run was recorded.
 fn changes(manifest: &Manifest, is_deterministic: bool) -> Vec<String> {
     let mut notes = Vec::new();
     let now = env!("CARGO_PKG_VERSION");
@@ -158,7 +158,7 @@ fn changes(manifest: &Manifest, is_deterministic: bool) -> Vec<String> {
     notes
 }
 
-/// That a run was recorded before some keys of scenarios existed, in a sentence.
+/// A note that the run predates some scenario keys, if it does.
 pub fn filled_in(run: &RunDir) -> Option<String> {
     let text = std::fs::read(run.manifest()).ok()?;
     let manifest: Json = serde_json::from_slice(&text).ok()?;

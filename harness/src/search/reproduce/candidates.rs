@@ -1,4 +1,5 @@
-//! Draws scenarios from a translated history. The seed decides what the history leaves open.
+//! Draws scenarios from a translated history. The seed decides the details that the history does
+//! not record.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
@@ -71,7 +72,7 @@ pub struct Candidates {
     pub nodes: Vec<NodeId>,
     /// The system's node for each name in the history.
     pub names: BTreeMap<String, NodeId>,
-    /// Clients are bound to the first so many nodes, those of the recorded cluster.
+    /// The size of the recorded cluster. Clients are bound only to that many nodes.
     pub homes: usize,
     pub keys: Keys,
     pub options: Options,
@@ -85,7 +86,7 @@ struct Window {
 }
 
 impl Window {
-    /// A recorded time in the scenario.
+    /// Converts a recorded time to a time in the scenario.
     fn at(&self, time: Seconds) -> Seconds {
         (time.min(self.end) - self.start).max(0.0) * self.scale
     }
@@ -95,7 +96,8 @@ fn span(seconds: Seconds) -> Span {
     Span(Duration::from_micros((seconds * 1e6) as u64))
 }
 
-/// Random choices. The first scenario of a tactic takes the first option, which follows the history.
+/// Random choices. The first scenario of a tactic takes the first option, which follows the
+/// history.
 struct Choices {
     draw: Draw,
     is_first: bool,

@@ -1,8 +1,8 @@
 //! Translates nemesis events into faults, and guesses faults from timeouts and gaps.
 //!
-//! Jepsen records each nemesis operation twice, both times as `:info`: the request, then the result.
-//! The shapes are those of `jepsen.nemesis`, `jepsen.nemesis.combined` and `jepsen.nemesis.time`.
-//! Anything else that is translated is a guess, and is listed as such.
+//! Jepsen records each nemesis operation twice, both times as `:info`: the request, then the
+//! result. The shapes are those of `jepsen.nemesis`, `jepsen.nemesis.combined` and
+//! `jepsen.nemesis.time`. Anything else that is translated is a guess, and is listed as such.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ use super::reports::{Cluster, Effect, grudge, names};
 
 /// A pause in successful operations is an outage if it is this many times the mean.
 const GAP_FACTOR: f64 = 8.0;
-/// Shorter gaps are no outages, and closer outages are merged.
+/// The minimum length of an outage. Outages closer than this are merged.
 const GAP_MIN: Seconds = 0.2;
 
 /// Words of an operation's name that end a fault.
@@ -71,7 +71,7 @@ impl Fault {
     }
 }
 
-/// What could not be translated, with the number of occurrences.
+/// The nemesis operations that could not be translated, with their counts.
 pub type Untranslated = BTreeMap<String, usize>;
 
 #[derive(Default)]
@@ -197,7 +197,7 @@ impl Translation {
         if !call.cluster.may_have(grudge.keys().chain(grudge.values().flatten())) {
             return None;
         }
-        // A node drops the packets from those that it has a grudge against.
+        // A node drops the packets from each peer in its grudge.
         let inbound = grudge.iter().flat_map(|(to, all)| all.iter().map(move |from| (from, to)));
         let links: Vec<String> = inbound.map(|(from, to)| format!("{from}->{to}")).collect();
         let most = grudge.values().map(Vec::len).max();

@@ -37,7 +37,8 @@ use crate::system::System;
 
 /// The default time limit of a scenario is at most this.
 const TIME_LIMIT_MAX: Duration = Duration::from_secs(20);
-/// Faults that destroy data. Whether a target can bear one depends on the run, so it is drawn anew.
+/// Faults that destroy data. Whether a node may safely lose its data depends on the run, so their
+/// targets are drawn again.
 const DESTRUCTIVE: [&str; 4] = ["damage-", "disk-", "restart-empty", "restart-stale"];
 
 /// A history with an anomaly, and the system to reproduce it on.
@@ -250,7 +251,7 @@ fn nodes(recording: &Recording, faults: &[Fault]) -> (BTreeMap<String, usize>, b
     (faults::number_nodes(names), is_complete)
 }
 
-/// Builds the system, for lockstep if it runs in it and no mode is given.
+/// Builds the system. The default mode is lockstep, if the system supports it.
 fn prepare(
     flags: PartialSettings,
     frontend: &dyn Frontend,

@@ -1,4 +1,4 @@
-//! Reads what a history says about its test: operations, nemesis events, clients and nodes.
+//! Extracts the operations, nemesis events, clients and nodes from a history.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -8,13 +8,13 @@ use results::history::{HistoryReader, HistorySource, edn_to_json, for_each_recor
 use results::scenario;
 use serde_json::Value as Json;
 
-/// Operations kept, up to the end of the counterexample.
+/// The maximum number of operations kept, up to the end of the counterexample.
 const OPERATIONS_MAX: usize = 500_000;
-/// Nemesis events kept.
+/// The maximum number of nemesis events kept.
 const NEMESIS_EVENTS_MAX: usize = 100_000;
-/// Further processes share clients.
+/// The maximum number of clients. Further processes share them.
 const CLIENTS_MAX: i64 = 100;
-/// Timestamps that are closer on average are not nanoseconds.
+/// If the mean gap between timestamps is smaller, their unit is not nanoseconds.
 const MEAN_GAP_NS_MIN: u64 = 2_000;
 /// The assumed seconds between events without usable timestamps.
 const UNTIMED_GAP: f64 = 0.05;
@@ -164,9 +164,9 @@ fn test_option(log: &str, name: &str) -> Option<Json> {
     value("\n ").or_else(|| value("\n{"))
 }
 
-/// Jepsen replaces a crashed process `p` by `p + concurrency`. Unless it was logged, the concurrency is
-/// taken to be the smallest modulus under which each of a client's processes follows a crashed one, or
-/// else under which their lifetimes are disjoint.
+/// Jepsen replaces a crashed process `p` by `p + concurrency`. Unless it was logged, the
+/// concurrency is taken to be the smallest modulus under which each of a client's processes follows
+/// a crashed one, or else under which their lifetimes are disjoint.
 fn assign_clients(operations: &mut [Operation], concurrency: Option<i64>) {
     let fits = |clients: i64, needs_crash: bool| {
         let mut latest: HashMap<i64, &Operation> = HashMap::new();

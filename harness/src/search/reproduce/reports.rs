@@ -1,7 +1,7 @@
-//! Reads the values of nemesis events: which nodes they name, and what they say of each.
+//! Parses the values of nemesis events: the nodes that they name, and the effect on each.
 //!
-//! Jepsen's own nemeses return a map from nodes to whatever the test's `kill!` or `start!` returned.
-//! Other nemeses return records of any shape, whose fields must not be taken for nodes.
+//! Jepsen's own nemeses return a map from nodes to whatever the test's `kill!` or `start!`
+//! returned. Other nemeses return records of any shape, whose fields must not be taken for nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,11 +19,11 @@ const FIELDS: &[&str] = &[
     "leader", "primary", "follower", "error", "out", "err", "exit",
 ];
 
-/// For each node, those whose packets it drops.
+/// For each node, the peers whose packets it drops.
 pub type Grudge = BTreeMap<String, Vec<String>>;
 pub type Reports = BTreeMap<String, Effect>;
 
-/// What a result says.
+/// The effect that a result reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
     Killed,
@@ -33,13 +33,13 @@ pub enum Effect {
     Restarted,
     /// Nothing was changed.
     Spared,
-    /// The operation did what its name says, as with the empty output of a command.
+    /// The result only indicates success, as the empty output of a command does.
     Done,
     Unknown,
 }
 
 impl Effect {
-    /// Of a word, or of a list that begins with one, such as `[:paused "java"]`.
+    /// Parses a word, or a list that begins with one, such as `[:paused "java"]`.
     pub fn of(result: &Json) -> Effect {
         let word = match result.get(0).unwrap_or(result) {
             Json::String(word) => word.to_lowercase().replace(['_', ' '], "-"),
@@ -65,7 +65,7 @@ impl Effect {
 /// The names that are certainly nodes.
 pub struct Cluster {
     known: BTreeSet<String>,
-    /// Whether there are no others.
+    /// Whether these are all the nodes.
     is_complete: bool,
 }
 
@@ -77,7 +77,7 @@ impl Cluster {
         }
         let mut known = recording.nodes.clone();
         for pair in recording.nemesis.windows(2) {
-            // A result's keys that its request lists.
+            // Keys of a result that its request also lists are nodes.
             let listed = names(&pair[0].value).into_iter();
             known.extend(listed.filter(|name| pair[1].value.get(name).is_some()));
         }
@@ -102,7 +102,8 @@ impl Cluster {
         names.all(|name| self.known.contains(name) || !self.is_complete && is_host(name))
     }
 
-    /// The effect on each node, if the value is a node, a list of nodes or a map from nodes to results.
+    /// The effect on each node, if the value is a node, a list of nodes or a map from nodes to
+    /// results.
     pub fn reports(&self, value: &Json) -> Option<Reports> {
         let Json::Object(results) = value else {
             let listed = value.as_str().map_or_else(|| names(value), |name| vec![name.to_owned()]);
@@ -118,8 +119,8 @@ impl Cluster {
         (are_reports || self.are_nodes(reports.keys())).then_some(reports)
     }
 
-    /// What an operation did to each node: `Some(None)` if it succeeded without naming any, and `None`
-    /// if its result is not understood.
+    /// An operation's effect on each node: `Some(None)` if it succeeded without naming any, and
+    /// `None` if its result is not understood.
     pub fn outcome(&self, request: &Json, result: &Json) -> Option<Option<Reports>> {
         if let Some(reports) = self.reports(result) {
             return Some(Some(reports));
@@ -132,7 +133,8 @@ impl Cluster {
         (effect != Effect::Unknown).then(|| nodes.map(with_effect))
     }
 
-    /// Whether two events of one name may be a request and its result. Some histories have only results.
+    /// Whether two events of one name may be a request and its result. Some histories have only
+    /// results.
     pub fn may_pair(&self, request: &Json, result: &Json) -> bool {
         let Some(asked) = self.reports(request) else { return grudge(request).is_none() };
         let is_result = asked.values().any(|it| !matches!(it, Effect::Done | Effect::Unknown));
@@ -140,7 +142,7 @@ impl Cluster {
         !is_result && (asked.is_empty() || answered.keys().all(|node| asked.contains_key(node)))
     }
 
-    /// A grudge as a request gives it.
+    /// Parses a grudge in the form of a request: a plain map.
     pub fn bare_grudge(&self, value: &Json) -> Option<Grudge> {
         let grudge: Grudge = serde_json::from_value(value.clone()).ok()?;
         self.are_nodes(grudge.keys().chain(grudge.values().flatten())).then_some(grudge)

@@ -18,7 +18,7 @@ use crate::search::frontend::{Frontend, usage};
 use crate::search::interrupts::Interrupts;
 use crate::search::launcher::Unwatched;
 
-/// The search is abandoned after so many failed attempts in a row.
+/// The search is abandoned after this many consecutive attempts without a verdict.
 const FAILURES_MAX: u32 = 8;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
 
@@ -34,7 +34,7 @@ pub struct Hit {
 pub struct Outcome {
     /// Runs with a verdict.
     pub runs: u32,
-    /// Those whose verdict is `unknown`.
+    /// Runs whose verdict is `unknown`.
     pub inconclusive: u32,
     /// Attempts without a verdict.
     pub failed: u32,
@@ -100,7 +100,7 @@ impl Strategy for Search<'_> {
                     return;
                 }
             }
-            // It was cut short.
+            // The run was interrupted.
             _ if self.should_stop() => {}
             RunResult::Judged(verdict) if verdict.harness_failures.is_empty() => {
                 self.outcome.runs += 1;
@@ -198,7 +198,8 @@ impl Reproduction {
             Anomaly::all(verdict).iter().any(|it| self.wanted.iter().any(|w| w.is_same_kind(it)))
         };
         let is_checked = |wanted: &Anomaly| verdict.checks.iter().any(|it| it.name == wanted.check);
-        // After a crash, for example, the history's model may reject what the system never promised.
+        // After a crash, for example, the history's model may reject what the system never
+        // promised.
         let mut violated = verdict.checks.iter().filter(|it| it.verdict == CheckVerdict::Violation);
         let cites_operations = violated.any(|it| !Evidence::of(it).lines.is_empty());
         if matches(verdict) || !cites_operations || self.wanted.iter().all(is_checked) {

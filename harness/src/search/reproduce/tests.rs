@@ -75,7 +75,7 @@ fn only_what_a_result_confirms_is_translated_silently() {
     let unknown = |f: &str| format!("nemesis operation {f:?}: unknown effect");
     let kill = ("kill", ":one", r#"{"n1" :killed}"#);
     let cases: [(&[_], &[&str]); 15] = [
-        // Fields are no nodes.
+        // Field names are not node names.
         (&[("kill", ":leader", r#"{:leader "n1" :term 4 :status :done}"#)], &[&unknown("kill")]),
         (&[("pause", "nil", "{:status :paused}")], &[&unknown("pause")]),
         (&[("bump", "{:delta 5}", "{:delta 5}")], &[&unknown("bump")]),

@@ -25,7 +25,7 @@ const NAME_BYTES_MAX: usize = 100;
 pub struct List {
     /// Whether the system's seeded bugs that have no entry are included.
     seeded: bool,
-    /// For entries without their own.
+    /// The default `ignore` of all entries.
     ignore: Vec<Signature>,
     /// The defaults of all entries.
     scenario: PartialSettings,
@@ -61,7 +61,7 @@ pub fn folder_of(name: &str) -> String {
 }
 
 impl Bug {
-    /// Whether its findings can be told from those of other bugs in the same runs.
+    /// Whether its findings can be distinguished from those of other bugs in the same runs.
     pub fn is_distinct(&self) -> bool {
         !self.pattern.shown_by.is_empty() || !self.pattern.contains.is_empty()
     }
@@ -98,7 +98,8 @@ impl List {
         parse_toml(&text, path.unwrap_or(Path::new(""))).map_err(|error| error.to_string())
     }
 
-    /// The bugs, under the flags. Their `bug` selects by name.
+    /// Resolves the entries. `flags` override their scenarios, and `flags.bug` selects entries by
+    /// name.
     ///
     /// # Errors
     /// A name or a setting is wrong, or no bug is left.

@@ -1,7 +1,7 @@
 //! Measures how fast searches find known bugs.
 //!
-//! Each finished trial is a line in the output directory, under a digest of all that determines it. A
-//! later command skips the trials that it finds there, which is how scores resume and shards merge.
+//! Each finished trial is a line in the output directory, keyed by a digest of its inputs. A later
+//! command skips the trials that it finds there, which is how scores resume and shards merge.
 
 pub mod list;
 pub mod table;
@@ -38,7 +38,7 @@ pub struct Arm {
     pub search: Search,
     /// A change to the heuristics: `NAME` or `no-NAME`.
     pub change: Option<String>,
-    /// `None`: as the bug's scenario says.
+    /// Whether to record traces; `None` keeps the scenario's setting.
     pub traces: Option<bool>,
 }
 
@@ -79,7 +79,7 @@ pub struct Score<'a> {
     pub bugs: &'a [Bug],
     pub arms: &'a [Arm],
     pub tries: u32,
-    /// The CPU time of a trial.
+    /// The CPU time limit of a trial.
     pub limit: Duration,
     pub seed: u64,
     pub shard: Shard,
@@ -102,8 +102,8 @@ struct Case<'a> {
 }
 
 impl Score<'_> {
-    /// Runs the shard's missing trials, try by try, so that an interrupted score is balanced.
-    /// Returns the rows of all finished trials, and the number of the others.
+    /// Runs the shard's missing trials, one round of tries at a time, so that an interrupted score
+    /// is balanced. Returns the rows of all finished trials, and the number of unfinished trials.
     pub fn run(&self) -> anyhow::Result<(Vec<Row>, usize)> {
         let cases = self.cases()?;
         let mut done = read(self.out);

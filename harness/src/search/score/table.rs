@@ -14,10 +14,10 @@ pub struct Row {
     pub traces: bool,
     pub trials: usize,
     pub found: usize,
-    /// Null unless more than half of the trials found the bug, like the next.
+    /// Both medians are null unless more than half of the trials found the bug.
     pub median_runs: Option<f64>,
     pub median_cpu_s: Option<f64>,
-    /// Of all trials; one that found nothing counts with the limit.
+    /// The CPU time of all trials. A trial that found nothing counts as the limit.
     pub cpu_s: f64,
     pub runs: u64,
     pub undecided: u64,

@@ -15,7 +15,7 @@ use crate::search::guide::signals::Reached;
 use crate::search::guide::{self, Corpus, Guide, Origin, Proposal};
 use crate::search::launcher::Launcher;
 
-/// A trial is abandoned if so many runs in a row test nothing.
+/// A trial is abandoned after this many consecutive runs that test nothing.
 const BROKEN_RUNS_MAX: usize = 3;
 
 /// The result of a trial for one bug.
@@ -39,7 +39,7 @@ pub type Broken = (u8, String);
 
 pub(super) struct Trial<'a> {
     pub bugs: &'a [&'a Bug],
-    /// With the heuristics of the search.
+    /// The scenario, with the heuristics of the search.
     pub scenario: &'a Settings,
     pub is_guided: bool,
     pub first_seed: u64,

@@ -19,7 +19,8 @@ use crate::manifest::Manifest;
 /// The operations that change state.
 const WRITES: [&str; 8] = ["write", "put", "cas", "append", "add", "enqueue", "send", "mine"];
 
-/// Progress in this first share of the partition is not counted: it may rest on earlier messages.
+/// Progress in the first tenth of the partition is ignored: messages sent before it may have caused
+/// it.
 const SETTLING_DIVISOR: u64 = 10;
 
 #[derive(Serialize)]
