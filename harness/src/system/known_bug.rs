@@ -11,16 +11,17 @@ use super::versions::release;
 pub struct KnownBug {
     /// The signature of its failures.
     pub signature: String,
-    /// Other checks that it may violate in the same run.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub checks: Vec<String>,
-    /// Text in the reason of the finding.
+    /// Other checks that it may violate in the same run. `plan.json` keeps the released key.
+    #[serde(default, rename = "checks", alias = "may_violate")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub may_violate: Vec<String>,
+    /// Text that the finding's reason must contain.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub contains: String,
-    /// The releases that have it; empty: all.
+    /// The affected releases; empty if all are affected.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub versions: Vec<Releases>,
-    /// Its report.
+    /// The URL of the bug report.
     pub link: String,
 }
 
@@ -55,7 +56,7 @@ impl TryFrom<String> for Releases {
 }
 
 impl System {
-    /// The bugs that its version has.
+    /// The known bugs that affect this version of the system.
     pub fn known_bugs(&self) -> impl Iterator<Item = &KnownBug> {
         self.known_bug.iter().filter(|bug| {
             let has = |version: &str| bug.versions.iter().any(|it| it.contains(version));
@@ -81,13 +82,23 @@ mod tests {
     }
 
     #[test]
+    fn may_violate_is_read_under_both_names_and_stored_as_checks() {
+        for key in ["may_violate", "checks"] {
+            let text = format!("signature = 's'\nlink = 'l'\n{key} = ['replicas']");
+            let bug: KnownBug = toml::from_str(&text).unwrap();
+            assert_eq!(serde_json::to_value(bug).unwrap()["checks"][0], "replicas");
+        }
+    }
+
+    #[test]
     fn built_in_bugs_have_a_cause_versions_and_a_link() {
         let systems = built_in_names().into_iter().map(|name| System::load(name).unwrap());
         let bugs: Vec<KnownBug> = systems.flat_map(|system| system.known_bug).collect();
         assert!(!bugs.is_empty());
         for bug in bugs {
             let signature = Signature::from(bug.signature.as_str());
-            assert!(is_built_in(signature.check()) && bug.checks.iter().all(|it| is_built_in(it)));
+            assert!(is_built_in(signature.check()));
+            assert!(bug.may_violate.iter().all(|it| is_built_in(it)));
             assert!(!signature.cause().is_empty() && !bug.versions.is_empty(), "{bug:?}");
             assert!(bug.link.starts_with("https://"), "{bug:?}");
         }

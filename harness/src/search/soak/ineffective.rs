@@ -9,19 +9,20 @@ use results::Overall;
 use results::fault_group::Group;
 use results::vacuity::kind_of;
 
+use super::compat;
 use super::log::Record;
 
-/// At most one run in so many is exempt. More suggest a defect of the system or the scenario.
+/// At most one run in ten is exempt. More would suggest a defect of the system or the scenario.
 const RUNS_PER_EXEMPTION: u64 = 10;
 
-/// The fault groups of one cell's runs with one version of the system.
+/// Counts how often each fault group took effect, for one cell and one version of the system.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Ineffective {
     /// Runs from a fresh seed. A branch repeats the faults of its parent, so it is no evidence.
     runs: u64,
     /// By group: the decided runs in which it took effect, minus the runs that it left undecided.
     balance: BTreeMap<String, i64>,
-    /// The undecided runs, by their groups without effect.
+    /// The number of undecided runs for each set of ineffective groups.
     missed: BTreeMap<BTreeSet<String>, u64>,
 }
 
@@ -55,28 +56,23 @@ impl Ineffective {
     }
 }
 
-/// The groups without effect, if they are the only reason why the run is undecided. An upgrade is
-/// requested of every run, so it is never such a group.
+/// The ineffective groups, if they are the only reason why the run is undecided. Every run must
+/// perform a requested upgrade, so an ineffective upgrade is never exempt.
 fn missed_groups(record: &Record) -> Option<BTreeSet<String>> {
     if record.verdict != Overall::Unknown || record.undecided != ["vacuity"] {
         return None;
     }
-    let group = |reason: &str| {
-        let named = reason.strip_prefix("fault ")?.strip_suffix(" times and never took effect")?;
-        let (group, _) = named.split_once(' ')?;
-        (group != Group::Upgrade.name()).then(|| group.to_owned())
-    };
-    record.reason.split("; ").map(group).collect()
+    let recorded = record.ineffective_groups.clone();
+    let groups = recorded.unwrap_or_else(|| compat::ineffective_groups(&record.reason));
+    (!groups.is_empty() && !groups.contains(Group::Upgrade.name())).then_some(groups)
 }
 
 #[cfg(test)]
 mod tests {
-    use results::FaultCount;
     use results::Overall::{Unknown, Valid};
-    use results::vacuity::{Activity, vacuous};
 
     use super::super::criteria::Criteria;
-    use super::super::criteria::tests::USUAL;
+    use super::super::criteria::tests::DEFAULTS;
     use super::super::log::FaultTally;
     use super::super::log::tests::record;
     use super::super::plan::{Shard, tests::plan};
@@ -84,23 +80,16 @@ mod tests {
     use super::*;
     use crate::search::guide::Origin;
 
-    /// A run that injects each fault once, with the verdict and reason of `vacuity`.
+    /// A run that injects each fault once. It is vacuous if one had no effect.
     fn run(faults: &[(&str, u64)]) -> Record {
-        let count = |&(fault, effective): &(&str, u64)| FaultCount {
-            fault: fault.to_owned(),
-            injected: 1,
-            effective,
-            skipped: 0,
-        };
-        let faults: Vec<FaultCount> = faults.iter().map(count).collect();
-        let tallies = faults
-            .iter()
-            .map(|it| (it.fault.clone(), FaultTally { injected: 1, effective: it.effective }));
+        let tallies = (faults.iter())
+            .map(|&(fault, effective)| (fault.to_owned(), FaultTally { injected: 1, effective }));
         let mut run = Record { faults: Some(tallies.collect()), ..record(0, Valid, &[]) };
-        run.reason =
-            vacuous(&Activity { ok: 1, ok_invoked_after_first_effect: 1, faults }, 1).join("; ");
-        if !run.reason.is_empty() {
+        let ineffective = faults.iter().filter(|(_, effective)| *effective == 0);
+        let groups = BTreeSet::from_iter(ineffective.map(|(fault, _)| kind_of(fault).to_owned()));
+        if !groups.is_empty() {
             (run.verdict, run.undecided) = (Unknown, vec!["vacuity".to_owned()]);
+            run.ineffective_groups = Some(groups);
         }
         run
     }
@@ -121,7 +110,7 @@ mod tests {
     }
 
     fn passes(runs: &[(Record, usize)]) -> bool {
-        passes_in(Tally::new(2, Default::default()), USUAL, runs)
+        passes_in(Tally::new(2, Default::default()), DEFAULTS, runs)
     }
 
     #[test]
@@ -130,6 +119,16 @@ mod tests {
         assert!(!passes(&[(missed(), 1), (tested(), 1)]));
         assert!(passes(&[(missed(), 2), (tested(), 18)]));
         assert!(!passes(&[(missed(), 3), (tested(), 17)]));
+    }
+
+    #[test]
+    fn only_a_record_without_the_field_is_judged_by_its_reason() {
+        let group = kind_of("transfer-leader");
+        let reason = format!("fault {group} was injected 1 times and never took effect");
+        for (ineffective_groups, is_exempt) in [(None, true), (Some(BTreeSet::new()), false)] {
+            let vacuous = Record { ineffective_groups, reason: reason.clone(), ..missed() };
+            assert_eq!(passes(&[(vacuous, 1), (tested(), 2)]), is_exempt);
+        }
     }
 
     #[test]
@@ -151,7 +150,7 @@ mod tests {
     #[test]
     fn a_run_with_another_deficit_counts() {
         let deficient = [
-            Record { reason: format!("only 3 succeeded; {}", missed().reason), ..missed() },
+            Record { ineffective_groups: Some(BTreeSet::new()), ..missed() },
             Record { undecided: vec!["vacuity".to_owned(), "liveness".to_owned()], ..missed() },
             run(&[("transfer-leader", 0)]),
             run(&[("kill-one", 1), ("upgrade", 0)]),
@@ -167,9 +166,9 @@ mod tests {
         let runs = [(missed(), 1), (tested(), 5)];
         let mut plan = plan(1, None, Shard::WHOLE);
         let tally = |plan: &_| Tally::of(plan, Default::default());
-        assert!(passes_in(tally(&plan), USUAL, &runs));
-        assert!(!passes_in(tally(&plan), Criteria { undecided_max: 0.0, ..USUAL }, &runs));
+        assert!(passes_in(tally(&plan), DEFAULTS, &runs));
+        assert!(!passes_in(tally(&plan), Criteria { undecided_max: 0.0, ..DEFAULTS }, &runs));
         plan.cells[0].scenario.fault = vec![toml::from_str("kind = 'transfer-leader'").unwrap()];
-        assert!(!passes_in(tally(&plan), USUAL, &runs));
+        assert!(!passes_in(tally(&plan), DEFAULTS, &runs));
     }
 }

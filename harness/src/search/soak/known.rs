@@ -1,58 +1,70 @@
 //! Known failures: the entries of a `--known` file, and the open bugs that a system file lists.
 
 use std::path::Path;
+use std::time::Duration;
 
+use jiff::civil;
 use results::Overall;
 use serde::{Deserialize, Serialize};
 
 use super::log::{Cause, Record};
-use crate::judge::compat::reason_contains;
-use crate::judge::signature::{Signature, is_built_in};
+use crate::judge::signature::Signature;
+use crate::search::failure_pattern::{FailurePattern, is_check};
 use crate::system::KnownBug;
 
 /// The known failures of a soak.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Known {
-    /// The entries, in their order.
+    /// In file order, followed by the system files' bugs.
     #[serde(default)]
     pub failure: Vec<KnownFailure>,
-    /// Whether the system files' bugs are left out.
+    /// `--no-known-bugs`.
     #[serde(skip)]
     pub ignores_bugs: bool,
 }
 
-/// A failure that is known.
+/// A failure that a soak accepts.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(from = "FileEntry")]
 pub struct KnownFailure {
-    /// Its signature. Without one, the entry accepts every failure of `checks`.
-    #[serde(default)]
-    pub signature: Option<Signature>,
-    /// Checks that it may violate: a failure that violates another one, too, is another failure.
-    #[serde(default)]
-    pub checks: Vec<String>,
-    /// Text in the reason of the finding with the signature, or else of the first finding.
-    #[serde(default)]
-    pub contains: String,
-    /// Varied values that it needs, such as `nodes=3`; empty: any.
-    #[serde(default)]
-    pub only: String,
-    /// Why it is accepted, such as a link to the bug report.
+    /// Has at most one signature. Without one, the entry accepts every failure of `may_violate`.
+    pub pattern: FailurePattern,
+    /// The varied values that a cell must have, such as `nodes=3`; empty for any cell.
+    only: String,
+    /// Why the failure is accepted, such as a link to the bug report.
     pub reason: String,
     /// The last day on which it is accepted. A system file's bug is limited by version instead.
-    #[serde(deserialize_with = "required")]
     pub until: Option<Day>,
     /// For a system file's bug: the names of the cells that test an affected version.
-    #[serde(skip)]
     cells: Option<Vec<String>>,
 }
 
-fn required<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<Day>, D::Error> {
-    Day::deserialize(deserializer).map(Some)
+/// A `[[failure]]` table of a `--known` file.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct FileEntry {
+    signature: Option<Signature>,
+    #[serde(default, alias = "checks")]
+    may_violate: Vec<String>,
+    #[serde(default)]
+    contains: String,
+    #[serde(default)]
+    only: String,
+    reason: String,
+    until: Day,
 }
 
-/// An open bug of a system, as `plan.json` keeps it for merges.
+impl From<FileEntry> for KnownFailure {
+    fn from(entry: FileEntry) -> KnownFailure {
+        let FileEntry { signature, may_violate, contains, only, reason, until } = entry;
+        let pattern = FailurePattern { shown_by: Vec::from_iter(signature), may_violate, contains };
+        KnownFailure { pattern, only, reason, until: Some(until), cells: None }
+    }
+}
+
+/// An open bug of a system under test. It is stored in `plan.json`, because a merge does not load
+/// system files.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PlannedBug {
     pub bug: KnownBug,
@@ -60,21 +72,21 @@ pub struct PlannedBug {
     pub cells: Vec<String>,
 }
 
-/// How the known failures treat a failed run.
+/// The result of matching a failed run against the known failures.
 #[derive(Debug, PartialEq)]
 pub struct Acceptance<'a> {
-    /// If all of the run is known: the entry that expires first.
+    /// If every failure of the run is accepted: the index of the entry that expires first.
     pub entry: Option<usize>,
-    /// Its failures, the most specific first; none unless the run is a violation.
+    /// The run's failures, most specific first. Empty unless the run is a violation.
     pub parts: Vec<Part<'a>>,
 }
 
 /// One failure of a run.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Part<'a> {
-    /// `None` stands for the whole of a record without causes.
+    /// `None` for an older record without causes, which counts as a single failure.
     pub cause: Option<&'a Cause>,
-    /// The entry that accepts it.
+    /// The index of the entry that accepts it.
     pub entry: Option<usize>,
 }
 
@@ -83,14 +95,14 @@ impl<'a> Part<'a> {
         self.cause.map(|cause| &cause.signature)
     }
 
-    /// Whether this check reported it.
+    /// Whether `check` may have reported this failure.
     pub fn is_of(self, check: &str) -> bool {
         self.signature().is_none_or(|signature| signature.is_of(check))
     }
 }
 
-/// Whether `other` can be a consequence of the failure `cause`, and so be accepted with it. A message
-/// never is: it names a bug of its own.
+/// Whether `other` can be a consequence of the failure `cause`, and so be accepted with it. A
+/// crash, alarm or assertion never can: its message identifies a separate bug.
 fn may_accompany(cause: &Signature, other: &Signature) -> bool {
     !other.is_message() && other.check() != cause.check()
 }
@@ -101,65 +113,58 @@ impl KnownFailure {
             && self.cells.as_ref().is_none_or(|cells| cells.iter().any(|name| name == cell))
     }
 
-    /// Orders entries by expiry.
-    fn lasts(&self) -> (bool, Option<Day>) {
+    /// A sort key. Entries without an expiry date come last.
+    fn expiry(&self) -> (bool, Option<Day>) {
         (self.until.is_none(), self.until)
     }
 }
 
-/// A day of the calendar (UTC), as TOML writes it: `2027-01-31`.
+/// A UTC date. Unlike [`results::Date`] it reaches beyond 2199, as `until = 2999-01-01` needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Day {
-    year: u16,
-    month: u8,
-    day: u8,
+pub struct Day(civil::Date);
+
+/// The UTC date and time of a Unix timestamp.
+pub fn utc(unix_ms: u64) -> civil::DateTime {
+    civil::datetime(1970, 1, 1, 0, 0, 0, 0).saturating_add(Duration::from_millis(unix_ms))
 }
 
 impl Day {
-    /// The day of a moment, given in milliseconds since 1970.
     pub fn of(unix_ms: u64) -> Day {
-        // Ids of runs begin with their day.
-        let id = results::RunId::new(unix_ms, 0);
-        let number = |range: std::ops::Range<usize>| id.as_str()[range].parse::<u16>().unwrap_or(0);
-        Day { year: number(0..4), month: number(4..6) as u8, day: number(6..8) as u8 }
+        Day(utc(unix_ms).date())
     }
 }
 
 impl std::fmt::Display for Day {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{:04}-{:02}-{:02}", self.year, self.month, self.day)
+        self.0.fmt(f)
     }
 }
 
 impl<'de> Deserialize<'de> for Day {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Day, D::Error> {
-        let wrong = || serde::de::Error::custom("expected a date such as 2027-01-31");
-        // With or without quotes.
-        let value = toml::Value::deserialize(deserializer)?;
-        let date = match &value {
-            toml::Value::Datetime(date) => *date,
-            toml::Value::String(text) => text.parse().map_err(|_| wrong())?,
-            _ => return Err(wrong()),
+        let text = match toml::Value::deserialize(deserializer)? {
+            toml::Value::Datetime(date) => date.to_string(),
+            toml::Value::String(text) => text,
+            _ => String::new(),
         };
-        match (date.date, date.time) {
-            (Some(date), None) => Ok(Day { year: date.year, month: date.month, day: date.day }),
-            _ => Err(wrong()),
-        }
+        // jiff also parses other ISO 8601 forms, such as a date with a time.
+        let day = text.parse().ok().map(Day).filter(|day| day.to_string() == text);
+        day.ok_or_else(|| serde::de::Error::custom("expected a date such as 2027-01-31"))
     }
 }
 
 impl Known {
-    /// Reads the file.
+    /// Reads a `--known` file.
     ///
     /// # Errors
-    /// What is wrong with it, with its line.
+    /// The file is unreadable or invalid.
     pub fn read(path: &Path) -> Result<Known, String> {
         let text = std::fs::read_to_string(path)
             .map_err(|error| format!("{}: {error}", results::shown(path)))?;
         let known: Known =
             results::scenario::parse_toml(&text, path).map_err(|error| error.to_string())?;
-        match known.failure.iter().find(|it| {
-            it.checks.is_empty() && it.signature.as_ref().is_none_or(|it| it.check().is_empty())
+        match known.failure.iter().find(|KnownFailure { pattern, .. }| {
+            pattern.may_violate.is_empty() && pattern.checks().all(str::is_empty)
         }) {
             None => Ok(known),
             Some(failure) => Err(format!(
@@ -170,39 +175,34 @@ impl Known {
         }
     }
 
-    /// What looks like a slip, in sentences: entries that can describe no failure of these cells.
-    /// `own_checks`: the names of users' workloads, which are also the names of their checks.
-    pub fn doubts<'a>(
+    /// Warnings about likely typos: entries that name an unknown check, or a value that no cell
+    /// has. `own_checks` are the names of custom workloads, which also name their checks.
+    pub fn warnings<'a>(
         &self,
         cells: impl Iterator<Item = &'a str>,
         own_checks: &[String],
     ) -> Vec<String> {
         let values: Vec<&str> = cells.flat_map(|name| name.split(' ')).collect();
-        let is_check = |name: &str| is_built_in(name) || own_checks.iter().any(|own| own == name);
-        let mut doubts = Vec::new();
+        let mut warnings = Vec::new();
         for known in &self.failure {
-            let named = known.signature.iter().map(Signature::check);
-            let named = named.chain(known.checks.iter().map(String::as_str));
-            for check in named.filter(|check| !is_check(check)) {
-                doubts.push(format!(
+            for check in known.pattern.checks().filter(|check| !is_check(check, own_checks)) {
+                warnings.push(format!(
                     "known failure \"{}\": no check is called `{check}`",
                     known.reason
                 ));
             }
             for value in known.only.split_whitespace().filter(|value| !values.contains(value)) {
-                doubts.push(format!("known failure \"{}\": no run has `{value}`", known.reason));
+                warnings.push(format!("known failure \"{}\": no run has `{value}`", known.reason));
             }
         }
-        doubts
+        warnings
     }
 
     /// Adds the bugs of the systems under test, unless they are switched off.
     #[must_use]
     pub fn with_bugs(mut self, bugs: &[PlannedBug]) -> Known {
         let entry = |PlannedBug { bug, cells }: &PlannedBug| KnownFailure {
-            signature: Some(bug.signature.as_str().into()),
-            checks: bug.checks.clone(),
-            contains: bug.contains.clone(),
+            pattern: bug.into(),
             only: String::new(),
             reason: bug.link.clone(),
             until: None,
@@ -218,23 +218,22 @@ impl Known {
     fn latest(&self, cell: &str, is_match: impl Fn(&KnownFailure) -> bool) -> Option<usize> {
         let entries = self.failure.iter().enumerate();
         let matching = entries.filter(|(_, known)| known.applies_to(cell) && is_match(known));
-        matching.rev().max_by_key(|(_, known)| known.lasts()).map(|(entry, _)| entry)
+        matching.rev().max_by_key(|(_, known)| known.expiry()).map(|(entry, _)| entry)
     }
 
-    /// Compares a failed run of the cell with this name with the entries. Each cause needs an entry
-    /// with its signature, or one that lists its check beside the signature of another cause. What
-    /// remains must fit one entry without a signature.
+    /// Matches a failed run of the named cell against the entries. Each cause needs an entry with
+    /// its signature, or an entry that matches another cause and lists this one's check in
+    /// `may_violate`. All remaining causes must match a single entry without a signature.
     pub fn accept<'a>(&self, record: &'a Record, cell: &str) -> Acceptance<'a> {
         let shows = |known: &KnownFailure, cause: &Cause| {
-            known.signature.as_ref().is_some_and(|it| it.matches(&cause.signature))
-                && reason_contains(&cause.reason, &known.contains)
+            known.pattern.matches_logged(&cause.signature, &cause.reason)
         };
         let mut parts = Vec::new();
         for cause in &record.causes {
             let accompanies = |known: &KnownFailure| {
                 let explains =
                     |it: &Cause| shows(known, it) && may_accompany(&it.signature, &cause.signature);
-                known.checks.iter().any(|check| cause.signature.is_of(check))
+                known.pattern.may_violate.iter().any(|check| cause.signature.is_of(check))
                     && record.causes.iter().any(explains)
             };
             let own = self.latest(cell, |known| shows(known, cause));
@@ -249,17 +248,17 @@ impl Known {
         let is_open = |check: &&String| !is_partly_known || open().any(|part| part.is_of(check));
         let rest: Vec<&String> = record.violated.iter().filter(is_open).collect();
         let reason = open().find_map(|part| Some(&part.cause?.reason)).filter(|_| is_partly_known);
-        let by_checks = self.latest(cell, |known| {
-            known.signature.is_none()
-                && rest.iter().all(|check| known.checks.contains(check))
+        let by_checks = self.latest(cell, |KnownFailure { pattern, .. }| {
+            pattern.shown_by.is_empty()
+                && rest.iter().all(|check| pattern.may_violate.contains(check))
                 && [Some(&record.reason), reason]
                     .iter()
                     .flatten()
-                    .any(|it| reason_contains(it, &known.contains))
+                    .any(|it| pattern.matches_reason(it))
         });
         parts.iter_mut().for_each(|part| part.entry = part.entry.or(by_checks));
         let entries: Option<Vec<usize>> = parts.iter().map(|part| part.entry).collect();
-        let entry = entries.into_iter().flatten().min_by_key(|entry| self.failure[*entry].lasts());
+        let entry = entries.into_iter().flatten().min_by_key(|entry| self.failure[*entry].expiry());
         Acceptance { entry, parts }
     }
 }
@@ -271,7 +270,7 @@ pub mod tests {
     use super::super::log::tests::{failed, record};
     use super::*;
 
-    /// What a file with this content says.
+    /// Parses the text of a `--known` file.
     pub fn known(text: &str) -> Result<Known, String> {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("known.toml");
@@ -283,7 +282,7 @@ pub mod tests {
                          contains = \"stale\"\nreason = \"bug 7\"\nuntil = 2027-01-31\n";
 
     #[test]
-    fn a_failure_is_known_if_all_of_it_is() {
+    fn a_run_is_known_only_if_all_its_violations_are() {
         let known = known(ENTRY).unwrap();
         let find = |checks: &[&str], reason: &str, cell: &str| {
             let record = Record { reason: reason.to_owned(), ..record(0, Violation, checks) };
@@ -294,6 +293,11 @@ pub mod tests {
         assert_eq!(find(&["linearizable", "log-matching"], "stale", "nodes=3"), None);
         assert_eq!(find(&["linearizable"], "a lost write", "nodes=3"), None);
         assert_eq!(find(&["linearizable"], "stale", "nodes=31"), None);
+    }
+
+    #[test]
+    fn checks_is_an_alias_of_may_violate() {
+        assert_eq!(known(&ENTRY.replace("checks", "may_violate")).unwrap(), known(ENTRY).unwrap());
     }
 
     #[test]
@@ -342,25 +346,25 @@ pub mod tests {
     }
 
     #[test]
-    fn entries_that_can_describe_nothing_are_pointed_out() {
+    fn entries_that_cannot_match_get_a_warning() {
         let text = ENTRY.replace("liveness", "livenes").replace("nodes=3", "node=3");
-        let doubts = known(&text).unwrap().doubts(["nodes=3 faults=all"].into_iter(), &[]);
+        let warnings = known(&text).unwrap().warnings(["nodes=3 faults=all"].into_iter(), &[]);
         assert_eq!(
-            doubts,
+            warnings,
             [
                 "known failure \"bug 7\": no check is called `livenes`",
                 "known failure \"bug 7\": no run has `node=3`",
             ]
         );
-        assert!(known(ENTRY).unwrap().doubts(["faults=all nodes=3"].into_iter(), &[]).is_empty());
+        assert!(known(ENTRY).unwrap().warnings(["faults=all nodes=3"].into_iter(), &[]).is_empty());
     }
 
     #[test]
-    fn levels_questions_and_own_workloads_are_checks() {
+    fn isolation_levels_thresholds_and_custom_workloads_are_checks() {
         for name in ["strict-serializable", "snapshot-isolation", "bank", "outage", "tickets"] {
             let known = known(&ENTRY.replace("liveness", name)).unwrap();
-            let doubts = known.doubts(["nodes=3"].into_iter(), &["tickets".to_owned()]);
-            assert!(doubts.is_empty(), "{doubts:?}");
+            let warnings = known.warnings(["nodes=3"].into_iter(), &["tickets".to_owned()]);
+            assert!(warnings.is_empty(), "{warnings:?}");
         }
     }
 
@@ -372,7 +376,7 @@ pub mod tests {
     }
 
     #[test]
-    fn days_are_those_of_the_calendar() {
+    fn days_are_utc_dates_with_or_without_quotes() {
         let until = known(ENTRY).unwrap().failure[0].until.unwrap();
         assert_eq!(until.to_string(), "2027-01-31");
         let noon_ms = 1_801_396_800_000;
@@ -383,10 +387,11 @@ pub mod tests {
     }
 
     #[test]
-    fn a_file_that_says_too_little_is_refused_with_its_line() {
+    fn an_invalid_entry_is_rejected_with_its_line() {
         for (from, to, expected) in [
             ("until = 2027-01-31\n", "", "known.toml:1:1: missing field `until`"),
             ("2027-01-31", "3", "a date such as"),
+            ("2027-01-31", "2027-01-31T12:00:00", "a date such as"),
             ("only", "where", "unknown field `where`"),
             ("\"linearizable\", \"liveness\"", "", "names no checks"),
         ] {
