@@ -15,7 +15,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 use workloads::Keys;
 
-pub use service::{BlindSpot, NodeAnswers, Outcomes, Periods, Response, Responses, Service};
+pub use service::{
+    BlindSpot, LivenessFailure, NodeAnswers, Outcomes, Periods, Response, Responses, Service,
+};
 
 /// In the history, the error of a driver that was killed because an `eventually_` command follows.
 pub const STOPPED: &str = "stopped";

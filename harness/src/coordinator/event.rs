@@ -13,7 +13,7 @@ use serde_json::Value as Json;
 use crate::host::guardian::{ExitStatus, NodeSignal};
 use crate::host::supervisor::Request;
 pub use crate::host::time::{Nanos, nanos};
-use crate::manifest::NodeAnswers;
+use crate::manifest::{LivenessFailure, NodeAnswers};
 use crate::nemesis::moments::{Condition, SiteVisit};
 pub use crate::nemesis::{ClockSetting, Damage, HaltPoint};
 use crate::net::{FaultCounters, FaultId, LinkTable};
@@ -408,6 +408,8 @@ pub struct Recovery {
     pub limit: Nanos,
     /// The liveness conditions that did not hold.
     pub unmet: Vec<String>,
+    /// The kind of each item of `unmet`.
+    pub failures: Vec<LivenessFailure>,
     /// The nodes that have not caught up, if `unmet` is about them alone.
     pub lagging: Vec<NodeId>,
     /// Probes of the host during the wait.

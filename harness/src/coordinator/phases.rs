@@ -15,6 +15,7 @@ use super::recovery::RecoveryWait;
 use super::replicas::Replicas;
 use super::support::Support;
 use crate::host::guardian::NodeSignal;
+use crate::manifest::LivenessFailure::{Membership, UnresponsiveNode};
 
 pub(super) enum Phase {
     /// Nodes start and elect a leader.
@@ -192,8 +193,8 @@ impl Coordinator {
     fn next_phase(&mut self, now: Nanos, out: &mut Vec<Action>) -> Option<Phase> {
         self.extend_recovery(now);
         let members = || match self.commands {
-            Some(_) => self.unready_node(),
-            None => self.faults.operator.membership_problem(),
+            Some(_) => self.unready_node().map(|why| (UnresponsiveNode, why)),
+            None => self.faults.operator.membership_problem().map(|why| (Membership, why)),
         };
         let are_commands_idle = self.commands.as_ref().is_none_or(|it| it.is_idle(now));
         match &self.phase {

@@ -18,6 +18,7 @@ use super::clients::Served;
 use super::event::{Nanos, Recovery, Report, nanos};
 use super::limits;
 use super::nodes::{Nodes, Process, highest_commit};
+use crate::manifest::LivenessFailure;
 
 /// The wait for progress.
 pub struct RecoveryWait {
@@ -59,7 +60,7 @@ const SERVED_MIN: u64 = 10;
 /// Conditions that do not hold yet.
 struct Unmet {
     /// The unmet conditions that are reported as a lack of progress.
-    stuck: Vec<String>,
+    stuck: Vec<(LivenessFailure, String)>,
     /// The nodes that `stuck` names as lagging or silent.
     lagging: Vec<NodeId>,
     /// A node lags, but has advanced within the last `limit`.
@@ -189,7 +190,7 @@ impl RecoveryWait {
         &self,
         now: Nanos,
         nodes: &Nodes,
-        members: Option<String>,
+        members: Option<(LivenessFailure, String)>,
         answers: &AnswerTally,
         awaits_service: bool,
     ) -> bool {
@@ -233,30 +234,34 @@ impl RecoveryWait {
         &self,
         now: Nanos,
         nodes: &Nodes,
-        members: Option<String>,
+        members: Option<(LivenessFailure, String)>,
         answers: &AnswerTally,
     ) -> Unmet {
+        use LivenessFailure::{
+            LaggingReplica, NoLeader, NoProgress, UnansweredOperation, UnresponsiveNode,
+        };
         let mut unmet = Unmet {
-            stuck: answers.missing(),
+            stuck: answers.missing().into_iter().map(|why| (UnansweredOperation, why)).collect(),
             lagging: Vec::new(),
             catching_up: false,
             unanswered: !answers.are_complete(),
         };
         if self.served < SERVED_MIN {
-            unmet.stuck.push(format!(
+            let why = format!(
                 "{} operations invoked after the last heal were served, fewer than the required {SERVED_MIN}",
                 self.served
-            ));
+            );
+            unmet.stuck.push((NoProgress, why));
         }
         // A removed node does not learn of commits, so while the membership is incomplete, lag is
         // not reported as a separate condition.
-        if let Some(why) = members {
+        if let Some((failure, why)) = members {
             let is_behind = |status: &Status| status.applied < self.commit;
             let mut others = nodes.statuses().filter(|(_, status)| is_behind(status));
             match others.any(|(node, _)| self.catches_up(now, &node.id)) {
                 true => unmet.catching_up = true,
                 false => {
-                    unmet.stuck.push(why);
+                    unmet.stuck.push((failure, why));
                     // Mention lagging nodes: their lag may be the cause of the failed membership
                     // change, or its consequence.
                     let behind = nodes.statuses().filter(|(_, status)| is_behind(status));
@@ -265,9 +270,10 @@ impl RecoveryWait {
                         .collect();
                     if !behind.is_empty() {
                         let (behind, commit) = (behind.join(", "), self.commit);
-                        unmet.stuck.push(format!(
+                        let why = format!(
                             "of {commit} committed entries, lagging nodes have applied: {behind}"
-                        ));
+                        );
+                        unmet.stuck.push((failure, why));
                     }
                 }
             }
@@ -280,26 +286,29 @@ impl RecoveryWait {
             return unmet;
         }
         if self.progress == Progress::Leader && nodes.leader().is_none() {
-            unmet.stuck.push("no node reports being the leader".into());
+            unmet.stuck.push((NoLeader, "no node reports being the leader".into()));
         }
         // An unexpected exit is a separate finding.
         for node in
             nodes.correct().filter(|node| node.process != Process::None && !node.is_damaged())
         {
-            let problem = match &node.report {
+            let (failure, problem) = match &node.report {
                 Report::Status(status) if status.applied >= self.commit => continue,
                 Report::NoStatus { .. } => continue,
                 Report::Status(_) if self.catches_up(now, &node.id) => {
                     unmet.catching_up = true;
                     continue;
                 }
-                Report::Status(status) => format!(
-                    "has applied up to {}, but {} was committed before the last heal",
-                    status.applied, self.commit
+                Report::Status(status) => (
+                    LaggingReplica,
+                    format!(
+                        "has applied up to {}, but {} was committed before the last heal",
+                        status.applied, self.commit
+                    ),
                 ),
-                _ => "does not answer `status`".to_owned(),
+                _ => (UnresponsiveNode, "does not answer `status`".to_owned()),
             };
-            unmet.stuck.push(format!("{} {problem}", node.id));
+            unmet.stuck.push((failure, format!("{} {problem}", node.id)));
             unmet.lagging.push(node.id.clone());
         }
         unmet
@@ -315,10 +324,11 @@ impl RecoveryWait {
         &self,
         now: Nanos,
         nodes: &Nodes,
-        members: Option<String>,
+        members: Option<(LivenessFailure, String)>,
         answers: &AnswerTally,
     ) -> Recovery {
-        let Unmet { stuck: unmet, lagging, .. } = self.unmet(now, nodes, members, answers);
+        let Unmet { stuck, lagging, .. } = self.unmet(now, nodes, members, answers);
+        let (failures, unmet): (Vec<_>, Vec<_>) = stuck.into_iter().unzip();
         let leader = nodes.byzantine_leader(answers.refusal.as_ref(), self.forwards);
         Recovery {
             byzantine_leader: leader.filter(|_| !unmet.is_empty()).cloned(),
@@ -326,6 +336,7 @@ impl RecoveryWait {
             limit: self.limit,
             lagging: if lagging.len() == unmet.len() { lagging } else { Vec::new() },
             unmet,
+            failures,
             probes: self.probes,
             late_probes: self.late_probes,
             is_extended: self.is_extended,

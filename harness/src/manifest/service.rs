@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Service {
+    /// The kind of each sentence in the recovery's `unmet`. Empty in old runs.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unmet: Vec<LivenessFailure>,
     /// The nodes that had not caught up after the last heal, if no other condition was unmet.
     pub lagging: Vec<NodeId>,
     /// The commands that are started repeatedly, and must therefore succeed after the last heal.
@@ -40,6 +43,32 @@ pub struct Service {
     /// The length of `client.log` before the nodes were stopped, which may make a test panic.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_log_bytes: Option<u64>,
+}
+
+/// An unmet condition of `liveness`. The least one of a run names the anomaly, so the order and the
+/// serialised names are part of failure signatures.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum LivenessFailure {
+    NoLeader,
+    /// Too few operations were served.
+    NoProgress,
+    /// The full membership was not restored.
+    Membership,
+    /// No operation of some type was answered.
+    UnansweredOperation,
+    LaggingReplica,
+    ClosedPort,
+    /// No operation of some type succeeded.
+    RefusedOperation,
+    UnresponsiveNode,
+}
+
+impl LivenessFailure {
+    /// The name of the anomaly of a run with these failures.
+    pub fn anomaly(failures: &[LivenessFailure]) -> Option<String> {
+        serde_json::json!(failures.iter().min()).as_str().map(str::to_owned)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -7,9 +7,10 @@ use protocol::message::Status;
 use super::simulator::MS;
 use crate::coordinator::answers::AnswerTally;
 use crate::coordinator::clients::Served;
-use crate::coordinator::event::{Nanos, Report};
+use crate::coordinator::event::{Nanos, Recovery, Report};
 use crate::coordinator::nodes::Nodes;
 use crate::coordinator::recovery::RecoveryWait;
+use crate::manifest::LivenessFailure;
 
 const LIMIT: Nanos = 10_000 * MS;
 const BEGAN: Nanos = 5_000 * MS;
@@ -59,11 +60,23 @@ fn progress_is_served_operations_a_leader_and_everyone_caught_up() {
 
     let [leader, one, other] = good();
     let cases = [
-        ([status("follower", 40), one.clone(), other.clone()], "no node reports being the leader"),
-        ([leader.clone(), status("follower", 39), other.clone()], "n2 has applied up to 39"),
-        ([leader.clone(), one.clone(), Report::Silent], "n3 does not answer"),
+        (
+            [status("follower", 40), one.clone(), other.clone()],
+            "no node reports being the leader",
+            LivenessFailure::NoLeader,
+        ),
+        (
+            [leader.clone(), status("follower", 39), other.clone()],
+            "n2 has applied up to 39",
+            LivenessFailure::LaggingReplica,
+        ),
+        (
+            [leader.clone(), one.clone(), Report::Silent],
+            "n3 does not answer",
+            LivenessFailure::UnresponsiveNode,
+        ),
     ];
-    for (reports, why) in cases {
+    for (reports, why, failure) in cases {
         let lacking = nodes(reports);
         assert!(
             !wait.is_over(BEGAN + LIMIT - 1, &lacking, None, &AnswerTally::default(), false),
@@ -73,7 +86,9 @@ fn progress_is_served_operations_a_leader_and_everyone_caught_up() {
             wait.is_over(BEGAN + LIMIT, &lacking, None, &AnswerTally::default(), false),
             "{why}"
         );
-        let unmet = wait.end(BEGAN + LIMIT, &lacking, None, &AnswerTally::default()).unmet;
+        let Recovery { unmet, failures, .. } =
+            wait.end(BEGAN + LIMIT, &lacking, None, &AnswerTally::default());
+        assert_eq!(failures, [failure]);
         assert!(unmet.len() == 1 && unmet[0].contains(why), "{unmet:?}");
     }
 }
@@ -127,7 +142,7 @@ fn a_failed_membership_restore_is_reported_instead_of_the_lagging_node() {
     let all = nodes([status("leader", 40), status("follower", 40), status("follower", 2)]);
     let mut wait = begin(&all);
     serve(&mut wait, 10, BEGAN);
-    let why = || Some("n3 was not taken back".to_owned());
+    let why = || Some((LivenessFailure::Membership, "n3 was not taken back".to_owned()));
     assert!(!wait.is_over(BEGAN, &all, why(), &AnswerTally::default(), false));
     let unmet = wait.end(BEGAN + LIMIT, &all, why(), &AnswerTally::default()).unmet;
     assert_eq!(

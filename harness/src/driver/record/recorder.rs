@@ -247,10 +247,16 @@ impl Recorder {
                     let client_log_bytes =
                         self.run_dir.client_log().metadata().ok().map(|it| it.len());
                     // These fields come from `Note::Recovery`.
-                    let Service { lagging, is_late, were_all_running, .. } =
+                    let Service { unmet, lagging, is_late, were_all_running, .. } =
                         std::mem::take(recorded);
-                    *recorded =
-                        Service { lagging, is_late, were_all_running, client_log_bytes, ..service };
+                    *recorded = Service {
+                        unmet,
+                        lagging,
+                        is_late,
+                        were_all_running,
+                        client_log_bytes,
+                        ..service
+                    };
                 }
             }
             Note::Unfired(why) => manifest.unsupported_triggers.push(why),
@@ -266,6 +272,7 @@ impl Recorder {
                 }
                 if let Some(service) = &mut manifest.internal.service {
                     (service.lagging, service.nodes) = (recovery.lagging, recovery.answers);
+                    service.unmet = recovery.failures;
                     service.is_late = recovery.is_extended;
                     service.were_all_running = recovery.were_all_running;
                 }

@@ -14,6 +14,7 @@ use super::activity::{Activity, Kind};
 use crate::host::stalls;
 use crate::host::words::plural;
 use crate::judge::compat;
+use crate::manifest::LivenessFailure::{self, ClosedPort, RefusedOperation, UnresponsiveNode};
 use crate::manifest::{Manifest, Part, Periods, Response, Responses, Service};
 
 /// With a higher percentage of late probes, the host was too busy to prove a lack of progress.
@@ -49,7 +50,7 @@ const QUOTED_MAX: usize = 3;
 #[derive(Default)]
 pub struct Shortfall {
     /// The conditions for which the system is to blame.
-    pub blamed: Vec<String>,
+    pub blamed: Vec<(LivenessFailure, String)>,
     /// The conditions that may also be its design, or a mistake of the test.
     pub doubts: Vec<String>,
     /// The kinds that were tried too rarely to tell.
@@ -82,17 +83,19 @@ impl Shortfall {
             // If no command ever worked, the run is vacuous instead.
             let had_worked = manifest.internal.commands.as_ref().is_some_and(|it| it.worked > 0);
             if service.is_late {
-                shortfall.add(false, "the nodes served again only after the recovery limit".into());
+                shortfall
+                    .doubts
+                    .push("the nodes served again only after the recovery limit".into());
             } else if had_worked && has_faults && service.served_again.is_empty() {
                 let why = "no command both used a node and succeeded after the last heal";
-                shortfall.add(false, why.into());
+                shortfall.doubts.push(why.into());
             }
         }
         shortfall
     }
 
-    fn add(&mut self, is_blamed: bool, condition: String) {
-        (if is_blamed { &mut self.blamed } else { &mut self.doubts }).push(condition);
+    fn add(&mut self, is_blamed: bool, failure: LivenessFailure, condition: String) {
+        if is_blamed { self.blamed.push((failure, condition)) } else { self.doubts.push(condition) }
     }
 
     /// A user's workload may exhaust something, after which the system is right to refuse. So only
@@ -111,6 +114,7 @@ impl Shortfall {
             1..FAILURES_MIN => self.untried.push(format!("`{name}`")),
             failed => self.add(
                 is_built_in && failed >= FAILURES_TO_BLAME,
+                RefusedOperation,
                 format!("none of {failed} operations `{name}` succeeded after the last heal ({last_error})"),
             ),
         }
@@ -119,10 +123,9 @@ impl Shortfall {
     fn add_keys(&mut self, unreadable: &[String]) {
         if let Some(first) = unreadable.first() {
             let keys = plural(unreadable.len() as u64, "key");
-            self.add(
-                false,
-                format!("after the last heal, every operation failed on {keys}, such as {first}"),
-            );
+            self.doubts.push(format!(
+                "after the last heal, every operation failed on {keys}, such as {first}"
+            ));
         }
     }
 
@@ -143,7 +146,8 @@ impl Shortfall {
                     continue;
                 }
             };
-            self.add(is_bound && is_built_in && do_others_answer, format!("{node} {condition}"));
+            let is_blamed = is_bound && is_built_in && do_others_answer;
+            self.add(is_blamed, UnresponsiveNode, format!("{node} {condition}"));
         }
     }
 
@@ -169,7 +173,8 @@ impl Shortfall {
         let has_failed = kinds.iter().any(|it| it.after_heal.failed > 0);
         let is_dead = is_dead && (has_failed || service.open_ports == 0);
         for node in &service.closed {
-            self.add(is_dead, format!("{node} listened before the faults, and no longer does"));
+            let why = format!("{node} listened before the faults, and no longer does");
+            self.add(is_dead, ClosedPort, why);
         }
         for name in service.stuck.difference(&service.served_again) {
             if !service.repeatable.contains(name) {
@@ -198,9 +203,18 @@ pub fn check(manifest: &Manifest, activity: &Activity, shortfall: &Shortfall) ->
         let reason = "the run ended before the recovery phase";
         return Check::new(LIVENESS, CheckVerdict::Skipped, reason);
     };
-    let unmet = if recovery.unmet.is_empty() { &shortfall.blamed } else { &recovery.unmet };
+    let (failures, unmet): (Vec<_>, Vec<_>) = if recovery.unmet.is_empty() {
+        shortfall.blamed.iter().cloned().unzip()
+    } else {
+        let failures = manifest.internal.service.as_ref().map(|it| it.unmet.clone());
+        (failures.unwrap_or_default(), recovery.unmet.clone())
+    };
     if !unmet.is_empty() {
-        return stuck(manifest, activity, &Recovery { unmet: unmet.clone(), ..recovery.clone() });
+        let mut check = stuck(manifest, activity, &Recovery { unmet, ..recovery.clone() });
+        if check.verdict == CheckVerdict::Violation {
+            check.add_evidence(|it| it.anomaly = LivenessFailure::anomaly(&failures));
+        }
+        return check;
     }
     let waited_s = recovery.waited_ns as f64 / 1e9;
     if !shortfall.doubts.is_empty() {
@@ -337,6 +351,7 @@ mod tests {
     use results::manifest::UnexpectedExit;
 
     use super::*;
+    use crate::judge::signature::anomaly;
     use crate::manifest::Outcomes;
     use crate::testing::manifest;
 
@@ -406,6 +421,29 @@ mod tests {
     }
 
     #[test]
+    fn recorded_failures_name_the_anomaly_as_the_sentences_of_an_old_run_do() {
+        use LivenessFailure::{
+            LaggingReplica, Membership, NoLeader, NoProgress, UnansweredOperation,
+        };
+        let all = [
+            (UnresponsiveNode, "n2 does not answer `status`"),
+            (LaggingReplica, "n3 has applied up to 39"),
+            (UnansweredOperation, "none of 3 operations `read` was answered"),
+            (Membership, "the full membership could not be restored"),
+            (NoProgress, "0 operations were served"),
+            (NoLeader, "no node reports being the leader"),
+        ];
+        for count in 1..=all.len() {
+            let (unmet, sentences): (Vec<_>, Vec<_>) = all[..count].iter().copied().unzip();
+            let mut manifest = manifest();
+            manifest.recovery = Some(recovery(&sentences, 30, 600, 0));
+            let of_old_run = anomaly::name(&liveness(&manifest));
+            manifest.internal.service = Some(Service { unmet, ..Service::default() });
+            assert_eq!(Evidence::of(&liveness(&manifest)).anomaly, Some(of_old_run));
+        }
+    }
+
+    #[test]
     fn the_minimum_wait_uses_the_actual_election_timeout() {
         let recovery = Some(recovery(&["no node reports being the leader"], 30, 600, 0));
         let mut manifest = update!(Manifest { recovery, ..manifest() });
@@ -451,7 +489,12 @@ mod tests {
             [(9, 0), (0, failed)].map(|(ok, failed)| Outcomes { ok, observed: 0, failed });
         let kind = Kind { name: "write".into(), before_heal, after_heal, ..Kind::default() };
         let activity = Activity { kinds: vec![kind], ..Activity::default() };
-        check(manifest, &activity, &Shortfall::of(manifest, &activity, true)).verdict
+        let check = check(manifest, &activity, &Shortfall::of(manifest, &activity, true));
+        if check.verdict == CheckVerdict::Violation {
+            let stored = Check::new(LIVENESS, check.verdict, check.reason.clone());
+            assert_eq!(Evidence::of(&check).anomaly, Some(anomaly::name(&stored)));
+        }
+        check.verdict
     }
 
     #[test]
