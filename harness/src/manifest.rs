@@ -3,6 +3,7 @@
 //! These fields are part of the stored format, so old values must stay readable, but they are not
 //! part of the `results` API. The methods of their types are in the modules that use them.
 
+mod breach;
 mod service;
 
 use std::collections::BTreeMap;
@@ -15,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 use workloads::Keys;
 
+pub use breach::BreachKind;
 pub use service::{
     BlindSpot, LivenessFailure, NodeAnswers, Outcomes, Periods, Response, Responses, Service,
 };
@@ -105,6 +107,9 @@ pub struct Internal {
     /// Whether the history has events of [`results::history::LATE_PROCESS`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_late_replies: bool,
+    /// The kind of each item of `breaches`. Empty in old runs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub breach_kinds: Vec<BreachKind>,
     /// Fields of newer versions.
     #[serde(flatten)]
     unknown: Map<String, Json>,

@@ -6,6 +6,8 @@ use protocol::NodeId;
 use protocol::trace::Head;
 use serde_json::{Map, Value as Json};
 
+use crate::invariants::TracingFault;
+
 /// Maximum length of a value in an event's description, in characters: enough for a SHA-256 hash in
 /// hexadecimal.
 const SHOWN_MAX: usize = 64;
@@ -105,7 +107,7 @@ impl Event {
     pub fn malformed(&self, problem: &str) -> Malformed {
         let (Head { node, inc, seq, .. }, name) = (&self.head, self.name.escape_debug());
         let event = format!("`{name}` of {node} (incarnation {inc}, event {seq})");
-        Malformed(format!("tracing fault: {event} cannot be read: {problem}"))
+        Malformed(format!("{}{event} {}{problem}", TracingFault::PREFIX, TracingFault::UNREADABLE))
     }
 
     /// The same event under another name, with other fields.

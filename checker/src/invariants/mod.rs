@@ -75,6 +75,7 @@ mod unreadable;
 pub use coverage::Coverage;
 pub(crate) use finding::list;
 pub use finding::{Finding, Focus, Invariant, Outcome, Witness};
+pub use gaps::TracingFault;
 pub use log_samples::{LogSamples, SampledResult};
 pub use samples::{Sample, Samples};
 pub use story::Story;
@@ -441,7 +442,7 @@ impl Invariants {
     /// Rejects a fact that is unreadable, or whose quorum includes an unknown node.
     fn validate<'a>(&self, event: &TraceEvent, fact: Option<&'a Fact>) -> Result<&'a Fact, String> {
         let fact = fact.ok_or_else(|| match &event.kind {
-            TraceKind::Other(problem) => format!("cannot be read: {problem}"),
+            TraceKind::Other(problem) => format!("{}{problem}", TracingFault::UNREADABLE),
             _ => "has no fact".to_owned(),
         })?;
         let named = [&fact.voters, &fact.voters_old, &fact.granted_by, &fact.acks];

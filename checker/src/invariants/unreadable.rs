@@ -6,7 +6,7 @@
 use protocol::trace::{TraceEvent, TraceKind};
 
 use super::cluster::Cluster;
-use super::gaps::describe_place;
+use super::gaps::{TracingFault, describe_place};
 use super::place::{NodeIndex, Place};
 use super::state_machine_safety::StateMachineSafety;
 use super::{Invariant, Outcome, events_of};
@@ -36,7 +36,7 @@ impl Unreadable {
         let Some((name, problem)) = text.split_once(": ") else { return false };
         let Some(kind) = KINDS.iter().find(|kind| **kind == name) else { return false };
         let at = describe_place(Place::new(node, &event.head), &cluster.names);
-        let fault = format!("{at} is a `{kind}` that cannot be read: {problem}");
+        let fault = format!("{at} is a `{kind}` that {}{problem}", TracingFault::UNREADABLE);
         match *kind {
             "start" | "append" | "trunc" | "synced" | "snap" | "cfg" => {
                 cluster.contradictions.add_fault(&fault);
@@ -54,7 +54,7 @@ impl Unreadable {
             _ => {}
         }
         if self.0.len() < NAMED_MAX || self.0.iter().all(|(known, _)| known != kind) {
-            self.0.push((kind, format!("tracing fault: {fault}")));
+            self.0.push((kind, format!("{}{fault}", TracingFault::PREFIX)));
         }
         true
     }

@@ -13,6 +13,7 @@ use serde_json::Value as Json;
 use crate::host::guardian::{ExitStatus, NodeSignal};
 use crate::host::supervisor::Request;
 pub use crate::host::time::{Nanos, nanos};
+pub use crate::manifest::BreachKind;
 use crate::manifest::{LivenessFailure, NodeAnswers};
 use crate::nemesis::moments::{Condition, SiteVisit};
 pub use crate::nemesis::{ClockSetting, Damage, HaltPoint};
@@ -115,6 +116,7 @@ pub enum Event {
     /// A node sent something that breaches the node contract.
     Breached {
         node: NodeId,
+        kind: BreachKind,
         /// The received data, and the expected form.
         what: String,
     },
@@ -366,7 +368,7 @@ pub enum Note {
         log_tail: Vec<String>,
     },
     /// A node broke the contract.
-    Breach { node: NodeId, what: String },
+    Breach { node: NodeId, kind: BreachKind, what: String },
     /// All faults are healed, and the wait for progress begins.
     Healed,
     /// The intervals of the fault phase in which probes of the host were late or missing.

@@ -52,6 +52,7 @@ use workloads::generator::Generators;
 
 use crate::host::crash_log;
 use crate::host::guardian::ExitStatus;
+use crate::manifest::BreachKind::{self, Malformed};
 use crate::nemesis::heuristics::Heuristic;
 use crate::nemesis::moments::Seen;
 use crate::nemesis::stall::{Stalls, is_stall};
@@ -439,18 +440,18 @@ impl Coordinator {
                     wait.served(served);
                 }
                 if let Some((node, what)) = breach {
-                    self.breached(node, what, out);
+                    self.breached(node, Malformed, what, out);
                 }
             }
             Event::AnsweredLate { client, msg_id, reply } => {
                 let workload = &mut self.workload;
                 match self.clients.overdue.answered(client, msg_id, &reply, workload) {
                     Some(Ok(completion)) => out.push(Action::CompleteLate(completion)),
-                    Some(Err((node, what))) => self.breached(node, what, out),
+                    Some(Err((node, what))) => self.breached(node, Malformed, what, out),
                     None => {}
                 }
             }
-            Event::Breached { node, what } => self.breached(node, what, out),
+            Event::Breached { node, kind, what } => self.breached(node, kind, what, out),
             Event::AttemptEnded { client, msg_id, sent, why } => {
                 let workload = &mut self.workload;
                 self.clients.attempt_ended(client, msg_id, sent, &why, now, workload, out);
@@ -680,11 +681,11 @@ impl Coordinator {
         ok + fail == 0 && info >= limits::INDETERMINATE_AFTER_BREACH_MAX && self.breaches > 0
     }
 
-    fn breached(&mut self, node: NodeId, what: String, out: &mut Vec<Action>) {
+    fn breached(&mut self, node: NodeId, kind: BreachKind, what: String, out: &mut Vec<Action>) {
         self.breaches += 1;
         self.breach.get_or_insert_with(|| what.clone());
         if self.breaches <= limits::BREACHES_NOTED {
-            out.push(Action::Note(Note::Breach { node, what }));
+            out.push(Action::Note(Note::Breach { node, kind, what }));
         }
     }
 }

@@ -19,7 +19,7 @@ use tokio::net::unix::pipe;
 use tokio::sync::{mpsc, oneshot};
 
 use super::real_time::node_pipes::{non_blocking, write};
-use crate::coordinator::event::Event;
+use crate::coordinator::event::{BreachKind, Event};
 
 /// Requests that may wait to be written.
 const REQUESTS_MAX: usize = 4_096;
@@ -147,7 +147,8 @@ async fn read(
         }
         if let Some(odd) = odd {
             let what = format!("the client program printed a line that is no answer ({odd})");
-            let event = Event::Breached { node: CLIENT_PROGRAM.into(), what };
+            let event =
+                Event::Breached { node: CLIENT_PROGRAM.into(), kind: BreachKind::Malformed, what };
             if events.send(event).await.is_err() {
                 return;
             }

@@ -16,7 +16,7 @@ use serde_json::{Value as Json, json};
 
 use super::limits;
 use super::reply::{Expected, raft_status};
-use crate::coordinator::event::{Event, Report};
+use crate::coordinator::event::{BreachKind, Event, Report};
 use crate::system::Extensions;
 
 /// The checks of one node.
@@ -185,7 +185,12 @@ impl HealthCheck {
                     self.asked(),
                     quoted(line)
                 );
-                vec![Event::Breached { node: self.node.clone(), what }, serves]
+                let kind = match self.asked {
+                    Asked::Hello => BreachKind::Hello,
+                    Asked::Status => BreachKind::Status,
+                    Asked::AfterStart | Asked::Setup | Asked::Probe => BreachKind::Malformed,
+                };
+                vec![Event::Breached { node: self.node.clone(), kind, what }, serves]
             }
         }
     }

@@ -11,7 +11,7 @@ use protocol::message::{Body, Envelope, RaftStatus, Reply};
 use serde::Deserialize;
 use serde_json::{Map, Value as Json};
 
-use crate::coordinator::event::{ClientIndex, Event};
+use crate::coordinator::event::{BreachKind, ClientIndex, Event};
 
 /// An answer, and which request it answers.
 #[derive(Clone, Debug, PartialEq)]
@@ -88,6 +88,7 @@ impl Expected {
             Ok(AnyAnswer { reply, .. }) => Event::AnsweredLate { client, msg_id, reply },
             Err(error) => Event::Breached {
                 node: sender.clone(),
+                kind: BreachKind::Malformed,
                 what: format!("{sender} sent a line that is no reply ({error}): {}", quoted(line)),
             },
         }

@@ -13,7 +13,7 @@ use protocol::{NodeId, error_code};
 
 use super::reply::Expected;
 use crate::coordinator::OVERDUE_MAX;
-use crate::coordinator::event::{ClientIndex, Event};
+use crate::coordinator::event::{BreachKind, ClientIndex, Event};
 use crate::net::Decision;
 
 /// The last try of each client, and the unanswered ones before it.
@@ -105,7 +105,8 @@ impl Tries {
         match tried.expected.parse(line).map(|answer| answer.reply) {
             Err(error) => {
                 let what = format!("{id} sent a line that is no reply ({error}): {}", quoted(line));
-                let breach = Event::Breached { node: id.clone(), what };
+                let breach =
+                    Event::Breached { node: id.clone(), kind: BreachKind::Malformed, what };
                 [breach].into_iter().chain(end("node-contract".to_owned())).collect()
             }
             Ok(AnyReply::Known(Reply::Error { code, text, .. }))

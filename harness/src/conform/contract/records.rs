@@ -13,40 +13,34 @@ use super::recorded::Run;
 use super::{Findings, Rule, Subject};
 use crate::conform::Status;
 use crate::host::crash_log;
+use crate::manifest::BreachKind;
 
-/// Runs record breaches as text. The first phrase that occurs selects the rule.
-const PHRASES: &[(&str, Rule)] = &[
-    ("is not deterministic", Rule::Deterministic),
-    ("was to halt", Rule::Halts),
-    ("the idle of step", Rule::Idle),
-    ("did not answer step", Rule::Idle),
-    ("in the middle of step", Rule::Idle),
-    ("asks to be woken", Rule::Wakes),
-    ("lets no time pass", Rule::Wakes),
-    ("sent a message as", Rule::Addressing),
-    ("neither a node nor a client", Rule::Addressing),
-    ("a request that it did not have", Rule::InReplyTo),
+/// A run that never served records only a sentence. The first phrase that occurs selects the rule.
+const STARTUP_PHRASES: &[(&str, Rule)] = &[
     ("`in_reply_to`", Rule::InReplyTo),
-    ("`peer_framing`", Rule::Framing),
-    ("expected init_ok", Rule::Starts),
-    ("did not answer `init`", Rule::Starts),
     ("of the node contract, this program", Rule::Hello),
-    ("answered `hello`", Rule::Hello),
-    ("answered `status`", Rule::Status),
     ("answers `status` with error 10", Rule::Status),
     ("most do not agree", Rule::Status),
     ("does not support the workload", Rule::ReadWrite),
     ("without a newline", Rule::Lines),
-    ("a line that is no", Rule::Lines),
 ];
 
-fn rule_of(text: &str) -> Option<Rule> {
-    PHRASES.iter().find(|(phrase, _)| text.contains(phrase)).map(|(_, rule)| *rule)
-}
-
 pub fn breaches(run: &Run, found: &mut Findings) {
-    for breach in &run.manifest.breaches {
-        found.fail(rule_of(&breach.what).unwrap_or(Rule::Lines), &breach.what);
+    for (breach, kind) in run.manifest.breaches.iter().zip(&run.manifest.internal.breach_kinds) {
+        let rule = match kind {
+            BreachKind::Malformed => Rule::Lines,
+            BreachKind::Addressing => Rule::Addressing,
+            BreachKind::InReplyTo => Rule::InReplyTo,
+            BreachKind::Framing => Rule::Framing,
+            BreachKind::Init => Rule::Starts,
+            BreachKind::Hello => Rule::Hello,
+            BreachKind::Status => Rule::Status,
+            BreachKind::Idle => Rule::Idle,
+            BreachKind::Wake => Rule::Wakes,
+            BreachKind::Halt => Rule::Halts,
+            BreachKind::Nondeterministic => Rule::Deterministic,
+        };
+        found.fail(rule, &breach.what);
     }
 }
 
@@ -58,7 +52,8 @@ pub fn exit_text(exit: &UnexpectedExit) -> String {
 pub fn startup(run: &Run, found: &mut Findings) {
     match &run.manifest.outcome {
         RunOutcome::NeverServed { reason } if run.manifest.breaches.is_empty() => {
-            found.fail(rule_of(reason).unwrap_or(Rule::Starts), reason)
+            let known = STARTUP_PHRASES.iter().find(|(phrase, _)| reason.contains(phrase));
+            found.fail(known.map_or(Rule::Starts, |(_, rule)| *rule), reason)
         }
         RunOutcome::Failed { reason } => found.fail(Rule::ClientRuns, reason),
         _ if run.manifest.times.ready.is_some() => found.pass(Rule::Starts),
@@ -136,26 +131,4 @@ pub fn under_faults(
         }
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use protocol::lockstep::Breach;
-
-    use super::*;
-
-    #[test]
-    fn breaches_of_the_protocol_map_to_their_rules() {
-        let (node, text) = (|| "n1".into(), String::new);
-        for (breach, rule) in [
-            (Breach::NoAnswer { node: node(), step: 1, limit_ms: 1, carried: text() }, Rule::Idle),
-            (Breach::EndOfOutput { node: node(), step: 1 }, Rule::Idle),
-            (Breach::AfterIdle { step: 1, line: text() }, Rule::Idle),
-            (Breach::AfterHalt { step: 1, effects: 1, line: text() }, Rule::Halts),
-            (Breach::UnknownDestination { node: node(), dest: text() }, Rule::Addressing),
-            (Breach::NoInitOk { node: node(), line: text() }, Rule::Starts),
-        ] {
-            assert_eq!(rule_of(&breach.to_string()), Some(rule), "{breach}");
-        }
-    }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use checker::families::raft;
-use checker::invariants::Invariant;
+use checker::invariants::{Invariant, TracingFault};
 use protocol::NodeId;
 use protocol::lockstep::quoted;
 use protocol::trace::{Head, TraceEvent};
@@ -79,11 +79,10 @@ pub fn check(subject: &Subject, run: &Run, found: &mut Findings) {
             _ => Rule::Consistent,
         };
         let mut gaps = Evidence::of(check).gaps.into_iter().flatten();
-        if let Some(fault) = gaps.find(|gap| gap.contains("tracing fault")) {
-            found.fail(
-                if fault.contains("cannot be read") { Rule::TraceFields } else { Rule::Consistent },
-                fault,
-            );
+        match gaps.find_map(|gap| Some((TracingFault::of(&gap)?, gap))) {
+            Some((TracingFault::Unreadable, gap)) => found.fail(Rule::TraceFields, gap),
+            Some((_, gap)) => found.fail(Rule::Consistent, gap),
+            None => {}
         }
         let reason = format!("{}: {}", check.name, check.reason);
         match check.verdict {

@@ -15,7 +15,7 @@ use workloads::random::{Draw, Stream};
 
 use super::auditor::Auditor;
 use super::register;
-use crate::coordinator::event::{Action, Ending, Event, Nanos, Note, Report};
+use crate::coordinator::event::{Action, BreachKind, Ending, Event, Nanos, Note, Report};
 use crate::coordinator::{Coordinator, Plan};
 use crate::host::guardian::{ExitStatus, NodeSignal};
 use crate::nemesis;
@@ -657,7 +657,7 @@ impl Simulator {
             }
             93..94 => {
                 let what = "nonsense".to_owned();
-                let breached = Event::Breached { node, what };
+                let breached = Event::Breached { node, kind: BreachKind::Malformed, what };
                 self.schedule(latency, Due::Coordinator(breached));
                 self.schedule(latency, ended(true));
             }

@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, JoinSet};
 
 pub use crate::coordinator::event::client_name;
-use crate::coordinator::event::{ClientIndex, Event};
+use crate::coordinator::event::{BreachKind, ClientIndex, Event};
 use crate::driver::client_program::{Address, CLIENT_PROGRAM, ClientProgram};
 use crate::driver::reply::Expected;
 use crate::net::{ClientConnection, Network, RecvError};
@@ -139,7 +139,8 @@ impl ClientTask {
                 Ok((Err(error), line)) => {
                     let line = String::from_utf8_lossy(&line);
                     let by = CLIENT_PROGRAM.into();
-                    self.breach(&by, &format!("a line that is no reply ({error})"), &line).await;
+                    let what = format!("a line that is no reply ({error})");
+                    self.breach(&by, BreachKind::Malformed, &what, &line).await;
                     End::HealthTimeout { sent: true, why: "node-contract".into() }
                 }
                 Err(why) => End::HealthTimeout { sent: true, why },
@@ -185,7 +186,8 @@ impl ClientTask {
                 Ok(line) => line,
                 Err(error) => {
                     if matches!(error, RecvError::NotUtf8 | RecvError::TooLong(_)) {
-                        self.breach(node, &format!("no reply ({error})"), "").await;
+                        let what = format!("no reply ({error})");
+                        self.breach(node, BreachKind::Malformed, &what, "").await;
                     }
                     return End::HealthTimeout { sent: true, why: error.to_string() };
                 }
@@ -201,22 +203,23 @@ impl ClientTask {
                 Ok(answer) if answer.in_reply_to.is_some_and(|id| id < msg_id) => {}
                 Ok(_) => {
                     let what = "an answer whose `in_reply_to` names no request of this client";
-                    self.breach(node, what, &line).await;
+                    self.breach(node, BreachKind::InReplyTo, what, &line).await;
                     return End::HealthTimeout { sent: true, why: "node-contract".into() };
                 }
                 Err(error) => {
-                    self.breach(node, &format!("a line that is no reply ({error})"), &line).await;
+                    let what = format!("a line that is no reply ({error})");
+                    self.breach(node, BreachKind::Malformed, &what, &line).await;
                     return End::HealthTimeout { sent: true, why: "node-contract".into() };
                 }
             }
         }
     }
 
-    async fn breach(&self, node: &NodeId, what: &str, line: &str) {
+    async fn breach(&self, node: &NodeId, kind: BreachKind, what: &str, line: &str) {
         const SHOWN_CHARS: usize = 200;
         let shown: String = line.chars().take(SHOWN_CHARS).collect();
         let what = format!("{node} sent {what}: {shown}");
-        let event = Event::Breached { node: node.clone(), what };
+        let event = Event::Breached { node: node.clone(), kind, what };
         // The receiver is dropped only at the end of the run.
         let _ = self.events.send(event).await;
     }

@@ -31,7 +31,7 @@ use super::stdio::StdioRouter;
 use super::supervised::Control;
 use super::{Recorder, Watcher, limits};
 use crate::coordinator::end_of_log;
-use crate::coordinator::event::{Action, Ending, Event, Nanos};
+use crate::coordinator::event::{Action, BreachKind, Ending, Event, Nanos};
 use crate::coordinator::{Coordinator, Plan, Snapshot};
 use crate::host::guardian::{
     Guardian, GuardianCommand, GuardianError, GuardianEvent, NodeNetwork, StartNode,
@@ -604,7 +604,7 @@ impl RealTime {
             if let Ending::NeverServed(why) = &mut ending {
                 why.push_str(&format!("; {what}"));
             }
-            self.records.recorder.breach(now, breach.link.from, what);
+            self.records.recorder.breach(now, breach.link.from, BreachKind::Framing, what);
         }
         let RealTime { transport, mut records, observing, .. } = self;
         match transport {

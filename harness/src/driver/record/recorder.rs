@@ -29,7 +29,7 @@ use workloads::Outcome;
 use super::marker::Marker;
 use super::reserve::Reserve;
 use super::statuses::Statuses;
-use crate::coordinator::event::{Complete, Invoke, Nanos, Note, client_name};
+use crate::coordinator::event::{BreachKind, Complete, Invoke, Nanos, Note, client_name};
 use crate::driver::node_files::log_tail_from;
 use crate::driver::{limits, storage};
 use crate::manifest::{Manifest, Service};
@@ -237,9 +237,7 @@ impl Recorder {
                     log_tail,
                 });
             }
-            Note::Breach { node, what } => {
-                manifest.breaches.push(results::manifest::Breach { time, node, what });
-            }
+            Note::Breach { node, kind, what } => self.breach(time, node, kind, what),
             Note::Overloaded(intervals) => manifest.internal.host_overloaded = Some(intervals),
             Note::Commands(results) => manifest.internal.commands = Some(results),
             Note::Service(service) => {
@@ -364,7 +362,8 @@ impl Recorder {
     }
 
     /// A node broke the contract; noted with the next flush.
-    pub fn breach(&mut self, time: Nanos, node: NodeId, what: String) {
+    pub fn breach(&mut self, time: Nanos, node: NodeId, kind: BreachKind, what: String) {
+        self.manifest.internal.breach_kinds.push(kind);
         self.manifest.breaches.push(results::manifest::Breach { time, node, what });
         self.manifest_is_old = true;
     }
@@ -569,11 +568,12 @@ mod tests {
         let mut recorder = recorder(out.path());
         let node = NodeId::new("n1");
         recorder.incarnation(&node, 1, false, true);
-        recorder.breach(5, node.clone(), "a frame of 9 GiB".into());
+        recorder.breach(5, node.clone(), BreachKind::Framing, "a frame of 9 GiB".into());
         assert!(saved(&recorder).incarnations.is_empty());
         recorder.flush().unwrap();
         let manifest = saved(&recorder);
         assert_eq!(manifest.breaches[0].what, "a frame of 9 GiB");
+        assert_eq!(manifest.internal.breach_kinds, [BreachKind::Framing]);
         let known = &manifest.incarnations[&node];
         assert_eq!((known[0].sent, known[0].killed), (None, None), "nobody said anything of it");
         assert_eq!((known[1].sent, known[1].killed), (Some(false), Some(true)));

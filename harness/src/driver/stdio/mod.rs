@@ -32,7 +32,7 @@ use results::script::Point;
 use serde_json::{Map, Value as Json};
 use tokio::sync::mpsc;
 
-use crate::coordinator::event::{Armed, ClientIndex, Event, Nanos, client_name, nanos};
+use crate::coordinator::event::{Armed, BreachKind, ClientIndex, Event, Nanos, client_name, nanos};
 use crate::driver::health_check::HealthCheck;
 use crate::driver::limits;
 use crate::driver::services::{self, Services};
@@ -236,14 +236,17 @@ impl StdioRouter {
         (self.nodes[at].incarnation == incarnation).then(|| self.breach(at, breach))
     }
 
-    fn breach(&self, at: usize, breach: &dyn std::fmt::Display) -> Event {
+    fn breach(&self, at: usize, breach: &Breach) -> Event {
+        self.breach_event(at, breach.into(), breach.to_string())
+    }
+
+    fn breach_event(&self, at: usize, kind: BreachKind, text: String) -> Event {
         let node = self.nodes[at].id.clone();
-        let text = breach.to_string();
         let what = match text.starts_with(node.as_str()) {
             true => text,
             false => format!("{node} sent {text}"),
         };
-        Event::Breached { node, what }
+        Event::Breached { node, kind, what }
     }
 
     /// Routes a line of a node's output, given without its newline.
@@ -263,7 +266,7 @@ impl StdioRouter {
                  belong on standard error)",
                 quoted(&line)
             );
-            events.push(self.breach(at, &breach));
+            events.push(self.breach_event(at, BreachKind::Malformed, breach));
             return;
         };
         // Output read after the sender's exit still counts.

@@ -10,7 +10,7 @@ use protocol::lockstep::{Routed, quoted};
 use protocol::message::{Body, Envelope, Request};
 use tokio::sync::mpsc;
 
-use crate::coordinator::event::{Event, Nanos, nanos};
+use crate::coordinator::event::{BreachKind, Event, Nanos, nanos};
 use crate::driver::health_check::{HealthCheck, Question};
 use crate::driver::limits;
 
@@ -145,7 +145,7 @@ impl PipedNode {
             return (message.in_reply_to == Some(self.init)).then(|| {
                 let (node, line) = (self.id.clone(), quoted(message.text.as_bytes()));
                 let what = format!("{node} did not answer `init` with `init_ok`, but with {line}");
-                vec![Event::Breached { node, what }, Event::Unusable]
+                vec![Event::Breached { node, kind: BreachKind::Init, what }, Event::Unusable]
             });
         }
         self.has_begun = true;

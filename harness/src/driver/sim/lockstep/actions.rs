@@ -15,7 +15,9 @@ use super::machine::{Inspection, Lockstep, Timer};
 use super::node::{CrashPoint, Message};
 use super::pipe::Pipe;
 use super::trace_log::TraceLog;
-use crate::coordinator::event::{ClientIndex, ClockSetting, Event, HaltPoint, client_name};
+use crate::coordinator::event::{
+    BreachKind, ClientIndex, ClockSetting, Event, HaltPoint, client_name,
+};
 use crate::driver::sim::event_loop::Driver;
 use crate::driver::sim::freeze::Stopped;
 use crate::driver::sim::state::Sim;
@@ -228,18 +230,18 @@ impl Lockstep {
 
     /// The conversation with a node is broken: it is noted, and the run ends.
     pub(super) fn broke(&mut self, at: usize, breach: &Breach) {
-        self.report_breach(at, &breach.to_string());
+        self.report_breach(at, breach.into(), &breach.to_string());
     }
 
     /// Records a protocol violation and ends the run.
-    pub(super) fn report_breach(&mut self, at: usize, text: &str) {
+    pub(super) fn report_breach(&mut self, at: usize, kind: BreachKind, text: &str) {
         let id = self.nodes[at].id.clone();
         // Some breaches name the node themselves.
         let what = match text.starts_with(id.as_str()) || text.contains(&format!("of {id} ")) {
             true => text.to_owned(),
             false => format!("{id} broke the lockstep contract: {text}"),
         };
-        self.dispatch(Event::Breached { node: id, what });
+        self.dispatch(Event::Breached { node: id, kind, what });
         self.dispatch(Event::Unusable);
     }
 

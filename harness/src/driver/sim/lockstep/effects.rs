@@ -13,7 +13,7 @@ use serde_json::{Map, Value as Json};
 use super::limits;
 use super::machine::{Lockstep, Timer};
 use super::node::{Addressee, Delivery, Message, Step, StepEffect, StepEnd};
-use crate::coordinator::event::{ClientIndex, Event, Nanos, Report};
+use crate::coordinator::event::{BreachKind, ClientIndex, Event, Nanos, Report};
 use crate::driver::record::digest::Part;
 use crate::driver::sim::event_loop::Driver;
 use crate::driver::sim::health::Poll;
@@ -73,6 +73,7 @@ impl Lockstep {
         if self.nodes[at].is_livelocked(step.at) {
             self.report_breach(
                 at,
+                BreachKind::Wake,
                 &format!(
                     "it lets no time pass: {} steps within {} ns",
                     limits::LIVELOCK_STEPS,

@@ -24,7 +24,7 @@ use super::sightings::Sightings;
 use super::tap::{Frame, Tap};
 use super::{outside, power_loss};
 use crate::coordinator::end_of_log;
-use crate::coordinator::event::{Event, Nanos, client_name};
+use crate::coordinator::event::{BreachKind, Event, Nanos, client_name};
 use crate::driver::client_program::CLIENT_PROGRAM;
 use crate::driver::drive_error::DriveError;
 use crate::driver::node_files::log_tail;
@@ -444,7 +444,8 @@ impl Traced {
 
     fn breach(&mut self, what: &str) {
         let what = format!("the {CLIENT_PROGRAM} printed {what}");
-        self.dispatch(Event::Breached { node: CLIENT_PROGRAM.into(), what });
+        let node = CLIENT_PROGRAM.into();
+        self.dispatch(Event::Breached { node, kind: BreachKind::Malformed, what });
     }
 
     /// Sends a packet on its way.
@@ -473,7 +474,7 @@ impl Traced {
         let frames = self.tap.frames(&packet).unwrap_or_else(|error| {
             let node = self.router.name(from as Endpoint).clone();
             let what = format!("{node}: {error} (does `peer_framing` in the system file match, and `[ports]` list every port?)");
-            self.dispatch(Event::Breached { node, what });
+            self.dispatch(Event::Breached { node, kind: BreachKind::Framing, what });
             Vec::new()
         });
         if let (Some(sightings), Some(node)) = (&mut self.sightings, self.nodes.get(to))
