@@ -2,7 +2,7 @@
 
 use rustc_hash::FxHashMap;
 
-use super::CheckOutcome;
+use super::Anomaly;
 use crate::history::{Operation, Outcome, Point};
 use crate::value::Value;
 
@@ -26,7 +26,7 @@ impl Attempts {
     pub fn unexplained<'a>(
         &self,
         observed: impl Iterator<Item = (&'a Value, &'a Operation)>,
-    ) -> Option<CheckOutcome> {
+    ) -> Option<Anomaly> {
         let unexplained = observed
             .filter(|(value, read)| self.0.get(value).is_none_or(|at| read.completed < Some(*at)));
         let (value, read) = unexplained.min_by_key(|(value, read)| (read.invoked, *value))?;
@@ -35,6 +35,6 @@ impl Attempts {
             .get(value)
             .map_or("never added".to_owned(), |at| format!("added only on line {}", at.line));
         let why = format!("unexpected element: a {} returned {value}, which was {when}", read.f);
-        Some(CheckOutcome::Violated { why, operations: vec![read.clone()] })
+        Some(Anomaly { name: "unexpected-element", why, operations: vec![read.clone()] })
     }
 }

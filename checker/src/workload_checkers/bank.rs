@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{CheckOutcome, Checker, HasSettled, ok_value};
+use super::{Anomaly, CheckOutcome, Checker, HasSettled, ok_value};
 use crate::history::Operation;
 use crate::value::Value;
 
@@ -57,7 +57,7 @@ pub(super) struct Bank {
     reads: u64,
     /// Empty reads before the first non-empty one.
     early_reads: u64,
-    bad_balance: Option<(String, Operation)>,
+    bad_balance: Option<Anomaly>,
     /// The first balance that is not a number.
     malformed: Option<String>,
 }
@@ -151,7 +151,8 @@ impl Bank {
         }
     }
 
-    fn wrong_total(&self) -> Option<CheckOutcome> {
+    /// A read with a wrong total, or the reason why that read is inconclusive.
+    fn wrong_total(&self) -> Option<Result<Anomaly, String>> {
         let (first, first_read) = self.totals.first()?;
         let total = match &self.start {
             Start::Unknown => *first,
@@ -160,7 +161,7 @@ impl Bank {
         };
         let (sum, read) = self.totals.iter().find(|(sum, _)| *sum != total)?;
         if matches!(self.start, Start::Each(each) if each == *first) && self.totals.len() == 1 {
-            return Some(CheckOutcome::Unknown(format!(
+            return Some(Err(format!(
                 "every read totals {}, which was given as the balance of each account: give the \
                  opening balances by account",
                 format_amount(*first)
@@ -172,14 +173,12 @@ impl Bank {
         };
         let (total, sum) = (format_amount(total), format_amount(*sum));
         let why = format!("wrong total: the balances summed to {total}{when}, and later to {sum}");
-        Some(CheckOutcome::Violated {
-            why,
-            operations: before.into_iter().chain([read]).cloned().collect(),
-        })
+        let operations = before.into_iter().chain([read]).cloned().collect();
+        Some(Ok(Anomaly { name: "wrong-total", why, operations }))
     }
 
     /// Money in an account that neither existed at the start nor took part in a transfer.
-    fn unexpected_account(&self) -> Option<(String, Operation)> {
+    fn unexpected_account(&self) -> Option<Anomaly> {
         let existed = |account: &String| match &self.start {
             Start::Unknown => false,
             Start::Each(_) => true,
@@ -190,7 +189,7 @@ impl Bank {
                 read.as_ref().filter(|_| !existed(account) && !self.expected.contains(account))?;
             let why =
                 format!("unexpected account: {account} holds money, but no transfer names it");
-            Some((why, read.clone()))
+            Some(Anomaly { name: "unexpected-account", why, operations: vec![read.clone()] })
         })
     }
 }
@@ -228,8 +227,9 @@ impl Checker for Bank {
             if let Some(held) =
                 problem.filter(|_| !self.allows_overdrafts && self.bad_balance.is_none())
             {
-                self.bad_balance =
-                    Some((format!("account {account} holds {held}"), operation.clone()));
+                let why = format!("account {account} holds {held}");
+                let operations = vec![operation.clone()];
+                self.bad_balance = Some(Anomaly { name: "wrong-balance", why, operations });
             }
             sum += amount;
             let first = self.read.entry(account).or_default();
@@ -251,17 +251,15 @@ impl Checker for Bank {
         opening.into_iter().chain(early).collect()
     }
 
-    fn finish(self: Box<Self>, _: HasSettled<'_>, found: &mut Vec<CheckOutcome>) -> CheckOutcome {
-        let doubt = match self.wrong_total() {
-            Some(CheckOutcome::Unknown(why)) => Some(why),
-            total => {
+    fn finish(self: Box<Self>, _: HasSettled<'_>, found: &mut Vec<Anomaly>) -> CheckOutcome {
+        let doubt = match self.wrong_total().transpose() {
+            Err(why) => Some(why),
+            Ok(total) => {
                 found.extend(total);
                 self.malformed.clone()
             }
         };
-        for (why, read) in self.bad_balance.clone().into_iter().chain(self.unexpected_account()) {
-            found.push(CheckOutcome::Violated { why, operations: vec![read] });
-        }
+        found.extend(self.bad_balance.clone().into_iter().chain(self.unexpected_account()));
         match doubt {
             Some(why) => CheckOutcome::Unknown(why),
             _ if self.reads == 0 => {

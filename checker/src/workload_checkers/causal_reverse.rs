@@ -7,7 +7,7 @@
 
 use rustc_hash::FxHashMap;
 
-use super::{CheckOutcome, Checker, HasSettled, elements, ok_value};
+use super::{Anomaly, CheckOutcome, Checker, HasSettled, elements, ok_value};
 use crate::history::{Operation, Outcome};
 use crate::value::Value;
 
@@ -39,7 +39,7 @@ impl Checker for CausalReverse {
         }
     }
 
-    fn finish(self: Box<Self>, _: HasSettled<'_>, _: &mut Vec<CheckOutcome>) -> CheckOutcome {
+    fn finish(self: Box<Self>, _: HasSettled<'_>, _: &mut Vec<Anomaly>) -> CheckOutcome {
         let CausalReverse { writes, indices, reads, duplicate } = *self;
         if let Some(value) = duplicate {
             let why = format!("{value} was written twice: causal-reverse requires unique values");

@@ -1,6 +1,6 @@
 //! Maelstrom's echo checker: each reply equals its request.
 
-use super::{CheckOutcome, Checker, HasSettled, ok_value};
+use super::{Anomaly, CheckOutcome, Checker, HasSettled, ok_value};
 use crate::history::Operation;
 
 #[derive(Default)]
@@ -19,7 +19,7 @@ impl Checker for Echo {
         }
     }
 
-    fn finish(self: Box<Self>, _: HasSettled<'_>, _: &mut Vec<CheckOutcome>) -> CheckOutcome {
+    fn finish(self: Box<Self>, _: HasSettled<'_>, _: &mut Vec<Anomaly>) -> CheckOutcome {
         match self.wrong {
             Some(wrong) => CheckOutcome::Violated {
                 why: format!("{} was sent, but the echo differs", wrong.input),

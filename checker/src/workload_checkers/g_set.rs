@@ -7,7 +7,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::attempts::Attempts;
 use super::final_reads::{FinalReads, Role};
-use super::{CheckOutcome, Checker, HasSettled, NOT_CONVERGED, elements, listed};
+use super::{Anomaly, CheckOutcome, Checker, HasSettled, NOT_CONVERGED, elements, listed};
 use crate::history::{Operation, Outcome};
 use crate::value::Value;
 
@@ -58,7 +58,7 @@ impl Checker for GSet {
     fn finish(
         self: Box<Self>,
         has_settled: HasSettled<'_>,
-        found: &mut Vec<CheckOutcome>,
+        found: &mut Vec<Anomaly>,
     ) -> CheckOutcome {
         found.extend(self.attempts.unexplained(self.observed.iter()));
         if let Some(malformed) = self.malformed {
@@ -93,7 +93,8 @@ impl Checker for GSet {
                 );
                 if has_settled(read) {
                     let operations = vec![(*first).clone(), (*read).clone()];
-                    return CheckOutcome::Violated { why, operations };
+                    found.push(Anomaly { name: "lost-element", why, operations });
+                    break;
                 }
                 inconclusive.get_or_insert(why);
             }

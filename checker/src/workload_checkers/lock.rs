@@ -10,7 +10,7 @@
 
 use rustc_hash::FxHashMap;
 
-use super::{CheckOutcome, Checker, HasSettled};
+use super::{Anomaly, CheckOutcome, Checker, HasSettled};
 use crate::history::{Operation, Outcome};
 use crate::value::Value;
 
@@ -103,7 +103,7 @@ impl Checker for Lock {
         }
     }
 
-    fn finish(self: Box<Self>, _: HasSettled<'_>, found: &mut Vec<CheckOutcome>) -> CheckOutcome {
+    fn finish(self: Box<Self>, _: HasSettled<'_>, found: &mut Vec<Anomaly>) -> CheckOutcome {
         let spurious_refusal = self.spurious_refusal();
         let Lock { mut acquired, released, malformed, .. } = *self;
         if let Some(malformed) = malformed {
@@ -133,7 +133,7 @@ impl Checker for Lock {
                 );
                 if !std::mem::replace(&mut has_overlap, true) {
                     let operations = vec![holder.clone(), operation];
-                    found.push(CheckOutcome::Violated { why, operations });
+                    found.push(Anomaly { name: "two-holders", why, operations });
                 }
                 // Concurrent holders have no order that their tokens could contradict.
                 continue;
@@ -148,7 +148,7 @@ impl Checker for Lock {
                     token(&operation)
                 );
                 let operations = vec![before.clone(), operation.clone()];
-                found.push(CheckOutcome::Violated { why, operations });
+                found.push(Anomaly { name: "token-order", why, operations });
             }
             let until = released.get(&Value::Int(token(&operation))).copied().unwrap_or(u64::MAX);
             if longest.as_ref().is_none_or(|(longest, _)| *longest < until) {
@@ -161,7 +161,7 @@ impl Checker for Lock {
         // The intervals of a refusal are looked up by token, so they need distinct tokens.
         if let Some(refused) = spurious_refusal.filter(|_| !has_overlap && !has_disorder) {
             let why = "an acquire was refused although no client can have held the lock".to_owned();
-            return CheckOutcome::Violated { why, operations: vec![refused] };
+            found.push(Anomaly { name: "refusal", why, operations: vec![refused] });
         }
         match count {
             0 => CheckOutcome::Holds("the lock was never acquired".to_owned()),

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::{CheckOutcome, Checker, HasSettled, ok_value};
+use super::{Anomaly, CheckOutcome, Checker, HasSettled, ok_value};
 use crate::history::{Operation, Outcome};
 use crate::transactions::mismatch;
 use crate::value::Value;
@@ -110,7 +110,7 @@ impl Checker for LongFork {
         limits.into_iter().filter(|(applies, _)| *applies).map(named).collect()
     }
 
-    fn finish(self: Box<Self>, _: HasSettled<'_>, _: &mut Vec<CheckOutcome>) -> CheckOutcome {
+    fn finish(self: Box<Self>, _: HasSettled<'_>, _: &mut Vec<Anomaly>) -> CheckOutcome {
         match (self.duplicate, self.fork) {
             (Some(key), _) => CheckOutcome::Unknown(format!(
                 "{key} was written twice: long-fork requires one write per key"

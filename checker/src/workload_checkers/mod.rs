@@ -222,6 +222,9 @@ pub struct Conclusion {
     pub answer: CheckOutcome,
     /// The further violations, if `answer` is one: for each key, the first of each kind.
     pub others: Vec<CheckOutcome>,
+    /// The stable name of each violation, such as `lost-element`: first that of `answer`, then
+    /// those of `others`. `None` if the checker does not classify its violations.
+    pub anomalies: Vec<Option<&'static str>>,
     /// Parts of the history that were not checked, each as a noun phrase.
     pub not_covered: Vec<String>,
 }
@@ -234,6 +237,15 @@ type HasSettled<'a> = &'a dyn Fn(&Operation) -> bool;
 
 /// The suffix of a reason when a final read came too early to prove a loss.
 const NOT_CONVERGED: &str = ", but the system may not have had time to converge";
+
+/// A classified violation.
+#[derive(Clone)]
+struct Anomaly {
+    /// Part of failure signatures, which users' files contain, so it must not change.
+    name: &'static str,
+    why: String,
+    operations: Vec<Operation>,
+}
 
 /// Checks the operations on one key.
 trait Checker: Send {
@@ -251,12 +263,12 @@ trait Checker: Send {
         Vec::new()
     }
 
-    /// The result, after the last operation. A violation that does not end the check is added to
-    /// `found` instead, and overrides the result.
+    /// The result, after the last operation. A checker that classifies its violations adds them to
+    /// `found` instead, where they override the result.
     fn finish(
         self: Box<Self>,
         has_settled: HasSettled<'_>,
-        found: &mut Vec<CheckOutcome>,
+        found: &mut Vec<Anomaly>,
     ) -> CheckOutcome;
 }
 
@@ -356,17 +368,18 @@ impl WorkloadChecker {
         let limits: BTreeSet<String> =
             self.keys.values().flat_map(|checker| checker.not_covered()).collect();
         let not_covered = limits.into_iter().take(LISTED_MAX).collect();
-        let mut others = Vec::new();
-        let rest = self.check_keys(has_settled, &mut others);
+        let mut violations = Vec::new();
+        let rest = self.check_keys(has_settled, &mut violations);
+        let (anomalies, mut others): (Vec<_>, Vec<_>) = violations.into_iter().unzip();
         let answer = if others.is_empty() { rest } else { others.remove(0) };
-        Conclusion { answer, others, not_covered }
+        Conclusion { answer, others, anomalies, not_covered }
     }
 
     /// Collects the violations of all keys, and returns the worst of the other results.
     fn check_keys(
         self,
         has_settled: HasSettled<'_>,
-        violations: &mut Vec<CheckOutcome>,
+        violations: &mut Vec<(Option<&'static str>, CheckOutcome)>,
     ) -> CheckOutcome {
         if let (Some((line, f)), Some(names)) = (&self.foreign, self.kind.operations()) {
             // A foreign operation may have changed the state in any way.
@@ -385,17 +398,15 @@ impl WorkloadChecker {
             let key = key.map_or_else(String::new, |key| format!("key {key}: "));
             let mut found = Vec::new();
             let last = checker.finish(has_settled, &mut found);
-            for outcome in found.into_iter().chain([last]) {
-                match outcome {
-                    CheckOutcome::Violated { why, operations } => {
-                        violations.push(CheckOutcome::Violated {
-                            why: format!("{key}{why}"),
-                            operations,
-                        });
-                    }
-                    CheckOutcome::Unknown(why) => _ = unknown.get_or_insert(format!("{key}{why}")),
-                    CheckOutcome::Holds(summary) => _ = holds.get_or_insert(summary),
-                }
+            let mut add = |name, why: String, operations| {
+                let why = format!("{key}{why}");
+                violations.push((name, CheckOutcome::Violated { why, operations }));
+            };
+            found.into_iter().for_each(|it| add(Some(it.name), it.why, it.operations));
+            match last {
+                CheckOutcome::Violated { why, operations } => add(None, why, operations),
+                CheckOutcome::Unknown(why) => _ = unknown.get_or_insert(format!("{key}{why}")),
+                CheckOutcome::Holds(summary) => _ = holds.get_or_insert(summary),
             }
         }
         match (unknown, holds) {

@@ -5,7 +5,7 @@
 //! plus the subset sums, whose number is capped.
 
 use super::final_reads::{FinalReads, Role};
-use super::{CheckOutcome, Checker, HasSettled, NOT_CONVERGED, ok_value};
+use super::{Anomaly, CheckOutcome, Checker, HasSettled, NOT_CONVERGED, ok_value};
 use crate::history::{Operation, Outcome};
 use crate::value::Value;
 
@@ -125,7 +125,7 @@ impl Checker for PnCounter {
     fn finish(
         mut self: Box<Self>,
         has_settled: HasSettled<'_>,
-        _: &mut Vec<CheckOutcome>,
+        _: &mut Vec<Anomaly>,
     ) -> CheckOutcome {
         if let Some(malformed) = self.malformed {
             return CheckOutcome::Unknown(malformed);

@@ -7,7 +7,7 @@
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::attempts::Attempts;
-use super::{CheckOutcome, Checker, HasSettled, elements, listed, ok_value};
+use super::{Anomaly, CheckOutcome, Checker, HasSettled, elements, listed, ok_value};
 use crate::history::Operation;
 use crate::value::Value;
 
@@ -85,10 +85,10 @@ impl Checker for SetFull {
         late.into_iter().chain(stale).collect()
     }
 
-    fn finish(self: Box<Self>, _: HasSettled<'_>, found: &mut Vec<CheckOutcome>) -> CheckOutcome {
+    fn finish(self: Box<Self>, _: HasSettled<'_>, found: &mut Vec<Anomaly>) -> CheckOutcome {
         if let Some((value, read)) = self.duplicate.clone() {
             let why = format!("duplicate element: a read returned {value} twice");
-            found.push(CheckOutcome::Violated { why, operations: vec![read] });
+            found.push(Anomaly { name: "duplicate", why, operations: vec![read] });
         }
         let observed = self.known.iter().map(|(value, (_, first))| (value, first));
         found.extend(self.attempts.unexplained(observed));
@@ -103,20 +103,19 @@ impl Checker for SetFull {
         lost.retain(|(value, (since, _))| {
             *since < last.invoked.position && self.attempts.has(value)
         });
-        let Some((_, (_, witness))) = lost.first() else {
-            return match elements(last).unwrap_or_default().len() {
-                0 => CheckOutcome::Unknown(
-                    "the last read is empty, and no element was expected".to_owned(),
-                ),
-                count => {
-                    CheckOutcome::Holds(format!("{count} elements in the last read, none lost"))
-                }
-            };
-        };
-        let why = format!(
-            "lost elements: the last read lacks {}, acknowledged or read before it began",
-            listed(lost.iter().map(|(value, _)| *value))
-        );
-        CheckOutcome::Violated { why, operations: vec![witness.clone(), last.clone()] }
+        if let Some((_, (_, witness))) = lost.first() {
+            let why = format!(
+                "lost elements: the last read lacks {}, acknowledged or read before it began",
+                listed(lost.iter().map(|(value, _)| *value))
+            );
+            let operations = vec![witness.clone(), last.clone()];
+            found.push(Anomaly { name: "lost-element", why, operations });
+        }
+        match elements(last).unwrap_or_default().len() {
+            0 => CheckOutcome::Unknown(
+                "the last read is empty, and no element was expected".to_owned(),
+            ),
+            count => CheckOutcome::Holds(format!("{count} elements in the last read, none lost")),
+        }
     }
 }

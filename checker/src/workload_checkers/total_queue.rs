@@ -7,7 +7,7 @@
 use rustc_hash::FxHashMap;
 
 use super::attempts::Attempts;
-use super::{CheckOutcome, Checker, HasSettled, elements, listed};
+use super::{Anomaly, CheckOutcome, Checker, HasSettled, elements, listed};
 use crate::history::{Failure, Operation, Outcome};
 use crate::value::Value;
 
@@ -120,11 +120,7 @@ impl Checker for TotalQueue {
         duplicate.into_iter().chain(opaque).collect()
     }
 
-    fn finish(
-        mut self: Box<Self>,
-        _: HasSettled<'_>,
-        found: &mut Vec<CheckOutcome>,
-    ) -> CheckOutcome {
+    fn finish(mut self: Box<Self>, _: HasSettled<'_>, found: &mut Vec<Anomaly>) -> CheckOutcome {
         let mut elements: Vec<(Value, Element)> = self.elements.into_iter().collect();
         elements.sort_by(|(one, _), (other, _)| one.cmp(other));
         // A keyword such as `:empty` is an element only if it was enqueued.
@@ -138,13 +134,11 @@ impl Checker for TotalQueue {
         found.extend(self.attempts.unexplained(taken));
         let lost: Vec<&(Value, Element)> =
             elements.iter().filter(|(_, it)| it.enqueued > it.dequeued).collect();
-        let Some((value, _)) = lost.first() else {
-            let count: u64 = elements.iter().map(|(_, it)| it.dequeued).sum();
-            return match count {
-                0 => CheckOutcome::Unknown("nothing was dequeued".to_owned()),
-                count => CheckOutcome::Holds(format!("{count} elements were dequeued")),
-            };
+        let summary = match elements.iter().map(|(_, it)| it.dequeued).sum::<u64>() {
+            0 => CheckOutcome::Unknown("nothing was dequeued".to_owned()),
+            count => CheckOutcome::Holds(format!("{count} elements were dequeued")),
         };
+        let Some((value, _)) = lost.first() else { return summary };
         // An element enqueued after the queue was last empty may still be in it.
         let is_emptied = |(_, element): &&&(Value, Element)| {
             let end = element.put.as_ref().and_then(|put| put.completed);
@@ -177,6 +171,8 @@ impl Checker for TotalQueue {
         }
         let names = listed(gone.iter().map(|(value, _)| value));
         let why = format!("lost elements: {names} were enqueued but never dequeued");
-        CheckOutcome::Violated { why, operations: put.iter().cloned().collect() }
+        let operations = put.iter().cloned().collect();
+        found.push(Anomaly { name: "lost-element", why, operations });
+        summary
     }
 }

@@ -2,7 +2,7 @@
 
 use rustc_hash::FxHashMap;
 
-use super::{CheckOutcome, Checker, HasSettled, ok_value};
+use super::{Anomaly, CheckOutcome, Checker, HasSettled, ok_value};
 use crate::history::{Operation, Point};
 use crate::value::Value;
 
@@ -27,7 +27,7 @@ impl Checker for UniqueIds {
         }
     }
 
-    fn finish(self: Box<Self>, _: HasSettled<'_>, _: &mut Vec<CheckOutcome>) -> CheckOutcome {
+    fn finish(self: Box<Self>, _: HasSettled<'_>, _: &mut Vec<Anomaly>) -> CheckOutcome {
         match self.duplicate {
             Some(((process, invoked, completed), again)) => {
                 let first = Operation { process, invoked, completed, ..again.clone() };

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use rustc_hash::FxHashMap;
 
 use super::final_reads::{FinalReads, Role};
-use super::{CheckOutcome, Checker, HasSettled, NOT_CONVERGED, ok_value};
+use super::{Anomaly, CheckOutcome, Checker, HasSettled, NOT_CONVERGED, ok_value};
 use crate::history::{Operation, Outcome};
 use crate::value::Value;
 
@@ -22,7 +22,7 @@ pub(super) struct Watch {
     seen: BTreeMap<i64, (Value, Operation)>,
     numbers: FxHashMap<Value, i64>,
     last_watches: FinalReads,
-    violation: Option<(String, Vec<Operation>)>,
+    violation: Option<Anomaly>,
     malformed: Option<String>,
 }
 
@@ -44,7 +44,7 @@ impl Watch {
                     "gap in a watch: after {} changes, change {number} was returned",
                     due - 1
                 );
-                return self.report(why, vec![operation.clone()]);
+                return self.report("gap", why, vec![operation.clone()]);
             }
             if let Some((other, first)) = self.seen.get(&number)
                 && *other != value
@@ -52,7 +52,7 @@ impl Watch {
                 let why =
                     format!("change {number} was {other} for one watcher and {value} for another");
                 let first = first.clone();
-                return self.report(why, vec![first, operation.clone()]);
+                return self.report("divergence", why, vec![first, operation.clone()]);
             }
             if let Some(other) = self.numbers.get(&value).copied().filter(|other| *other != number)
             {
@@ -60,41 +60,44 @@ impl Watch {
                 let why = format!(
                     "{value} was delivered twice: as change {other} and as change {number}"
                 );
-                return self.report(why, first.into_iter().chain([operation.clone()]).collect());
+                let operations = first.into_iter().chain([operation.clone()]).collect();
+                return self.report("duplicate", why, operations);
             }
             self.numbers.insert(value.clone(), number);
             self.seen.entry(number).or_insert_with(|| (value, operation.clone()));
         }
     }
 
-    fn report(&mut self, why: String, operations: Vec<Operation>) {
-        self.violation.get_or_insert((why, operations));
+    fn report(&mut self, name: &'static str, why: String, operations: Vec<Operation>) {
+        self.violation.get_or_insert(Anomaly { name, why, operations });
     }
 
     /// Checks the sequence of changes against the appends.
-    fn order(&self) -> Option<(String, Vec<Operation>)> {
+    fn order(&self) -> Option<Anomaly> {
+        let unexpected = |why, operations| Anomaly { name: "unexpected-change", why, operations };
         // Scans backwards, tracking the earliest completion among the appends of later changes.
         let mut earliest: Option<(u64, &Value)> = None;
         for (number, (value, seen)) in self.seen.iter().rev() {
             let Some(append) = self.appended.get(value) else {
                 let why = format!("{value} was seen as change {number}, but it was never appended");
-                return Some((why, vec![seen.clone()]));
+                return Some(unexpected(why, vec![seen.clone()]));
             };
             if matches!(append.outcome, Outcome::Failed(_)) {
                 let why = format!("{value} was seen, but its append had failed");
-                return Some((why, vec![append.clone(), seen.clone()]));
+                return Some(unexpected(why, vec![append.clone(), seen.clone()]));
             }
             let began = append.invoked.position;
             if seen.completed.is_some_and(|end| end.position < began) {
                 let why = format!("{value} was seen before it was appended");
-                return Some((why, vec![seen.clone(), append.clone()]));
+                return Some(unexpected(why, vec![seen.clone(), append.clone()]));
             }
             if let Some((ended, later)) = earliest
                 && ended < began
             {
                 let why = format!("{later} was appended before {value}, and seen after it");
                 let later = self.appended[later].clone();
-                return Some((why, vec![later, append.clone()]));
+                let operations = vec![later, append.clone()];
+                return Some(Anomaly { name: "reordering", why, operations });
             }
             let ended = append.completed.filter(|_| matches!(append.outcome, Outcome::Ok(_)));
             if let Some(ended) = ended.map(|end| end.position)
@@ -117,7 +120,8 @@ impl Watch {
         };
         let lost = self.appended.values().filter(is_lost).min_by_key(|append| append.invoked)?;
         let why = format!("{} was appended before {latest}, and was never seen", lost.input);
-        is_contiguous.then(|| (why, vec![lost.clone(), self.appended[latest].clone()]))
+        let operations = vec![lost.clone(), self.appended[latest].clone()];
+        is_contiguous.then_some(Anomaly { name: "lost-change", why, operations })
     }
 
     /// An acknowledged change that a watcher has not seen, although its final watch returned
@@ -169,27 +173,24 @@ impl Checker for Watch {
     fn finish(
         self: Box<Self>,
         has_settled: HasSettled<'_>,
-        found: &mut Vec<CheckOutcome>,
+        found: &mut Vec<Anomaly>,
     ) -> CheckOutcome {
         if let Some(malformed) = self.malformed {
             return CheckOutcome::Unknown(malformed);
         }
         // The rest of a faulty reply was not recorded, so its changes would seem lost.
-        if let Some((why, operations)) = self.violation {
-            return CheckOutcome::Violated { why, operations };
+        if let Some(anomaly) = self.violation {
+            found.push(anomaly);
+            return CheckOutcome::Unknown("the sequence of changes is unknown".to_owned());
         }
-        found.extend(
-            self.order().map(|(why, operations)| CheckOutcome::Violated { why, operations }),
-        );
-        match self.missing() {
-            Some((why, append, watch)) if has_settled(watch) => {
-                CheckOutcome::Violated { why, operations: vec![append.clone(), watch.clone()] }
+        found.extend(self.order());
+        if let Some((why, append, watch)) = self.missing() {
+            if !has_settled(watch) {
+                return CheckOutcome::Unknown(format!("{why}{NOT_CONVERGED}"));
             }
-            Some((why, ..)) => CheckOutcome::Unknown(format!("{why}{NOT_CONVERGED}")),
-            None => CheckOutcome::Holds(format!(
-                "{} changes, each seen once in one order",
-                self.seen.len()
-            )),
+            let operations = vec![append.clone(), watch.clone()];
+            found.push(Anomaly { name: "lost-change", why, operations });
         }
+        CheckOutcome::Holds(format!("{} changes, each seen once in one order", self.seen.len()))
     }
 }

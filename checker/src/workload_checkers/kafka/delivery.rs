@@ -11,10 +11,13 @@ use super::request::Request;
 use crate::value::Value;
 use crate::workload_checkers::{CheckOutcome, HasSettled, NOT_CONVERGED};
 
+/// An inconclusive result, or a violation.
+type Finding = Result<CheckOutcome, Anomaly>;
+
 /// A message that no consumer received, although a consumer that tracks its own position polled
 /// beyond it. `timed_out` lists the keys with an indeterminate poll, which may have consumed the
 /// message and committed its offset.
-pub(super) fn lost_write(logs: &Logs<'_>, timed_out: &FxHashSet<&str>) -> Option<CheckOutcome> {
+pub(super) fn lost_write(logs: &Logs<'_>, timed_out: &FxHashSet<&str>) -> Option<Finding> {
     let mut highest: FxHashMap<&str, (i64, &Request)> = FxHashMap::default();
     let mut consumed = FxHashSet::default();
     for poll in logs.requests.iter().filter(|it| it.batches.iter().all(|it| it.from.is_none())) {
@@ -32,11 +35,11 @@ pub(super) fn lost_write(logs: &Logs<'_>, timed_out: &FxHashSet<&str>) -> Option
         let why = format!("{message} at offset {offset} was never polled, but offset {beyond} was");
         let anomaly = Anomaly::of("lost-write", key, &why, [sender, poll]);
         Some(match timed_out.contains(key) || consumed.contains(&(key, offset)) {
-            true => CheckOutcome::Unknown(format!(
+            true => Ok(CheckOutcome::Unknown(format!(
                 "{}; an unsuccessful poll may have consumed it",
                 anomaly.why
-            )),
-            false => anomaly.into(),
+            ))),
+            false => Err(anomaly),
         })
     }))
 }
@@ -47,7 +50,7 @@ pub(super) fn unseen<'a>(
     clients: &FxHashMap<i64, Client<'a>>,
     final_polls: &[&'a Request],
     has_settled: HasSettled<'_>,
-) -> Option<CheckOutcome> {
+) -> Option<Finding> {
     let mut unseen = BTreeMap::new();
     for (send, sender) in logs.unseen() {
         unseen.entry(&*send.key).or_insert((&send.message, sender));
@@ -79,8 +82,8 @@ pub(super) fn unseen<'a>(
             }
         };
         Some(match has_settled(&poll.operation) {
-            true => anomaly.into(),
-            false => CheckOutcome::Unknown(format!("{}{NOT_CONVERGED}", anomaly.why)),
+            true => Err(anomaly),
+            false => Ok(CheckOutcome::Unknown(format!("{}{NOT_CONVERGED}", anomaly.why))),
         })
     }));
     // Jepsen's workload ends by polling everything. Some versions of Maelstrom do not record the
@@ -89,17 +92,17 @@ pub(super) fn unseen<'a>(
     found.or_else(|| {
         let (key, (message, _)) =
             unseen.iter().find(|(key, _)| !key.is_empty() && !is_unrecorded)?;
-        Some(CheckOutcome::Unknown(format!(
+        Some(Ok(CheckOutcome::Unknown(format!(
             "{message} of key {key} was never polled, and no final poll reached the end of that log"
-        )))
+        ))))
     })
 }
 
 /// The first violation, or else the first result.
-pub(super) fn worst(answers: impl Iterator<Item = CheckOutcome>) -> Option<CheckOutcome> {
+pub(super) fn worst(answers: impl Iterator<Item = Finding>) -> Option<Finding> {
     let mut first = None;
     for answer in answers {
-        if matches!(answer, CheckOutcome::Violated { .. }) {
+        if answer.is_err() {
             return Some(answer);
         }
         first.get_or_insert(answer);

@@ -14,7 +14,7 @@ mod request;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::final_reads::{FinalReads, Role};
-use super::{CheckOutcome, Checker, HasSettled, ok_value};
+use super::{Anomaly, CheckOutcome, Checker, HasSettled, ok_value};
 use crate::history::Operation;
 use crate::value::Value;
 use client::Client;
@@ -32,14 +32,9 @@ pub(super) struct Kafka {
     malformed: Option<u64>,
 }
 
-struct Anomaly {
-    why: String,
-    operations: Vec<Operation>,
-}
-
 impl Anomaly {
     fn new<'a>(
-        name: &str,
+        name: &'static str,
         key: &str,
         why: &str,
         operations: impl IntoIterator<Item = &'a Operation>,
@@ -48,22 +43,16 @@ impl Anomaly {
         operations.sort_by_key(|operation| operation.invoked);
         operations.dedup_by_key(|operation| operation.invoked);
         let place = if key.is_empty() { String::new() } else { format!(" on key {key}") };
-        Anomaly { why: format!("{name}{place}: {why}"), operations }
+        Anomaly { name, why: format!("{name}{place}: {why}"), operations }
     }
 
     fn of<'a>(
-        name: &str,
+        name: &'static str,
         key: &str,
         why: &str,
         requests: impl IntoIterator<Item = &'a Request>,
     ) -> Anomaly {
         Anomaly::new(name, key, why, requests.into_iter().map(|request| &request.operation))
-    }
-}
-
-impl From<Anomaly> for CheckOutcome {
-    fn from(Anomaly { why, operations }: Anomaly) -> CheckOutcome {
-        CheckOutcome::Violated { why, operations }
     }
 }
 
@@ -94,7 +83,7 @@ impl Kafka {
         &'a self,
         mut logs: Logs<'a>,
         has_settled: HasSettled<'_>,
-        found: &mut Vec<CheckOutcome>,
+        found: &mut Vec<Anomaly>,
     ) -> Result<CheckOutcome, Anomaly> {
         logs.place()?;
         let mut clients: FxHashMap<i64, Client<'_>> = FxHashMap::default();
@@ -109,7 +98,7 @@ impl Kafka {
         });
         let is_followed = followed.is_ok();
         let anomalies = [followed.err(), logs.check_origins().err(), self.commits.beyond_commits()];
-        found.extend(anomalies.into_iter().flatten().map(CheckOutcome::from));
+        found.extend(anomalies.into_iter().flatten());
         if !is_followed {
             return Ok(CheckOutcome::Unknown("the consumers' positions are unknown".to_owned()));
         }
@@ -121,7 +110,7 @@ impl Kafka {
         }
         let rewound = clients.values().filter_map(|client| client.rewound).min().map(|line| {
             let unless = format!("unless the assign on line {line} was a seek to the beginning");
-            CheckOutcome::Unknown(format!("nonmonotonic-poll, {unless}"))
+            Ok(CheckOutcome::Unknown(format!("nonmonotonic-poll, {unless}")))
         });
         let deliveries = [
             delivery::lost_write(&logs, &timed_out),
@@ -131,7 +120,7 @@ impl Kafka {
         let holds = || {
             CheckOutcome::Holds(format!("{} messages, and none was skipped", logs.records.len()))
         };
-        Ok(delivery::worst(deliveries.into_iter().flatten()).unwrap_or_else(holds))
+        delivery::worst(deliveries.into_iter().flatten()).unwrap_or_else(|| Ok(holds()))
     }
 }
 
@@ -157,7 +146,7 @@ impl Checker for Kafka {
     fn finish(
         self: Box<Self>,
         has_settled: HasSettled<'_>,
-        found: &mut Vec<CheckOutcome>,
+        found: &mut Vec<Anomaly>,
     ) -> CheckOutcome {
         if let Some(line) = self.malformed {
             return CheckOutcome::Unknown(format!(
@@ -165,7 +154,10 @@ impl Checker for Kafka {
             ));
         }
         match Logs::new(&self.requests) {
-            Ok(logs) => self.check(logs, has_settled, found).unwrap_or_else(CheckOutcome::from),
+            Ok(logs) => self.check(logs, has_settled, found).unwrap_or_else(|anomaly| {
+                found.push(anomaly);
+                CheckOutcome::Unknown("the check ended at an anomaly".to_owned())
+            }),
             Err(why) => CheckOutcome::Unknown(why),
         }
     }

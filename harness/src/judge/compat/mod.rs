@@ -5,7 +5,11 @@
 //! then `+ NEW`. A placeholder `{name}` matches as little text as possible. If it begins or ends a
 //! template, it extends to the beginning or end of the text.
 
+mod anomalies;
+
 use std::sync::LazyLock;
+
+pub(super) use anomalies::{PHRASES, Phrases, released_name};
 
 /// Bounds the work on a long text, such as the reason given by a user's checker.
 const REPLACEMENTS_MAX: usize = 64;

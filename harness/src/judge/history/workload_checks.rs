@@ -12,6 +12,7 @@ use super::events::{self, EventSink};
 use super::findings::{self, Extent};
 use super::quiescence::QuiescentReads;
 use super::tally::Origin;
+use crate::judge::compat::released_name;
 use crate::judge::signature::anomaly;
 use crate::judge::watch::{Ended, Watch};
 use crate::judge::{HistoryJudged, Init, JudgeError};
@@ -62,9 +63,11 @@ pub fn judge(
         (CheckOutcome::Violated { why, operations }, _)
             if !is_cut || !question.needs_complete_history() =>
         {
-            let violation = |why, operations: &[Operation]| {
-                check(CheckVerdict::Violation, why)
-                    .with_evidence(Evidence::of_operations(operations).into())
+            let mut names = conclusion.anomalies.into_iter();
+            let mut violation = |why, operations: &[Operation]| {
+                let mut evidence = Evidence::of_operations(operations);
+                evidence.anomaly = names.next().flatten().map(|it| released_name(it).to_owned());
+                check(CheckVerdict::Violation, why).with_evidence(evidence.into())
             };
             let mut first = violation(why, &operations);
             for other in conclusion.others {

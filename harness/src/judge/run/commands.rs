@@ -200,7 +200,7 @@ fn may_be_explained(manifest: &Manifest, source: &HistorySource, check: &Check) 
         "set-full" | "g-set" => has_only(&["unexpected-element", OTHER]),
         "lock" => has_only(&["two-holders", "refusal", OTHER]),
         // A missing write of any value may precede a read, unless its command began later.
-        "linearizable" if evidence.anomaly.is_none() => {
+        "linearizable" if evidence.others.is_none() => {
             let bytes =
                 results.and_then(|it| it.history_bytes_before_kill).filter(|_| is_completed);
             let last_line = evidence.lines.iter().flatten().max();

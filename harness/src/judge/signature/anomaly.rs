@@ -1,30 +1,19 @@
 //! Stable names for the ways in which a built-in check can fail.
 //!
-//! Transactions and `revisioned-kv` name their anomalies in the evidence. The other checkers'
-//! public types have only a sentence, so a table recognises each anomaly by a phrase of that
-//! sentence. If you reword a sentence, update its phrase here, keep the anomaly's name, and add
-//! both wordings to `judge::compat`.
+//! A check names its anomaly in the evidence, except for Raft's invariants: their outcome is a
+//! released type that has only a sentence, so a table recognises each anomaly by a phrase. If you
+//! reword such a sentence, update its phrase here, keep the anomaly's name, and add both wordings
+//! to `judge::compat`.
 
 use results::Check;
 use results::evidence::Evidence;
 
-use crate::judge::compat::current_wording;
+use crate::judge::compat::{self, Phrases};
 
 /// The name of a finding that its check does not classify.
 pub const OTHER: &str = "other";
 
-/// Per check: a phrase and the name of its anomaly. The first phrase that occurs decides. A check
-/// that is not listed has one kind of finding.
-const PHRASES: &[(&str, &[(&str, &str)])] = &[
-    (
-        "linearizable",
-        &[
-            ("Stale read", "stale-read"),
-            ("Lost write", "lost-write"),
-            ("Lost update", "lost-update"),
-            ("Read of an unwritten value", "unwritten-value"),
-        ],
-    ),
+const RAFT_PHRASES: &[(&str, Phrases)] = &[
     (
         "election-safety",
         &[
@@ -104,84 +93,17 @@ const PHRASES: &[(&str, &[(&str, &str)])] = &[
             ("was committed by term", "stale-index"),
         ],
     ),
-    (
-        "liveness",
-        &[
-            ("no node reports being the leader", "no-leader"),
-            ("were served", "no-progress"),
-            ("membership could not be restored", "membership"),
-            ("was answered", "unanswered-operation"),
-            ("has applied up to", "lagging-replica"),
-            ("does not answer", "unresponsive-node"),
-            ("no longer does", "closed-port"),
-            ("succeeded after the last heal", "refused-operation"),
-            ("and not after it", "unresponsive-node"),
-        ],
-    ),
-    ("bank", BANK),
-    ("ledger", BANK),
-    (
-        "lock",
-        &[
-            ("mutual exclusion", "two-holders"),
-            ("do not increase", "token-order"),
-            ("was refused", "refusal"),
-        ],
-    ),
-    ("g-set", &[("lost elements", "lost-element"), (", which was ", "unexpected-element")]),
-    (
-        "set-full",
-        &[
-            ("lost elements", "lost-element"),
-            (" twice", "duplicate"),
-            (", which was ", "unexpected-element"),
-        ],
-    ),
-    ("total-queue", &[("lost elements", "lost-element"), (", which was ", "unexpected-element")]),
-    (
-        "watch",
-        &[
-            ("still lacks", "lost-change"),
-            ("never seen", "lost-change"),
-            ("gap in a watch", "gap"),
-            ("delivered twice", "duplicate"),
-            ("for one watcher", "divergence"),
-            ("seen after it", "reordering"),
-            ("was seen", "unexpected-change"),
-        ],
-    ),
-    (
-        "kafka",
-        &[
-            ("lost-write", "lost-write"),
-            ("unseen", "unseen"),
-            ("poll-skip", "poll-skip"),
-            ("nonmonotonic-send", "nonmonotonic-send"),
-            ("nonmonotonic-poll", "nonmonotonic-poll"),
-            ("uncommitted-offset", "uncommitted-offset"),
-            ("inconsistent-offsets", "inconsistent-offsets"),
-            ("garbage-read", "garbage-read"),
-            ("duplicate", "duplicate"),
-            ("G1a", "G1a"),
-            ("G1c", "G1c"),
-        ],
-    ),
-];
-
-const BANK: &[(&str, &str)] = &[
-    ("wrong total", "wrong-total"),
-    ("unexpected account", "unexpected-account"),
-    (" holds ", "wrong-balance"),
 ];
 
 /// The name of a violated check's first anomaly; empty if the check has one kind of finding.
 pub fn name(check: &Check) -> String {
     let Evidence { anomaly, guarantee, unmet, .. } = Evidence::of(check);
     let classify = || {
-        let (_, phrases) = PHRASES.iter().find(|(name, _)| *name == check.name)?;
+        let (_, phrases) =
+            RAFT_PHRASES.iter().chain(compat::PHRASES).find(|(name, _)| *name == check.name)?;
         let text = if unmet.is_empty() { &check.reason } else { &unmet.join("\n") };
         // Stored verdicts and manifests may have an earlier wording.
-        let text = current_wording(text);
+        let text = compat::current_wording(text);
         let name = phrases.iter().find(|(phrase, _)| text.contains(phrase)).map(|(_, name)| *name);
         Some(name.unwrap_or(OTHER).to_owned())
     };
@@ -214,7 +136,7 @@ pub fn add(check: &mut Check, other: &Check) {
         }
     }
     if all.len() > count {
-        // The reason may be extended with that of `other`, and then no longer tells the name.
+        // A reason that is extended with that of `other` no longer identifies the anomaly.
         check.add_evidence(|it| (it.anomaly, it.others) = (Some(own), Some(all)));
     }
 }

@@ -9,14 +9,28 @@ use checker::value::Value;
 use checker::verdict::{Method, Violation};
 
 use crate::host::words::truncate;
+use crate::judge::signature::anomaly::OTHER;
 
 /// Larger counterexamples are not classified, because classification takes up to cubic time.
 const OPERATIONS_MAX: usize = 200;
 /// Longer keys and values are abbreviated.
 const CHARS_MAX: usize = 40;
 
-/// The headline. `initial` is the register's initial value; without one no anomaly is named.
-pub fn of(violation: &Violation, initial: Option<&Value>, clients: Option<i64>) -> String {
+/// An anomaly's name in signatures, and its title in headlines.
+type Anomaly = (&'static str, &'static str);
+
+const STALE_READ: Anomaly = ("stale-read", "Stale read");
+const LOST_WRITE: Anomaly = ("lost-write", "Lost write");
+const LOST_UPDATE: Anomaly = ("lost-update", "Lost update");
+const UNWRITTEN_VALUE: Anomaly = ("unwritten-value", "Read of an unwritten value");
+
+/// The name of the anomaly, and the headline. `initial` is the register's initial value; without
+/// one the anomaly is [`OTHER`].
+pub fn of(
+    violation: &Violation,
+    initial: Option<&Value>,
+    clients: Option<i64>,
+) -> (&'static str, String) {
     let on = match &violation.key {
         Some(Value::Text(key)) if !key.is_empty() => format!(" on {}", short(&key.escape_debug())),
         Some(key) => format!(" on key {}", short(key)),
@@ -29,20 +43,16 @@ pub fn of(violation: &Violation, initial: Option<&Value>, clients: Option<i64>) 
     let all = &violation.operations;
     let initial = initial.filter(|_| !violation.forgotten && all.len() <= OPERATIONS_MAX);
     let named = all.iter().rev().find_map(|op| Some((op, classify(violation, initial?, op)?)));
-    if let Some((op, (anomaly, what))) = named {
-        return format!("{anomaly}{on}: {} {what}.", client(op));
+    if let Some((op, ((name, title), what))) = named {
+        return (name, format!("{title}{on}: {} {what}.", client(op)));
     }
     let last = all.iter().find(|op| op.completed == Some(violation.cut));
     let last = last.map_or(String::new(), |op| format!(" up to {}'s {}", client(op), op.f));
-    format!("Not linearizable{on}: the operations{last} have no legal order.")
+    (OTHER, format!("Not linearizable{on}: the operations{last} have no legal order."))
 }
 
 /// The anomaly that `op` exhibits, and a description of the operation.
-fn classify(
-    violation: &Violation,
-    initial: &Value,
-    op: &Operation,
-) -> Option<(&'static str, String)> {
+fn classify(violation: &Violation, initial: &Value, op: &Operation) -> Option<(Anomaly, String)> {
     let all = &violation.operations;
     let end = op.completed.filter(|end| *end <= violation.cut)?;
     let value = observed(op)?;
@@ -55,7 +65,7 @@ fn classify(
     if value != initial && sources().next().is_none() {
         if violation.since.is_none() {
             let what = format!("{did}, but {} had not been written", short(value));
-            return Some(("Read of an unwritten value", what));
+            return Some((UNWRITTEN_VALUE, what));
         }
         // The value may have been written before the counterexample, if the counterexample begins
         // with a read of that value.
@@ -73,19 +83,19 @@ fn classify(
     let newer = || others().rev().filter(|it| precedes(it, op) && is_newer(it));
     if let Some(write) = newer().find(|it| changes(it)) {
         let what = format!("{did} after {} {} was acknowledged", write.f, short(&write.input));
-        return Some((if changes(op) { "Lost write" } else { "Stale read" }, what));
+        return Some((if changes(op) { LOST_WRITE } else { STALE_READ }, what));
     }
     if changes(op) {
         let other_cas =
             short(&all.iter().find(|it| it.invoked != op.invoked && replaces(it))?.input);
-        return Some(("Lost update", format!("{did}, and cas {other_cas} also succeeded")));
+        return Some((LOST_UPDATE, format!("{did}, and cas {other_cas} also succeeded")));
     }
     // The newer write may be unacknowledged, but already visible.
     let is_written = |seen: &Value| others().any(|it| written(it) == Some(seen));
     let seen = newer().filter_map(observed).find(|seen| *seen != value && is_written(seen))?;
     let is_old = |it: &Operation| written(it) == Some(seen) && !is_newer(it);
     (seen != initial && violation.since.is_none() && !others().any(is_old))
-        .then(|| ("Stale read", format!("{did} after the newer value {} was read", short(seen))))
+        .then(|| (STALE_READ, format!("{did} after the newer value {} was read", short(seen))))
 }
 
 /// Whether `first` was acknowledged before `second` was invoked.
@@ -126,8 +136,10 @@ mod tests {
     use checker::history::{History, Point};
     use checker::model::{ModelKind, ModelSpec};
     use checker::verdict::Verdict;
+    use results::{Check, CheckVerdict};
 
     use super::*;
+    use crate::judge::signature::anomaly;
 
     /// A read, write or cas that observes `seen` and writes `new`. 0 stands for null.
     fn op(seen: Option<i64>, new: Option<i64>, span: [u64; 2]) -> Operation {
@@ -185,8 +197,11 @@ mod tests {
             ),
         ] {
             let found = check(&[vec![write(94, [0, 1])], rest].concat()).unwrap();
-            assert_eq!(of(&found, Some(&Value::Null), Some(3)), expected);
-            assert!(of(&found, None, None).starts_with("Not linearizable on k1: "));
+            let (name, headline) = of(&found, Some(&Value::Null), Some(3));
+            assert_eq!(headline, expected);
+            let stored = Check::new("linearizable", CheckVerdict::Violation, headline);
+            assert_eq!(name, anomaly::name(&stored), "a stored verdict has the same signature");
+            assert!(of(&found, None, None).1.starts_with("Not linearizable on k1: "));
         }
     }
 
@@ -248,8 +263,11 @@ mod tests {
             for one in &found.operations {
                 let Some((name, _)) = classify(&found, &Value::Null, one) else { continue };
                 let of_full = classify(&full, &Value::Null, one).map(|it| it.0);
-                let is_stronger = (name, of_full) == ("Lost update", Some("Lost write"));
-                assert!(of_full == Some(name) || is_stronger, "{name}: {one}: {found:?} {full:?}");
+                let is_stronger = (name, of_full) == (LOST_UPDATE, Some(LOST_WRITE));
+                assert!(
+                    of_full == Some(name) || is_stronger,
+                    "{name:?}: {one}: {found:?} {full:?}"
+                );
                 named.insert(name);
             }
         }

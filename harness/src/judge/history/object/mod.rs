@@ -143,7 +143,9 @@ impl Judged {
         if let (Some(Verdict::Violation(found)), CheckVerdict::Violation) =
             (&self.verdict, first.verdict)
         {
-            first = first.with_headline(&headline::of(found, self.initial.as_ref(), self.clients));
+            let (anomaly, headline) = headline::of(found, self.initial.as_ref(), self.clients);
+            first.add_evidence(|it| it.anomaly = Some(anomaly.to_owned()));
+            first = first.with_headline(&headline);
         }
         if let Some(note) = &self.note {
             first.reason += &format!("; {note}");
