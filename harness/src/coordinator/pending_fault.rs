@@ -35,6 +35,8 @@ pub struct PendingFault {
     pub params: Map<String, Json>,
     /// The `trigger` field of its record.
     pub cause: Json,
+    /// Whether its trigger has fired or timed out.
+    is_triggered: bool,
     /// The fault's preferred target: the node that caused the triggering event.
     pub actor: Option<NodeId>,
     /// If a message triggers the fault, target the node at the message's other end instead.
@@ -75,6 +77,7 @@ impl PendingFault {
             roles: Roles::default(),
             params: Map::new(),
             cause: json!("schedule"),
+            is_triggered: false,
             actor: None,
             spares_actor: due.moment.is_some_and(|wait| wait.spares_actor),
             turn: due.turn,
@@ -117,6 +120,7 @@ impl PendingFault {
             roles: script.roles,
             params: script.params,
             cause: json!("schedule"),
+            is_triggered: false,
             actor: None,
             spares_actor: false,
             turn: None,
@@ -293,8 +297,7 @@ impl FaultQueue {
     /// Makes scripted faults due earlier, and drops the stages that are then over.
     pub fn fast_forward(&mut self, now: Nanos, by: Nanos) {
         for ((mut at, id), mut fault) in std::mem::take(&mut self.timed) {
-            let is_triggered = fault.cause.is_object();
-            if fault.is_scripted && !is_triggered {
+            if fault.is_scripted && !fault.is_triggered {
                 let earlier = by.min(at.saturating_sub(now));
                 at -= earlier;
                 fault.at = fault.at.saturating_sub(earlier);
@@ -327,6 +330,7 @@ impl FaultQueue {
             let (_, mut fault) = self.waiting.remove(at);
             if let Some((condition, _)) = fault.awaited.take() {
                 let armed_ns = fault.at;
+                fault.is_triggered = true;
                 fault.cause =
                     json!({ "when": condition.trigger, "armed_ns": armed_ns, "expired": true });
             }
@@ -359,6 +363,7 @@ impl FaultQueue {
         };
         for (_, mut fault) in Vec::from_iter(self.waiting.extract_if(.., hit)) {
             let Some((condition, _)) = fault.awaited.take() else { continue };
+            fault.is_triggered = true;
             fault.cause = json!({
                 "when": condition.trigger,
                 "armed_ns": fault.at,
