@@ -70,7 +70,7 @@ pub struct Internal {
     /// The first accesses to files outside a node's directory, per node and kind.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outside_files: Vec<OutsideFile>,
-    /// Absent if the harness never stalled.
+    /// Absent if the harness was never suspended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stood_still: Option<Stalls>,
     /// For each early stop of a lockstep run, the number of steps and events before it. A replay
@@ -228,7 +228,7 @@ impl HistoryModel {
     }
 }
 
-/// The total duration of the harness's own stalls.
+/// The total duration of the harness's suspensions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stalls {
     /// In the whole run.
@@ -245,7 +245,7 @@ pub struct Terms {
     pub tolerates: usize,
     /// Whether the system promises progress under partial partitions.
     pub partial_partitions: bool,
-    /// The longest time for which the majority may complete no operation.
+    /// The outage limit: the longest time for which the majority may complete no operation.
     pub stall_limit: Span,
     /// The Byzantine nodes as a bit set. They count as down.
     #[serde(default)]

@@ -15,7 +15,7 @@ pub struct Period {
     pub from_ns: u64,
     /// Its end.
     pub gst_ns: u64,
-    /// Whether messages were held by their type. Otherwise whole links stalled.
+    /// Whether messages were held by their type. Otherwise whole links were blocked.
     pub aimed: bool,
     /// The number of held messages or stream segments.
     pub messages_held: u64,
@@ -37,7 +37,7 @@ pub fn summary(verdict: &RunVerdict) -> Option<String> {
     };
     let held = match periods.iter().all(|it| it.aimed) {
         true => format!("deciding messages held: {}", sum(|it| it.messages_held)),
-        false => "whole links stalled, not aimed by message type".to_owned(),
+        false => "whole links were blocked, not aimed by message type".to_owned(),
     };
     let after = match periods.iter().try_fold(0, |max, it| Some(it.delay_ns?.max(max))) {
         Some(ns) => format!("the next one {at_most}{:.1} ms after GST", ns as f64 / 1e6),

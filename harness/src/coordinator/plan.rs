@@ -56,7 +56,7 @@ pub struct Plan {
     pub heuristics: Heuristics,
     /// A run with fewer successful operations is vacuous.
     pub min_ok: u64,
-    /// The fault tolerance and stall limit of a run with `availability`.
+    /// The fault tolerance and outage limit of a run with `availability`.
     pub availability: Option<Terms>,
     /// Whether nodes can be killed between two effects of a step.
     pub can_halt: bool,

@@ -15,8 +15,8 @@ use crate::conform::Status;
 
 /// Requests that are invoked this far apart reach the client program in order.
 const ORDERED_NS: u64 = 50_000_000;
-/// A request that takes this long has stalled.
-const STALLED_NS: u64 = 400_000_000;
+/// A request that takes this long was blocked.
+const BLOCKED_NS: u64 = 400_000_000;
 
 /// A completed operation.
 #[derive(Default, Deserialize)]
@@ -138,7 +138,7 @@ fn acknowledged(ops: &[&Op], kill: Option<u64>, found: &mut Findings) {
             |op: &Op| kill.is_some_and(|kill| (write.invoked..op.time).contains(&kill));
         let later = || ops.iter().filter(|it| it.invoked > write.time);
         let survived = later()
-            .any(|it| it.shows(value) && kill.is_some_and(|kill| it.invoked > kill + STALLED_NS));
+            .any(|it| it.shows(value) && kill.is_some_and(|kill| it.invoked > kill + BLOCKED_NS));
         for op in later() {
             if let Some(rule) = op.misses(value) {
                 let (rule, then) = match spans_kill(op) && !survived {
@@ -159,7 +159,7 @@ fn acknowledged(ops: &[&Op], kill: Option<u64>, found: &mut Findings) {
 
 /// While a node is paused, requests to the others overtake its requests. `ops` are in order of completion.
 fn concurrency(ops: &[Op], timeout: u64, found: &mut Findings) {
-    let (mut newest, mut has_stalled) = (0, false);
+    let (mut newest, mut was_blocked) = (0, false);
     for op in ops {
         // A request that was sent again has queued twice.
         let is_single = op.msg_ids.len() == 1 && op.time - op.invoked < timeout;
@@ -169,9 +169,9 @@ fn concurrency(ops: &[Op], timeout: u64, found: &mut Findings) {
         if is_single {
             newest = newest.max(op.invoked);
         }
-        has_stalled |= is_single && op.outcome != "info" && op.time - op.invoked > STALLED_NS;
+        was_blocked |= is_single && op.outcome != "info" && op.time - op.invoked > BLOCKED_NS;
     }
-    if has_stalled {
+    if was_blocked {
         found.fail(
             Rule::Concurrent,
             "no reply ever overtook another, even while one node was paused",

@@ -108,7 +108,7 @@ rules! {
     ClientRuns "P1" "the client program keeps running"
         "Catch every exception, and turn it into an error reply.";
     Concurrent "P2" "the client program serves requests concurrently"
-        "Handle each request in its own thread or task, so that one stalled node does not block the others.";
+        "Handle each request in its own thread or task, so that one paused node does not block the others.";
     LocalRead "P3" "`local-read` is implemented as declared"
         "Reply with the local `value` of the node, or remove the feature `local-read`.";
     Patterns "P4" "required log patterns match"

@@ -195,7 +195,8 @@ fn snapshot_conflict(script: &mut Script, short_conflict: bool) {
     }
     // Some libraries compact on a timer.
     script.hold(only(&[2, 3, 4]), 3.0);
-    // A stalled connection from that leader may still deliver the entries, so another one takes over.
+    // A blocked connection from that leader may still deliver the entries, so another node takes
+    // over.
     script.elect(3, &[4, 5]);
     let installed = script.event(1, "snap", json!({ "op": "install" }));
     script.hold_until(star(3, &[1, 4, 5]), 10.0, installed);

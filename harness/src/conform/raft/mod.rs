@@ -129,7 +129,8 @@ impl<'a> Suite<'a> {
     }
 
     fn scenario(&self, case: &Case, attempt: u64) -> PartialSettings {
-        // Some transports reconnect slowly after a reset; others deliver stale data after a stall.
+        // Some transports reconnect slowly after a reset; others deliver stale data once a blocked
+        // connection resumes.
         let mut script = self.script(if attempt % 4 < 2 { "cut" } else { "block" });
         (case.steer)(&mut script, attempt % 2 == 1);
         let mut scenario = script.finish(self.base.clone());

@@ -19,8 +19,9 @@ use crate::manifest::{Manifest, Part, Periods, Response, Responses, Service};
 
 /// With a higher percentage of late probes, the host was too busy to prove a lack of progress.
 pub(super) const LATE_PERCENT_MAX: u64 = 5;
-/// If the harness stalled for longer after the last heal, its final observations may be incomplete.
-const STANDSTILL_MAX_NS: u64 = 1_000_000_000;
+/// If the harness was suspended for longer after the last heal, its final observations may be
+/// incomplete.
+const SUSPENSION_MAX_NS: u64 = 1_000_000_000;
 
 /// The fewest probes that show whether the host was responsive.
 const PROBES_MIN: u64 = 20;
@@ -291,7 +292,7 @@ pub fn is_settled(manifest: &Manifest) -> bool {
     };
     manifest.outcome == RunOutcome::Completed
         && manifest.recovery.as_ref().is_none_or(is_responsive)
-        && stalls::of(manifest).healed_ns <= STANDSTILL_MAX_NS
+        && stalls::of(manifest).healed_ns <= SUSPENSION_MAX_NS
 }
 
 fn has_late_probes(recovery: &Recovery) -> bool {
@@ -327,10 +328,10 @@ fn why_undecided(manifest: &Manifest, recovery: &Recovery) -> Option<String> {
             least.as_secs_f64()
         ));
     }
-    let stalled_ns = stalls::of(manifest).healed_ns;
-    if stalled_ns.saturating_mul(100) > recovery.waited_ns.saturating_mul(LATE_PERCENT_MAX) {
-        let stalled_s = stalled_ns as f64 / 1e9;
-        return Some(format!("the harness or the machine stalled for {stalled_s:.1} s"));
+    let suspended_ns = stalls::of(manifest).healed_ns;
+    if suspended_ns.saturating_mul(100) > recovery.waited_ns.saturating_mul(LATE_PERCENT_MAX) {
+        let suspended_s = suspended_ns as f64 / 1e9;
+        return Some(format!("the harness or the machine was suspended for {suspended_s:.1} s"));
     }
     let is_responsive = recovery.probes >= PROBES_MIN && !has_late_probes(recovery);
     // Virtual time does not depend on the machine's speed.
@@ -403,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lagging_replica_is_distinguished_from_a_stalled_cluster() {
+    fn a_lagging_replica_is_distinguished_from_an_outage() {
         let check = |unmet: &[&str]| {
             liveness(&update!(Manifest {
                 recovery: Some(recovery(unmet, 30, 600, 0)),

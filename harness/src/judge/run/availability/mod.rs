@@ -21,7 +21,7 @@ use crate::host::words::plural;
 use crate::manifest::Manifest;
 use crate::nemesis::availability::{OP_TIMEOUT_MIN, Terms};
 use crate::nemesis::impact::{NodeSet, members};
-use progress::{Attempt, CLASSES, Progress, Stall};
+use progress::{Attempt, CLASSES, Outage, Progress};
 use windows::{Statuses, Window};
 
 /// The name of the check.
@@ -57,20 +57,22 @@ fn judge(
     let limit = nanos(terms.stall_limit.0);
     let (mut windows, ended_by) = windows::of(faults, &manifest.nodes, terms);
     narrow(&mut windows, run, manifest, limit)?;
-    let stalls = stalls(run, manifest, &windows, limit)?;
+    let outages = outages(run, manifest, &windows, limit)?;
     let effective: BTreeSet<u64> =
         faults.iter().filter(|event| event.shows_effect()).map(|event| event.id).collect();
     let (mut passed, mut longest, mut undecided) = (0, 0, None);
-    for (window, stalls) in windows.iter().zip(stalls) {
-        for ((class, _), stall) in CLASSES.iter().zip(stalls).filter(|it| it.1.is_suspect(limit)) {
-            let check = finding(manifest, terms, window, class, stall);
+    for (window, outages) in windows.iter().zip(outages) {
+        for ((class, _), outage) in CLASSES.iter().zip(outages).filter(|it| it.1.is_suspect(limit))
+        {
+            let check = finding(manifest, terms, window, class, outage);
             if check.verdict == CheckVerdict::Violation {
                 return Ok(check);
             }
             undecided.get_or_insert(check);
         }
-        if stalls[0].length() < limit && window.faults.iter().any(|it| effective.contains(&it.id)) {
-            (passed, longest) = (passed + 1, stalls[0].length().max(longest));
+        if outages[0].length() < limit && window.faults.iter().any(|it| effective.contains(&it.id))
+        {
+            (passed, longest) = (passed + 1, outages[0].length().max(longest));
         }
     }
     let ended = ended_by.map_or_else(String::new, |event| {
@@ -81,7 +83,7 @@ fn judge(
         if passed > 0 {
             let (windows, longest) = (plural(passed, "window"), seconds(longest));
             let reason =
-                format!("progress in {windows}; longest stall {longest}, limit {limit}{ended}");
+                format!("progress in {windows}; longest outage {longest}, limit {limit}{ended}");
             return Check::new(AVAILABILITY, CheckVerdict::Valid, reason);
         }
         let reason = format!(
@@ -137,13 +139,13 @@ impl Line {
     }
 }
 
-/// The worst stall of each class in each window.
-fn stalls(
+/// The worst outage of each class in each window.
+fn outages(
     run: &RunDir,
     manifest: &Manifest,
     windows: &[Window<'_>],
     limit: Nanos,
-) -> std::io::Result<Vec<[Stall; CLASSES.len()]>> {
+) -> std::io::Result<Vec<[Outage; CLASSES.len()]>> {
     let begin = |it: &Window<'_>| CLASSES.map(|_| Progress::new(it.from, it.majority, limit));
     let mut progress: Vec<_> = windows.iter().map(begin).collect();
     let mut pending: HashMap<i64, (Nanos, NodeSet)> = HashMap::new();
@@ -159,7 +161,7 @@ fn stalls(
         let Some((invoked, first)) = pending.remove(&line.process) else { continue };
         let is_served = line.is_served();
         // Clients retry refusals until their deadline. An earlier `fail`, such as a conflict, is
-        // neither progress nor proof of a stall.
+        // neither progress nor proof of an outage.
         let is_early =
             line.time.saturating_sub(invoked) < nanos(manifest.scenario.op_timeout.0) / 2;
         let is_rejected = !is_served && line.r#type == "fail" && is_early;
@@ -182,20 +184,21 @@ fn stalls(
     }
     let close = |(window, mut progress): (&Window<'_>, [Progress; CLASSES.len()])| {
         std::array::from_fn(|class| {
-            let stall = progress[class].close(window.to);
-            // A stall proves nothing for a class that was never served, because the system may not
-            // support that class.
-            Stall { is_proven: stall.is_proven && ever_served[class], ..stall }
+            let outage = progress[class].close(window.to);
+            // An outage proves nothing for a class that was never served, because the system may
+            // not support that class.
+            Outage { is_proven: outage.is_proven && ever_served[class], ..outage }
         })
     };
     Ok(windows.iter().zip(progress).map(close).collect())
 }
 
-/// The evidence of a stall.
+/// The evidence of an outage.
 #[derive(Serialize)]
 struct Details<'a> {
     window_ns: [Nanos; 2],
-    stall_ns: [Nanos; 2],
+    #[serde(rename = "stall_ns")]
+    outage_ns: [Nanos; 2],
     faults: Vec<String>,
     majority: Vec<&'a str>,
     attempts: u64,
@@ -206,7 +209,7 @@ fn finding(
     terms: Terms,
     window: &Window<'_>,
     class: &str,
-    stall: Stall,
+    outage: Outage,
 ) -> Check {
     let majority: Vec<&str> =
         members(window.majority).map(|at| manifest.nodes[at].as_str()).collect();
@@ -218,29 +221,29 @@ fn finding(
     let what = format!(
         "the majority {} served no {class} from {} to {} ({} attempts, limit {}) during {}",
         majority.join(", "),
-        seconds(stall.from),
-        seconds(stall.to),
-        stall.attempts,
+        seconds(outage.from),
+        seconds(outage.to),
+        outage.attempts,
         terms.stall_limit,
         faults.join(" and "),
     );
     let lagging = window.lagging.map(|at| {
         format!("{} may not have caught up from an earlier fault", manifest.nodes[at].as_str())
     });
-    let check = match lagging.or_else(|| why_undecided(manifest, stall)) {
+    let check = match lagging.or_else(|| why_undecided(manifest, outage)) {
         None => Check::new(AVAILABILITY, CheckVerdict::Violation, what),
         Some(why) => Check::new(AVAILABILITY, CheckVerdict::Unknown, format!("{what}, but {why}")),
     };
     let check = check.with_evidence(json!(Details {
         window_ns: [window.from, window.to],
-        stall_ns: [stall.from, stall.to],
+        outage_ns: [outage.from, outage.to],
         faults,
         majority,
-        attempts: stall.attempts,
+        attempts: outage.attempts,
     }));
     if window.lagging.is_some() {
         check.with_advice("Raise --fault-interval.")
-    } else if !stall.is_proven {
+    } else if !outage.is_proven {
         check.with_advice("Raise --clients, --rate or --fault-duration.")
     } else if check.verdict == CheckVerdict::Unknown && manifest.breaches.is_empty() {
         let timeout = Span(OP_TIMEOUT_MIN);
@@ -251,9 +254,9 @@ fn finding(
     }
 }
 
-/// The reason, if any, why a stall may not be the system's fault.
-fn why_undecided(manifest: &Manifest, stall: Stall) -> Option<String> {
-    if !stall.is_proven {
+/// The reason, if any, why an outage may not be the system's fault.
+fn why_undecided(manifest: &Manifest, outage: Outage) -> Option<String> {
+    if !outage.is_proven {
         return Some("too few requests timed out at each node, or none ever succeeded".to_owned());
     }
     if !manifest.breaches.is_empty() {
@@ -269,9 +272,9 @@ fn why_undecided(manifest: &Manifest, stall: Stall) -> Option<String> {
         return Some("the run ended before the probes of the host were recorded".to_owned());
     };
     let overlap =
-        |(from, to): (Nanos, Nanos)| to.min(stall.to).saturating_sub(from.max(stall.from));
+        |(from, to): (Nanos, Nanos)| to.min(outage.to).saturating_sub(from.max(outage.from));
     let overloaded = intervals.into_iter().map(overlap).fold(0, Nanos::saturating_add);
-    (overloaded > stall.length() / 100 * LATE_PERCENT_MAX)
+    (overloaded > outage.length() / 100 * LATE_PERCENT_MAX)
         .then(|| format!("the machine was busy for {} of that time", seconds(overloaded)))
 }
 
@@ -284,13 +287,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn in_real_time_a_stall_needs_a_responsive_host() {
-        let stall = Stall { from: 1_000, to: 2_000, attempts: 50, is_proven: true };
+    fn in_real_time_an_outage_needs_a_responsive_host() {
+        let outage = Outage { from: 1_000, to: 2_000, attempts: 50, is_proven: true };
         let mut manifest = crate::testing::manifest();
-        assert!(why_undecided(&manifest, stall).unwrap().contains("probes"));
+        assert!(why_undecided(&manifest, outage).unwrap().contains("probes"));
         manifest.internal.host_overloaded = Some(vec![(0, 1_050), (3_000, 9_000)]);
-        assert_eq!(why_undecided(&manifest, stall), None);
+        assert_eq!(why_undecided(&manifest, outage), None);
         manifest.internal.host_overloaded = Some(vec![(0, 1_050), (1_999, 9_000)]);
-        assert!(why_undecided(&manifest, stall).unwrap().contains("busy"));
+        assert!(why_undecided(&manifest, outage).unwrap().contains("busy"));
     }
 }

@@ -21,7 +21,7 @@ pub struct Window<'a> {
     /// The members of the majority that an earlier fault affected, each with the time at which it
     /// returned.
     pub returned: Vec<(usize, Nanos)>,
-    /// A member that is not known to have caught up in time, which may explain a stall.
+    /// A member that is not known to have caught up in time, which may explain an outage.
     pub lagging: Option<usize>,
 }
 
