@@ -3,6 +3,7 @@
 //! These fields are part of the stored format, so old values must stay readable, but they are not
 //! part of the `results` API. The methods of their types are in the modules that use them.
 
+mod breach;
 mod service;
 
 use std::collections::BTreeMap;
@@ -15,7 +16,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 use workloads::Keys;
 
-pub use service::{BlindSpot, NodeAnswers, Outcomes, Periods, Response, Responses, Service};
+pub use breach::BreachKind;
+pub use service::{
+    BlindSpot, LivenessFailure, NodeAnswers, Outcomes, Periods, Response, Responses, Service,
+};
 
 /// In the history, the error of a driver that was killed because an `eventually_` command follows.
 pub const STOPPED: &str = "stopped";
@@ -66,7 +70,7 @@ pub struct Internal {
     /// The first accesses to files outside a node's directory, per node and kind.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outside_files: Vec<OutsideFile>,
-    /// Absent if the harness never stalled.
+    /// Absent if the harness was never suspended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stood_still: Option<Stalls>,
     /// For each early stop of a lockstep run, the number of steps and events before it. A replay
@@ -103,6 +107,9 @@ pub struct Internal {
     /// Whether the history has events of [`results::history::LATE_PROCESS`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_late_replies: bool,
+    /// The kind of each item of `breaches`. Empty in old runs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub breach_kinds: Vec<BreachKind>,
     /// Fields of newer versions.
     #[serde(flatten)]
     unknown: Map<String, Json>,
@@ -221,7 +228,7 @@ impl HistoryModel {
     }
 }
 
-/// The total duration of the harness's own stalls.
+/// The total duration of the harness's suspensions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stalls {
     /// In the whole run.
@@ -238,7 +245,7 @@ pub struct Terms {
     pub tolerates: usize,
     /// Whether the system promises progress under partial partitions.
     pub partial_partitions: bool,
-    /// The longest time for which the majority may complete no operation.
+    /// The outage limit: the longest time for which the majority may complete no operation.
     pub stall_limit: Span,
     /// The Byzantine nodes as a bit set. They count as down.
     #[serde(default)]

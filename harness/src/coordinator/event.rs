@@ -13,7 +13,8 @@ use serde_json::Value as Json;
 use crate::host::guardian::{ExitStatus, NodeSignal};
 use crate::host::supervisor::Request;
 pub use crate::host::time::{Nanos, nanos};
-use crate::manifest::NodeAnswers;
+pub use crate::manifest::BreachKind;
+use crate::manifest::{LivenessFailure, NodeAnswers};
 use crate::nemesis::moments::{Condition, SiteVisit};
 pub use crate::nemesis::{ClockSetting, Damage, HaltPoint};
 use crate::net::{FaultCounters, FaultId, LinkTable};
@@ -115,6 +116,7 @@ pub enum Event {
     /// A node sent something that breaches the node contract.
     Breached {
         node: NodeId,
+        kind: BreachKind,
         /// The received data, and the expected form.
         what: String,
     },
@@ -366,7 +368,7 @@ pub enum Note {
         log_tail: Vec<String>,
     },
     /// A node broke the contract.
-    Breach { node: NodeId, what: String },
+    Breach { node: NodeId, kind: BreachKind, what: String },
     /// All faults are healed, and the wait for progress begins.
     Healed,
     /// The intervals of the fault phase in which probes of the host were late or missing.
@@ -408,6 +410,8 @@ pub struct Recovery {
     pub limit: Nanos,
     /// The liveness conditions that did not hold.
     pub unmet: Vec<String>,
+    /// The kind of each item of `unmet`.
+    pub failures: Vec<LivenessFailure>,
     /// The nodes that have not caught up, if `unmet` is about them alone.
     pub lagging: Vec<NodeId>,
     /// Probes of the host during the wait.

@@ -29,7 +29,7 @@ use workloads::Outcome;
 use super::marker::Marker;
 use super::reserve::Reserve;
 use super::statuses::Statuses;
-use crate::coordinator::event::{Complete, Invoke, Nanos, Note, client_name};
+use crate::coordinator::event::{BreachKind, Complete, Invoke, Nanos, Note, client_name};
 use crate::driver::node_files::log_tail_from;
 use crate::driver::{limits, storage};
 use crate::manifest::{Manifest, Service};
@@ -237,9 +237,7 @@ impl Recorder {
                     log_tail,
                 });
             }
-            Note::Breach { node, what } => {
-                manifest.breaches.push(results::manifest::Breach { time, node, what });
-            }
+            Note::Breach { node, kind, what } => self.breach(time, node, kind, what),
             Note::Overloaded(intervals) => manifest.internal.host_overloaded = Some(intervals),
             Note::Commands(results) => manifest.internal.commands = Some(results),
             Note::Service(service) => {
@@ -247,10 +245,16 @@ impl Recorder {
                     let client_log_bytes =
                         self.run_dir.client_log().metadata().ok().map(|it| it.len());
                     // These fields come from `Note::Recovery`.
-                    let Service { lagging, is_late, were_all_running, .. } =
+                    let Service { unmet, lagging, is_late, were_all_running, .. } =
                         std::mem::take(recorded);
-                    *recorded =
-                        Service { lagging, is_late, were_all_running, client_log_bytes, ..service };
+                    *recorded = Service {
+                        unmet,
+                        lagging,
+                        is_late,
+                        were_all_running,
+                        client_log_bytes,
+                        ..service
+                    };
                 }
             }
             Note::Unfired(why) => manifest.unsupported_triggers.push(why),
@@ -266,6 +270,7 @@ impl Recorder {
                 }
                 if let Some(service) = &mut manifest.internal.service {
                     (service.lagging, service.nodes) = (recovery.lagging, recovery.answers);
+                    service.unmet = recovery.failures;
                     service.is_late = recovery.is_extended;
                     service.were_all_running = recovery.were_all_running;
                 }
@@ -357,7 +362,8 @@ impl Recorder {
     }
 
     /// A node broke the contract; noted with the next flush.
-    pub fn breach(&mut self, time: Nanos, node: NodeId, what: String) {
+    pub fn breach(&mut self, time: Nanos, node: NodeId, kind: BreachKind, what: String) {
+        self.manifest.internal.breach_kinds.push(kind);
         self.manifest.breaches.push(results::manifest::Breach { time, node, what });
         self.manifest_is_old = true;
     }
@@ -562,11 +568,12 @@ mod tests {
         let mut recorder = recorder(out.path());
         let node = NodeId::new("n1");
         recorder.incarnation(&node, 1, false, true);
-        recorder.breach(5, node.clone(), "a frame of 9 GiB".into());
+        recorder.breach(5, node.clone(), BreachKind::Framing, "a frame of 9 GiB".into());
         assert!(saved(&recorder).incarnations.is_empty());
         recorder.flush().unwrap();
         let manifest = saved(&recorder);
         assert_eq!(manifest.breaches[0].what, "a frame of 9 GiB");
+        assert_eq!(manifest.internal.breach_kinds, [BreachKind::Framing]);
         let known = &manifest.incarnations[&node];
         assert_eq!((known[0].sent, known[0].killed), (None, None), "nobody said anything of it");
         assert_eq!((known[1].sent, known[1].killed), (Some(false), Some(true)));

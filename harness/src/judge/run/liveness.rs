@@ -14,12 +14,14 @@ use super::activity::{Activity, Kind};
 use crate::host::stalls;
 use crate::host::words::plural;
 use crate::judge::compat;
+use crate::manifest::LivenessFailure::{self, ClosedPort, RefusedOperation, UnresponsiveNode};
 use crate::manifest::{Manifest, Part, Periods, Response, Responses, Service};
 
 /// With a higher percentage of late probes, the host was too busy to prove a lack of progress.
 pub(super) const LATE_PERCENT_MAX: u64 = 5;
-/// If the harness stalled for longer after the last heal, its final observations may be incomplete.
-const STANDSTILL_MAX_NS: u64 = 1_000_000_000;
+/// If the harness was suspended for longer after the last heal, its final observations may be
+/// incomplete.
+const SUSPENSION_MAX_NS: u64 = 1_000_000_000;
 
 /// The fewest probes that show whether the host was responsive.
 const PROBES_MIN: u64 = 20;
@@ -49,7 +51,7 @@ const QUOTED_MAX: usize = 3;
 #[derive(Default)]
 pub struct Shortfall {
     /// The conditions for which the system is to blame.
-    pub blamed: Vec<String>,
+    pub blamed: Vec<(LivenessFailure, String)>,
     /// The conditions that may also be its design, or a mistake of the test.
     pub doubts: Vec<String>,
     /// The kinds that were tried too rarely to tell.
@@ -82,17 +84,19 @@ impl Shortfall {
             // If no command ever worked, the run is vacuous instead.
             let had_worked = manifest.internal.commands.as_ref().is_some_and(|it| it.worked > 0);
             if service.is_late {
-                shortfall.add(false, "the nodes served again only after the recovery limit".into());
+                shortfall
+                    .doubts
+                    .push("the nodes served again only after the recovery limit".into());
             } else if had_worked && has_faults && service.served_again.is_empty() {
                 let why = "no command both used a node and succeeded after the last heal";
-                shortfall.add(false, why.into());
+                shortfall.doubts.push(why.into());
             }
         }
         shortfall
     }
 
-    fn add(&mut self, is_blamed: bool, condition: String) {
-        (if is_blamed { &mut self.blamed } else { &mut self.doubts }).push(condition);
+    fn add(&mut self, is_blamed: bool, failure: LivenessFailure, condition: String) {
+        if is_blamed { self.blamed.push((failure, condition)) } else { self.doubts.push(condition) }
     }
 
     /// A user's workload may exhaust something, after which the system is right to refuse. So only
@@ -111,6 +115,7 @@ impl Shortfall {
             1..FAILURES_MIN => self.untried.push(format!("`{name}`")),
             failed => self.add(
                 is_built_in && failed >= FAILURES_TO_BLAME,
+                RefusedOperation,
                 format!("none of {failed} operations `{name}` succeeded after the last heal ({last_error})"),
             ),
         }
@@ -119,10 +124,9 @@ impl Shortfall {
     fn add_keys(&mut self, unreadable: &[String]) {
         if let Some(first) = unreadable.first() {
             let keys = plural(unreadable.len() as u64, "key");
-            self.add(
-                false,
-                format!("after the last heal, every operation failed on {keys}, such as {first}"),
-            );
+            self.doubts.push(format!(
+                "after the last heal, every operation failed on {keys}, such as {first}"
+            ));
         }
     }
 
@@ -143,7 +147,8 @@ impl Shortfall {
                     continue;
                 }
             };
-            self.add(is_bound && is_built_in && do_others_answer, format!("{node} {condition}"));
+            let is_blamed = is_bound && is_built_in && do_others_answer;
+            self.add(is_blamed, UnresponsiveNode, format!("{node} {condition}"));
         }
     }
 
@@ -169,7 +174,8 @@ impl Shortfall {
         let has_failed = kinds.iter().any(|it| it.after_heal.failed > 0);
         let is_dead = is_dead && (has_failed || service.open_ports == 0);
         for node in &service.closed {
-            self.add(is_dead, format!("{node} listened before the faults, and no longer does"));
+            let why = format!("{node} listened before the faults, and no longer does");
+            self.add(is_dead, ClosedPort, why);
         }
         for name in service.stuck.difference(&service.served_again) {
             if !service.repeatable.contains(name) {
@@ -198,9 +204,18 @@ pub fn check(manifest: &Manifest, activity: &Activity, shortfall: &Shortfall) ->
         let reason = "the run ended before the recovery phase";
         return Check::new(LIVENESS, CheckVerdict::Skipped, reason);
     };
-    let unmet = if recovery.unmet.is_empty() { &shortfall.blamed } else { &recovery.unmet };
+    let (failures, unmet): (Vec<_>, Vec<_>) = if recovery.unmet.is_empty() {
+        shortfall.blamed.iter().cloned().unzip()
+    } else {
+        let failures = manifest.internal.service.as_ref().map(|it| it.unmet.clone());
+        (failures.unwrap_or_default(), recovery.unmet.clone())
+    };
     if !unmet.is_empty() {
-        return stuck(manifest, activity, &Recovery { unmet: unmet.clone(), ..recovery.clone() });
+        let mut check = stuck(manifest, activity, &Recovery { unmet, ..recovery.clone() });
+        if check.verdict == CheckVerdict::Violation {
+            check.add_evidence(|it| it.anomaly = LivenessFailure::anomaly(&failures));
+        }
+        return check;
     }
     let waited_s = recovery.waited_ns as f64 / 1e9;
     if !shortfall.doubts.is_empty() {
@@ -277,7 +292,7 @@ pub fn is_settled(manifest: &Manifest) -> bool {
     };
     manifest.outcome == RunOutcome::Completed
         && manifest.recovery.as_ref().is_none_or(is_responsive)
-        && stalls::of(manifest).healed_ns <= STANDSTILL_MAX_NS
+        && stalls::of(manifest).healed_ns <= SUSPENSION_MAX_NS
 }
 
 fn has_late_probes(recovery: &Recovery) -> bool {
@@ -313,10 +328,10 @@ fn why_undecided(manifest: &Manifest, recovery: &Recovery) -> Option<String> {
             least.as_secs_f64()
         ));
     }
-    let stalled_ns = stalls::of(manifest).healed_ns;
-    if stalled_ns.saturating_mul(100) > recovery.waited_ns.saturating_mul(LATE_PERCENT_MAX) {
-        let stalled_s = stalled_ns as f64 / 1e9;
-        return Some(format!("the harness or the machine stalled for {stalled_s:.1} s"));
+    let suspended_ns = stalls::of(manifest).healed_ns;
+    if suspended_ns.saturating_mul(100) > recovery.waited_ns.saturating_mul(LATE_PERCENT_MAX) {
+        let suspended_s = suspended_ns as f64 / 1e9;
+        return Some(format!("the harness or the machine was suspended for {suspended_s:.1} s"));
     }
     let is_responsive = recovery.probes >= PROBES_MIN && !has_late_probes(recovery);
     // Virtual time does not depend on the machine's speed.
@@ -337,6 +352,7 @@ mod tests {
     use results::manifest::UnexpectedExit;
 
     use super::*;
+    use crate::judge::signature::anomaly;
     use crate::manifest::Outcomes;
     use crate::testing::manifest;
 
@@ -388,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lagging_replica_is_distinguished_from_a_stalled_cluster() {
+    fn a_lagging_replica_is_distinguished_from_an_outage() {
         let check = |unmet: &[&str]| {
             liveness(&update!(Manifest {
                 recovery: Some(recovery(unmet, 30, 600, 0)),
@@ -403,6 +419,29 @@ mod tests {
         assert_eq!(Evidence::of(&two).nodes, ["n2", "n3"].map(NodeId::new));
         let all = check(&["no node reports being the leader", lags]);
         assert!(all.reason.starts_with("no progress within"), "{all:?}");
+    }
+
+    #[test]
+    fn recorded_failures_name_the_anomaly_as_the_sentences_of_an_old_run_do() {
+        use LivenessFailure::{
+            LaggingReplica, Membership, NoLeader, NoProgress, UnansweredOperation,
+        };
+        let all = [
+            (UnresponsiveNode, "n2 does not answer `status`"),
+            (LaggingReplica, "n3 has applied up to 39"),
+            (UnansweredOperation, "none of 3 operations `read` was answered"),
+            (Membership, "the full membership could not be restored"),
+            (NoProgress, "0 operations were served"),
+            (NoLeader, "no node reports being the leader"),
+        ];
+        for count in 1..=all.len() {
+            let (unmet, sentences): (Vec<_>, Vec<_>) = all[..count].iter().copied().unzip();
+            let mut manifest = manifest();
+            manifest.recovery = Some(recovery(&sentences, 30, 600, 0));
+            let of_old_run = anomaly::name(&liveness(&manifest));
+            manifest.internal.service = Some(Service { unmet, ..Service::default() });
+            assert_eq!(Evidence::of(&liveness(&manifest)).anomaly, Some(of_old_run));
+        }
     }
 
     #[test]
@@ -451,7 +490,12 @@ mod tests {
             [(9, 0), (0, failed)].map(|(ok, failed)| Outcomes { ok, observed: 0, failed });
         let kind = Kind { name: "write".into(), before_heal, after_heal, ..Kind::default() };
         let activity = Activity { kinds: vec![kind], ..Activity::default() };
-        check(manifest, &activity, &Shortfall::of(manifest, &activity, true)).verdict
+        let check = check(manifest, &activity, &Shortfall::of(manifest, &activity, true));
+        if check.verdict == CheckVerdict::Violation {
+            let stored = Check::new(LIVENESS, check.verdict, check.reason.clone());
+            assert_eq!(Evidence::of(&check).anomaly, Some(anomaly::name(&stored)));
+        }
+        check.verdict
     }
 
     #[test]
