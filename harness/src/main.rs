@@ -1,43 +1,33 @@
-//! Entry point of `whitewater`; see the library for what it does.
+//! Entry point of the `whitewater` binary.
 
 use std::process::ExitCode;
 
-/// First argument that makes the program a node of the reference Raft. The built-in system file
-/// `raft` uses it.
+use whitewater::{cli, debug, driver, host, net, programs};
+
+/// The hidden subcommand that runs a node of the reference Raft, for the built-in system `raft`.
 const REFERENCE_NODE: &str = "reference-node";
 
+/// Entry points of the helper processes. Each returns `None` unless the arguments select it.
+const HELPERS: &[fn() -> Option<ExitCode>] = &[
+    host::guardian::run_if_asked,
+    host::supervisor::run_if_asked,
+    net::netns::run_if_asked,
+    debug::foreground::run_if_asked,
+    tracer::run_if_asked,
+    host::doctor::run_probe_if_asked,
+    programs::http_client::run_if_asked,
+    programs::runner::run_if_asked,
+    programs::line_client::run_if_asked,
+];
+
 fn main() -> ExitCode {
-    // Guardian and probes fork and unshare, which only a process without threads may do.
-    if let Some(code) = whitewater::host::guardian::run_if_asked() {
-        return code;
-    }
-    if let Some(code) = whitewater::host::supervisor::run_if_asked() {
-        return code;
-    }
-    if let Some(code) = whitewater::net::netns::run_if_asked() {
-        return code;
-    }
-    if let Some(code) = whitewater::debug::foreground::run_if_asked() {
-        return code;
-    }
-    if let Some(code) = tracer::run_if_asked() {
-        return code;
-    }
-    if let Some(code) = whitewater::host::doctor::run_probe_if_asked() {
-        return code;
-    }
-    if let Some(code) = whitewater::programs::http_client::run_if_asked() {
-        return code;
-    }
-    if let Some(code) = whitewater::programs::runner::run_if_asked() {
-        return code;
-    }
-    if let Some(code) = whitewater::programs::line_client::run_if_asked() {
+    // Some helpers fork and unshare, so they must run before any thread is spawned.
+    if let Some(code) = HELPERS.iter().find_map(|run_if_asked| run_if_asked()) {
         return code;
     }
     if std::env::args_os().nth(1).is_some_and(|argument| argument == REFERENCE_NODE) {
         return whitewater_raft::program::main(std::env::args_os().skip(1));
     }
-    whitewater::driver::storage::fail_writes_beyond_size_limit();
-    whitewater::cli::main()
+    driver::storage::fail_writes_beyond_size_limit();
+    cli::main()
 }
