@@ -1,11 +1,11 @@
-//! Measures how many operations a second the harness drives and records over TCP.
+//! Measures the throughput of the harness's clients and recorder over TCP.
 //!
-//! `cargo run --release -p whitewater --example client-bench [CLIENTS]` starts a server that keeps registers in memory and
-//! drives it in two ways, one after the other: by connections that ask it in a loop and look at nothing, and by a run of the harness
-//! without faults, which records each operation. The run is judged when it is over, which is not measured.
+//! `cargo run --release -p whitewater --example client-bench [CLIENTS]` starts an in-memory
+//! register server and drives it twice: with bare connections in a closed loop, then with a
+//! fault-free run that records each operation. Checking the run is not measured.
 //!
-//! For each way it prints operations a second, and the microseconds of processor time that one operation takes of the
-//! driver and of the server. Only the latter do not depend on what else the machine does.
+//! For each it prints operations per second, and the CPU time per operation of the driver and of
+//! the server, in microseconds. Only the CPU times are independent of the machine's load.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -64,14 +64,14 @@ fn main() -> ExitCode {
     }
 }
 
-/// The server as a node of a run.
+/// Runs the server as a node of a run.
 fn serve(config: &Path) -> ExitCode {
     let config = std::fs::read(config).expect("the harness wrote it");
     let config: NodeConfig = serde_json::from_slice(&config).expect("it is a launch");
     serve_at(config.client_addr.parse().expect("an address"))
 }
 
-/// Registers in memory, on one thread.
+/// A single-threaded, in-memory register server.
 fn serve_at(address: SocketAddr) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("the runtime starts").block_on(async {
@@ -79,13 +79,13 @@ fn serve_at(address: SocketAddr) -> ExitCode {
         println!("{}", listener.local_addr().expect("it listens"));
         let registers: Arc<Mutex<BTreeMap<String, Json>>> = Arc::default();
         while let Ok((stream, _)) = listener.accept().await {
-            tokio::spawn(converse(stream, Arc::clone(&registers)));
+            tokio::spawn(serve_connection(stream, Arc::clone(&registers)));
         }
     });
     ExitCode::SUCCESS
 }
 
-async fn converse(mut stream: TcpStream, registers: Arc<Mutex<BTreeMap<String, Json>>>) {
+async fn serve_connection(mut stream: TcpStream, registers: Arc<Mutex<BTreeMap<String, Json>>>) {
     stream.set_nodelay(true).expect("it is a connection");
     let (reader, mut writer) = stream.split();
     let (mut reader, mut line) = (BufReader::new(reader), Vec::new());
@@ -127,7 +127,7 @@ fn answer(registers: &mut BTreeMap<String, Json>, request: Request) -> Reply {
     }
 }
 
-/// What one way of driving came to.
+/// The measurements of one driver.
 struct Figures {
     operations: u64,
     took: Duration,
@@ -147,8 +147,8 @@ impl Figures {
     }
 }
 
-/// Processor time of this process, or of all that it has waited for.
-fn processor_time(who: UsageWho) -> Duration {
+/// The CPU time of this process, or of its reaped children.
+fn cpu_time(who: UsageWho) -> Duration {
     let time = |time: TimeVal| {
         Duration::from_micros(time.tv_sec() as u64 * 1_000_000 + time.tv_usec() as u64)
     };
@@ -158,7 +158,7 @@ fn processor_time(who: UsageWho) -> Duration {
 
 async fn drive_barely(clients: u32) -> Figures {
     let program = std::env::current_exe().expect("it runs");
-    let before = processor_time(UsageWho::RUSAGE_CHILDREN);
+    let before = cpu_time(UsageWho::RUSAGE_CHILDREN);
     let mut server = Command::new(program)
         .args(["serve-at", "127.0.0.1:0"])
         .stdout(Stdio::piped())
@@ -169,7 +169,7 @@ async fn drive_barely(clients: u32) -> Figures {
     std::io::BufRead::read_line(&mut std::io::BufReader::new(output), &mut said).expect("a line");
     let address: SocketAddr = said.trim().parse().expect("it says where it listens");
     let operations = Arc::new(AtomicU64::new(0));
-    let (began, own) = (Instant::now(), processor_time(UsageWho::RUSAGE_SELF));
+    let (began, own) = (Instant::now(), cpu_time(UsageWho::RUSAGE_SELF));
     let ask = |client: u32| {
         let operations = Arc::clone(&operations);
         tokio::spawn(async move {
@@ -195,14 +195,14 @@ async fn drive_barely(clients: u32) -> Figures {
     for task in tasks {
         task.await.expect("no panic");
     }
-    let (took, driver) = (began.elapsed(), processor_time(UsageWho::RUSAGE_SELF) - own);
+    let (took, driver) = (began.elapsed(), cpu_time(UsageWho::RUSAGE_SELF) - own);
     server.kill().expect("it runs");
     server.wait().expect("it ends");
-    let server = processor_time(UsageWho::RUSAGE_CHILDREN) - before;
+    let server = cpu_time(UsageWho::RUSAGE_CHILDREN) - before;
     Figures { operations: operations.load(Relaxed), took, driver, server }
 }
 
-/// Operations ended, time and processor time, while the workload ran.
+/// Completed operations, wall time and CPU time during the workload.
 #[derive(Default)]
 struct Counted {
     seen: Vec<(Duration, u64, Duration)>,
@@ -211,7 +211,7 @@ struct Counted {
 impl Watcher for Counted {
     fn show(&mut self, elapsed: Duration, snapshot: &Snapshot) {
         if snapshot.phase == "running" {
-            let own = processor_time(UsageWho::RUSAGE_SELF);
+            let own = cpu_time(UsageWho::RUSAGE_SELF);
             self.seen.push((elapsed, snapshot.totals.all(), own));
         }
     }
@@ -239,11 +239,11 @@ fn drive_by_harness(runtime: &Runtime, clients: u32) -> Result<Figures, String> 
     });
     let scenario = scenario.resolve().map_err(|error| error.to_string())?;
     let prepared = Prepared::new(scenario).map_err(|error| error.to_string())?;
-    let before = processor_time(UsageWho::RUSAGE_CHILDREN);
+    let before = cpu_time(UsageWho::RUSAGE_CHILDREN);
     let (_interrupt, interrupts) = mpsc::channel(1);
     let mut counted = Counted::default();
     let finished = runtime.block_on(prepared.run(1, out.path(), interrupts, &mut counted));
-    let server = processor_time(UsageWho::RUSAGE_CHILDREN) - before;
+    let server = cpu_time(UsageWho::RUSAGE_CHILDREN) - before;
     match finished.map_err(|error| error.to_string())?.result {
         RunResult::Judged(verdict) if verdict.exit_code() == 0 => {}
         RunResult::Judged(verdict) => {

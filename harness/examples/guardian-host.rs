@@ -1,7 +1,7 @@
-//! A small stand-in for the harness, for tests that kill it: `guardian-host WHITEWATER MODE`.
+//! A stand-in for the harness, for tests that kill it: `guardian-host WHITEWATER MODE`.
 //!
-//! It starts a guardian (the `WHITEWATER` binary) in `MODE` and obeys commands on stdin, one
-//! [`GuardianCommand`] in JSON a line; each event goes to stdout in JSON. It ends when stdin does.
+//! It starts a guardian (the `WHITEWATER` binary) in `MODE`, forwards one JSON [`GuardianCommand`]
+//! per line of stdin, and prints each event as JSON. It exits at EOF.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -52,7 +52,7 @@ fn to_json(event: &whitewater::host::guardian::GuardianEvent) -> Result<String, 
     serde_json::to_string(event).map_err(|error| error.to_string())
 }
 
-/// Stdin as the socket that the test made it.
+/// The test passes a Unix socket as stdin.
 fn tokio_stdin() -> Result<tokio::net::UnixStream, String> {
     use std::os::fd::AsFd as _;
     let stdin = std::io::stdin().as_fd().try_clone_to_owned().map_err(|error| error.to_string())?;

@@ -1,18 +1,17 @@
-//! How fast lockstep is, and where the time goes.
+//! Measures the speed of lockstep, and breaks down its time.
 //!
-//! Usage: `cargo build --release && cargo run --release --example lockstep-bench [SYSTEM]` (a
-//! built-in system or a system file that offers lockstep; `raft`, whose node is the program that
-//! the first command builds, if none is given). Prints, for five nodes:
+//! Usage: `cargo build --release && cargo run --release --example lockstep-bench [SYSTEM]`. SYSTEM
+//! must support lockstep; the default is `raft`, whose node the first command builds. With five
+//! nodes, it measures:
 //!
-//! - an idle cluster over 60 virtual seconds: how many times faster than real time;
-//! - the same under 50 operations a second, without faults: wall time, deliveries a second;
-//! - the same in a closed loop of 20 clients: deliveries a second;
-//! - ten runs as they are by default: what a run costs beside its steps.
+//! - an idle cluster over 60 virtual seconds: the speed-up over real time;
+//! - 50 operations per second without faults: wall time and deliveries per second;
+//! - a closed loop of 20 clients: deliveries per second;
+//! - ten default runs: the fixed overhead of a run.
 //!
-//! Shares of the wall time: `nodes`, in which the harness waited for answers; `pipes`, in which it
-//! wrote to nodes and read from them; `harness`, all the rest. Processor time does not depend on what else the machine
-//! does: `harness us` and `nodes us` are microseconds of it for each delivery, in the loop and in
-//! all nodes and their guardian together.
+//! Wall time is split into `nodes` (waiting for their output), `pipes` (pipe I/O) and `harness`
+//! (the rest). `harness us` and `nodes us` are the CPU microseconds per delivery of the event loop,
+//! and of all nodes and their guardian. CPU times are independent of the machine's load.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -180,7 +179,7 @@ fn print_row(name: &str, virtual_s: f64, run: &Run) {
     );
 }
 
-/// Processor time of all processes that this one has waited for, theirs included.
+/// The CPU time of all reaped descendants.
 fn children_time() -> Duration {
     let usage = nix::sys::resource::getrusage(nix::sys::resource::UsageWho::RUSAGE_CHILDREN);
     let Ok(usage) = usage else { return Duration::ZERO };

@@ -1,30 +1,30 @@
-//! A small node for the harness's own tests of lockstep: it is no Raft.
+//! A minimal node for testing the lockstep driver. It does not implement Raft.
 //!
-//! The first node leads for ever and keeps a register store in a file; the others name it. It
-//! sends heartbeats with random payloads, which the others answer. Usage: `lockstep-node MODE`;
-//! `lockstep-node describe` prints what a `describe` command prints.
+//! The first node is the permanent leader and stores registers in a file; the others redirect to
+//! it. It sends heartbeats with random payloads, which the others answer. Usage: `lockstep-node
+//! MODE`, or `lockstep-node describe` for its node description.
 //!
-//! | mode | what it does wrong |
+//! | mode | defect |
 //! |---|---|
 //! | `well` | nothing |
 //! | `no-halt` | nothing, and `describe-no-halt` does not offer `halt` |
 //! | `untraced` | nothing, and it traces nothing |
-//! | `deaf` | goes on where it is to halt |
+//! | `deaf` | ignores `halt` |
 //! | `silent:K` | never answers step K |
-//! | `floods:K` | answers step K without end |
+//! | `floods:K` | writes endless output in step K |
 //! | `babbles:K` | writes a line after the idle of step K |
 //! | `past:K` | asks, in step K, to be woken at the time of that step |
 //! | `rushes` | asks in each step to be woken a nanosecond later |
 //! | `wrong-step:K` | answers step K with the idle of step K + 1 |
-//! | `garbles:K` | writes a line in step K that is no JSON |
-//! | `forges:K` | sends a message in step K in another node's name |
+//! | `garbles:K` | writes a line in step K that is not JSON |
+//! | `forges:K` | sends a message in step K with a forged sender |
 //! | `strays:K` | sends a message in step K to a node that does not exist |
-//! | `unasked:K` | answers in step K what a client never asked |
-//! | `closes:K` | closes its output in step K and lives on |
+//! | `unasked:K` | sends an unsolicited reply in step K |
+//! | `closes:K` | closes its output in step K and keeps running |
 //! | `exits:K` | exits with 3 and a message in step K |
 //! | `no-init-ok` | does not answer `init` |
-//! | `random` | its heartbeats carry what differs from run to run |
-//! | `lies` | every fifth read is answered with the value that was there before |
+//! | `random` | sends nondeterministic heartbeats |
+//! | `lies` | every fifth read is stale |
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, Write as _};
@@ -88,7 +88,6 @@ fn main() -> ExitCode {
 
 struct Node {
     mode: String,
-    /// The step in which it misbehaves.
     at_step: u64,
     config: Option<NodeConfig>,
     store: BTreeMap<String, Json>,
@@ -180,12 +179,12 @@ impl Node {
 
     fn flush(&mut self) {
         let mut out = std::io::stdout().lock();
-        // A harness that has gone needs no answer.
+        // A write error means that the harness has exited.
         let _ = out.write_all(&self.answer).and_then(|()| out.flush());
         self.answer.clear();
     }
 
-    /// One effect has been written into the answer.
+    /// Counts an effect that was appended to the answer.
     fn effect(&mut self) {
         self.effects += 1;
         self.may_halt();
@@ -338,7 +337,7 @@ impl Node {
         }
     }
 
-    /// Durable before it is acknowledged: written, synced, then applied.
+    /// Writes and syncs an entry before applying it, so that acknowledged writes are durable.
     fn put(&mut self, key: String, value: Json) {
         let line = format!("{}\n", json!([key, value]));
         let path = self.config().data_dir.join("store");

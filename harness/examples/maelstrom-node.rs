@@ -1,17 +1,17 @@
-//! A Maelstrom `lin-kv` node with the habits of real ones, for the harness's own tests.
+//! A Maelstrom `lin-kv` node with the quirks of real ones, for the harness's tests.
 //!
-//! It knows Maelstrom's messages and nothing of this project. Like nodes built on Maelstrom's Go and
-//! Ruby libraries it ends when it gets a message of a type that it does not know; it also ends when a
-//! sender uses a `msg_id` twice or a key is no integer. The first node keeps the data in memory, the
-//! others refuse. Usage: `maelstrom-node HABIT [lockstep]`.
+//! It implements only Maelstrom's protocol. Like nodes built on Maelstrom's Go and Ruby libraries,
+//! it exits on an unknown message type. It also exits on a repeated `msg_id` or a non-integer key.
+//! The first node keeps the data in memory, and the others reject requests.
+//! Usage: `maelstrom-node HABIT [lockstep]`.
 //!
-//! | habit | what it does |
+//! | habit | behaviour |
 //! |---|---|
-//! | `none` | nothing else |
-//! | `chatty` | logs every message, prints empty lines, answers twice and with odd ids of its own |
-//! | `odd-codes` | every third request is carried out and answered with an error code of its own |
-//! | `to-itself` | passes every request on to itself before it answers |
-//! | `banner` | prints a line that is no message before anything else |
+//! | `none` | no quirk |
+//! | `chatty` | logs every message, prints empty lines, answers twice and with unusual ids |
+//! | `odd-codes` | every third request is executed, but answered with a custom error code |
+//! | `to-itself` | forwards every request to itself before it answers |
+//! | `banner` | prints a line that is not a message at startup |
 //! | `refuses` | answers every request with error 12 |
 //! | `wrong-answers` | answers every request with an unknown type |
 //! | `lin-kv`, `seq-kv`, `lww-kv` | keeps no data: every node asks this service |
@@ -31,7 +31,7 @@ struct Node {
     leads: bool,
     data: HashMap<u64, Json>,
     seen: HashSet<(String, u64)>,
-    /// Requests that a service was asked about, by the number under which it was.
+    /// Client requests that await a service's reply, by the `msg_id` sent to the service.
     asked: HashMap<u64, Json>,
     requests: u64,
 }
@@ -74,7 +74,7 @@ impl Node {
         Ok(())
     }
 
-    /// Takes a message; what the node prints then.
+    /// Handles a message, and returns the node's output.
     fn take(&mut self, message: &Json) -> io::Result<Vec<Json>> {
         let body = &message["body"];
         if let Some(asked) = body["in_reply_to"].as_u64() {

@@ -1,29 +1,30 @@
 //! A node that misbehaves on purpose, for the harness's own tests.
 //!
-//! It speaks the client protocol with a register store in memory: `hello`, `status`, `read`,
-//! `write`, `cas`. It has no peers and claims to lead; run it as a cluster of one. Nothing is
-//! durable. Usage: `misbehaving-node MODE NODE_JSON`, where `NODE_JSON` is the file a node is
-//! launched with (only `id`, `client_addr` and `data_dir` are used); modes that never listen need
-//! none. `misbehaving-node describe` prints what a `describe` command prints.
+//! It serves `hello`, `status`, `read`, `write` and `cas` from in-memory registers. It has no peers
+//! and claims to lead, so run it as a cluster of one.
 //!
-//! | mode | what it does |
+//! Usage: `misbehaving-node MODE NODE_JSON`, or `misbehaving-node describe` for its node
+//! description. Only `id`, `client_addr` and `data_dir` are read from the launch file `NODE_JSON`,
+//! which modes that never listen do not need.
+//!
+//! | mode | behaviour |
 //! |---|---|
-//! | `well` | everything right |
+//! | `well` | correct |
 //! | `exits-at-once` | prints a message to stderr and exits with 7 before it listens |
 //! | `never-listens` | runs, but opens no port |
 //! | `exits-later[:K]` | exits with 3 and a message, instead of answering its K-th read, write or cas (20) |
 //! | `panics[:K]` | panics instead of answering its K-th read, write or cas (20); exits with 101 |
-//! | `lies[:K]` | every K-th read (5) is answered with the value that was there before |
-//! | `forgets[:K]` | every K-th write (5) is acknowledged and not done |
-//! | `forks` | well, and starts a child that calls setsid, ignores signals and sleeps; its pid is in `data_dir/grandchild.pid` |
-//! | `daemonizes` | like `forks`, but through a process between that ends: the sleeper's parent is gone |
+//! | `lies[:K]` | every K-th read (5) is stale |
+//! | `forgets[:K]` | every K-th write (5) is acknowledged but lost |
+//! | `forks` | correct, but starts a child that calls setsid, ignores signals and sleeps; its pid is in `data_dir/grandchild.pid` |
+//! | `daemonizes` | like `forks`, but with a double fork, which orphans the sleeper |
 //! | `hides` | like `daemonizes`, and the sleeper's environment is empty; `data_dir` is its last argument |
-//! | `garbles` | answers every request with bytes that are no JSON |
+//! | `garbles` | answers every request with invalid JSON |
 //! | `hangs` | accepts connections, reads requests, and never answers |
 //! | `refuses` | answers every read, write and cas with error 11 |
-//! | `closes` | closes the connection instead of answering a read, write or cas, done all the same |
-//! | `ignores-sigterm` | well, but SIGTERM does not end it |
-//! | `sleeper`, `daemon` | what `forks` and `daemonizes` start |
+//! | `closes` | executes a read, write or cas, then closes the connection without replying |
+//! | `ignores-sigterm` | correct, but ignores SIGTERM |
+//! | `sleeper`, `daemon` | the child processes of `forks` and `daemonizes` |
 
 use std::collections::HashMap;
 use std::io::{self, BufRead as _, BufReader, Write as _};
@@ -41,7 +42,7 @@ use protocol::message::{Body, Envelope, Reply, Request, Status};
 use protocol::{NodeId, PROTOCOL_VERSION, error_code};
 use serde_json::Value as Json;
 
-/// What goes wrong; the module's table says what each means.
+/// See the table in the module documentation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mode {
     Well,
@@ -81,8 +82,8 @@ fn main() -> ExitCode {
             sleep_for_ever()
         }
         Mode::IgnoresSigterm => ignore(&[Signal::SIGTERM]),
-        Mode::Daemon => return finish(start_again("sleeper", args.get(1)).map(drop)),
-        Mode::Panics { .. } => panics_end_the_process(),
+        Mode::Daemon => return finish(reexec("sleeper", args.get(1)).map(drop)),
+        Mode::Panics { .. } => exit_on_panic(),
         _ => {}
     }
     let Some(path) = args.get(1) else { return usage("the path of node.json is missing") };
@@ -102,8 +103,8 @@ fn finish(result: io::Result<()>) -> ExitCode {
     }
 }
 
-/// A panic in one connection's thread alone would leave the node running.
-fn panics_end_the_process() {
+/// By default a panic would end only the connection's thread.
+fn exit_on_panic() {
     let print = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
         print(info);
@@ -183,11 +184,11 @@ fn read_config(path: &Path) -> io::Result<NodeConfig> {
     Ok(serde_json::from_slice(&std::fs::read(path)?)?)
 }
 
-/// The registers, with what misbehaving needs to remember.
+/// The registers, and the state that the faulty modes need.
 #[derive(Default)]
 struct Store {
     now: HashMap<String, Json>,
-    /// What each key held before its last change.
+    /// Each key's previous value.
     before: HashMap<String, Json>,
     requests: u64,
     reads: u64,
@@ -197,13 +198,13 @@ struct Store {
 fn serve(mode: Mode, config: &NodeConfig) -> io::Result<()> {
     match mode {
         Mode::Forks => {
-            let child = start_again("sleeper", None)?;
+            let child = reexec("sleeper", None)?;
             std::fs::write(config.data_dir.join("grandchild.pid"), child.id().to_string())?;
         }
-        Mode::Daemonizes => drop(start_again("daemon", None)?.wait()?),
+        Mode::Daemonizes => drop(reexec("daemon", None)?.wait()?),
         Mode::Hides => {
             let name = config.data_dir.display().to_string();
-            start_again("daemon", Some(&name))?.wait()?;
+            reexec("daemon", Some(&name))?.wait()?;
         }
         _ => {}
     }
@@ -213,16 +214,16 @@ fn serve(mode: Mode, config: &NodeConfig) -> io::Result<()> {
     for connection in listener.incoming() {
         let (connection, store, id) = (connection?, Arc::clone(&store), config.id.clone());
         std::thread::spawn(move || {
-            // A client that goes away is no event for a node.
-            let _ = converse(mode, &id, &connection, &store);
+            // A client may disconnect at any time.
+            let _ = serve_connection(mode, &id, &connection, &store);
         });
     }
     Ok(())
 }
 
-/// Starts this program again in `mode`, in a session of its own; with a name to be found by it
-/// gets no environment.
-fn start_again(mode: &str, name: Option<&String>) -> io::Result<Child> {
+/// Re-executes this program in `mode`, in a new session. If `name` is given, it becomes the last
+/// argument and the environment is cleared.
+fn reexec(mode: &str, name: Option<&String>) -> io::Result<Child> {
     let mut command = Command::new("/proc/self/exe");
     command.arg(mode).stdin(Stdio::null());
     if let Some(name) = name {
@@ -233,7 +234,7 @@ fn start_again(mode: &str, name: Option<&String>) -> io::Result<Child> {
     command.spawn()
 }
 
-fn converse(
+fn serve_connection(
     mode: Mode,
     id: &NodeId,
     mut connection: &TcpStream,

@@ -1,11 +1,11 @@
-//! Measures the harness's proxies beside toxiproxy, in one run on one machine.
+//! Compares the harness's proxy with toxiproxy and with a direct connection.
 //!
-//! `cargo run --release -p whitewater --example proxy-bench [TOXIPROXY-SERVER]` prints for each way, direct, through our
-//! proxy, through toxiproxy: requests of 100 bytes a second over 64 connections and their 99th percentile, the time that
-//! one takes on one connection, and the throughput of one connection. toxiproxy is built by
-//! `go install github.com/Shopify/toxiproxy/v2/cmd/server@v2.5.0`.
+//! `cargo run --release -p whitewater --example proxy-bench [TOXIPROXY-SERVER]` prints for each the
+//! rate and p99 latency of 100-byte requests over 64 connections, and the latency and throughput of
+//! one connection. Build toxiproxy with `go install
+//! github.com/Shopify/toxiproxy/v2/cmd/server@v2.5.0`.
 //!
-//! Each part is a process of its own: this program, executed again.
+//! The echo server and our proxy run in child processes, which re-execute this program.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -32,7 +32,6 @@ fn main() {
     }
 }
 
-/// Sends everything back.
 fn echo(address: SocketAddr) {
     let listener = TcpListener::bind(address).expect("the address is free");
     println!("{}", listener.local_addr().expect("it listens"));
@@ -49,7 +48,8 @@ fn echo(address: SocketAddr) {
     }
 }
 
-/// Our proxy between two nodes: prints where the second one is to listen, and what the first one dials.
+/// Runs our proxy between two nodes. Prints the listen address of the second node, and the address
+/// that the first one dials.
 fn proxy() {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.expect("threads can be started");
@@ -71,11 +71,11 @@ fn proxy() {
     let listens = addresses.node(&nodes[1]).expect("it is a node").peer;
     let dials = addresses.dial(&nodes[0], &nodes[1]).expect("they are joined");
     println!("{listens} {dials}");
-    // Until the other end closes.
+    // Blocks until the parent closes stdin.
     let _ = std::io::stdin().read(&mut [0]);
 }
 
-/// A process that ends with this value.
+/// A child process that is killed on drop.
 struct Part {
     child: Child,
     said: String,
@@ -88,7 +88,7 @@ impl Drop for Part {
     }
 }
 
-/// Starts this program again and reads its first line.
+/// Re-executes this program and reads its first line of output.
 fn part(args: &[&str]) -> Part {
     let program = std::env::current_exe().expect("it runs");
     let mut command = Command::new(program);
@@ -134,7 +134,7 @@ fn compare(toxiproxy: Option<&str>) {
     measure("toxiproxy", port(1).parse().expect("an address"));
 }
 
-/// How long each request took, for as long as this lasts.
+/// Sends requests in a closed loop, and returns their latencies.
 fn ask(address: SocketAddr) -> Vec<Duration> {
     let mut stream = TcpStream::connect(address).expect("something listens");
     stream.set_nodelay(true).expect("it is a connection");

@@ -1,10 +1,10 @@
-//! How long the pages of `whitewater serve` take with many runs in the folder.
+//! Measures the page latency of `whitewater serve` on a directory with many runs.
 //!
-//! `cargo run --release -p whitewater --example serve-bench [RUNS] [FOLDER]` makes a folder with so many small runs
-//! (100,000), unless there is one already, and asks a server on it for each kind of page. Without FOLDER it is made
-//! in the directory for temporary files, and removed in the end.
+//! `cargo run --release -p whitewater --example serve-bench [RUNS] [FOLDER]` fills FOLDER with RUNS
+//! small runs (default 100,000) unless it exists, serves it, and requests each kind of page.
+//! Without FOLDER it uses a temporary directory and removes it afterwards.
 //!
-//! The processor's time is that of the server and of the client together. It does not depend on what else the machine does.
+//! The CPU time includes both server and client, and is independent of the machine's load.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -20,10 +20,10 @@ use whitewater::browse::serve::Server;
 
 /// Requests for each kind of page.
 const REQUESTS: usize = 40;
-/// Different verdicts. Each file is the verdict of many runs.
+/// The number of distinct verdict files. Many runs share each.
 const VERDICTS: usize = 400;
 const SYSTEMS: [&str; 6] = ["raft", "etcd", "zookeeper", "consul", "tikv", "nats"];
-/// The run whose own page is asked for: it has all its records.
+/// The only run with complete records. The benchmark requests its page.
 const WHOLE: &str = "whole";
 const SECOND_NS: u64 = 1_000_000_000;
 
@@ -42,21 +42,21 @@ fn main() {
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
     for what in ["first index", "known index"] {
-        let (began, used) = (Instant::now(), processor_ms());
+        let (began, used) = (Instant::now(), cpu_ms());
         let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
         let address = listener.local_addr().unwrap();
         let server = Arc::new(Server::new(&folder, address).unwrap());
         let served = runtime.spawn(server.serve(listener));
         let mut page = get(address, "/");
         let answered = began.elapsed().as_secs_f64();
-        // The server says how far it is until it knows all runs.
+        // The server shows a progress page until it has indexed all runs.
         while !page.contains("<table>") {
             page = get(address, "/");
         }
         println!(
             "{what}: {:.1} s, {:.1} s of a processor; first answer after {answered:.1} s",
             began.elapsed().as_secs_f64(),
-            (processor_ms() - used) / 1e3,
+            (cpu_ms() - used) / 1e3,
         );
         if what == "known index" {
             measure(address, runs);
@@ -65,8 +65,8 @@ fn main() {
     }
 }
 
-/// What this process has used so far.
-fn processor_ms() -> f64 {
+/// The CPU time of this process.
+fn cpu_ms() -> f64 {
     let usage = getrusage(UsageWho::RUSAGE_SELF).unwrap();
     let ms = |time: TimeVal| time.tv_sec() as f64 * 1e3 + time.tv_usec() as f64 / 1e3;
     ms(usage.user_time()) + ms(usage.system_time())
@@ -95,7 +95,7 @@ fn measure(address: SocketAddr, runs: u64) {
         ("a run's page", &|_| format!("/run/{WHOLE}")),
     ];
     for (name, path) in pages {
-        let used = processor_ms();
+        let used = cpu_ms();
         let mut times: Vec<f64> = (0..REQUESTS)
             .map(|at| {
                 let began = Instant::now();
@@ -105,7 +105,7 @@ fn measure(address: SocketAddr, runs: u64) {
             })
             .collect();
         times.sort_by(f64::total_cmp);
-        let used = (processor_ms() - used) / REQUESTS as f64;
+        let used = (cpu_ms() - used) / REQUESTS as f64;
         println!("{name:24} {:8.1} {:8.1} {used:10.1}", times[REQUESTS / 2], times[REQUESTS - 1]);
     }
 }
@@ -118,7 +118,7 @@ fn get(address: SocketAddr, path: &str) -> String {
     answer
 }
 
-/// A recorded run, and many others that have its manifest with other seeds, systems and times.
+/// Records one run, and clones its manifest with other seeds, systems and times.
 fn make_runs(folder: &Path, runs: u64) {
     let recorded = Path::new(env!("CARGO_MANIFEST_DIR")).join("../report/tests/run");
     copy(&recorded, &folder.join(WHOLE));

@@ -1,8 +1,8 @@
 //! The `whitewater` program: injects faults into clusters and checks the results.
 //!
-//! `docs/internals/architecture.md` describes the data flow and each module. [`cli`] parses the command
-//! line, [`search`] chooses scenarios, and [`run`] executes one. During a run the [`coordinator`] decides,
-//! and a [`driver`] acts on the [`host`] and the [`net`].
+//! `docs/internals/architecture.md` describes the data flow and each module. [`cli`] parses the
+//! command line, [`search`] chooses scenarios, and [`run`] executes one. During a run the
+//! [`coordinator`] decides, and a [`driver`] acts on the [`host`] and the [`net`].
 
 #![expect(missing_docs, reason = "nothing but the program and its tests uses this library")]
 #![cfg_attr(not(test), deny(clippy::disallowed_methods))]

@@ -1,4 +1,4 @@
-//! What several unit tests need.
+//! Helpers shared by unit tests.
 
 use protocol::NodeId;
 use protocol::trace::{Apply, ChainHash, Head, RequestId, TRACE_FORMAT, TraceEvent, TraceKind};
@@ -21,8 +21,7 @@ pub(crate) fn manifest() -> Manifest {
     }))
 }
 
-/// A line of a node's trace: it applies the entry `index`, which `request` (client, message id)
-/// asked for.
+/// A trace line in which a node applies the entry `index`, created by `request` (client, `msg_id`).
 pub(crate) fn applied(node: &NodeId, seq: u64, index: u64, request: Option<(&str, u64)>) -> String {
     let head = Head { v: TRACE_FORMAT, node: node.clone(), inc: 0, seq, t_ns: 0, term: 3 };
     let req = request.map(|(client, msg_id)| RequestId { client: client.into(), msg_id });

@@ -1,4 +1,4 @@
-//! Reads saved runs for people and other tools: the web server, the SQL index, diffs and exports.
+//! Access to saved runs: the web server, the SQL index, diffs and exports.
 
 pub(crate) mod compare;
 pub(crate) mod export;

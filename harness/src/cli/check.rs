@@ -15,7 +15,7 @@ use crate::judge::subjects::{Discovery, Subject};
 use crate::judge::{self, CheckerChoice, HistoryRules, Init, JudgeError};
 use crate::search::interrupts::Signals;
 
-/// Stack of the threads that judge, in bytes: a main thread's usual one.
+/// Stack size of the checking threads: the usual size of a main thread's stack.
 const STACK_BYTES: usize = 8 << 20;
 
 /// Flags of `check`.
@@ -62,10 +62,10 @@ pub struct Arguments {
     format: Format,
 }
 
-/// What became of a path.
+/// The verdict on a path, or the error that prevented one.
 type Judged = Result<RunVerdict, JudgeError>;
 
-/// Judges, prints; gives the exit code.
+/// Checks the paths, prints the verdicts, and returns the exit code.
 pub fn main(arguments: &Arguments) -> u8 {
     let init = match arguments.init.as_deref().map(Init::parse).transpose() {
         Ok(init) => init,
@@ -81,7 +81,7 @@ pub fn main(arguments: &Arguments) -> u8 {
     };
     let mut found = Discovery::default();
     arguments.paths.iter().for_each(|path| found.add_path(path));
-    // What cannot be judged does not keep the rest from being judged.
+    // An unreadable path does not prevent checking the others.
     found.errors.iter().for_each(|error| output::print_error(error));
     if let Some(note) = found.note() {
         output::print_note(&note);
@@ -117,7 +117,7 @@ pub fn main(arguments: &Arguments) -> u8 {
         }),
         (Format::Text, true) => {
             print_table(&found.subjects, &judged, found.errors.len());
-            // With one history there is room for what shows it.
+            // A single history is printed in full, with its counterexample.
             if let [Ok(verdict)] = &judged[..]
                 && verdict.verdict != Overall::Valid
             {
@@ -142,12 +142,12 @@ pub fn main(arguments: &Arguments) -> u8 {
     }
 }
 
-/// Judges every subject, as many at a time as the options say; in their order.
+/// Checks the subjects in parallel, and returns the results in input order.
 fn judge_all(subjects: &[Subject], rules: &HistoryRules, options: judge::Options) -> Vec<Judged> {
     let next = AtomicUsize::new(0);
     let judged: Vec<Mutex<Option<Judged>>> = subjects.iter().map(|_| Mutex::default()).collect();
-    // Threads of their own: one of the checker's pool that waited for parts of its check might
-    // take up a whole other check meanwhile, at the cost of the first one's time.
+    // Dedicated threads: a worker of the checker's pool might steal a whole other check while it
+    // waits for its own subtasks, and spend the first check's time budget on it.
     let work = || {
         while let Some(at) =
             Some(next.fetch_add(1, Ordering::Relaxed)).filter(|at| *at < subjects.len())
@@ -160,7 +160,7 @@ fn judge_all(subjects: &[Subject], rules: &HistoryRules, options: judge::Options
         for _ in 0..options.at_once {
             let builder = std::thread::Builder::new().stack_size(STACK_BYTES);
             if builder.spawn_scoped(scope, work).is_err() {
-                // Without threads there is this one.
+                // Fall back to the calling thread.
                 work();
             }
         }
@@ -169,7 +169,7 @@ fn judge_all(subjects: &[Subject], rules: &HistoryRules, options: judge::Options
     taken.map(|judged| judged.expect("every subject was judged")).collect()
 }
 
-/// Judges a subject. A panic is a failure of the harness, reported beside the verdicts on the others.
+/// Checks one subject. A panic becomes a harness failure for this subject only.
 fn judge_one(subject: &Subject, rules: &HistoryRules, options: judge::Options) -> Judged {
     let before = panics::count();
     let judged = std::panic::catch_unwind(AssertUnwindSafe(|| match subject {
@@ -200,8 +200,8 @@ fn print_table(subjects: &[Subject], judged: &[Judged], not_looked_at: usize) {
     output::print(page);
 }
 
-/// The first Ctrl-C (or its like) ends the checks, which then say what they know; the second ends
-/// the program. Nothing is left behind either way: a check writes nothing and starts nothing.
+/// The first termination signal cancels the checks, which then report partial results. The second
+/// exits at once. No cleanup is needed: a check creates neither files nor processes.
 fn stop_on_signals() {
     let (ready, is_ready) = std::sync::mpsc::channel();
     let listen = async move {
@@ -219,8 +219,8 @@ fn stop_on_signals() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     if let Ok(runtime) = runtime {
         std::thread::spawn(move || runtime.block_on(listen));
-        // A check that has begun can be interrupted. There is no answer, but an end of
-        // the channel, where a signal cannot be listened for.
+        // Wait until the handlers are installed, so that every check can be interrupted. The
+        // channel closes if they cannot be installed.
         let _ = is_ready.recv();
     }
 }

@@ -94,7 +94,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         true => ("raft", conform::raft::check(&request, &arguments.case)),
         false => ("contract", conform::check(&request, arguments.rule.as_deref())),
     };
-    // Nodes fail in many ways on a full disk, and no rule is to be blamed for that.
+    // Nodes fail in many ways on a full disk, which must not count as breaking a rule.
     let is_suspect = |row: &Row| matches!(row.status, Status::Fail | Status::NotReached);
     let places = [arguments.out.clone(), std::env::temp_dir()];
     if rows.as_ref().map_or(true, |rows| rows.iter().any(is_suspect))

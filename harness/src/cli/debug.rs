@@ -146,7 +146,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let report = |difference: Option<Difference>| {
         json!({
             "run": replay.recorded.id(), "node": node, "frozen": false, "same": difference.is_none(),
-            "difference": difference.map(tell_difference),
+            "difference": difference.map(report_difference),
             "syscalls": arguments.syscalls.as_ref().map(|_| syscalls.try_iter().collect::<Json>()),
         })
     };
@@ -217,7 +217,7 @@ fn node_index(
 ) -> Result<usize, UsageError> {
     let nodes = &manifest.nodes;
     let names: Vec<&str> = nodes.iter().map(NodeId::as_str).collect();
-    // They become the names of directories that are created and removed.
+    // Node names become the names of directories that are created and removed.
     if let Some(name) = names.iter().find(|it| it.contains('/') || it.starts_with('.')) {
         return Err(usage(format!("run.json has an invalid node name: {name:?}")));
     }
@@ -256,7 +256,7 @@ fn moment(
     }
 }
 
-fn tell_difference(Difference { of, file, line, time, recorded, now }: Difference) -> Json {
+fn report_difference(Difference { of, file, line, time, recorded, now }: Difference) -> Json {
     let at = time.map(|time| format!(" at {}s", seconds(time))).unwrap_or_default();
     output::print_note(&format!(
         "the replay diverged{at}, so this is not the recorded state. The first difference is in \

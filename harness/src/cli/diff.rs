@@ -1,4 +1,4 @@
-//! `whitewater diff`: in what two runs differ.
+//! `whitewater diff`: compares two runs.
 
 use std::path::{Path, PathBuf};
 
@@ -23,10 +23,10 @@ pub struct Arguments {
     format: Format,
 }
 
-/// Where the two values of a difference stand.
+/// The indent of the two values of a difference.
 const VALUES_AT: usize = 4;
 
-/// Compares, prints; gives the exit code.
+/// Prints the differences and returns the exit code.
 pub fn main(arguments: &Arguments) -> u8 {
     let comparison = match Comparison::of(&arguments.one, &arguments.other) {
         Ok(comparison) => comparison,
@@ -36,14 +36,14 @@ pub fn main(arguments: &Arguments) -> u8 {
         Format::Json => output::print_json(&comparison),
         Format::Text => {
             let mut page = output::results_page();
-            tell(&mut page, &comparison);
+            write_comparison(&mut page, &comparison);
             output::print(page);
         }
     }
     exit_code::VALID
 }
 
-fn tell(page: &mut Page, comparison: &Comparison) {
+fn write_comparison(page: &mut Page, comparison: &Comparison) {
     let Comparison { one, other, asked, came, parted } = comparison;
     page.item(0, (BOLD, "1"), 3, &results::shown(Path::new(one)));
     page.item(0, (BOLD, "2"), 3, &results::shown(Path::new(other)));

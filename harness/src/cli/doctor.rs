@@ -20,7 +20,7 @@ pub struct Arguments {
     format: Format,
 }
 
-/// Examines, prints; gives the exit code: a missing necessity is a configuration error.
+/// Probes the host and returns the exit code. A missing requirement is a configuration error.
 pub fn main(arguments: &Arguments) -> u8 {
     let found = examine(&Options { program: None, dir: arguments.out.clone() });
     match arguments.format {

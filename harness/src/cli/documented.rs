@@ -1,8 +1,8 @@
-//! The documentation names no command, flag or value that the program does not accept.
+//! Tests that the CLI accepts every command, flag and value that the documentation shows.
 
 use std::path::{Path, PathBuf};
 
-/// What ends a command in a shell.
+/// Shell operators that terminate a command.
 const ENDS: [&str; 4] = ["|", "||", "&&", "2>&1"];
 
 /// The pages and examples of the documentation.
@@ -19,7 +19,7 @@ fn files() -> Vec<PathBuf> {
     files
 }
 
-/// The lines of a file that show commands: of a page those in its blocks of code.
+/// The lines of a file that may contain commands: for Markdown, only the code blocks.
 fn shown(path: &Path) -> String {
     let text = std::fs::read_to_string(path).unwrap();
     let text = match path.extension().is_some_and(|ending| ending == "md") {
@@ -43,7 +43,7 @@ fn commands(text: &str) -> Vec<Vec<String>> {
     commands
 }
 
-/// The words of a command, with a number for each variable.
+/// Splits a command into words, and substitutes a number for each shell variable.
 fn words(command: &str) -> Vec<String> {
     let mut text = command.to_owned();
     while let Some(from) = text.find('$') {
@@ -59,7 +59,7 @@ fn words(command: &str) -> Vec<String> {
         if ENDS.contains(&word.as_str()) || word.starts_with(['>', '#']) {
             break;
         }
-        // The end of code in a sentence, of a command, or of brackets of the shell.
+        // A backtick, a semicolon or the end of a subshell terminates the command.
         let is_last = word.contains(['`', ';']);
         let word = word.split(['`', ';']).next().unwrap_or_default();
         let is_quoted = word.contains(QUOTES);
@@ -74,7 +74,7 @@ fn words(command: &str) -> Vec<String> {
 
 const QUOTES: [char; 2] = ['"', '\''];
 
-/// What stands between spaces, but for those within quotes. The quotes stay.
+/// Splits at unquoted spaces. Quotes are preserved.
 fn quoted_words(text: &str) -> Vec<String> {
     let (mut words, mut word, mut quote) = (Vec::new(), String::new(), None);
     for char in text.chars() {

@@ -23,7 +23,7 @@ use crate::search::frontend::usage;
 use crate::search::launcher::{Launcher, recurrences};
 use crate::search::replay::Replay;
 
-/// Events printed from before the rise, and from each of its ends.
+/// The number of events printed before the rise in failure rate, and at each end of it.
 const EVENTS_SHOWN: usize = 10;
 /// Width of the bar of a rate of 100 %.
 const BAR: f64 = 20.0;

@@ -37,7 +37,7 @@ fn export(arguments: &Arguments) -> Result<(), String> {
     let run = RunDir::open(&arguments.run).map_err(|error| error.to_string())?;
     let manifest = Manifest::read(&run.manifest()).map_err(|error| error.to_string())?;
     if arguments.format == Format::Lcov {
-        // A run without coverage is a usage error, not a failed write.
+        // A run without code coverage is a usage error, not a failed write.
         export::lcov(&run)?;
     }
     let Some(path) = &arguments.out else {

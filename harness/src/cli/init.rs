@@ -59,7 +59,7 @@ fn print_translation(file: &str) -> u8 {
     exit_code::VALID
 }
 
-/// Writes the kit and prints the next steps; returns the exit code.
+/// Writes the starter kit, prints the next steps, and returns the exit code.
 pub fn main(arguments: &Arguments) -> u8 {
     if let Some(file) = &arguments.compose {
         return print_translation(file);

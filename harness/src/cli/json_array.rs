@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
-/// How long closing waits for a write in progress, which a stalled reader would block forever.
+/// How long closing waits for a write in progress, which a blocked reader would block forever.
 const CLOSING_MAX: Duration = Duration::from_secs(1);
 
 /// The array. Clones write to the same one.

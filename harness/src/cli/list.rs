@@ -63,7 +63,7 @@ enum What {
     Sites,
 }
 
-/// Prints the list; gives the exit code.
+/// Prints the list and returns the exit code.
 pub fn main(arguments: &Arguments) -> u8 {
     let (system, binary) = (arguments.system.as_deref(), arguments.binary.as_deref());
     let pattern = arguments.pattern.as_deref();
@@ -195,7 +195,7 @@ fn options(options: &Options) -> Vec<Json> {
     options.iter().map(row).collect()
 }
 
-/// The system, and what it says of itself.
+/// Loads a system, and the output of its `describe` command.
 fn described(name: &str) -> Result<(System, Option<Describe>), String> {
     let text = |error: &dyn std::fmt::Display| error.to_string();
     let system = System::load(name).map_err(|e| text(&e))?;
@@ -208,7 +208,7 @@ fn described(name: &str) -> Result<(System, Option<Describe>), String> {
     Ok((system, describe))
 }
 
-/// A row's name, and the rest of it as a text: its summary, then whatever else it has.
+/// A row's name, and a text made of its summary and its remaining fields.
 fn cells(row: &Json) -> (Vec<String>, String) {
     let list = |items: &[Json]| items.iter().map(text_of).collect::<Vec<_>>().join(", ");
     let mut about = String::new();

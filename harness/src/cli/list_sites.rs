@@ -11,7 +11,8 @@ use tracer::symbols::{Image, NoSites, Scope};
 
 use crate::system::{self, Places, Sites, System};
 
-/// The sites whose name contains `pattern`. If there are none in the scope, those that it names.
+/// The sites whose name contains `pattern`. Sites outside the scope are listed only if none inside
+/// it matches.
 pub fn rows(
     system: Option<&str>,
     binary: Option<&str>,

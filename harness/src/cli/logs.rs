@@ -179,7 +179,7 @@ fn line(entry: &Entry, width: usize) -> String {
     format!("{style}{time:>12} {node:width$} {kind:7} {text}{style:#}")
 }
 
-/// Prints lines until they end or the reader leaves.
+/// Prints lines until they are exhausted or the reader closes the pipe.
 fn print(lines: impl Iterator<Item = String>) {
     let (mut page, mut bytes) = (output::results_page(), 0);
     for line in lines {

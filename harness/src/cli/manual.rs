@@ -25,7 +25,7 @@ pub struct CompletionArguments {
 #[command(after_long_help = help::man())]
 pub struct ManArguments {}
 
-/// Prints the script; gives the exit code.
+/// Prints the completion script and returns the exit code.
 pub fn completions(arguments: &CompletionArguments) -> u8 {
     let mut script = Vec::new();
     clap_complete::generate(
@@ -38,7 +38,7 @@ pub fn completions(arguments: &CompletionArguments) -> u8 {
     exit_code::VALID
 }
 
-/// Prints the page; gives the exit code.
+/// Prints the manual page and returns the exit code.
 pub fn man(_: &ManArguments) -> u8 {
     match page() {
         Ok(page) => {
@@ -70,9 +70,9 @@ fn page() -> std::io::Result<Vec<u8>> {
     Ok(page)
 }
 
-/// Adds a command, then the commands below it.
+/// Appends a command and its subcommands.
 fn add_command(above: &str, command: &Command, page: &mut Vec<u8>) -> std::io::Result<()> {
-    // Options that short help leaves out would come without their descriptions.
+    // Options that are hidden from short help would otherwise lack their descriptions.
     let command = &command.clone().mut_args(|argument| argument.hide_short_help(false));
     let name = format!("{above} {}", command.get_name());
     let mut heading = Roff::new();

@@ -137,7 +137,7 @@ impl<'a> Outcomes<'a> {
             return false;
         }
         let is_found = self.style.until_violation && self.first_violation.is_some();
-        // One seed's options may keep the nodes from serving. Give up after two such seeds.
+        // One seed's options may keep the cluster from ever serving. Give up after two such seeds.
         let ever_serves = self.series.counts.runs > 0 || self.series.never_served < 2;
         ever_serves && !is_found && output::lost().is_none()
     }

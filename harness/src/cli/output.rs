@@ -134,7 +134,7 @@ fn broken_up(text: &str) -> String {
     lines.join("\n").replace("##[", "#\\u0023[")
 }
 
-fn tell_item(label: (Style, &str), text: &str) {
+fn print_labelled(label: (Style, &str), text: &str) {
     let mut page = Page::new(text::columns_of_stderr());
     page.item(0, label, text::width(label.1) + 1, text);
     tell(page);
@@ -142,7 +142,7 @@ fn tell_item(label: (Style, &str), text: &str) {
 
 /// Prints an error to standard error.
 pub fn print_error(error: &dyn Display) {
-    tell_item((RED, "error:"), &error.to_string());
+    print_labelled((RED, "error:"), &error.to_string());
 }
 
 /// Announces a slow step on standard error.
@@ -161,7 +161,7 @@ pub fn print_progress(text: &str) {
 
 /// Prints a note to standard error.
 pub fn print_note(note: &str) {
-    tell_item((YELLOW, "note:"), note);
+    print_labelled((YELLOW, "note:"), note);
 }
 
 /// Prints JSON.

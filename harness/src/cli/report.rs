@@ -16,7 +16,7 @@ use crate::judge::subjects::Subject;
 use crate::manifest::Manifest;
 use crate::run::page;
 
-/// Time for the page of a check that used up its budget.
+/// The minimum time for rendering a page, even if the check has used up its budget.
 const PAGE_TIME_MIN: Duration = Duration::from_secs(1);
 
 /// Flags of `report`.
@@ -66,7 +66,7 @@ fn write_soak(arguments: &Arguments) -> Result<PathBuf, String> {
 /// Writes the page of a subject that was just checked, within the rest of the check's budget.
 ///
 /// # Errors
-/// What cannot be read or written, in words.
+/// A file cannot be read or written.
 pub fn write_within(
     subject: &Subject,
     verdict: &RunVerdict,
@@ -112,8 +112,8 @@ fn write(
     output_file::write(path, input, report::FILE_NAME, write)
 }
 
-/// Writes the page into the directory of a run that has just ended. A run is not worse for a page that cannot
-/// be written, which is said on standard error.
+/// Writes the page into the directory of a finished run. A failure is reported on standard error
+/// and does not affect the verdict.
 pub fn keep(run: &RunDir, verdict: &RunVerdict) {
     if let Err(error) = page::keep(run, verdict) {
         output::print_note(&error);

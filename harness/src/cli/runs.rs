@@ -1,4 +1,4 @@
-//! `whitewater runs`: which runs there are, in SQL.
+//! `whitewater runs`: lists recorded runs, and queries them in SQL.
 
 use std::path::{Path, PathBuf};
 
@@ -34,11 +34,12 @@ pub struct Arguments {
     format: Format,
 }
 
-/// Columns of a listed run. Below them stand the checks that failed or could not decide, why, and where it lies.
+/// The columns of a listed run. Its failed or undecided checks, their reason and its path are
+/// printed below the row.
 const LISTED: &str = "time, verdict, system, version, mode, nodes, seed, ok";
 const BELOW: &str = "iif(violated = '', undecided, violated), reason, path, id";
 
-/// Answers; gives the exit code.
+/// Runs the query and returns the exit code.
 pub fn main(arguments: &Arguments) -> u8 {
     let index = match Index::of(&arguments.folder) {
         Ok(index) => index,
@@ -81,7 +82,8 @@ pub fn main(arguments: &Arguments) -> u8 {
     exit_code::VALID
 }
 
-/// What a run must meet to be listed. On lines of its own, so that a comment in it ends there.
+/// The `WHERE` clause. The user's condition gets its own lines, so that a trailing SQL comment
+/// cannot swallow the rest of the query.
 fn condition(arguments: &Arguments) -> String {
     format!("(\n{}\n)", arguments.condition.as_deref().unwrap_or("true"))
 }
@@ -97,7 +99,7 @@ fn list(folder: &Path, table: &Table, all: u64) {
         let [checks, reason, path, id] = [0, 1, 2, 3].map(|at| text_of(&row[listed + at]));
         let place = match row[listed + 2].is_null() {
             true => id,
-            // Only the folder itself has no path in it.
+            // The path is empty if the directory is itself a run.
             false if path.is_empty() => results::shown(folder),
             false => results::shown(&folder.join(path)),
         };
@@ -125,7 +127,7 @@ fn cells(table: &Table, columns: usize) -> Vec<(Vec<String>, String)> {
 
 fn objects(table: Table) -> Vec<Map<String, Json>> {
     let Table { mut columns, rows } = table;
-    // An object has each name once.
+    // Column names become JSON keys, so they must be unique.
     for at in 1..columns.len() {
         let alike = columns[..at].iter().filter(|before| **before == columns[at]).count();
         if alike > 0 {

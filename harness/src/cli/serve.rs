@@ -31,7 +31,7 @@ pub fn main(arguments: &Arguments) -> u8 {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let served = runtime.map_err(|error| error.to_string()).and_then(|runtime| {
         let served = runtime.block_on(serve(arguments));
-        // A page that is being made need not be finished.
+        // Do not wait for pages that are still being rendered.
         runtime.shutdown_background();
         served
     });

@@ -46,7 +46,7 @@ impl Frontend for Terminal {
 
 /// Shows the last output line of a build command, and its elapsed time.
 struct Progress {
-    /// On a terminal.
+    /// `None` without a terminal.
     bar: Option<ProgressBar>,
     began: Instant,
     last: Instant,

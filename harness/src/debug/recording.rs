@@ -1,4 +1,4 @@
-//! Finds the first finding of a recorded run, and compares a partial replay with it.
+//! Locates the first finding of a recorded run, and compares a partial replay with the recording.
 
 use protocol::NodeId;
 use results::evidence::{Evidence, event_times};

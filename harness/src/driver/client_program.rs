@@ -24,10 +24,10 @@ use crate::coordinator::event::Event;
 /// Requests that may wait to be written.
 const REQUESTS_MAX: usize = 4_096;
 
-/// Who waits for an answer: the client, and the number of its request.
+/// The reply channels of pending requests, by client and `msg_id`.
 type Waiting = BTreeMap<(NodeId, u64), oneshot::Sender<Vec<u8>>>;
 
-/// The program, while it runs.
+/// A running client program.
 #[derive(Debug)]
 pub struct ClientProgram {
     requests: mpsc::Sender<Vec<u8>>,
@@ -47,10 +47,10 @@ pub(super) struct Answered {
 }
 
 impl ClientProgram {
-    /// Speaks over these ends of its standard input and output.
+    /// Attaches to the program's stdin and stdout.
     ///
     /// # Errors
-    /// They are no pipes.
+    /// The descriptors are not pipes.
     pub fn begin(
         input: OwnedFd,
         output: OwnedFd,
@@ -65,10 +65,11 @@ impl ClientProgram {
         Ok(Arc::new(ClientProgram { requests, waiting }))
     }
 
-    /// Sends a request to a node, and gives the line that answers it. Dropping the future gives it up.
+    /// Sends a request to a node and returns the reply line. Dropping the future cancels the
+    /// request.
     ///
     /// # Errors
-    /// The program has ended, in a sentence.
+    /// The program has exited.
     pub async fn ask(
         &self,
         client: &NodeId,
@@ -153,6 +154,6 @@ async fn read(
             }
         }
     }
-    // Requests that wait end with an error.
+    // Dropping the senders fails all pending requests.
     waiting.lock().unwrap_or_else(PoisonError::into_inner).clear();
 }

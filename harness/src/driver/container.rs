@@ -1,7 +1,8 @@
 //! Lays out a container's files, and starts the supervisor inside its image.
 //!
 //! A node's directory `data` holds `layer`, `volumes` and `data` (its `{data_dir}`), so faults that
-//! damage or replace it reach all three. A shared volume lies with the first node that can write it.
+//! damage or replace it reach all three. A shared volume is stored with the first node that can
+//! write it.
 
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
@@ -19,8 +20,8 @@ use crate::host::supervisor::container::{self, Lifecycle, READY, RECORDS};
 use crate::programs::runner;
 use crate::system::{Container, Places, Role, Volume};
 
-/// Where a traced node, or one in an image, sees its own directory. It would hide a real directory
-/// of this name.
+/// The mount point of a node's directory, for traced nodes and images. It would shadow a real
+/// directory of this name.
 pub const NODE_FOLDER: &str = "/whitewater-node";
 
 /// Each run copies a volume's initial content.
@@ -201,7 +202,7 @@ impl Launcher {
         }
     }
 
-    /// The supervisor's instructions. `signals` name the container once it is ready.
+    /// The supervisor's instructions. It creates the `signals` once the container is ready.
     pub(super) fn lifecycle(
         &self,
         (role, container): (&Role, &Container),

@@ -1,4 +1,4 @@
-//! Replaces the data directory of a stopped node. Copies lie beside it.
+//! Replaces the data directory of a stopped node. Copies are stored next to it.
 
 use std::path::Path;
 use std::{fs, io};

@@ -1,10 +1,10 @@
 //! The transport-independent health check.
 //!
-//! A node that offers them receives `hello` once per incarnation, then `status` periodically. Other
-//! nodes receive the workload's readiness probe until it succeeds, and then count as ready while
-//! they run. If a client program offers them, it first receives `after_start` once per incarnation,
-//! and `setup` once per node. Plain Maelstrom nodes receive only the probe, because many exit on an
-//! unknown message type.
+//! A node receives `hello` once per incarnation and then `status` periodically, if it supports
+//! them. Other nodes receive the workload's readiness probe until it succeeds, and then count as
+//! ready while they run. A client program first receives `after_start` once per incarnation and
+//! `setup` once per node, if it supports them. Plain Maelstrom nodes receive only the probe,
+//! because many exit on an unknown message type.
 
 use std::time::Duration;
 
@@ -31,13 +31,13 @@ pub struct HealthCheck {
     has_clients: bool,
     /// The last request.
     asked: Asked,
-    /// Whether there is nothing to prepare, or it was done.
+    /// Whether `setup` has succeeded, or is not needed.
     is_set_up: bool,
     /// How often `setup` was sent.
     setups: u32,
     /// The last incarnation for which `after_start` succeeded.
     started: Option<u32>,
-    /// The incarnation that was greeted last.
+    /// The last incarnation that has answered `hello`, or need not.
     greeted: Option<u32>,
     /// Whether it has ever answered `status`.
     has_status: bool,
@@ -66,7 +66,7 @@ enum Asked {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Question {
     Ask(AnyRequest),
-    /// Nothing: if it runs, this is how it is.
+    /// No request is needed: this report holds while the process runs.
     Known(Report),
 }
 
@@ -160,7 +160,8 @@ impl HealthCheck {
                 }
                 Some(report) => {
                     let asked = self.asked().to_owned();
-                    let problem = || format!("answers `{asked}` with {}", said(&answer.reply));
+                    let problem =
+                        || format!("answers `{asked}` with {}", describe_reply(&answer.reply));
                     let mut events = self.events(incarnation, report, problem);
                     if let (Asked::Probe, AnyReply::Known(Reply::Error { code, .. })) =
                         (self.asked, &answer.reply)
@@ -323,8 +324,8 @@ impl HealthCheck {
     }
 }
 
-/// A reply in words.
-fn said(reply: &AnyReply) -> String {
+/// Describes a reply for an error message.
+fn describe_reply(reply: &AnyReply) -> String {
     const SHOWN_CHARS: usize = 200;
     match reply {
         AnyReply::Known(Reply::Error { code, text, .. }) => {

@@ -1,7 +1,8 @@
 //! The state of `init` and of files that are written once.
 //!
-//! A marker says whether a node is initialised. It lies outside the data directory, where products
-//! neither see nor delete it, so the harness saves and restores it along with that directory.
+//! A marker file records whether a node is initialised. It is stored outside the data directory,
+//! where products neither see nor delete it, so the harness saves and restores it along with that
+//! directory.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -16,7 +17,7 @@ type Snapshot = BTreeMap<PathBuf, Option<Vec<u8>>>;
 /// The initialisation state of one node.
 #[derive(Default)]
 pub struct InitState {
-    /// The latest incarnation that was seen at all, and the latest that was seen initialised.
+    /// The latest incarnation that was seen, and the latest that was seen initialised.
     pub(super) begun: Option<u32>,
     pub(super) completed: Option<u32>,
     /// The counterparts of the copies in [`super::data_dir`].

@@ -23,7 +23,7 @@ pub struct Launcher {
     pub restarts: BTreeMap<NodeId, Restart>,
     /// The nodes that run the version of `upgrade_to`.
     pub upgraded: BTreeSet<NodeId>,
-    /// How far each node is initialised.
+    /// The initialisation state of each node.
     pub init_states: BTreeMap<NodeId, InitState>,
     /// All nodes, twins included.
     pub nodes: Vec<NodeId>,
@@ -52,13 +52,13 @@ pub struct Launcher {
     pub rewrite: Option<crate::net::Rewrite>,
 }
 
-/// A node cannot be prepared; always the harness's own failure or a bad system file.
+/// A node cannot be prepared, because of a harness failure or an invalid system file.
 #[derive(Debug, thiserror::Error)]
 pub enum PrepareError {
-    /// The system file's command.
+    /// The system file's command is invalid.
     #[error(transparent)]
     System(#[from] SystemError),
-    /// The run directory.
+    /// The run directory cannot be written.
     #[error(transparent)]
     Results(#[from] results::Error),
 }

@@ -1,29 +1,29 @@
-//! Limits of the real-time driver, named.
+//! Limits of the real-time driver.
 
 use std::time::Duration;
 
-/// Events that may wait for the coordinator.
+/// Capacity of the coordinator's event queue.
 pub const EVENTS_MAX: usize = 4_096;
 
 /// Events handled per batch.
 pub const EVENTS_AT_ONCE: usize = 64;
 
-/// Messages that may wait to be recorded; beyond them links wait.
+/// Capacity of the message log's queue. Links block when it is full.
 pub const MESSAGES_MAX: usize = 16_384;
 
-/// Once all messages are recorded, the next ones gather for this long.
+/// The recorder sleeps this long after draining its queue, so that messages are batched.
 pub const MESSAGES_GATHER: Duration = Duration::from_millis(2);
 
-/// Messages on stdio that may wait for a node that does not read them, because it is stopped.
+/// Capacity of a stdio node's input queue, which fills while the node is paused.
 pub const NODE_LINES_MAX: usize = 65_536;
 
-/// Records reach the operating system at least this often.
+/// The longest interval between flushes of the records.
 pub const FLUSH: Duration = Duration::from_millis(100);
 
 /// Shutdown timeout of the guardian.
 pub const GUARDIAN_END: Duration = Duration::from_secs(30);
 
-/// Nodes get a health check this often.
+/// Interval of health checks.
 pub const POLL: Duration = Duration::from_millis(100);
 
 /// Interval of `status` requests: a term regression is visible only until the leader's next
@@ -42,13 +42,13 @@ pub const POLL_HOPS: u64 = 20;
 /// Timeout of a health check through a client program, which may have to reconnect.
 pub const POLL_PROGRAM: Duration = Duration::from_secs(3);
 
-/// The machine is probed this often.
+/// Interval of load probes.
 pub const PROBE: Duration = Duration::from_millis(50);
 
 /// Sampling interval of the run-queue wait time.
 pub const SUPPLY: Duration = Duration::from_secs(1);
 
-/// People are shown the state of the run this often.
+/// Interval of progress updates.
 pub const SHOW: Duration = Duration::from_millis(250);
 
 /// Bytes at the end of a log that are searched for the cause of a crash. Go dumps every goroutine.

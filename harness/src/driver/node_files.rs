@@ -27,7 +27,7 @@ use crate::system::{
 };
 
 impl Launcher {
-    /// Writes `node.json` for an incarnation and says how to start it.
+    /// Writes `node.json` for an incarnation and returns its launch settings.
     ///
     /// # Errors
     /// `PrepareError`.
@@ -58,9 +58,9 @@ impl Launcher {
         self.start(&config, "tcp")
     }
 
-    /// The same for a node that speaks over standard input and output, with its data in
-    /// `data_dir`: it has no addresses, and gets the configuration that comes back in `init`. A twin
-    /// gets the id of its original, and no node learns of twins.
+    /// Prepares a stdio node with its data in `data_dir`. The returned configuration has no
+    /// addresses, and is sent in `init`. A twin gets the id of its original, and no node learns of
+    /// twins.
     ///
     /// # Errors
     /// `PrepareError`.
@@ -72,7 +72,7 @@ impl Launcher {
         lockstep: Option<Lockstep>,
     ) -> Result<(StartNode, NodeConfig), PrepareError> {
         let config = self.without_addresses(self.config(node, incarnation, data_dir));
-        // In lockstep only whether there is one matters, and no path is to reach the node.
+        // In lockstep the trace path is only a flag, and no real path may reach the node.
         let in_band = |_| PathBuf::from("in-band");
         let config = NodeConfig {
             trace: if lockstep.is_some() { config.trace.map(in_band) } else { config.trace },
@@ -96,8 +96,8 @@ impl Launcher {
         self.byzantine.members(&self.nodes)
     }
 
-    /// The same for a node on a host of its own, which finds its folder and its data at the same place in every
-    /// run. `data` is its real data directory.
+    /// Prepares a traced node, which sees its directory and its data at the same paths in every
+    /// run. `data` is the real data directory.
     ///
     /// # Errors
     /// `PrepareError`.
@@ -123,7 +123,7 @@ impl Launcher {
         };
         let config = NodeConfig {
             trace: config.trace.map(seen),
-            // Its clocks begin there.
+            // A traced node's clocks start at `begins_ns`.
             epoch_ns: if self.scratch.is_some() { self.begins_ns } else { self.epoch_ns },
             client_addr: address(node, Ports::CLIENT),
             peer_addr: address(node, Ports::PEER),
@@ -233,8 +233,8 @@ impl Launcher {
         self.start_in(&config.id, config, mode, &self.run_dir.node_dir(&config.id), None)
     }
 
-    /// Writes a node's files. `folder` is where the node sees them. A traced node sees `traced_data`
-    /// as its data directory.
+    /// Writes a node's files. `folder` is where the node sees them. A traced node sees
+    /// `traced_data` as its data directory.
     fn start_in(
         &self,
         node: &NodeId,
@@ -352,7 +352,7 @@ impl Launcher {
         for file in files.iter().filter(|file| !(file.is_once && is_initialized)) {
             let own = node_dir.join(&file.path);
             write_file(&own, file.text.as_bytes())?;
-            // In lockstep the data directory lies elsewhere.
+            // In lockstep the data directory is in scratch space.
             let in_data = file.path.strip_prefix("data").map(|inside| data.join(inside));
             if let Some(path) = in_data.ok().filter(|path| *path != own) {
                 write_file(&path, file.text.as_bytes())?;
@@ -364,7 +364,7 @@ impl Launcher {
         Ok(files.into_iter().map(|file| file.text).collect())
     }
 
-    /// The commands for the supervisor; `main` is filled already.
+    /// The commands for the supervisor. The placeholders in `main` are already expanded.
     fn supervision(
         &self,
         spec: &NodeSpec,
@@ -411,7 +411,7 @@ impl Launcher {
     }
 }
 
-/// A command for another working directory: programs are relative to ours.
+/// Makes a relative program path absolute, because the command runs in another directory.
 pub(super) fn anchored(mut argv: Vec<String>) -> Vec<String> {
     if let Some(path) = std::path::absolute(&argv[0]).ok().filter(|_| argv[0].contains('/')) {
         argv[0] = path.display().to_string();
@@ -446,12 +446,13 @@ pub(super) fn write_file(path: &Path, content: &[u8]) -> Result<(), results::Err
     write_atomically(path, content)
 }
 
-/// The last lines of a log, and those that say why the process ended; empty if it cannot be read.
+/// The last lines of a log, and earlier lines that explain the exit. Empty if the log is
+/// unreadable.
 pub fn log_tail(path: &Path) -> Vec<String> {
     log_tail_from(path, 0)
 }
 
-/// The same for the part of the log from this offset on.
+/// Like [`log_tail`], for the part of the log after `offset`.
 pub fn log_tail_from(path: &Path, offset: u64) -> Vec<String> {
     let read = || -> std::io::Result<Vec<u8>> {
         let mut file = std::fs::File::open(path)?;

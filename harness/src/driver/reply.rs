@@ -13,7 +13,7 @@ use serde_json::{Map, Value as Json};
 
 use crate::coordinator::event::{ClientIndex, Event};
 
-/// An answer, and which request it answers.
+/// A reply, and the request that it answers.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Answer {
     /// The `msg_id` of the request, if it names one.
@@ -23,10 +23,10 @@ pub(super) struct Answer {
 }
 
 impl Answer {
-    /// Reads a line.
+    /// Parses a line.
     ///
     /// # Errors
-    /// What is wrong with it, in words.
+    /// The line is not a valid reply.
     pub(super) fn parse(line: &[u8]) -> Result<Answer, String> {
         if let Ok(Envelope { body, .. }) = serde_json::from_slice::<Envelope<Body<Reply>>>(line) {
             return Ok(Answer { in_reply_to: body.in_reply_to, reply: body.payload });
@@ -39,17 +39,17 @@ impl Answer {
             Some("error") => error(&body),
             _ => {
                 // Null means absent for optional fields, but is a valid `value`.
-                let is_said = |name: &str, value: &Json| name == "value" || !value.is_null();
-                let said: Map<String, Json> =
-                    body.into_iter().filter(|(name, value)| is_said(name, value)).collect();
-                Reply::deserialize(Json::Object(said)).map_err(|error| error.to_string())?
+                let is_present = |name: &str, value: &Json| name == "value" || !value.is_null();
+                let present: Map<String, Json> =
+                    body.into_iter().filter(|(name, value)| is_present(name, value)).collect();
+                Reply::deserialize(Json::Object(present)).map_err(|error| error.to_string())?
             }
         };
         Ok(Answer { in_reply_to, reply })
     }
 }
 
-/// An answer to a client's request, whatever that was.
+/// A reply to a client request of any type.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct AnyAnswer {
     /// The `msg_id` of the request, if it names one.
@@ -58,17 +58,17 @@ pub(super) struct AnyAnswer {
     pub(super) reply: AnyReply,
 }
 
-/// Whether the contract names the answers to a request. To others whatever has a type is an answer.
+/// Whether the contract defines the replies to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expected {
-    /// It does.
+    /// Only the defined replies are valid.
     Known,
-    /// It does not.
+    /// Any body with a `type` is valid.
     Any,
 }
 
 impl Expected {
-    /// Of this request.
+    /// Classifies a request.
     pub fn of(request: &AnyRequest) -> Expected {
         match request {
             AnyRequest::Known(_) => Expected::Known,
@@ -93,10 +93,10 @@ impl Expected {
         }
     }
 
-    /// Reads a line that answers such a request.
+    /// Parses a reply line.
     ///
     /// # Errors
-    /// What is wrong with it, in words.
+    /// The line is not a valid reply.
     pub(super) fn parse(self, line: &[u8]) -> Result<AnyAnswer, String> {
         if self == Expected::Known {
             let Answer { in_reply_to, reply } = Answer::parse(line)?;
@@ -115,8 +115,8 @@ impl Expected {
     }
 }
 
-/// The field `raft` of a reply to `status`. A node may use that name for data of its own, so only an
-/// object with a `term` counts.
+/// The field `raft` of a reply to `status`. A node may use that name for data of its own, so only
+/// an object with a `term` counts.
 ///
 /// # Errors
 /// One of its fields has the wrong type.
@@ -131,8 +131,8 @@ pub(super) fn raft_status(line: &[u8]) -> Result<Option<RaftStatus>, String> {
     raft.transpose().map_err(|error| format!("`raft`: {error}"))
 }
 
-/// An error whose code or text is not what Maelstrom has there. A code that no table names proves
-/// nothing, so the request may have had its effect.
+/// Parses an error reply whose code or text deviates from Maelstrom's format. An unknown code is
+/// indeterminate: the request may have taken effect.
 fn error(body: &Map<String, Json>) -> Reply {
     let text = match body.get("text") {
         Some(Json::String(text)) => text.clone(),

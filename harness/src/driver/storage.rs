@@ -16,7 +16,7 @@ pub const FILE_SIZE_LIMIT: &str = "a file has reached the size limit (ulimit -f)
 const DISK_UNDER: &str = "the disk under";
 
 /// Storage errnos and their explanations.
-const TROUBLES: [(Errno, &str); 6] = [
+const STORAGE_ERRORS: [(Errno, &str); 6] = [
     (Errno::ENOSPC, "the disk is full"),
     (Errno::EDQUOT, "the disk quota is exceeded"),
     (Errno::EFBIG, FILE_SIZE_LIMIT),
@@ -25,30 +25,28 @@ const TROUBLES: [(Errno, &str); 6] = [
     (Errno::ENOENT, "the run directory has been removed"),
 ];
 
-/// Lets a write beyond `ulimit -f` fail with an error. Without a handler, the signal SIGXFSZ ends the
-/// process. Programs that this one starts are not affected: exec restores the default action, which
-/// it would not do if the signal were ignored.
+/// Makes a write beyond `ulimit -f` fail with EFBIG instead of killing the process with SIGXFSZ. A
+/// handler is used rather than `SIG_IGN`, because exec resets it, so children keep the default.
 pub fn fail_writes_beyond_size_limit() {
     extern "C" fn do_nothing(_: i32) {}
-    // SAFETY: the handler does nothing, which is safe at any moment.
+    // SAFETY: the handler is empty, and therefore async-signal-safe.
     let installed = unsafe { signal(Signal::SIGXFSZ, SigHandler::Handler(do_nothing)) };
     if let Err(error) = installed {
         tracing::warn!(%error, "exceeding `ulimit -f` will terminate this process");
     }
 }
 
-/// Whether a file of this length has reached `ulimit -f`. Its writer may have ignored that a write
-/// failed.
+/// Whether a file of this length has reached `ulimit -f`. Its writer may have ignored the error.
 pub fn is_at_size_limit(bytes: u64) -> bool {
     getrlimit(Resource::RLIMIT_FSIZE).is_ok_and(|(limit, _)| bytes >= limit)
 }
 
-/// Whether almost no space is left under this directory; `false` if the system does not tell.
+/// Whether the file system of this directory is almost full; `false` if unknown.
 pub fn is_nearly_full(path: &Path) -> bool {
     free_bytes(path).is_some_and(|free| free < limits::DISK_FREE_BYTES_MIN)
 }
 
-/// Free space under this directory; `None` if the system does not tell.
+/// The free space on the file system of this directory, if known.
 pub fn free_bytes(path: &Path) -> Option<u64> {
     let stat = nix::sys::statvfs::statvfs(path).ok()?;
     // Some file systems keep blocks that only root may use.
@@ -60,10 +58,10 @@ pub fn free_bytes(path: &Path) -> Option<u64> {
 /// Explains an I/O error, if storage caused it.
 fn trouble(error: &io::Error) -> Option<&'static str> {
     let errno = Errno::from_raw(error.raw_os_error()?);
-    TROUBLES.iter().find(|(known, _)| *known == errno).map(|(_, words)| *words)
+    STORAGE_ERRORS.iter().find(|(known, _)| *known == errno).map(|(_, words)| *words)
 }
 
-/// An error of recording in one sentence that begins with its cause.
+/// Describes a recording error in one sentence, with the cause first.
 pub fn explain(error: &results::Error) -> String {
     let cause = match error {
         results::Error::Io { source, .. } => trouble(source),
@@ -72,9 +70,9 @@ pub fn explain(error: &results::Error) -> String {
     cause.map_or_else(|| error.to_string(), |cause| format!("{cause}: {error}"))
 }
 
-/// Whether the reason of a harness failure is a lack of space, in the words of this module or of libc.
+/// Whether the reason for a harness failure reports a full disk, as worded here or by strerror(3).
 pub fn is_lack_of_space(reason: &str) -> bool {
-    let mut words = TROUBLES[..3].iter().flat_map(|(errno, words)| [errno.desc(), *words]);
+    let mut words = STORAGE_ERRORS[..3].iter().flat_map(|(errno, words)| [errno.desc(), *words]);
     reason.contains(DISK_UNDER) || words.any(|it| reason.contains(it))
 }
 
@@ -89,7 +87,7 @@ pub fn problem(path: &Path) -> Option<String> {
     Some(format!("{}: {}: {error}", trouble(&error)?, path.display()))
 }
 
-/// The same for a directory that may not exist yet.
+/// Like [`problem`], for a directory that may not exist yet.
 pub fn problem_above(path: &Path) -> Option<String> {
     let path = std::path::absolute(path).ok()?;
     path.ancestors().find(|path| path.is_dir()).and_then(problem)
@@ -104,10 +102,11 @@ pub fn excuse(places: &[&Path], status: ExitStatus, log_tail: &[String]) -> Opti
     {
         return Some(FILE_SIZE_LIMIT.to_owned());
     }
-    // A node that gave up for want of space may have freed some on its way out.
+    // A node that exited on ENOSPC may have freed space during shutdown.
     let in_log = || {
         log_tail.iter().rev().find_map(|line| {
-            let (_, cause) = TROUBLES[..4].iter().find(|(errno, _)| line.contains(errno.desc()))?;
+            let (_, cause) =
+                STORAGE_ERRORS[..4].iter().find(|(errno, _)| line.contains(errno.desc()))?;
             Some(format!("{cause}, by its log: {line}"))
         })
     };
@@ -147,7 +146,7 @@ mod tests {
         let gone = dir.path().join("gone");
         let problem = problem(&gone).unwrap();
         assert!(problem.contains("removed"), "{problem}");
-        // Any of the places that a node writes to may be the cause.
+        // Any directory that the node writes to may be the cause.
         assert_eq!(super::excuse(&[dir.path(), &gone], ended, &[]), Some(problem));
     }
 }

@@ -45,7 +45,7 @@ impl Control {
         Ok((Control(requests), reports, [stdin.into(), stdout.into()]))
     }
 
-    /// Sends a request. That the node has exited meanwhile is no error.
+    /// Sends a request. It is not an error if the node has exited.
     pub fn send(&mut self, request: &Request) -> Result<(), String> {
         let line = serde_json::to_string(request).expect("a request is JSON") + "\n";
         match self.0.write_all(line.as_bytes()) {

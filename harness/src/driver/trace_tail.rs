@@ -8,13 +8,13 @@ use serde_json::Value as Json;
 /// Bytes of a trace that are read at once.
 const READ_BYTES: u64 = 1 << 20;
 
-/// The end of a node's traces, one file an incarnation.
+/// A read position in a node's traces, which have one file per incarnation.
 pub struct Tail {
     path: Box<dyn Fn(u32) -> PathBuf + Send>,
     incarnation: u32,
-    /// Bytes of that file that were read.
+    /// The offset in the current file.
     read: u64,
-    /// A line that is not whole yet.
+    /// An incomplete line.
     torn: Vec<u8>,
 }
 
@@ -23,7 +23,7 @@ impl Tail {
         Tail { path, incarnation: 0, read: 0, torn: Vec::new() }
     }
 
-    /// Passes over everything that is there.
+    /// Skips all existing events.
     pub fn skip_to_end(&mut self) {
         while (self.path)(self.incarnation + 1).exists() {
             self.incarnation += 1;
@@ -33,8 +33,8 @@ impl Tail {
         self.torn.clear();
     }
 
-    /// The events written since; lines that are no JSON (the rest of one whose beginning was passed
-    /// over) are left out.
+    /// The events since the previous call. Invalid JSON, such as the rest of a skipped line, is
+    /// ignored.
     pub fn read(&mut self) -> Vec<Json> {
         let mut events = Vec::new();
         loop {

@@ -16,11 +16,11 @@ use crate::coordinator::OVERDUE_MAX;
 use crate::coordinator::event::{ClientIndex, Event};
 use crate::net::Decision;
 
-/// The last try of each client, and the unanswered ones before it.
+/// Each client's latest attempt, and the earlier ones that are unanswered.
 #[derive(Debug)]
 pub struct Tries {
     tries: Vec<Option<Try>>,
-    /// Earlier tries that ended without a reply, oldest first.
+    /// Earlier attempts that ended without a reply, oldest first.
     overdue: VecDeque<(ClientIndex, Try)>,
 }
 
@@ -30,15 +30,15 @@ struct Try {
     node: usize,
     /// The expected reply type.
     expected: Expected,
-    /// A fault took it on its way.
+    /// A fault dropped it.
     is_lost: bool,
     /// Copies in flight.
     copies: usize,
     /// A duplicated mutation: a rejection proves nothing.
     is_repeated: bool,
-    /// The node has it, in this incarnation.
+    /// The incarnation that received it.
     reached: Option<u32>,
-    /// An answer is on its way back.
+    /// A reply is in flight.
     is_answered: bool,
     /// The outcome is decided.
     is_over: bool,
@@ -47,12 +47,11 @@ struct Try {
 }
 
 impl Tries {
-    /// No client has tried anything.
     pub fn new(clients: usize) -> Tries {
         Tries { tries: (0..clients).map(|_| None).collect(), overdue: VecDeque::new() }
     }
 
-    /// A request is on its way.
+    /// Begins tracking a request.
     pub fn begin(
         &mut self,
         client: ClientIndex,
@@ -83,8 +82,8 @@ impl Tries {
         self.tries[client].as_mut().filter(|tried| tried.msg_id == msg_id && !tried.is_over)
     }
 
-    /// Handles a reply from the node `id`, whose index is `node`. Clients ignore a second reply, and
-    /// that of a Byzantine node to which the request was forwarded.
+    /// Handles a reply from the node `id`, whose index is `node`. Clients ignore a second reply,
+    /// and that of a Byzantine node to which the request was forwarded.
     pub fn reply(
         &mut self,
         (client, msg_id): (ClientIndex, u64),
@@ -124,7 +123,7 @@ impl Tries {
         self.tries[client].as_ref().is_some_and(|tried| (1..=tried.msg_id).contains(&msg_id))
     }
 
-    /// Cancels a try; returns its outcome if it was pending.
+    /// Cancels an attempt; returns its outcome if it was pending.
     pub fn abandon(&mut self, client: ClientIndex, msg_id: u64) -> Option<Event> {
         let tried = self.current(client, msg_id)?;
         tried.is_over = true;
@@ -135,21 +134,22 @@ impl Tries {
         Some(Event::AttemptEnded { client, msg_id, sent, why: why.to_owned() })
     }
 
-    /// A process has the request.
+    /// Records that a process has received the request.
     pub fn reached(&mut self, client: ClientIndex, msg_id: u64, incarnation: u32) {
         if let Some(tried) = self.tries[client].as_mut().filter(|tried| tried.msg_id == msg_id) {
             tried.reached = Some(incarnation);
         }
     }
 
-    /// An answer is on its way back, unless a fault takes it.
+    /// Records that a reply is in flight, unless a fault dropped it.
     pub fn answered(&mut self, client: ClientIndex, msg_id: u64, decision: &Decision) {
         if let Some(tried) = self.tries[client].as_mut().filter(|tried| tried.msg_id == msg_id) {
             tried.is_answered |= decision.arrives_ns.is_some();
         }
     }
 
-    /// Handles a copy that found no process. The try fails if no copy was delivered or remains.
+    /// Handles a copy that arrived while the node was down. The attempt fails if no other copy was
+    /// delivered or is in flight.
     pub fn refused(&mut self, client: ClientIndex, msg_id: u64, node: &NodeId) -> Option<Event> {
         let tried = self.current(client, msg_id).filter(|tried| tried.reached.is_none())?;
         tried.copies = tried.copies.saturating_sub(1);
@@ -161,7 +161,7 @@ impl Tries {
         Some(Event::AttemptEnded { client, msg_id, sent: false, why })
     }
 
-    /// Ends the tries at an exited process whose replies are not in flight.
+    /// Ends the attempts at an exited process whose replies are not in flight.
     pub fn hang_up(&mut self, node: usize, incarnation: u32, id: &NodeId) -> Vec<Event> {
         let mut ended = Vec::new();
         for (client, tried) in self.tries.iter_mut().enumerate() {
@@ -195,7 +195,7 @@ mod tests {
         Decision { number: 0, fate, fault: None, copies, arrives_ns }
     }
 
-    /// Whether the try is said to have been sent, if it has ended.
+    /// If the attempt has ended, whether it is reported as sent.
     fn sent(event: Option<Event>) -> Option<bool> {
         match event {
             Some(Event::AttemptEnded { sent, .. }) => Some(sent),
@@ -290,8 +290,8 @@ mod tests {
             (1, write(), error_code::TEMPORARILY_UNAVAILABLE, true),
             (2, write(), error_code::TEMPORARILY_UNAVAILABLE, false),
             (2, read(), error_code::TEMPORARILY_UNAVAILABLE, true),
-            // It was carried out, and is not carried out again: a repeated request is fair only to
-            // systems that promise that.
+            // The request was executed, and must not be executed again: only some systems promise
+            // to deduplicate requests.
             (2, cas(), error_code::PRECONDITION_FAILED, true),
         ] {
             let mut tries = Tries::new(1);

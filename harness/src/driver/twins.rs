@@ -1,7 +1,7 @@
 //! Id translation for twins, where the harness routes messages.
 //!
-//! A twin runs with the id of its original. A message to that id reaches both copies, each over
-//! its own link. The copies never hear each other.
+//! A twin runs with the id of its original. A message to that id reaches both copies, each over its
+//! own link. The copies never exchange messages.
 
 use protocol::NodeId;
 

@@ -1,4 +1,4 @@
-//! Runs one command under the tracer, with drawn stalls.
+//! Runs one command under the tracer, with random stalls.
 
 pub mod inputs;
 mod stalls;
@@ -23,7 +23,7 @@ use crate::system::Sites;
 const STEP: Duration = Duration::from_millis(10);
 const HOST: usize = 0;
 
-/// Receives output, and whether it is that of stderr.
+/// Receives output; the flag is true for stderr.
 pub type Sink = Arc<dyn Fn(bool, &[u8]) + Send + Sync>;
 
 /// The settings that all seeds share.
@@ -57,7 +57,7 @@ pub struct Stall {
     pub site: Site,
 }
 
-/// A started command. Its processes and temporary files end with this value.
+/// A started command. Dropping it kills its processes and removes its temporary files.
 pub struct Execution {
     pub machine: Machine,
     pub stalls: Vec<Stall>,
@@ -123,7 +123,7 @@ impl Setup<'_> {
 impl Execution {
     pub fn run(&mut self, is_cancelled: impl Fn() -> bool) -> anyhow::Result<End> {
         let Execution { machine, stalls, digests, schedule, breakpoint, time_limit, .. } = self;
-        // The stalls in progress, as their ends and ids.
+        // The end time and id of each stall in progress.
         let mut held: Vec<(Duration, u32)> = Vec::new();
         let (mut courier, mut now, mut is_active) = (Courier::new(0), Duration::ZERO, true);
         while !is_cancelled() {

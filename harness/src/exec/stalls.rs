@@ -1,4 +1,4 @@
-//! Schedules the drawn stalls of a command, whose length and timeouts are unknown.
+//! Schedules random stalls for a command whose duration and timeouts are unknown.
 
 use std::time::Duration;
 

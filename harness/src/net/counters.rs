@@ -44,7 +44,7 @@ macro_rules! counters {
 counters! {
     /// Messages that never arrived.
     messages_dropped,
-    /// Messages that arrived late by a drawn delay.
+    /// Messages that arrived late by a random delay.
     messages_delayed,
     /// Messages that arrived twice.
     messages_duplicated,
@@ -56,8 +56,8 @@ counters! {
     messages_held,
     /// The size of the held messages.
     bytes_held,
-    /// How long held data waited, in nanoseconds. The proxies add up their flows' stalls, and the
-    /// router keeps the longest.
+    /// How long held data waited, in nanoseconds. The proxies report the sum over their blocked
+    /// flows, and the router the maximum.
     stall_ns,
     /// Connections that were reset.
     connections_cut,
@@ -69,7 +69,7 @@ counters! {
     connections_half_open,
     /// Segment boundaries that were added.
     segments_split,
-    /// Withheld messages that were delivered early, because too many waited.
+    /// Withheld messages that were delivered early, because the queue was full.
     messages_released_early,
     /// Key exchanges in which the public key was replaced.
     keys_substituted,

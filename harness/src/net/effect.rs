@@ -80,8 +80,8 @@ impl DelayShape {
 /// The effect of an active fault on a link.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Effect {
-    /// Nothing is delivered, not even a FIN or RST. A lossy flow drops its messages; a stream
-    /// stalls, and resumes when the rule is lifted.
+    /// Nothing is delivered, not even a FIN or RST. A lossy flow drops its messages; a stream is
+    /// blocked until the rule is lifted.
     Block,
     /// Each message is lost with this probability. Lossy flows only.
     Drop {

@@ -47,7 +47,7 @@ pub(super) struct Flow {
     out: Vec<u8>,
     /// Log records of the messages in `out`, and of dropped ones.
     records: Vec<MessageRecord>,
-    stalled_since: Option<(u64, FaultId)>,
+    blocked_since: Option<(u64, FaultId)>,
     /// The sender's incarnation when the connection was made. At the first byte it is reported to
     /// `Shared::senders`, and becomes `None`.
     unreported_sender: Option<u32>,
@@ -135,7 +135,7 @@ impl Flow {
             kinds: Vec::new(),
             out: Vec::new(),
             records: Vec::new(),
-            stalled_since: None,
+            blocked_since: None,
             tapped,
             unreported_sender: Some(shared.senders.current(&link.link.from)),
         }
@@ -218,7 +218,7 @@ impl Flow {
         self.link.framing == Framing::Opaque
             && self.pending.is_empty()
             && self.out.is_empty()
-            && self.stalled_since.is_none()
+            && self.blocked_since.is_none()
     }
 
     /// The fast path: forwards chunks directly while the link has no rules. Returns the length of
@@ -280,12 +280,12 @@ impl Flow {
         }
     }
 
-    /// Whether to read more. A stalled stream reads one chunk, as evidence of the stall, and then
+    /// Whether to read more. A blocked stream reads one chunk, as evidence of the block, and then
     /// applies back-pressure.
     fn may_read(&self) -> bool {
         let pending = &self.pending;
         pending.is_empty()
-            || (self.stalled_since.is_none()
+            || (self.blocked_since.is_none()
                 && pending.bytes < limits::PENDING_BYTES_MAX
                 && pending.items.len() + pending.late.len() < limits::PENDING_MESSAGES_MAX)
     }
@@ -468,7 +468,7 @@ impl Flow {
         if let Some(item) = self.pending.items.back_mut() {
             hold(item, fault, &self.shared);
         }
-        self.stalled_since.get_or_insert((now_ns, fault));
+        self.blocked_since.get_or_insert((now_ns, fault));
     }
 
     /// Moves the deliverable prefix of the queue to `out`. Returns the condition for the next
@@ -479,7 +479,7 @@ impl Flow {
         let blocked_by = rules.blocked_by();
         let now_ns = (self.shared.clock)();
         if blocked_by.is_none()
-            && let Some((since_ns, fault)) = self.stalled_since.take()
+            && let Some((since_ns, fault)) = self.blocked_since.take()
         {
             let stall_ns = now_ns.saturating_sub(since_ns);
             LiveCounters::add(&self.shared.counters.of(fault).stall_ns, stall_ns);
@@ -491,7 +491,7 @@ impl Flow {
                     if front.held_by.is_none() {
                         hold(front, fault, &self.shared);
                     }
-                    self.stalled_since.get_or_insert((now_ns, fault));
+                    self.blocked_since.get_or_insert((now_ns, fault));
                     return Wait::Block;
                 }
                 (Some(_), Delivery::Lossy) => {}

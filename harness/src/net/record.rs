@@ -34,7 +34,7 @@ pub enum MessageFate {
     Passed,
     /// Dropped by a fault.
     Dropped,
-    /// Delivered after a drawn delay.
+    /// Delivered after a random delay.
     Delayed,
     /// Delivered after a block was lifted.
     Held,

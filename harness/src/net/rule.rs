@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_drops_messages_and_stalls_streams() {
+    fn a_block_drops_messages_and_holds_streams() {
         let rules = [rule(7, Effect::Block), rule(8, Effect::Drop { probability: 1.0 })];
         let fault = FaultId(7);
         assert_eq!(compiled(&rules, Delivery::Lossy).decide(0, 0), Fate::Drop { fault });

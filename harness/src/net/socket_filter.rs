@@ -22,7 +22,7 @@ pub(super) fn drop_incoming(socket: &impl AsRawFd, drops_all: bool) -> bool {
     let set =
         unsafe { libc::setsockopt(socket.as_raw_fd(), libc::SOL_SOCKET, option, value, length) };
     if set != 0 {
-        // Without the filter, a connect on a blocked link succeeds and then stalls, as with the
+        // Without the filter, a connect on a blocked link succeeds and then hangs, as with the
         // loopback proxies.
         tracing::warn!(error = %std::io::Error::last_os_error(), "cannot change a socket filter");
     }

@@ -1,4 +1,4 @@
-//! Reads what a node's data directory holds before a start.
+//! Reads a node's data directory before the node starts.
 
 use std::fs::File;
 use std::io;

@@ -51,7 +51,7 @@ impl LogTail {
         Ok(Some(lines))
     }
 
-    /// Drops the torn last line of an incarnation: a cut number would be a wrong one.
+    /// Drops an incarnation's unterminated last line, which may end in a truncated number.
     pub fn discard_partial(&mut self) {
         self.partial.clear();
     }

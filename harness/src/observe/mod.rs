@@ -1,8 +1,8 @@
 //! Observers: turn the logs, streams and file writes of unmodified products into trace events.
 //!
-//! A driver feeds an [`Observer`] in the order in which things happened. Input is batched, and
-//! [`Observer::sync`] processes it. The results depend only on the input, not on when it is
-//! processed, which keeps lockstep runs deterministic.
+//! A driver feeds an [`Observer`] in event order. Input is batched, and [`Observer::sync`]
+//! processes it. The results depend only on the input, not on when it is processed, which keeps
+//! lockstep runs deterministic.
 
 // File observers need the tracer, which exists only on x86-64.
 #![cfg_attr(not(target_arch = "x86_64"), allow(dead_code, unused_imports))]

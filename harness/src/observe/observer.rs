@@ -25,11 +25,11 @@ use crate::system::Byzantine;
 use crate::system::observer::{Decoder, LogPattern, Observers, check_event};
 use crate::system::options::Values;
 
-/// What a run observes.
+/// The observer configuration of a run.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Settings {
-    /// With the placeholders of the decoder's command filled in.
+    /// The placeholders in the decoder's command are already expanded.
     pub observers: Observers,
     /// The names of the decoder's ports.
     pub ports: BTreeMap<u16, String>,
@@ -53,7 +53,7 @@ enum Pending {
     Start(NodeId, u32),
 }
 
-/// What a working decoder must have seen or emitted by the end, and has not yet.
+/// The input and output that a working decoder must have by the end of the run, and still lacks.
 #[derive(Default)]
 struct Missing {
     sends: bool,
@@ -70,7 +70,7 @@ pub struct Observer {
     logs: Vec<LogTail>,
     /// Records that were not sent yet.
     batch: Vec<u8>,
-    /// With the time, and whether a trigger was armed then.
+    /// Each entry has its time, and whether a trigger was armed then.
     pending: VecDeque<(u64, bool, Pending)>,
     now: u64,
     is_armed: bool,
@@ -80,7 +80,7 @@ pub struct Observer {
     groups: BTreeMap<String, usize>,
     /// The groups and nodes whose next trace begins with `fresh`.
     wiped: BTreeSet<(Option<usize>, NodeId)>,
-    /// Nodes with corrupt files, which no longer show what the node holds or held.
+    /// Nodes with corrupted files, from which their state can no longer be inferred.
     damaged: BTreeSet<NodeId>,
     recoveries: recovery::Recoveries,
     traces: Traces,
@@ -94,7 +94,7 @@ pub struct Observer {
 }
 
 impl Observer {
-    /// Starts the decoder. If that fails, the failure is recorded and the run goes on.
+    /// Starts the decoder. If that fails, the failure is recorded and the run continues.
     ///
     /// # Errors
     /// The run directory cannot be written.
@@ -268,14 +268,14 @@ impl Observer {
         }
     }
 
-    /// Notes the fate of a segment, which its messages share.
+    /// Records how a segment was routed. The outcome applies to all its messages.
     pub fn routed(&mut self, decoded: Decoded, segment: MessageRecord) {
         if self.decoder.is_some() && !self.recoveries.is_active {
             self.segments.push_back((decoded, segment));
         }
     }
 
-    /// Tells the decoder what the watched files of a stopped node hold.
+    /// Sends the contents of a stopped node's watched files to the decoder.
     pub fn read_files(&mut self, node: &NodeId, dir: &Path) {
         let Some(watched) = self.decoder.as_ref().and_then(|(it, _)| it.files.clone()) else {
             return;
@@ -380,7 +380,7 @@ impl Observer {
         }
         let began = Instant::now();
         if let Some((_, program)) = self.decoder.as_mut().filter(|_| !self.batch.is_empty()) {
-            // If the decoder has exited, reading its answer says so.
+            // If the decoder has exited, the following read reports it.
             let _ = program.write(std::mem::take(&mut self.batch));
         }
         while let Some((time, is_armed, pending)) = self.pending.pop_front() {
@@ -418,7 +418,7 @@ impl Observer {
             return Err(format!("it did not answer a batch of records within {}", decoder.timeout));
         }
         let outputs = outputs(program, decoder)?;
-        // Nothing in an answer with an error is trusted.
+        // An answer that contains an error is discarded entirely.
         if let Some(Output::Error { what }) =
             outputs.iter().find(|it| matches!(it, Output::Error { .. }))
         {

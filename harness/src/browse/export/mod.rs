@@ -41,7 +41,7 @@ pub fn write(
 /// The tracefile of a run.
 ///
 /// # Errors
-/// Why the run has none, in a sentence.
+/// The run has no code coverage.
 pub fn lcov(run: &RunDir) -> Result<String, String> {
     let coverage = CodeCoverage::read(run.path()).map_err(|error| error.to_string())?;
     Some(coverage.lcov()).filter(|text| !text.is_empty()).ok_or_else(|| {

@@ -1,4 +1,4 @@
-//! Brings the tables up to date with the directories of runs and soaks.
+//! Updates the tables from the directories of runs and soaks.
 
 use std::path::Path;
 use std::sync::atomic::Ordering;
@@ -13,8 +13,8 @@ use super::Progress;
 use super::sources::{Row, Source};
 
 /// Runs per batch. A batch is read in parallel.
-const TOGETHER: usize = 256;
-/// Batches of [`TOGETHER`] runs that may be read ahead of the writer.
+const BATCH_RUNS: usize = 256;
+/// Batches of [`BATCH_RUNS`] runs that may be read ahead of the writer.
 const AHEAD: usize = 4;
 
 /// The indexed state of a source.
@@ -93,8 +93,8 @@ fn add_runs(
     std::thread::scope(|scope| {
         let (send, read) = sync_channel(AHEAD);
         scope.spawn(move || {
-            for together in runs.chunks(TOGETHER) {
-                let rows: Vec<_> = together.par_iter().map(|source| source.run()).collect();
+            for batch in runs.chunks(BATCH_RUNS) {
+                let rows: Vec<_> = batch.par_iter().map(|source| source.run()).collect();
                 if send.send(rows).is_err() {
                     return;
                 }

@@ -27,7 +27,7 @@ const APPLICATION: i64 = 0x7777_6978;
 const TABLES_VERSION: i64 = 1;
 
 /// How long to wait for another process's write lock.
-const PATIENCE: Duration = Duration::from_secs(10);
+const BUSY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The schema; docs/guide/reports.md#queries describes the columns.
 const TABLES: &str = "
@@ -140,7 +140,7 @@ impl Index {
         found: &Found,
         progress: &Progress,
     ) -> rusqlite::Result<Index> {
-        db.busy_timeout(PATIENCE)?;
+        db.busy_timeout(BUSY_TIMEOUT)?;
         let changes = db.transaction_with_behavior(rusqlite::TransactionBehavior::Immediate)?;
         let number = |pragma| changes.query_row(pragma, [], |row| row.get::<_, i64>(0));
         let tables = number("SELECT count(*) FROM sqlite_schema")?;
@@ -170,7 +170,7 @@ impl Index {
         let problems = changes::take_over(&changes, &found.sources, progress)?;
         changes::forget_removed(&changes, &found.folder)?;
         changes.commit()?;
-        db.authorizer(Some(only_questions))?;
+        db.authorizer(Some(authorize_reads))?;
         Ok(Index { db, problems })
     }
 
@@ -209,7 +209,7 @@ impl Index {
 }
 
 /// The SQLite authorizer: it permits only reads of this database.
-fn only_questions(part: AuthContext<'_>) -> Authorization {
+fn authorize_reads(part: AuthContext<'_>) -> Authorization {
     match part.action {
         AuthAction::Select
         | AuthAction::Read { .. }

@@ -15,7 +15,7 @@ use crate::search::soak::observe::{self, Place, Thresholds};
 use crate::search::soak::plan::Plan;
 
 /// The depth limit below a symlink, which may point anywhere.
-const BEHIND_LINKS_MAX: usize = 4;
+const SYMLINK_DEPTH_MAX: usize = 4;
 
 /// A row of the index.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -76,7 +76,7 @@ pub fn find(folder: &Path) -> io::Result<Vec<Source>> {
         links: Vec::new(),
         seen: FxHashSet::default(),
     };
-    search.look_into(folder.to_owned(), root.clone(), usize::MAX);
+    search.visit(folder.to_owned(), root.clone(), usize::MAX);
     // Symlinks such as `latest` point to sources that are found anyway; others may leave the
     // folder.
     search.links.sort();
@@ -84,7 +84,7 @@ pub fn find(folder: &Path) -> io::Result<Vec<Source>> {
         if let Ok(real) = link.canonicalize()
             && real.is_dir()
         {
-            search.look_into(link, real, BEHIND_LINKS_MAX);
+            search.visit(link, real, SYMLINK_DEPTH_MAX);
         }
     }
     search.found.sort_by(|a, b| a.name.cmp(&b.name));
@@ -103,7 +103,7 @@ struct Search<'a> {
 
 impl Search<'_> {
     /// `real` is the canonical path.
-    fn look_into(&mut self, path: PathBuf, real: PathBuf, depth: usize) {
+    fn visit(&mut self, path: PathBuf, real: PathBuf, depth: usize) {
         let is_inside = real.starts_with(self.root);
         if !self.seen.insert(real.clone()) {
             return;
@@ -129,7 +129,7 @@ impl Search<'_> {
         for entry in entries.flatten().filter(|_| depth > 0) {
             match entry.file_type() {
                 Ok(kind) if kind.is_dir() => {
-                    self.look_into(entry.path(), real.join(entry.file_name()), depth - 1);
+                    self.visit(entry.path(), real.join(entry.file_name()), depth - 1);
                 }
                 Ok(kind) if kind.is_symlink() => self.links.push(entry.path()),
                 _ => {}

@@ -17,7 +17,7 @@ use crate::manifest::Manifest;
 use crate::run::page;
 
 /// Runs per page.
-const ON_A_PAGE: usize = 100;
+const PAGE_SIZE: usize = 100;
 /// The most runs in progress that are listed.
 const IN_PROGRESS_MAX: usize = 10;
 /// The most soaks whose code coverage is linked.
@@ -33,7 +33,8 @@ const RUN: &str = "/run/";
 /// The URL prefix of a soak's path.
 const COVERAGE: &str = "/coverage/";
 /// The characters to percent-encode in URLs.
-const IN_ADDRESS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'/');
+const URL_ESCAPED: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'/');
 
 /// How a filter compares a value with the query.
 #[derive(Clone, Copy)]
@@ -121,7 +122,7 @@ impl Server {
         for ((name, ..), value) in wanted {
             let _ = write!(search, "&{name}={}", utf8_percent_encode(value, NON_ALPHANUMERIC));
         }
-        let pages = runs.len().div_ceil(ON_A_PAGE).max(1);
+        let pages = runs.len().div_ceil(PAGE_SIZE).max(1);
         let number = asked("page").parse::<usize>().unwrap_or(0).min(pages - 1);
         let page_at = |number: usize| match sorted_by {
             Some(_) => format!("/?page={number}{search}&sort={sorted}"),
@@ -144,7 +145,7 @@ impl Server {
             value: value.clone(),
             is_time: matches!(compare, Compare::NotBefore | Compare::NotAfter),
         });
-        let on_page = runs.iter().skip(number * ON_A_PAGE).take(ON_A_PAGE);
+        let on_page = runs.iter().skip(number * PAGE_SIZE).take(PAGE_SIZE);
         let list = List {
             folder: results::shown(&self.folder),
             fields: fields.collect(),
@@ -205,13 +206,15 @@ impl Server {
     }
 
     /// Whether a symlink in a run's directory, or in those of its nodes, points outside the folder.
-    fn leads_out(&self, directory: &Path, depth: usize) -> bool {
+    fn has_escaping_link(&self, directory: &Path, depth: usize) -> bool {
         let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
         entries.into_iter().any(|entry| match entry.file_type() {
             Ok(kind) if kind.is_symlink() => {
                 !entry.path().canonicalize().is_ok_and(|path| path.starts_with(&self.folder))
             }
-            Ok(kind) if kind.is_dir() && depth > 0 => self.leads_out(&entry.path(), depth - 1),
+            Ok(kind) if kind.is_dir() && depth > 0 => {
+                self.has_escaping_link(&entry.path(), depth - 1)
+            }
             _ => false,
         })
     }
@@ -222,7 +225,7 @@ impl Server {
         let unknown = || format!("There is no run {name} in this folder.");
         let path = self.folder.join(&name).canonicalize().map_err(|_| unknown())?;
         // A symlink may point outside the folder.
-        let is_inside = path.starts_with(&self.folder) && !self.leads_out(&path, 2);
+        let is_inside = path.starts_with(&self.folder) && !self.has_escaping_link(&path, 2);
         if !is_inside || !path.join("run.json").is_file() {
             return Err(unknown());
         }
@@ -260,7 +263,7 @@ fn is_running(path: &Path) -> bool {
 }
 
 fn address(prefix: &str, path: &str) -> String {
-    format!("{prefix}{}", utf8_percent_encode(path, IN_ADDRESS))
+    format!("{prefix}{}", utf8_percent_encode(path, URL_ESCAPED))
 }
 
 /// A URL-encoded form field.

@@ -16,7 +16,7 @@ use crate::host::guardian::ExitStatus;
 
 /// The exit code of timeout(1).
 const HUNG: u8 = 124;
-/// The most output of a seed that is held back. Its beginning is dropped.
+/// The limit of a seed's buffered output. The oldest bytes are dropped first.
 const HELD_BYTES_MAX: usize = 32 << 20;
 
 pub fn pass_on(is_stderr: bool, bytes: &[u8]) {

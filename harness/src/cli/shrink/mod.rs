@@ -90,7 +90,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         prepared = prepared.with_keys_of(manifest);
         compare_programs(manifest, &prepared, &Terminal);
     }
-    // Before the search, whose result would otherwise be lost.
+    // Create the directory before the search, so that an error cannot lose its result.
     if let Some(directory) = out.parent() {
         std::fs::create_dir_all(directory)
             .map_err(|error| usage(format!("cannot create {}: {error}", directory.display())))?;

@@ -1,7 +1,7 @@
-//! A client's connections: one task a client, one connection and one try at a time.
+//! One task per client, with at most one connection and one attempt at a time.
 //!
-//! The task alone knows whether a byte of a request may have left, so it alone says so: every try
-//! ends in exactly one `Answered` or `AttemptEnded`.
+//! Only the task knows whether any byte of a request may have been sent, so it reports the outcome:
+//! every attempt ends in exactly one `Answered` or `AttemptEnded`.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -29,17 +29,18 @@ pub enum Command {
         msg_id: u64,
         request: AnyRequest,
     },
-    /// Give up this try.
+    /// Cancel this attempt.
     Abandon { msg_id: u64 },
 }
 
-/// Commands that may wait for a client: it has one try at most, and may have to give it up.
+/// Capacity of a client's command queue. A client has at most one attempt and its cancellation.
 const COMMANDS_MAX: usize = 8;
 
-/// A client waits for the late replies of this many tries. Each wait may keep a connection open.
+/// A client waits for the late replies of this many attempts. Each wait may keep a connection open.
 const OVERDUE_MAX: usize = 8;
 
-/// Starts a client's task; it ends when the sender is dropped. It speaks with nodes itself, or by a program.
+/// Spawns a client's task, which ends when the sender is dropped. The task connects to nodes
+/// directly, or uses the client program.
 pub fn spawn(
     index: ClientIndex,
     network: Arc<Network>,
@@ -63,7 +64,7 @@ struct ClientTask {
     connection: Option<(NodeId, ClientConnection)>,
 }
 
-/// The outcome of a try.
+/// The outcome of an attempt.
 enum End {
     Answered(AnyReply),
     HealthTimeout {
@@ -82,7 +83,7 @@ impl ClientTask {
     async fn run(mut self, mut inbox: mpsc::Receiver<Command>) {
         let (mut waits, mut latest) = (JoinSet::new(), VecDeque::new());
         while let Some(command) = inbox.recv().await {
-            // Ignore an `Abandon` for a completed try.
+            // Ignore an `Abandon` for a completed attempt.
             let Command::Try { node, msg_id, request } = command else { continue };
             let end = self.attempt(&node, msg_id, request, &mut inbox).await;
             let client = self.index;
@@ -98,7 +99,7 @@ impl ClientTask {
                 }
                 End::Answered(reply) => Event::Answered { client, msg_id, reply },
                 End::HealthTimeout { sent, why } => {
-                    // Whatever still comes on this connection belongs to the past.
+                    // Any further data on this connection is stale.
                     self.connection = None;
                     Event::AttemptEnded { client, msg_id, sent, why }
                 }
@@ -106,7 +107,7 @@ impl ClientTask {
             if self.events.send(event).await.is_err() {
                 return;
             }
-            // Only now, so that the late reply follows the end of its attempt.
+            // Spawned last, so that the late reply is reported after the end of its attempt.
             if let Some(wait) = overdue {
                 while waits.try_join_next().is_some() {}
                 latest.push_back(waits.spawn(wait));
@@ -163,7 +164,7 @@ impl ClientTask {
         };
         let expected = Expected::of(&request);
         let line = request_line(&self.name, node, msg_id, request);
-        // From here on a byte may leave, unless the connection itself proves otherwise.
+        // From here on the request may have been sent, unless the connection proves otherwise.
         let sent = tokio::select! {
             sent = connection.send(&line) => sent,
             () = abandoned(inbox, msg_id) => {
@@ -197,7 +198,7 @@ impl ClientTask {
                 Ok(answer) if answer.in_reply_to == Some(msg_id) => {
                     return End::Answered(answer.reply);
                 }
-                // An answer to an earlier try, or sent twice: not a breach, only late.
+                // A late or duplicate reply to an earlier attempt is not a breach.
                 Ok(answer) if answer.in_reply_to.is_some_and(|id| id < msg_id) => {}
                 Ok(_) => {
                     let what = "an answer whose `in_reply_to` names no request of this client";
@@ -233,14 +234,14 @@ async fn reply_on(connection: Option<(NodeId, ClientConnection)>, msg_id: u64) -
     }
 }
 
-/// Returns when this try is to be given up. Never returns for another try's.
+/// Completes when this attempt is cancelled. Ignores cancellations of other attempts.
 async fn abandoned(inbox: &mut mpsc::Receiver<Command>, msg_id: u64) {
     loop {
         match inbox.recv().await {
             Some(Command::Abandon { msg_id: id }) if id == msg_id => return,
             Some(Command::Abandon { .. }) => {}
-            // A second try at once would be an error of the coordinator's; the end of the
-            // channel means that the run is over.
+            // Concurrent attempts are a bug in the coordinator. A closed channel means that the run
+            // is over.
             Some(Command::Try { .. }) => unreachable!("a client has one try at a time"),
             None => return,
         }

@@ -50,7 +50,7 @@ impl RealTime {
             }
             GuardianEvent::ClockSet { node, clock } => Some(Event::ClockSet { node, clock }),
             GuardianEvent::ClockFailed { node } => {
-                // Without evidence the fault counts as one that did nothing.
+                // Without evidence the fault counts as ineffective.
                 tracing::warn!(%node, "a process of the node reads clocks that cannot be set");
                 None
             }
@@ -64,7 +64,7 @@ impl RealTime {
                 Some(Event::HarnessFailed(format!("the guardian refused a command: {why}")))
             }
             GuardianEvent::Refused { why } | GuardianEvent::Died { why, .. } => {
-                // Its nodes are gone with it: no exit will be reported.
+                // The nodes died with the guardian, so their exits will not be reported.
                 self.close_incarnations();
                 self.ending = Some(Ending::HarnessFailed(format!("the guardian ended: {why}")));
                 None
@@ -112,7 +112,7 @@ impl RealTime {
     }
 }
 
-/// Whether this is a process that helps to run the nodes, and no node.
+/// Whether this names a helper process rather than a node.
 pub(super) fn is_helper(name: &NodeId) -> bool {
     is_holder(name) || name.as_str() == CLIENT_PROGRAM
 }

@@ -49,11 +49,11 @@ use trigger_watch::Wanted;
 pub struct Setup {
     /// The coordinator's plan.
     pub plan: Plan,
-    /// How nodes are started.
+    /// The nodes' launch settings.
     pub launcher: Launcher,
-    /// Where things are written down.
+    /// Writes the run's records.
     pub recorder: Recorder,
-    /// How harness and nodes are joined.
+    /// The transport between the harness and the nodes.
     pub transport: RealTransport,
     /// The run's time zero.
     pub began: Instant,
@@ -61,9 +61,9 @@ pub struct Setup {
 
 /// The transport between the harness and the nodes.
 pub enum RealTransport {
-    /// Connections on loopback, in the run's own part of it.
+    /// TCP in the run's own loopback subnet.
     Tcp(Subnet),
-    /// Connections, and a network for each node.
+    /// TCP, with a network namespace for each node.
     OwnNetworks,
     /// Pipes, with the peers' delivery guarantee.
     Stdio(Delivery),
@@ -73,7 +73,7 @@ pub enum RealTransport {
 struct Inbox {
     guardian: mpsc::Receiver<GuardianEvent>,
     events: mpsc::Receiver<Event>,
-    /// From nodes with pipes.
+    /// The output of stdio nodes.
     outputs: mpsc::Receiver<NodeOutput>,
 }
 
@@ -90,7 +90,7 @@ pub struct RealTime {
     events: mpsc::Sender<Event>,
     /// The runtime for load probes.
     threads: Handle,
-    /// Which nodes were started and have not been seen to end, and their incarnation.
+    /// The incarnation of each node that was started and has not been seen to exit.
     running: BTreeMap<NodeId, u32>,
     /// The supervisors of the nodes with several processes.
     controls: BTreeMap<NodeId, Control>,
@@ -98,13 +98,13 @@ pub struct RealTime {
     ending: Option<Ending>,
     /// Results of actions, queued until the current batch has been executed.
     follow_ups: VecDeque<Event>,
-    /// While nodes start: one that keeps the cluster from serving.
+    /// During startup, a node that keeps the cluster from serving.
     unready: Option<NodeId>,
 }
 
 impl RealTime {
-    /// Runs to the end and gives back how it ended, and the records, still open for the outcome. Must be
-    /// called within a tokio runtime with several threads.
+    /// Executes a run, and returns its ending and the recorder, which is still open for the
+    /// outcome. Requires a multi-threaded tokio runtime.
     ///
     /// # Errors
     /// [`DriveError`] if the run could not begin.
@@ -128,7 +128,6 @@ impl RealTime {
         })
     }
 
-    /// The loop.
     async fn event_loop(
         mut self,
         mut inbox: Inbox,
@@ -327,7 +326,7 @@ impl RealTime {
         snapshot
     }
 
-    /// Where this node is to answer.
+    /// Describes where this node is expected to answer.
     fn is_awaited(&self, node: &NodeId) -> String {
         let address = match &self.transport {
             Transport::Tcp(connections) => connections.network.addresses().node(node),
@@ -501,7 +500,7 @@ impl RealTime {
                 if matches!(error, PrepareError::Results(_)) {
                     self.fail(format!("cannot prepare node {node}: {error}"));
                 }
-                // Nothing else will ever be heard of this start.
+                // The guardian will report nothing about this start.
                 let why = error.to_string();
                 self.follow_ups.push_back(Event::StartFailed { node, incarnation, why });
             }
@@ -561,8 +560,8 @@ impl RealTime {
     async fn end(mut self, inbox: Inbox) -> Result<(Ending, Recorder), DriveError> {
         let Inbox { guardian: mut guardian_events, events, outputs } = inbox;
         drop((events, outputs));
-        // Nodes that still run (after a failure) end with the guardian. The channel closes when
-        // the guardian's process has been reaped.
+        // Nodes that still run after a failure die with the guardian. The channel closes when the
+        // guardian has been reaped.
         let _ = self.guardian.send(GuardianCommand::Shutdown);
         loop {
             match timeout(limits::GUARDIAN_END, guardian_events.recv()).await {
@@ -578,14 +577,14 @@ impl RealTime {
         if let Transport::Tcp(connections) = &mut self.transport {
             for (commands, task) in std::mem::take(&mut connections.clients) {
                 drop(commands);
-                // A client's panic is a failure of the harness like any other.
+                // A panic in a client task is a harness failure.
                 if let Err(error) = task.await {
                     let why = format!("a client's task failed: {error}");
                     self.ending = Some(Ending::HarnessFailed(why));
                 }
             }
         }
-        // Bytes may have arrived after their sender had ended.
+        // Bytes may have arrived after their sender exited.
         self.records
             .recorder
             .add_senders(|node, incarnation| self.transport.has_sent(node, incarnation));

@@ -1,4 +1,4 @@
-//! A node's pipes on stdio: a task that writes to it, and one that reads its lines.
+//! The reader and writer tasks for the pipes of a stdio node.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -21,11 +21,11 @@ pub(super) enum NodeOutput {
     },
     /// The output violates the contract and cannot be parsed further.
     Broken { node: usize, incarnation: u32, breach: Breach },
-    /// Only time has passed.
+    /// A timer expired without output.
     Nothing,
 }
 
-/// Lets reads and writes return instead of waiting.
+/// Sets `O_NONBLOCK`.
 pub fn non_blocking(fd: OwnedFd) -> io::Result<OwnedFd> {
     use nix::fcntl::{FcntlArg, OFlag, fcntl};
     fcntl(&fd, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
@@ -41,7 +41,7 @@ pub async fn write(mut input: pipe::Sender, mut lines: mpsc::Receiver<Vec<u8>>) 
     }
 }
 
-/// Reads a node's output to its end.
+/// Reads a node's output until EOF.
 pub(super) async fn read(
     mut output: pipe::Receiver,
     node: usize,

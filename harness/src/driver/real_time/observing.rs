@@ -21,12 +21,12 @@ use crate::observe::{CLIENT, Direction, Observer, Record, Settings};
 /// Observation fails when the decoder is this many bytes behind.
 const BACKLOG_BYTES_MAX: usize = 256 << 20;
 
-/// And when it is still behind this long after the run.
+/// Observation also fails if the decoder is still behind this long after the run.
 const DRAIN_MAX: Duration = Duration::from_secs(30);
 
 enum Input {
     Start(usize, u32),
-    /// With the length of the node's log.
+    /// A node's index, and the length of its log at exit.
     Exit(usize, u64),
     Wipe(NodeId),
     Recovering(bool),
@@ -70,7 +70,7 @@ impl Feed {
 
     fn enqueue(&self, input: Input) {
         self.backlog.fetch_add(input.bytes(), SeqCst);
-        // The thread ends early only after it has reported why.
+        // The thread exits early only after reporting an error.
         let _ = self.inputs.send((self.now(), input));
     }
 
@@ -132,7 +132,7 @@ pub(super) struct Observing {
     thread: Option<JoinHandle<Result<Vec<PathBuf>, String>>>,
 }
 
-/// Where the thread's results go.
+/// The channels for the thread's results.
 pub(super) struct Outlets {
     pub wanted: Wanted,
     pub events: mpsc::Sender<Event>,
@@ -197,7 +197,8 @@ fn observe(
     outlets: &Outlets,
 ) -> Result<Vec<PathBuf>, results::Error> {
     loop {
-        // Measured first: a restart within these lengths is then already in the queue.
+        // Read the lengths before draining the queue, so that any restart within them is already
+        // queued.
         let lengths: Vec<u64> = match observer.reads_logs() {
             true => (0..feed.logs.len()).map(|at| feed.log_length(at)).collect(),
             false => Vec::new(),

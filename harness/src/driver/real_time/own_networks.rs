@@ -1,4 +1,4 @@
-//! Gives each node of a run a network of its own, and the clients' program one, too.
+//! Creates a network namespace for each node, and one for the client program.
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
@@ -15,10 +15,10 @@ use crate::host::guardian::{Guardian, NodeNetwork, StartNode};
 use crate::net::Namespaces;
 use crate::net::netns::{self, NetNamespace, PendingNamespace};
 
-/// Makes the networks of these nodes.
+/// Creates the network namespaces of these nodes.
 ///
 /// # Errors
-/// The machine allows none.
+/// The host does not permit network namespaces.
 pub(super) async fn open(
     guardian: &Guardian,
     launcher: &Launcher,
@@ -57,10 +57,10 @@ pub(super) async fn open(
     Ok(Namespaces { nodes: by_node, clients, ports: launcher.system.ports.clone() })
 }
 
-/// Starts the program that speaks with the nodes for all clients.
+/// Starts the client program.
 ///
 /// # Errors
-/// Its command cannot be filled in, or it cannot be started.
+/// Its command cannot be expanded or executed.
 pub(super) fn start_program(
     guardian: &Guardian,
     launcher: &Launcher,

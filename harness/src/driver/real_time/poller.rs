@@ -1,4 +1,4 @@
-//! Sends a node its health checks on TCP, on a connection of its own that no fault touches.
+//! Sends a node its health checks over a dedicated TCP connection that bypasses all faults.
 
 use std::io;
 use std::net::SocketAddr;
@@ -20,15 +20,15 @@ use crate::driver::limits;
 use crate::driver::reply::Answer;
 use crate::net::DirectRoute;
 
-/// Longest answer that is read, in bytes.
+/// The maximum length of a reply.
 const ANSWER_BYTES_MAX: u64 = 64 << 10;
 
 /// Polls one node.
 pub struct Poller {
     pub node: NodeId,
-    /// Where it listens for clients.
+    /// The node's client address.
     pub address: SocketAddr,
-    /// The way there.
+    /// The route to that address, which bypasses the proxies.
     pub route: DirectRoute,
     /// The client program, if the system has one.
     pub program: Option<Arc<ClientProgram>>,
@@ -43,26 +43,26 @@ pub struct Poller {
 }
 
 /// The result of a request.
-enum Heard {
+enum Response {
     /// The reply, or an unparsable line.
     Line(Vec<u8>),
     /// Connected, but timed out; describes any other output.
     NoAnswer(String),
-    /// The node takes no connections.
+    /// The node refuses connections.
     Unreachable(String),
 }
 
 type Connection = BufReader<TcpStream>;
 
 impl Poller {
-    /// Polls until the events' receiver is dropped. `incarnation` is the one that runs.
+    /// Polls until the event receiver is dropped. `incarnation` tracks the running incarnation.
     pub async fn run(mut self, incarnation: Arc<AtomicU32>) {
         let mut connection = None;
         loop {
             let asked = incarnation.load(Ordering::Relaxed);
             loop {
                 let events = self.check(asked, &mut connection).await;
-                // A node that was started anew meanwhile may have answered instead.
+                // If the node restarted meanwhile, the reply may be from the new incarnation.
                 let is_same = incarnation.load(Ordering::Relaxed) == asked;
                 let is_over = events.iter().any(|event| matches!(event, Event::Polled { .. }));
                 for event in events {
@@ -109,9 +109,9 @@ impl Poller {
                 vec![Event::Polled { node: self.node.clone(), incarnation, report, raft: None }]
             }
             Question::Ask(request) => match self.ask(request, connection).await {
-                Heard::Line(line) => self.check.answered(incarnation, &line),
-                Heard::NoAnswer(problem) => self.check.unanswered(incarnation, &problem),
-                Heard::Unreachable(problem) => self.check.unreachable(incarnation, &problem),
+                Response::Line(line) => self.check.answered(incarnation, &line),
+                Response::NoAnswer(problem) => self.check.unanswered(incarnation, &problem),
+                Response::Unreachable(problem) => self.check.unreachable(incarnation, &problem),
             },
         }
     }
@@ -125,21 +125,21 @@ impl Poller {
         format!("takes no connection at {}: {error}", self.address)
     }
 
-    async fn ask(&self, request: AnyRequest, connection: &mut Option<Connection>) -> Heard {
+    async fn ask(&self, request: AnyRequest, connection: &mut Option<Connection>) -> Response {
         if let Some(program) = &self.program {
             let msg_id = self.next_msg_id.fetch_add(1, Ordering::Relaxed);
             let answer = program.ask(&self.client, &self.node, msg_id, request);
             return match timeout(limits::POLL_PROGRAM, answer).await {
-                Ok(Ok(line)) => Heard::Line(line),
-                Ok(Err(why)) => Heard::Unreachable(why),
-                Err(_) => Heard::NoAnswer("has not answered the client program".to_owned()),
+                Ok(Ok(line)) => Response::Line(line),
+                Ok(Err(why)) => Response::Unreachable(why),
+                Err(_) => Response::NoAnswer("has not answered the client program".to_owned()),
             };
         }
         let mut stream = match connection.take() {
             Some(stream) => stream,
             None => match self.connect().await {
                 Ok(stream) => stream,
-                Err(error) => return Heard::Unreachable(self.refused(&error)),
+                Err(error) => return Response::Unreachable(self.refused(&error)),
             },
         };
         let msg_id = self.next_msg_id.fetch_add(1, Ordering::Relaxed);
@@ -153,9 +153,9 @@ impl Poller {
         match timeout(limits::POLL_ANSWER, answer).await {
             Ok(Ok(line)) => {
                 *connection = Some(stream);
-                Heard::Line(line)
+                Response::Line(line)
             }
-            Ok(Err(_)) | Err(_) => Heard::NoAnswer(seen.words()),
+            Ok(Err(_)) | Err(_) => Response::NoAnswer(seen.words()),
         }
     }
 }
@@ -163,7 +163,7 @@ impl Poller {
 /// Unexpected output on a connection.
 #[derive(Default)]
 struct Seen {
-    /// A line, whole or not.
+    /// The line being read, possibly incomplete.
     line: Vec<u8>,
     /// The latest complete line that matches no request.
     stray: Option<String>,

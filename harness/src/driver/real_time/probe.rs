@@ -15,10 +15,10 @@ use super::processor_supply::Supply;
 use crate::coordinator::event::{Event, Nanos};
 use crate::driver::limits;
 
-/// Probes until the events' receiver is dropped, in a runtime whose threads do little else. `scratch` is a
-/// file of no further use on the disk that nodes write to.
+/// Probes until the event receiver is dropped. Needs a mostly idle runtime. `scratch` is a
+/// disposable file on the disk that holds the nodes' data.
 pub fn spawn(mut scratch: File, events: mpsc::Sender<Event>, runtime: &Handle) {
-    // A thread of its own: an fsync blocks.
+    // fsync blocks, so it gets a dedicated thread.
     let (ask, asked) = std::sync::mpsc::sync_channel::<tokio::sync::oneshot::Sender<Nanos>>(1);
     std::thread::spawn(move || {
         let mut supply = (Instant::now(), Supply::now());
@@ -35,7 +35,8 @@ pub fn spawn(mut scratch: File, events: mpsc::Sender<Event>, runtime: &Handle) {
                 .seek(SeekFrom::Start(0))
                 .and_then(|_| scratch.write_all(b"probe"))
                 .and_then(|()| scratch.sync_data());
-            // A disk that refuses the probe is no disk to judge a cluster on.
+            // A failed write counts as infinitely slow, so that the cluster is not blamed for a
+            // broken disk.
             let took = written.map_or(Nanos::MAX, |()| began.elapsed().as_nanos() as Nanos);
             let _ = answer.send(if is_short { Nanos::MAX } else { took });
         }

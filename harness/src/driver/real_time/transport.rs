@@ -21,25 +21,25 @@ use crate::net::{
     NetworkConfig, TableError,
 };
 
-/// One of the two.
+/// The transport of a run.
 pub(super) enum Transport {
     Tcp(Connections),
     Stdio(Box<StdioTransport>),
 }
 
-/// Everything that connects on TCP.
+/// The proxies, pollers and clients of a TCP run.
 pub(super) struct Connections {
     pub(super) network: Arc<Network>,
     pub(super) clients: Vec<(mpsc::Sender<Command>, JoinHandle<()>)>,
     /// The latest [`Network::program_segments`].
     segments: BTreeMap<(NodeId, bool), u64>,
-    /// The incarnation that runs, for pollers.
+    /// Each node's running incarnation, shared with its poller.
     incarnations: BTreeMap<NodeId, Arc<AtomicU32>>,
 }
 
 impl Connections {
-    /// Starts the proxies, the pollers and, in the runtime `runs_clients`, the clients; `check` makes the
-    /// health checks of a node.
+    /// Starts the proxies, the pollers and the clients. The clients run on `runs_clients`; `check`
+    /// creates a node's health check.
     pub(super) fn begin(
         config: NetworkConfig,
         check: impl Fn(&NodeId) -> HealthCheck,
@@ -134,7 +134,7 @@ impl Transport {
         }
     }
 
-    /// Breaches of the framing, which only streams have.
+    /// Framing violations. Only TCP has them.
     pub(super) fn breaches(&self) -> Vec<FramingBreach> {
         match self {
             Transport::Tcp(connections) => connections.network.breaches(),

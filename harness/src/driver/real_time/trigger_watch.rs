@@ -20,9 +20,9 @@ use crate::net::MessageRecord;
 
 /// Polling interval while a trace trigger is armed.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// And this often it is seen whether anybody does.
+/// Interval at which an idle watcher checks whether a trigger has been armed.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Messages that wait between the network and the recorder.
+/// Capacity of the queue between the network and the recorder.
 const MESSAGES_MAX: usize = 1 << 12;
 
 /// The armed trigger types, shared with the watchers.
@@ -50,8 +50,7 @@ impl Wanted {
     }
 }
 
-/// Watches a node's traces until the events' receiver is gone. Must be called within a tokio
-/// runtime.
+/// Polls a node's traces until the event receiver is dropped. Requires a tokio runtime.
 pub fn watch_traces(
     run_dir: RunDir,
     node: NodeId,
@@ -86,10 +85,10 @@ pub fn watch_traces(
     });
 }
 
-/// A channel that passes messages on to the recorder and tells the coordinator of them on the way.
+/// Returns a channel that forwards messages to the recorder and reports them to the coordinator.
 ///
 /// # Errors
-/// No thread can be started.
+/// The thread cannot be spawned.
 pub fn watch_messages(
     recorder: mpsc::Sender<MessageRecord>,
     wanted: &Wanted,
@@ -101,12 +100,12 @@ pub fn watch_messages(
     std::thread::Builder::new().name("message-watch".into()).spawn(move || {
         while let Some(message) = messages.blocking_recv() {
             if wanted.load(Ordering::Relaxed) {
-                for event in told(&message, began.elapsed().as_nanos() as Nanos) {
+                for event in trigger_events(&message, began.elapsed().as_nanos() as Nanos) {
                     let _ = events.try_send(event);
                 }
             }
             if recorder.blocking_send(message).is_err() {
-                // The recorder ends early only after it has said why.
+                // The recorder exits early only after reporting an error.
                 return;
             }
         }
@@ -114,8 +113,8 @@ pub fn watch_messages(
     Ok(sender)
 }
 
-/// That the message was sent, and that it arrived if it did.
-fn told(message: &MessageRecord, now: Nanos) -> Vec<Event> {
+/// The trigger events of a message: its sending and, unless it was lost, its arrival.
+fn trigger_events(message: &MessageRecord, now: Nanos) -> Vec<Event> {
     let event = |point, at: Nanos| Event::Message {
         src: message.src.clone(),
         dest: message.dest.clone(),

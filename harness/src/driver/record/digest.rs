@@ -1,10 +1,9 @@
-//! A run's digest: equal for two runs in which the same happened.
+//! The digest of a run, which is equal for identical executions.
 //!
-//! BLAKE3 over declared fields, in the order in which they were recorded; several parts, so that one
-//! sees in which the first difference lies, and one over them. docs/internals/determinism.md#digest lists the fields.
-//! What depends on the machine is in none of them: pids, paths, addresses, real time, versions,
-//! the run's id. Each field is preceded by its length, so that no two sequences of fields hash
-//! alike.
+//! It is BLAKE3 over the fields in docs/internals/determinism.md#digest, in recording order. Each
+//! [`Part`] has its own hash, which localises a divergence, and one hash covers all parts.
+//! Host-dependent values are excluded: pids, paths, addresses, wall-clock time, versions and the
+//! run id. Fields are length-prefixed, so that the encoding is injective.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -34,7 +33,7 @@ pub enum Part {
     Faults,
     /// The client history.
     History,
-    /// Messages and their fates.
+    /// Messages and their routing outcomes.
     Messages,
     /// In-band trace events.
     Traces,
@@ -70,7 +69,7 @@ impl Digest {
         hasher.update(field);
     }
 
-    /// Adds an operation that begins.
+    /// Adds the invocation of an operation.
     pub fn invoke(&mut self, now: Nanos, invoke: &Invoke) {
         let field = serde_json::to_vec(&(
             (now, "invoke", invoke.process, invoke.f),
@@ -79,7 +78,7 @@ impl Digest {
         self.add(Part::History, &field.expect("a record is JSON"));
     }
 
-    /// Adds an operation that ends.
+    /// Adds the completion of an operation.
     pub fn complete(&mut self, now: Nanos, complete: &Complete) {
         let (kind, value) = match &complete.outcome {
             workloads::Outcome::Ok(value) => ("ok", value.clone()),
@@ -127,7 +126,7 @@ impl Digest {
         if self.has_events { DIGEST_FORMAT } else { 1 }
     }
 
-    /// Each part's digest by its name, and that of all as `run`, in hexadecimal.
+    /// The hexadecimal digest of each part by name, and the overall digest as `run`.
     pub fn finish(&self) -> BTreeMap<String, String> {
         let mut whole = blake3::Hasher::new();
         whole.update(&self.format().to_le_bytes());
@@ -143,8 +142,9 @@ impl Digest {
     }
 }
 
-/// An event without the parts that may hold paths, pids or real time: the log line of a pattern,
-/// and all of an SDK record but the assertion's kind, message and outcome. `None` if it has none.
+/// Strips the parts of an event that may contain paths, pids or wall-clock time: a pattern's log
+/// line, and all fields of an SDK record except the assertion's kind, message and outcome. `None`
+/// if there is nothing to strip.
 fn portable(line: &[u8]) -> Option<String> {
     let text = str::from_utf8(line).ok()?;
     let is_sdk = text.contains("\"antithesis_");
@@ -201,7 +201,7 @@ mod tests {
         assert_eq!(base["history"], moved["history"]);
     }
 
-    /// Saved runs depend on it.
+    /// Recorded runs depend on this value.
     #[test]
     fn the_digest_of_nothing() {
         let digests = Digest::default().finish();

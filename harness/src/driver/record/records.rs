@@ -17,9 +17,9 @@ pub struct Records {
     pub recorder: Recorder,
     pub digest: Digest,
     failure: Option<String>,
-    /// Whether the coordinator knows of it.
+    /// Whether the failure has been reported to the coordinator.
     is_reported: bool,
-    /// Panics of this process before the run.
+    /// The number of panics in this process before the run.
     panics_before: usize,
 }
 
@@ -44,7 +44,7 @@ impl Records {
         }
     }
 
-    /// Nothing is recorded any more.
+    /// Stops recording.
     pub fn fail(&mut self, why: String) {
         tracing::error!(why, "the harness failed");
         self.recorder.stop(&why);

@@ -1,10 +1,10 @@
-//! Space that is kept free for the outcome of a run.
+//! Disk space reserved for the outcome of a run.
 //!
-//! The process that fills the disk may take the space as soon as it is free again, so that the outcome cannot
-//! be written after all. The run then looks like one whose harness was killed, and a trace that its node
-//! could not write looks whole. Therefore the first failure is noted inside the reserved file, which
-//! needs no further space, and the file gets the name [`RunDir::record_failure`]. It is removed when
-//! the outcome is written.
+//! The process that filled the disk may claim the space as soon as it is released, so writing the
+//! outcome can still fail. The run would then look as if the harness had been killed, and a
+//! truncated trace would look complete. Therefore the first failure is written into the reserved
+//! file, which needs no new blocks, and the file is renamed to [`RunDir::record_failure`]. It is
+//! removed once the outcome is written.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
@@ -14,7 +14,7 @@ use results::{Error, RunDir};
 
 use crate::driver::limits;
 
-/// The reserved space of one run. It is free again when this is dropped.
+/// The reserved space of one run, released on drop.
 #[derive(Debug)]
 pub(super) struct Reserve {
     reserved: PathBuf,
@@ -27,7 +27,7 @@ impl Reserve {
     /// Reserves the space.
     ///
     /// # Errors
-    /// There is not as much.
+    /// The disk has too little free space.
     pub fn create(run_dir: &RunDir) -> Result<Reserve, Error> {
         let reserved = run_dir.path().join(".reserved");
         let reserve = Reserve { reserved, failure: run_dir.record_failure(), noted: None };
@@ -39,7 +39,7 @@ impl Reserve {
         }
     }
 
-    /// Notes why the run can be recorded no further.
+    /// Stores the reason why recording failed.
     pub fn note_failure(&mut self, why: &str) {
         if self.noted.is_some() {
             return;
@@ -70,7 +70,7 @@ impl Reserve {
 }
 
 fn write_at_start(path: &Path, note: &[u8]) -> std::io::Result<()> {
-    // After the release there is no such file any more.
+    // The file no longer exists if the space was released.
     let file = File::options().write(true).create(true).truncate(false).open(path)?;
     file.write_all_at(note, 0)
 }

@@ -14,7 +14,7 @@ use crate::manifest::Manifest;
 
 pub struct Statuses {
     log: JsonLogWriter<StatusLine>,
-    /// The nodes whose `status` is not recorded, because no check may believe it.
+    /// Byzantine nodes: their `status` is untrusted, so it is not recorded.
     byzantine: Vec<NodeId>,
     /// The nodes that may lose state in any restart.
     forgetful: BTreeSet<NodeId>,

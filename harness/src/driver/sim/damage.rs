@@ -16,7 +16,7 @@ use crate::observe::files;
 /// [`DamageKind::EarlyFlip`] skips smaller files: they may consist of a single write.
 const BYTES_MIN: usize = 256;
 
-/// What restores a damaged file.
+/// The data needed to restore a damaged file.
 #[derive(Debug)]
 pub(super) struct Undo {
     path: PathBuf,

@@ -1,4 +1,4 @@
-//! Tracks which output of the nodes follows an injected storage fault.
+//! Tracks the node output that follows an injected storage fault.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
@@ -18,7 +18,7 @@ impl Excuses {
 }
 
 impl<T> Sim<T> {
-    /// Notes the end of a node's output, before it starts or gets a disk fault.
+    /// Records the current end of a node's output. Called before a start or a disk fault.
     pub(super) fn mark_output(&mut self, node: &NodeId, incarnation: u32) {
         let run = &self.launcher.run_dir;
         let log = run.node_log(node).metadata().map_or(0, |it| it.len());

@@ -32,7 +32,7 @@ pub struct Frozen {
 pub struct Stopped {
     /// Its processes, oldest first, untraced and sent SIGSTOP. Empty if it is down.
     pub processes: Vec<i32>,
-    /// Those that belong to the main command, if the node has `[processes]`.
+    /// The subset that belongs to the main command, if the node has `[processes]`.
     pub main: Vec<i32>,
     pub hit: Option<Hit>,
 }

@@ -14,7 +14,7 @@ pub const FLUSH: Duration = Duration::from_millis(100);
 /// Batch size of the message log.
 pub const MESSAGE_BATCH: usize = 1_024;
 
-/// People are shown the state of the run this often.
+/// Wall-clock interval of progress updates.
 pub const SHOW: Duration = Duration::from_millis(250);
 
 /// Size limit of a transcript. Beyond it, repetitions are compared by digest only.

@@ -9,7 +9,7 @@ use std::sync::{Mutex, PoisonError};
 use nix::sched::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
 use nix::unistd::Pid;
 
-/// The processors that runs of this process keep to, one entry a run.
+/// The CPU of each pinned run in this process.
 static IN_USE: Mutex<Vec<usize>> = Mutex::new(Vec::new());
 
 /// The calling thread.
@@ -71,7 +71,7 @@ mod tests {
             let (own, mine) = (one.processor, &one.before);
             let other = std::thread::scope(|scope| {
                 let beside = scope.spawn(|| {
-                    // A new thread is held where the one is that made it.
+                    // A new thread inherits its creator's affinity.
                     sched_setaffinity(THIS_THREAD, mine).unwrap();
                     CpuPin::take().map(|one| one.processor)
                 });

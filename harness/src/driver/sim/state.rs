@@ -37,9 +37,9 @@ const VIRTUALLY_STOPPED: char = 'V';
 pub struct LockstepSetup {
     /// The coordinator's plan.
     pub plan: Plan,
-    /// How nodes are started.
+    /// The nodes' launch settings.
     pub launcher: Launcher,
-    /// Where things are written down.
+    /// Writes the run's records.
     pub recorder: Recorder,
     /// Whether peers tolerate message loss.
     pub peers: Delivery,
@@ -53,9 +53,9 @@ pub struct LockstepSetup {
     pub branches: Vec<Branch>,
     /// Whether nodes can be killed between two effects of a step.
     pub can_halt: bool,
-    /// Answers to keep, or to compare with.
+    /// The transcript to record, or to compare with.
     pub transcript: Option<Transcript>,
-    /// After how many turns the run ends early, as it did when it was recorded.
+    /// The turns after which the recorded run was interrupted.
     pub stops: Vec<u64>,
     /// The latest digest format to use: a replay is compared by that of its recording.
     pub digest_format: u32,
@@ -70,13 +70,13 @@ pub struct Stats {
     pub deliveries: u64,
     /// Virtual time at the end, in ns.
     pub virtual_ns: u64,
-    /// From the first start of a node to the end of the last one.
+    /// Wall-clock time from the first start of a node to the last exit.
     pub real: Duration,
-    /// Of that: waiting for nodes.
+    /// The part of `real` spent waiting for nodes.
     pub waiting: Duration,
-    /// Of that: writing to the pipes of nodes and reading from them.
+    /// The part of `real` spent on pipe I/O.
     pub pipes: Duration,
-    /// Of that: starting, and waiting for the end of, processes.
+    /// The part of `real` spent starting and reaping processes.
     pub processes: Duration,
     /// CPU time of the driver thread.
     pub cpu: Duration,
@@ -98,7 +98,8 @@ pub struct Driven {
     pub stopped: Option<Vec<u64>>,
 }
 
-/// An entry of the timer queue: an event for the coordinator, a change of seed, or a driver's own timer.
+/// An entry of the timer queue: an event for the coordinator, a change of seed, or a driver's own
+/// timer.
 pub(super) enum Timer<T> {
     Event(Event),
     Branch(Branch),

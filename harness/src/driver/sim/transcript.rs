@@ -7,7 +7,7 @@ use tracer::Journal;
 use super::limits;
 use crate::coordinator::event::Nanos;
 
-/// The answers of a run, in the order in which they were committed.
+/// The step outputs of a run, in commit order.
 #[derive(Debug, Default)]
 pub struct Transcript {
     entries: Vec<Entry>,
@@ -16,7 +16,7 @@ pub struct Transcript {
     compared: Option<usize>,
     /// The tracer's syscall journal.
     journal: Option<Journal>,
-    /// The first thing that they did differently when the run was repeated.
+    /// The first divergence of the syscall journal in a repetition.
     parting: Option<String>,
 }
 
@@ -32,10 +32,9 @@ struct Entry {
 /// A divergence from the first run.
 #[derive(Debug)]
 pub(super) enum Difference {
-    /// A node answers the same steps otherwise.
+    /// A node produced different output for identical steps.
     Answer(Breach),
-    /// The steps themselves differ, though all answers before were equal: the harness's own
-    /// failure.
+    /// The steps differ although all earlier output was equal. This is a harness failure.
     Steps(String),
 }
 
@@ -54,7 +53,7 @@ impl Transcript {
         }
     }
 
-    /// The first thing that unmodified programs did differently in the last repetition.
+    /// The first divergence of the syscall journal in the latest repetition.
     pub fn parting(&self) -> Option<&str> {
         self.parting.as_deref()
     }

@@ -1,20 +1,20 @@
-//! Messages over standard input and output: Maelstrom's transport. The real-time driver and the
-//! traced driver supply the time and the pipes.
+//! Maelstrom's transport: messages over standard input and output. The real-time driver and the
+//! traced driver supply the clock and the pipes.
 //!
-//! Every message of every node passes through here, and the router decides its fate. Nodes need
-//! know nothing of this project ([`PipedNode`]). What arrives for a node without a process is lost,
-//! and a client whose request that was gets to know; a node that is stopped by a signal is written to
-//! until its pipe is full, and what comes after waits here.
+//! Every message passes through the router, which applies the link rules. Nodes need no knowledge
+//! of whitewater ([`PipedNode`]). A message to a node that is down is lost, and if it was a client
+//! request, the client is notified. Messages to a paused node fill its pipe and then queue here.
 //!
-//! A node may pass a client's request on to a peer, as Maelstrom's own Rafts do: the envelope as it
-//! came, with another `dest`. The peer then answers the client itself. However many copies faults
-//! make of such a message, one is delivered: what peers bear twice, a client's request need not be.
+//! A node may forward a client request to a peer, as Maelstrom's own Raft nodes do, by resending
+//! the envelope with another `dest`. The peer then replies to the client directly. Such a message
+//! is delivered at most once even under duplication faults, because client requests need not be
+//! idempotent.
 //!
-//! Nodes can call [`Services`], which no fault touches. An answer reaches only the incarnation that
-//! asked: the next one numbers its requests from the beginning again.
+//! Calls to [`Services`] are exempt from faults. A reply reaches only the incarnation that sent the
+//! request, because `msg_id`s restart with each incarnation.
 //!
-//! A line that is no envelope, a forged sender, an addressee that does not exist, an answer to
-//! nothing: each is noted as a breach, and is otherwise passed over.
+//! A malformed envelope, a forged sender, an unknown receiver or an unsolicited reply is recorded
+//! as a breach and dropped.
 
 mod node;
 
@@ -51,18 +51,18 @@ struct Message {
     /// With its newline.
     line: Vec<u8>,
     kind: Arc<str>,
-    /// If it is a client's request: whose, and its id.
+    /// For a client request: the client and the `msg_id`.
     request: Option<(ClientIndex, u64)>,
-    /// If it is an answer: to which request.
+    /// For a reply: the `msg_id` of its request.
     in_reply_to: Option<u64>,
-    /// If a node passes a client's request on: whether a copy has been delivered.
+    /// For a forwarded client request: whether a copy has been delivered.
     passed_on: Option<AtomicBool>,
-    /// Between a node and a service: the node's incarnation.
+    /// For a message between a node and a service: the node's incarnation.
     incarnation: Option<u32>,
 }
 
 impl Message {
-    /// Whether this copy counts.
+    /// False for further copies of a forwarded client request.
     fn is_to_be_delivered(&self) -> bool {
         self.passed_on.as_ref().is_none_or(|done| !done.swap(true, Ordering::Relaxed))
     }
@@ -108,8 +108,7 @@ struct Waiting {
 }
 
 impl StdioRouter {
-    /// A router for these nodes and clients; `check` makes the health checks of a node, which are at
-    /// least `min_pause` apart.
+    /// `check` creates a node's health check. Checks are at least `min_pause` apart.
     pub(super) fn new(
         mut config: RouterConfig,
         byzantine: &Byzantine,
@@ -156,7 +155,7 @@ impl StdioRouter {
         self.nodes[at].begin(nodes, incarnation, launch, &mut self.harness)
     }
 
-    /// Draws the latency and fate of all further messages from this seed.
+    /// Draws the latency and loss of all further messages from this seed.
     #[cfg(target_arch = "x86_64")]
     pub(super) fn reseed(&mut self, seed: u64) {
         self.router.reseed(seed);
@@ -453,7 +452,7 @@ impl StdioRouter {
         }
     }
 
-    /// A service answers a node.
+    /// Executes a node's request to a service, and routes the reply.
     fn serve(
         &mut self,
         service: usize,
@@ -480,7 +479,7 @@ impl StdioRouter {
         self.route(now, from, node, parcel, armed, events);
     }
 
-    /// Sends nodes their health checks, when it is time to.
+    /// Sends the health checks that are due.
     pub(super) fn ask(&mut self, now: Nanos, events: &mut Vec<Event>) {
         for node in &mut self.nodes {
             events.extend(node.ask(now, &mut self.harness));

@@ -14,7 +14,7 @@ use crate::coordinator::event::{Event, Nanos, nanos};
 use crate::driver::health_check::{HealthCheck, Question};
 use crate::driver::limits;
 
-/// The client as which the harness itself speaks to all nodes.
+/// The client identity under which the harness sends its own requests.
 #[derive(Debug)]
 pub(super) struct HarnessClient {
     pub(super) name: NodeId,
@@ -22,12 +22,11 @@ pub(super) struct HarnessClient {
 }
 
 impl HarnessClient {
-    /// A client of this name that has not sent anything.
     pub(super) fn new(name: NodeId) -> HarnessClient {
         HarnessClient { name, next_msg_id: 1 }
     }
 
-    /// A request to a node, with an id of its own.
+    /// Builds a request with a fresh `msg_id`.
     pub(super) fn request(&mut self, dest: NodeId, payload: AnyRequest) -> (u64, Vec<u8>) {
         let msg_id = self.next_msg_id;
         self.next_msg_id += 1;
@@ -41,13 +40,13 @@ impl HarnessClient {
     }
 }
 
-/// A node, whether it runs or not.
+/// A stdio node, running or not.
 pub(super) struct PipedNode {
     pub(super) id: NodeId,
     /// The id in its messages: for a twin, that of its original.
     pub(super) identity: NodeId,
     pub(super) incarnation: u32,
-    /// To its writer, while it runs.
+    /// The channel to its writer task, while it runs.
     input: Option<mpsc::Sender<Vec<u8>>>,
     /// Whether `init_ok` was received.
     has_begun: bool,
@@ -68,7 +67,7 @@ pub(super) struct Polling {
     pub(super) timeout: Nanos,
 }
 
-/// So many messages wait for a node that it can hardly be reading them.
+/// The node's input queue is full, so it is presumably not reading.
 pub(super) struct DoesNotRead;
 
 impl PipedNode {
@@ -116,7 +115,7 @@ impl PipedNode {
         lines
     }
 
-    /// This incarnation has ended.
+    /// Marks this incarnation as exited.
     pub(super) fn ended(&mut self, incarnation: u32) {
         if self.incarnation == incarnation {
             self.input = None;
@@ -167,7 +166,7 @@ impl PipedNode {
         }
         match self.input.as_ref().map(|input| input.try_send(line)) {
             Some(Err(mpsc::error::TrySendError::Full(_))) => Err(DoesNotRead),
-            // A writer ends early only when its node has ended.
+            // The writer task ends early only if its node has exited.
             _ => Ok(()),
         }
     }
@@ -181,7 +180,7 @@ impl PipedNode {
         })
     }
 
-    /// Sends a health check, when it is time to.
+    /// Sends a health check if one is due.
     pub(super) fn ask(&mut self, now: Nanos, harness: &mut HarnessClient) -> Vec<Event> {
         let mut events = Vec::new();
         let Some(input) = self.input.as_ref().filter(|_| self.has_begun) else { return events };
@@ -234,7 +233,7 @@ impl PipedNode {
     }
 }
 
-/// A message as it goes over a pipe.
+/// Serializes a message as a line.
 pub(super) fn line_of(message: &impl serde::Serialize) -> Vec<u8> {
     let mut line = serde_json::to_vec(message).expect("a request is JSON");
     line.push(b'\n');

@@ -69,7 +69,7 @@ impl Driver for Lockstep {
     fn set_clock(&mut self, at: usize, clock: ClockSetting) {
         let now = self.sim.now;
         let node = &mut self.nodes[at];
-        // A wake-up is meant by the node's own clock.
+        // The wake-up time is in the node's own clock.
         let wake = node.wake.map(|wake| node.clock.read(wake));
         node.clock.set(now, clock);
         node.wake = wake.map(|own| node.clock.when(own, now));
@@ -78,7 +78,7 @@ impl Driver for Lockstep {
 
     fn signal(&mut self, id: &NodeId, incarnation: u32, signal: NodeSignal) {
         if self.sim.coordinator.is_stopping() {
-            // Nothing that they still do counts.
+            // Any further effects of the nodes are ignored.
             self.sim.is_ending = true;
             self.signal_process(id, incarnation, signal);
             return;
@@ -109,7 +109,7 @@ impl Driver for Lockstep {
         }
     }
 
-    /// Kills a node at a point of its work; one that cannot come to a halt, or is given no step, now.
+    /// Sets a crash point. A node that is paused or does not support `halt` is killed at once.
     fn halt(&mut self, id: &NodeId, incarnation: u32, point: HaltPoint) {
         let Some(at) = self.sim.index(id) else { return };
         let node = &mut self.nodes[at];
@@ -182,7 +182,7 @@ impl Lockstep {
         let lockstep = LockstepLaunch { version: LOCKSTEP_VERSION, disk: self.sim.disk };
         let prepared = self.sim.launcher.prepare_piped(&id, incarnation, data_dir, Some(lockstep));
         let (start, config) = prepared.map_err(|error| error.to_string())?;
-        // That of the incarnation before is complete.
+        // The previous incarnation's trace is complete.
         self.trace(at, TraceLog::flush);
         self.traces[at] = match &config.trace {
             Some(_) => Some(TraceLog::new(self.sim.launcher.run_dir.node_trace(&id, incarnation))),
@@ -198,7 +198,7 @@ impl Lockstep {
         Ok(())
     }
 
-    /// A request that the harness itself sends to a node, with an id of its own.
+    /// Builds a request from the harness to a node, with a fresh `msg_id`.
     pub(super) fn harness_request(
         &self,
         dest: NodeId,
@@ -226,7 +226,6 @@ impl Lockstep {
         }
     }
 
-    /// The conversation with a node is broken: it is noted, and the run ends.
     pub(super) fn broke(&mut self, at: usize, breach: &Breach) {
         self.report_breach(at, &breach.to_string());
     }

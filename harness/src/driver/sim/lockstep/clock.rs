@@ -10,7 +10,7 @@ impl From<ClockSetting> for ClockError {
     }
 }
 
-/// A [`Skew`] made monotonic: after a backward step the clock stalls until it has caught up.
+/// A [`Skew`] made monotonic: after a backward step the clock stands still until it has caught up.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct NodeClock {
     skew: Skew,

@@ -17,12 +17,12 @@ use crate::net::DelayShape;
 /// The disks of a run.
 #[derive(Debug)]
 pub(super) struct Disks {
-    /// For each node how long a sync takes at most, in ns, and the stream of its draws.
+    /// Each node's maximum sync latency, and its random stream.
     disks: Vec<(Nanos, Stream)>,
     draws: Draws,
 }
 
-/// With draws by time, a disk stays as fast as it is for so long.
+/// With draws keyed by time, a disk's latency is constant within slots of this length.
 const SPEED_SLOT: Nanos = 10_000_000;
 
 /// The syncs of one incarnation.
@@ -30,14 +30,14 @@ const SPEED_SLOT: Nanos = 10_000_000;
 pub(super) struct Syncs {
     /// Syncs requested.
     asked: u64,
-    /// How long the disk takes for the latest of them.
+    /// The latency of the latest request.
     takes: Nanos,
     /// The sync in progress: the requests it covers, and its completion time.
     in_flight: Option<(u64, Nanos)>,
 }
 
 impl Disks {
-    /// Fixed by the seed.
+    /// Draws the disk speeds from the seed.
     pub(super) fn new(seed: u64, nodes: usize, draws: Draws) -> Disks {
         let speeds = Stream::new(seed, "disk-speeds");
         let disk = |node: usize| {
@@ -55,7 +55,7 @@ impl Disks {
         }
     }
 
-    /// How long a node's sync takes; `number` counts all of the node's.
+    /// The latency of a node's sync. `number` counts its syncs over all incarnations.
     pub(super) fn takes(&self, node: usize, number: u64, now: Nanos) -> Nanos {
         let (longest, draws) = &self.disks[node];
         let counter = match self.draws {
@@ -77,17 +77,18 @@ impl Syncs {
     }
 
     fn begin(&mut self, now: Nanos) {
-        // On the grid of messages, so that a step often takes both. Never at once.
+        // Quantised like message arrivals, so that one step often delivers both. Always later than
+        // `now`.
         let end = (now + self.takes + 1).next_multiple_of(LATENCY.grid_ns);
         self.in_flight = Some((self.asked, end));
     }
 
-    /// When the next one ends.
+    /// The completion time of the sync in progress.
     pub(super) fn next(&self) -> Option<Nanos> {
         self.in_flight.map(|(_, end)| end)
     }
 
-    /// How many are done in all, if there are new ones by now.
+    /// The total number of completed syncs, if it has increased by `now`.
     pub(super) fn done(&mut self, now: Nanos) -> Option<u64> {
         let (covers, _) = self.in_flight.take_if(|(_, end)| *end <= now)?;
         if covers < self.asked {

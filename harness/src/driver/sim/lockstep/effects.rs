@@ -22,7 +22,7 @@ use crate::driver::storage;
 use crate::net::{Arrival, Decision, Endpoint};
 
 impl Lockstep {
-    /// Makes the step that comes first in virtual time happen.
+    /// Commits the step that is earliest in virtual time.
     pub(super) fn commit(&mut self, at: usize) {
         let Some(mut step) = self.nodes[at].in_flight.take() else { return };
         self.sim.now = step.at;
@@ -138,9 +138,10 @@ impl Lockstep {
         transcript.take(at, &node.id, node.incarnation, step.number, step.at, answer)
     }
 
-    /// Whether a step's events are recorded even if one of its effects triggers a kill. The node has
-    /// done the whole step, so its disk is ahead of a trace that ends at the trigger. Only Raft's
-    /// `start` reports what was recovered; other families would miss a vote that peers later see.
+    /// Whether a step's events are recorded even if one of its effects triggers a kill. The node
+    /// has executed the whole step, so its disk is ahead of a trace that ends at the trigger. Only
+    /// Raft's `start` reports what was recovered; other families would miss a vote that peers later
+    /// see.
     fn records_whole_steps(&self) -> bool {
         *self.sim.launcher.system.family() != checker::families::raft::FAMILY
     }
@@ -163,7 +164,7 @@ impl Lockstep {
         }
     }
 
-    /// Makes one effect happen.
+    /// Commits one effect.
     fn effect(&mut self, at: usize, step: u64, effect: StepEffect) -> Result<(), Breach> {
         let node = &mut self.nodes[at];
         let Some(pipe) = &node.pipe else { return Ok(()) };
@@ -221,7 +222,7 @@ impl Lockstep {
         let (from_end, kind_of) = (from as Endpoint, Arc::clone(kind));
         let message =
             Rc::new(Message { text, request: None, from: from_end, kind: kind_of, incarnation });
-        // Rules that it sets off count for it, too.
+        // A fault that this message triggers applies to it, too.
         self.report_message(from as Endpoint, to, kind, Point::Sent);
         if (to as usize) < self.nodes.len() || is_service {
             if self.nodes[from].pipe.is_some() {
@@ -246,7 +247,7 @@ impl Lockstep {
         Ok(())
     }
 
-    /// Tells the coordinator of a message, if it waits for one.
+    /// Reports a message to the coordinator while a message trigger is armed.
     pub(super) fn report_message(
         &mut self,
         from: Endpoint,
@@ -285,7 +286,7 @@ impl Lockstep {
         }
     }
 
-    /// Sends a message on its way.
+    /// Passes a message to the router.
     pub(super) fn route(
         &mut self,
         from: Endpoint,
@@ -337,7 +338,7 @@ impl Lockstep {
         }
     }
 
-    /// A service answers a node.
+    /// Executes a node's request to a service, and routes the reply.
     pub(super) fn serve(&mut self, service: usize, request: &Message) {
         let envelope = serde_json::from_slice::<Envelope<Map<String, Json>>>(&request.text);
         // The envelope was already validated.
@@ -356,7 +357,7 @@ impl Lockstep {
         self.route(from, request.from, &kind, reply);
     }
 
-    /// An answer reaches its client.
+    /// Delivers a reply to its client.
     pub(super) fn reply_arrives(
         &mut self,
         client: ClientIndex,
@@ -371,7 +372,7 @@ impl Lockstep {
         }
     }
 
-    /// These have been delivered.
+    /// Records the delivery of the client requests among these messages.
     fn reached(&mut self, at: usize, delivered: &[Rc<Message>]) {
         let incarnation = self.nodes[at].incarnation;
         for (client, msg_id) in delivered.iter().filter_map(|message| message.request) {
@@ -379,7 +380,7 @@ impl Lockstep {
         }
     }
 
-    /// These found no process: a client whose request was among them gets to know.
+    /// Fails the client requests among messages that arrived while the node was down.
     fn refuse(&mut self, at: usize, delivered: &[Rc<Message>]) {
         let due = self.sim.now + self.lookahead();
         for (client, msg_id) in delivered.iter().filter_map(|message| message.request) {
@@ -389,7 +390,7 @@ impl Lockstep {
         }
     }
 
-    /// Clients that wait for an answer of this node will get none.
+    /// Disconnects the clients that await a reply from this node.
     pub(super) fn hang_up(&mut self, at: usize) {
         // The process is reaped later in virtual time.
         self.sim.records.recorder.marks.exit(
@@ -432,7 +433,7 @@ impl Lockstep {
         let Some(events) = in_reply_to.and_then(|id| node.health.reply(node.incarnation, id, text))
         else {
             return match in_reply_to {
-                // Late.
+                // A late reply.
                 Some(id) if id <= self.sim.last_msg_id => Ok(()),
                 _ => Err(Breach::AnswersNothing {
                     node: node.id.clone(),

@@ -1,4 +1,4 @@
-//! The ends of processes, and of the run.
+//! Process exits, and the shutdown of a run.
 
 use std::time::{Duration, Instant};
 
@@ -170,7 +170,7 @@ impl Lockstep {
         }
     }
 
-    /// Ends everything that was started, and gives the records back.
+    /// Shuts down all processes and returns the records.
     pub(super) fn finish(mut self) -> Driven {
         self.flush();
         let _ = self.guardian.send(GuardianCommand::Shutdown);

@@ -1,13 +1,13 @@
-//! Limits of the lockstep driver, named.
+//! Limits of the lockstep driver.
 
 use std::time::Duration;
 
 use crate::coordinator::event::Nanos;
 
-/// The longest that the slowest disk takes for a sync.
+/// The maximum sync latency of the slowest disk.
 pub const SYNC_MAX: Nanos = 128_000_000;
 
-/// Disks come in so many speeds, each twice as fast as the one before.
+/// The number of disk speeds. Each is twice as fast as the previous one.
 pub const DISK_SPEEDS: u64 = 10;
 
 /// Wall-clock timeout of a step.
@@ -25,14 +25,14 @@ pub const KILLED: Duration = Duration::from_secs(30);
 /// More steps of one node within [`LIVELOCK_WINDOW`] are a livelock.
 pub const LIVELOCK_STEPS: u32 = 20_000;
 
-/// See [`LIVELOCK_STEPS`]; in ns of the run.
+/// See [`LIVELOCK_STEPS`]; in virtual time.
 pub const LIVELOCK_WINDOW: Nanos = 1_000_000;
 
-/// Nodes get a health check this often, in ns of the run.
+/// Interval of health checks, in virtual time.
 pub const HEALTH_INTERVAL: Nanos = 100_000_000;
 
-/// And this often if they answer `status` and do not trace: then it is all that is known of their
-/// terms, and a term that goes back shows only until the next message from the leader.
+/// [`HEALTH_INTERVAL`] for nodes with `status` but no traces. Their terms are known only from
+/// `status`, and a term regression is visible only until the leader's next message.
 pub const HEALTH_INTERVAL_UNTRACED: Nanos = 20_000_000;
 
 /// How long a health check waits for a step to piggyback on.
@@ -44,11 +44,11 @@ pub const HEALTH_PIGGYBACK_UNTRACED: Nanos = 5_000_000;
 /// Timeout of a health check.
 pub const HEALTH_TIMEOUT: Nanos = 1_000_000_000;
 
-/// A node that is to be killed within its next step is killed after this long if none comes.
+/// A node with a crash point is killed after this long even if it takes no step.
 pub const CRASH_POINT_TIMEOUT: Nanos = 60_000_000;
 
 /// Wall-clock wait before killing a halted node, to detect that it kept running.
 pub const HALT_GRACE: Duration = Duration::from_millis(1);
 
-/// Waits for nodes are interrupted this often to look for the end of processes.
+/// While waiting for nodes, the driver checks for process exits at this interval.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(200);

@@ -74,12 +74,13 @@ pub struct Lockstep {
     pub(super) first_service: usize,
     pub(super) traces: Vec<Option<TraceLog>>,
     pub(super) tries: Tries,
-    /// Message types whose sending a scripted trigger awaits. Random triggers never await a client's.
+    /// Message types whose sending a scripted trigger awaits. Random triggers never await a
+    /// client's.
     pub(super) awaited_sends: Vec<String>,
     pub(super) next_delivery: u64,
     pub(super) disks: Disks,
     pub(super) can_halt: bool,
-    /// Ends of processes that the guardian has reported and that were not taken yet.
+    /// Exits that the guardian has reported and the driver has not yet handled.
     pub(super) exits: BTreeMap<(NodeId, u32), Exited>,
     pub(super) start_failures: BTreeMap<(NodeId, u32), String>,
     pub(super) host_pids: BTreeMap<(NodeId, u32), Option<i32>>,
@@ -92,14 +93,13 @@ pub(super) struct Inspection {
     pub(super) request: Request,
     /// Nothing is left to do before the deadline.
     pub(super) is_due: bool,
-    /// With the incarnation and the processes that it follows.
+    /// The syscall follower, with the incarnation and processes that it is attached to.
     pub(super) follower: Option<(u32, Vec<Process>, Follower)>,
     pub(super) failure: Option<String>,
 }
 
 impl Lockstep {
-    /// Runs to the end. Must be called within a tokio runtime with several threads: the run itself
-    /// blocks the one it is on.
+    /// Executes a run. Blocks the calling thread, so it requires a multi-threaded tokio runtime.
     ///
     /// # Errors
     /// [`DriveError`] if the run could not begin.
@@ -172,7 +172,7 @@ impl Lockstep {
         Ok(this)
     }
 
-    /// Does the next thing.
+    /// Runs one turn of the scheduler.
     pub(super) fn advance(&mut self) {
         if self.sim.is_ending {
             self.end_nodes();
@@ -228,7 +228,7 @@ impl Lockstep {
         steps.min().map(|(_, node)| node)
     }
 
-    /// Begins every step that nothing can come between any more.
+    /// Starts all steps within the lookahead, which no other event can precede.
     fn begin_steps(&mut self) {
         let first = |node: &Node| node.in_flight.as_ref().map(|step| step.at).or(node.due());
         let Some(earliest) = self.nodes.iter().filter_map(first).min() else { return };

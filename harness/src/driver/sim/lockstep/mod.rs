@@ -5,7 +5,7 @@
 //!
 //! **Lookahead.** Messages, status replies and exits take at least the minimum network latency to
 //! become visible. Steps within that window, and before the coordinator's next deadline, run
-//! concurrently. Their effects are committed by virtual time, then node index, so real scheduling
+//! concurrently. Their effects are committed by virtual time, then node index, so host scheduling
 //! does not affect the run. While a trigger is armed, steps are serialised and effects are reported
 //! one by one.
 //!

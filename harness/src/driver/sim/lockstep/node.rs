@@ -26,14 +26,14 @@ use crate::net::{Endpoint, Payload};
 pub(in crate::driver::sim) struct Message {
     /// The envelope, without a newline.
     pub(super) text: Box<[u8]>,
-    /// If it is a client's request: whose, and its id.
+    /// For a client request: the client and the `msg_id`.
     pub(super) request: Option<(ClientIndex, u64)>,
     /// The sender.
     pub(super) from: Endpoint,
     /// Its type.
     pub(super) kind: Arc<str>,
-    /// Between a node and a service: the node's incarnation. The next one numbers its requests from
-    /// the beginning again.
+    /// For a message between a node and a service: the node's incarnation, because `msg_id`s
+    /// restart with each one.
     pub(super) incarnation: Option<u32>,
 }
 
@@ -48,11 +48,11 @@ impl Payload for Rc<Message> {
     }
 }
 
-/// A message that waits for its time.
+/// A message in a node's inbox, waiting for its arrival time.
 #[derive(Debug)]
 pub(super) struct Delivery {
     pub(super) at: Nanos,
-    /// At one time messages arrive in the order in which they were sent.
+    /// The send order, which breaks ties between simultaneous arrivals.
     pub(super) number: u64,
     pub(super) message: Rc<Message>,
 }
@@ -67,34 +67,34 @@ pub(super) struct Node {
     pub(super) pipe: Option<Pipe>,
     /// The pipes of a signalled process, kept open so that it does not exit on EOF or EPIPE first.
     pub(super) dying: Option<Pipe>,
-    /// Nothing is delivered to it.
+    /// A paused node receives no steps.
     pub(super) paused: bool,
-    /// How often it was stopped.
+    /// The number of pauses so far.
     pub(super) stops: u64,
-    /// Its next step comes no earlier: it has just been started, or let go on.
+    /// The earliest time of its next step, after a start or a resume.
     pub(super) not_before: Nanos,
     /// The number of its next step.
     pub(super) next_step: u64,
-    /// When it wants to be woken.
+    /// The requested wake-up time.
     pub(super) wake: Option<Nanos>,
     /// Pending syncs.
     pub(super) syncs: Syncs,
     /// Syncs requested over all incarnations.
     pub(super) syncs_asked: u64,
-    /// Real time that the harness spent in writing to its pipes and reading from them.
+    /// Wall-clock time spent on I/O on its pipes.
     pub(super) in_pipes: Duration,
-    /// Its first message, until it is delivered.
+    /// The `init` message, until it is delivered.
     pub(super) init: Option<Box<[u8]>>,
-    /// Whether it has answered that.
+    /// Whether it has answered `init`.
     pub(super) has_begun: bool,
     pub(super) inbox: BinaryHeap<Reverse<Delivery>>,
-    /// Numbers of deliveries in it that the coordinator knows of.
+    /// The numbers of the queued deliveries that were reported to the coordinator.
     pub(super) reported: BTreeSet<u64>,
     /// A pending kill.
     pub(super) crash_point: Option<CrashPoint>,
     pub(super) in_flight: Option<Step>,
-    /// Since when its steps are counted, and how many there were.
-    pub(super) rush: (Nanos, u32),
+    /// The start of the livelock window, and the number of steps in it.
+    pub(super) livelock_window: (Nanos, u32),
     /// A protocol violation between steps.
     pub(super) stray: Option<Breach>,
     /// EOF was seen between steps.
@@ -108,16 +108,16 @@ pub(super) struct Node {
     pub(super) next_poll: Nanos,
 }
 
-/// A kill that strikes at a point of the node's work.
+/// A kill at a chosen point within a step.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CrashPoint {
     pub(super) point: HaltPoint,
-    /// If it does not come there until then, wherever it is.
+    /// The node is killed at this time if it has not reached the point.
     pub(super) deadline: Nanos,
 }
 
 impl CrashPoint {
-    /// How many effects of a step at this time still happen; `None`: all.
+    /// The number of effects to commit before the kill; `None` for all.
     fn halt_after(&self) -> Option<u64> {
         match self.point {
             HaltPoint::Effects(after) => Some(after.into()),
@@ -125,7 +125,7 @@ impl CrashPoint {
         }
     }
 
-    /// Whether a step at this time is the last.
+    /// Whether a step at this time is the last one before the kill.
     fn ends_with(&self, at: Nanos) -> bool {
         matches!(self.point, HaltPoint::Effects(_)) || at >= self.deadline
     }
@@ -134,9 +134,9 @@ impl CrashPoint {
 /// A step in flight.
 pub(super) struct Step {
     pub(super) at: Nanos,
-    /// Its number in its incarnation; none was sent if there is no process.
+    /// The step number within the incarnation. Nothing was sent if the node is down.
     pub(super) number: u64,
-    /// The node is to be killed within it, or at its end.
+    /// The node will be killed during this step or at its end.
     pub(super) is_last: bool,
     /// The step reported to the node that a sync is done.
     pub(super) has_synced: bool,
@@ -167,7 +167,7 @@ impl Step {
 /// The outcome of a step.
 #[derive(Debug)]
 pub(super) enum StepEnd {
-    /// The node is idle; when it wants to be woken, by its own clock.
+    /// The node is idle. Holds its wake-up time, in its own clock.
     Idle(Option<u64>),
     /// The node reached its crash point.
     Halted,
@@ -181,7 +181,7 @@ pub(super) enum StepEnd {
     Broke(Breach),
 }
 
-/// An effect, as far as the driver cares; ranges are parts of the pipe's bytes.
+/// A parsed effect. Ranges index the pipe's buffer.
 #[derive(Debug)]
 pub(super) enum StepEffect {
     Message {
@@ -206,23 +206,23 @@ pub(super) enum Addressee {
     Harness,
 }
 
-/// Names of endpoints, and kinds of messages, each kept once.
+/// Interned endpoint names and message types.
 pub(super) struct Names {
     endpoints: FxHashMap<Box<str>, Endpoint>,
-    /// The client as which the harness itself speaks to nodes.
+    /// The client name under which the harness sends its own requests.
     pub(super) harness: NodeId,
     kinds: FxHashMap<Box<str>, Arc<str>>,
 }
 
 impl Names {
-    /// These endpoints, numbered in order.
+    /// Numbers the endpoints in order.
     pub(super) fn new<'a>(endpoints: impl Iterator<Item = &'a NodeId>, harness: NodeId) -> Names {
         let endpoints = (0..).zip(endpoints).map(|(at, name)| (Box::from(name.as_str()), at));
         Names { endpoints: endpoints.collect(), harness, kinds: FxHashMap::default() }
     }
 
     fn kind(&mut self, kind: &str) -> Arc<str> {
-        /// Beyond this many a system makes them up, and none is kept.
+        /// Further types are not interned, because a system may generate them without bound.
         const KINDS_MAX: usize = 256;
         if let Some(known) = self.kinds.get(kind) {
             return Arc::clone(known);
@@ -259,7 +259,7 @@ impl Node {
             reported: BTreeSet::new(),
             crash_point: None,
             in_flight: None,
-            rush: (0, 0),
+            livelock_window: (0, 0),
             stray: None,
             hung_up: false,
             has_sent: false,
@@ -269,7 +269,7 @@ impl Node {
         }
     }
 
-    /// A process was started for it.
+    /// Begins a new incarnation.
     pub(super) fn begin(&mut self, now: Nanos, incarnation: u32, pipe: Pipe, init: Box<[u8]>) {
         self.clock.restart();
         self.incarnation = incarnation;
@@ -300,9 +300,9 @@ impl Node {
         self.health.pending = None;
     }
 
-    /// Counts a step at this time; whether they follow each other too closely to end.
+    /// Counts a step, and returns whether the livelock window has too many.
     pub(super) fn is_livelocked(&mut self, at: Nanos) -> bool {
-        let (since, steps) = &mut self.rush;
+        let (since, steps) = &mut self.livelock_window;
         if at.saturating_sub(*since) > limits::LIVELOCK_WINDOW {
             (*since, *steps) = (at, 0);
         }
@@ -334,8 +334,7 @@ impl Node {
         earliest.map(|at| at.max(self.not_before))
     }
 
-    /// The time from one health check to the next, and how long one waits for a step that takes it
-    /// along.
+    /// The interval of health checks, and how long one waits for a step to piggyback on.
     pub(super) fn health_checks(&self) -> (Nanos, Nanos) {
         match self.health.check.has_status() && !self.has_traced {
             true => (limits::HEALTH_INTERVAL_UNTRACED, limits::HEALTH_PIGGYBACK_UNTRACED),
@@ -402,7 +401,7 @@ impl Node {
             || !step.delivered.is_empty();
         step.end = match (self.crash_point, self.stray.take()) {
             (_, Some(breach)) => Some(StepEnd::Broke(breach)),
-            // Its time is up, and it has nothing to do in which it could be struck.
+            // The crash point's deadline has passed, and there is no work to interrupt.
             (Some(_), None) if step.is_last && !has_work => Some(StepEnd::Halted),
             _ => None,
         };
@@ -475,7 +474,7 @@ impl Node {
             }
             _ => {}
         }
-        // After its last line it may end.
+        // The node may exit after its last line.
         self.hung_up |= has_ended;
         has_ended && step.end.is_none()
     }

@@ -14,19 +14,19 @@ use crate::host::guardian::NodePipes;
 /// Size of one read.
 const READ_BYTES: usize = 64 << 10;
 
-/// The harness's side of a node.
+/// The harness's ends of a node's pipes.
 pub(super) struct Pipe {
     pipes: NodePipes,
-    /// Bytes that the node has not taken yet, from `sent` on.
+    /// The write buffer. Bytes before `sent` have been written.
     outgoing: Vec<u8>,
     sent: usize,
-    /// Where reads go first: room in `incoming` would have to be zeroed for each.
+    /// The read buffer. Reading directly into `incoming` would require zeroing it for each read.
     chunk: Box<[u8]>,
     /// Output since [`Pipe::forget`].
     incoming: Vec<u8>,
-    /// Bytes of `incoming` that were given out as lines.
+    /// The length of the prefix of `incoming` that was returned as lines.
     taken: usize,
-    /// Bytes of `incoming` that hold no newline beyond `taken`.
+    /// `incoming[taken..scanned]` contains no newline.
     scanned: usize,
 }
 
@@ -35,9 +35,9 @@ pub(super) struct Pipe {
 pub(super) enum Filled {
     /// Bytes were read.
     Some,
-    /// Nothing yet.
+    /// The read would block.
     Nothing,
-    /// Nothing will come any more.
+    /// EOF, or a read error.
     End,
 }
 
@@ -58,17 +58,17 @@ impl Pipe {
         })
     }
 
-    /// Where the node's output can be waited for.
+    /// The node's stdout, for poll(2).
     pub(super) fn output(&self) -> BorrowedFd<'_> {
         self.pipes.output.as_fd()
     }
 
-    /// Where room for the node's input can be waited for.
+    /// The node's stdin, for poll(2).
     pub(super) fn input(&self) -> BorrowedFd<'_> {
         self.pipes.input.as_fd()
     }
 
-    /// A line is written into the buffer that this gives, which is then to be sent.
+    /// The write buffer. Append a line, then call [`Pipe::send`].
     pub(super) fn line(&mut self) -> &mut Vec<u8> {
         if self.sent == self.outgoing.len() {
             self.outgoing.clear();
@@ -77,7 +77,7 @@ impl Pipe {
         &mut self.outgoing
     }
 
-    /// Writes as much as the node takes. A node that has closed its input is noticed by its
+    /// Writes until the pipe is full. EPIPE is ignored, because the exit shows as EOF on the
     /// output.
     pub(super) fn send(&mut self) {
         while self.sent < self.outgoing.len() {
@@ -123,7 +123,7 @@ impl Pipe {
         filled
     }
 
-    /// The next whole line, without its newline, as a part of [`Pipe::bytes`].
+    /// The range in [`Pipe::bytes`] of the next complete line, without its newline.
     pub(super) fn next_line(&mut self) -> Option<Range<usize>> {
         let from = self.scanned.max(self.taken);
         match self.incoming[from..].iter().position(|&byte| byte == b'\n') {
@@ -139,7 +139,7 @@ impl Pipe {
         }
     }
 
-    /// Whether the line that is coming in is longer than any may be.
+    /// Whether the incomplete line exceeds the length limit.
     pub(super) fn is_overlong(&self) -> bool {
         self.incoming.len() - self.taken > FRAME_BYTES_MAX
     }
@@ -149,7 +149,7 @@ impl Pipe {
         &self.incoming
     }
 
-    /// Output of the node that was not taken as lines yet.
+    /// The output that has not been returned as lines.
     pub(super) fn rest(&self) -> &[u8] {
         &self.incoming[self.taken..]
     }

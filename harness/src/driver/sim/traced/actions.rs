@@ -108,7 +108,7 @@ impl Driver for Traced {
         self.machine.remove_disk_fault(id.0);
     }
 
-    /// The sites that the workload reaches matter more than those of the start.
+    /// Sites that the workload reaches matter more than those reached during startup.
     fn begin_workload(&mut self) {
         if self.sites.draws_stalls {
             self.machine.restart_census();
@@ -321,7 +321,7 @@ impl Traced {
         self.ended(at, status, true);
     }
 
-    /// Breaks the connections of links that are cut from now on.
+    /// Breaks the connections on newly cut links.
     fn cut(&mut self, table: &LinkTable) {
         let mut cuts = BTreeSet::new();
         for (link, rules) in table.iter() {

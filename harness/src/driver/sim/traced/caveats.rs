@@ -1,4 +1,4 @@
-//! Words the tracer's caveats for a run's manifest.
+//! Formats the tracer's caveats for a run's manifest.
 
 use tracer::Caveat;
 

@@ -1,4 +1,4 @@
-//! The program that speaks with nodes for clients: its requests and answers.
+//! The requests to and replies from the client program.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, PipeWriter, Write as _};
@@ -14,22 +14,22 @@ use crate::coordinator::OVERDUE_MAX;
 use crate::driver::client_program::{Address, Answered};
 use crate::driver::reply::Expected;
 
-/// A request that was sent and not answered.
+/// A pending request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Asked {
-    /// A client's.
+    /// A client's request.
     Try { client: usize, expected: Expected },
-    /// A client's, which has timed out.
+    /// A client's request that has timed out.
     Overdue { client: usize, expected: Expected },
-    /// The harness's own, to the node with this index.
+    /// A health check of the node with this index.
     Status { node: usize },
 }
 
-/// An answer: whose request it belongs to, its number, and the line.
+/// A reply: the request, its `msg_id`, and the reply line.
 pub(super) type Answer = (Asked, u64, Vec<u8>);
 
 pub(super) struct ClientProgram {
-    /// In the machine.
+    /// The program's id in the tracer.
     pub(super) id: usize,
     input: PipeWriter,
     /// Requests that do not fit into the pipe yet.

@@ -2,7 +2,7 @@
 //!
 //! A node *broadcasts* when it sends requests of one type to two peers in a row. A broadcast that
 //! asks for votes makes it a candidate, and its next broadcast of another type the leader. The
-//! result only aims faults and clients. No check sees it, so a wrong guess accuses no node.
+//! result only guides faults and clients. No check sees it, so a wrong guess accuses no node.
 
 use protocol::lockstep::Routed;
 

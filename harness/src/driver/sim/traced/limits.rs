@@ -1,4 +1,4 @@
-//! Limits of the driver for unmodified programs, named.
+//! Limits of the traced driver.
 
 use crate::coordinator::event::Nanos;
 pub use crate::driver::container::NODE_FOLDER as FOLDER;
@@ -15,10 +15,11 @@ pub const FULL_PIPE_RETRY: Nanos = 5_000_000;
 /// Timeout of a health check, long enough for a client library to reconnect.
 pub const HEALTH_TIMEOUT: Nanos = 3_000_000_000;
 
-/// A node that is to be killed at a change to its files is killed after this long if none comes, in ns of the run.
+/// A node with a crash point is killed after this much virtual time even if it performs no file
+/// operation.
 pub const CRASH_POINT_TIMEOUT: Nanos = 500_000_000;
 
-/// Time that a packet takes from a host to itself.
+/// Loopback latency.
 pub const LOOPBACK: Nanos = 20_000;
 
 /// Upper bound of client numbers. Health checks use a name beyond it.

@@ -50,7 +50,7 @@ use crate::net::{
 use crate::net::{Protocol, netns};
 use crate::observe::{Decoded, Direction, Settings};
 
-/// A node's place in the machine.
+/// The state of a traced node.
 pub(super) struct Node {
     pub(super) id: NodeId,
     pub(super) incarnation: u32,
@@ -66,7 +66,8 @@ pub(super) struct Node {
     pub(super) is_terminating: bool,
     pub(super) stop_signal: StopSignal,
     pub(super) health: HealthPoller,
-    /// The incarnations that sent data. Others, such as one that rejects a corrupt file, need no trace.
+    /// The incarnations that sent data. Others, such as one that rejects a corrupt file, need no
+    /// trace.
     senders: BTreeSet<u32>,
 }
 
@@ -96,7 +97,7 @@ pub(in crate::driver::sim) enum Timer {
         node: usize,
         msg_id: u64,
     },
-    /// A node may not have come to the change at which it was to be killed.
+    /// The deadline of a node's crash point.
     CrashPoint {
         node: usize,
         incarnation: u32,
@@ -109,7 +110,7 @@ pub struct Traced {
     /// The client name under which the harness sends health checks.
     pub(super) harness: NodeId,
     tap: Tap,
-    /// With the heuristic `feedback`.
+    /// Present with the heuristic `feedback`.
     sightings: Option<Sightings>,
     pub(super) sites: SiteRequests,
     /// The open directions that the decoder sees, by connection and receiving side.
@@ -128,11 +129,11 @@ pub struct Traced {
     /// The node that a debugger asked for.
     pub(super) inspected: Option<usize>,
     pub(super) router: Router<Segment>,
-    /// The same links, for datagrams.
+    /// Routes UDP datagrams, under the same link rules.
     pub(super) datagrams: Router<Datagram>,
-    /// Links that are cut, by the faults that cut them.
+    /// The links that are cut, each with the fault that cuts it.
     pub(super) cuts: BTreeSet<(FaultId, Link)>,
-    /// What each fault did to connections and their streams.
+    /// The effects of each fault on connections and streams.
     pub(super) evidence: BTreeMap<FaultId, FaultCounters>,
     pub(super) wires: BTreeMap<Hosts, Wire>,
     /// The connections of each half-open rule in force.
@@ -140,8 +141,7 @@ pub struct Traced {
 }
 
 impl Traced {
-    /// Runs to the end. Must be called within a tokio runtime with several threads: the run itself blocks the one it is
-    /// on.
+    /// Executes a run. Blocks the calling thread, so it requires a multi-threaded tokio runtime.
     ///
     /// # Errors
     /// [`DriveError`] if the run could not begin.
@@ -151,7 +151,7 @@ impl Traced {
         watcher: &mut dyn Watcher,
     ) -> Result<Driven, DriveError> {
         let messages = setup.recorder.start_messages()?;
-        // All that is traced belongs to this thread.
+        // ptrace binds all tracees to this thread.
         tokio::task::block_in_place(|| {
             let _cpu_pin = CpuPin::take();
             let mut this = Traced::new(setup, messages)?;
@@ -447,7 +447,7 @@ impl Traced {
         self.dispatch(Event::Breached { node: CLIENT_PROGRAM.into(), what });
     }
 
-    /// Sends a packet on its way.
+    /// Passes a packet to the router.
     fn route(&mut self, packet: Packet, decoded: Option<Decoded>) {
         let (from, to) = (packet.from_host, packet.to_host);
         let bytes = match &packet.kind {
@@ -566,7 +566,7 @@ impl Traced {
         }
     }
 
-    /// Ends everything that was started, and gives the records back.
+    /// Shuts down all processes and returns the records.
     fn finish(mut self) -> Driven {
         self.flush();
         for at in 0..self.nodes.len() {
@@ -612,12 +612,12 @@ impl Traced {
     }
 }
 
-/// Whether the system file has ports for datagrams. Images need not declare theirs.
+/// Whether the system file declares UDP ports. Images need not declare theirs.
 pub(super) fn uses_udp(launcher: &Launcher) -> bool {
     launcher.system.ports.of(Protocol::Udp).next().is_some() || launcher.system.has_images()
 }
 
-/// Starts the program that speaks with nodes for clients, on the last host.
+/// Starts the client program on the last host.
 fn start_client(
     machine: &mut Machine,
     launcher: &Launcher,
@@ -655,7 +655,7 @@ pub(super) fn open_log(path: &Path) -> std::io::Result<File> {
     OpenOptions::new().append(true).create(true).open(path)
 }
 
-/// The environment of a program: little of ours, and nothing that differs from run to run.
+/// The environment of a tracee. It inherits few variables, and none that vary between runs.
 pub(super) fn environment(own: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let inherited =
         BASIC.iter().filter_map(|name| Some(((*name).to_owned(), std::env::var(name).ok()?)));

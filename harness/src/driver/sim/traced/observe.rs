@@ -93,7 +93,7 @@ impl Traced {
         None
     }
 
-    /// Tells the decoder that a tapped segment arrives.
+    /// Reports the arrival of a tapped segment to the decoder.
     pub(super) fn observe_delivery(&mut self, packet: &Packet) {
         let direction = &self.direction(packet);
         if let (PacketKind::Data(data), Some(observer)) = (&packet.kind, self.sim.observer()) {

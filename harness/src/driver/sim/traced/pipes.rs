@@ -21,7 +21,7 @@ use crate::system::Backend;
 /// The transport of nodes that exchange messages over standard input and output.
 pub(super) struct Stdio {
     pub(super) router: StdioRouter,
-    /// Those of each node's latest incarnation.
+    /// The pipes of each node's latest incarnation.
     pub(super) pipes: Vec<Option<Pipes>>,
 }
 

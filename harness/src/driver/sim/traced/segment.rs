@@ -12,9 +12,9 @@ use crate::observe::Decoded;
 #[derive(Clone)]
 pub(in crate::driver::sim) struct Segment {
     pub(super) packet: Packet,
-    /// By `peer_framing`.
+    /// The messages according to `peer_framing`.
     pub(super) frames: Vec<Frame>,
-    /// By the decoder.
+    /// The messages according to the decoder.
     pub(super) decoded: Option<Decoded>,
 }
 

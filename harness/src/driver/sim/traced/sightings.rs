@@ -1,4 +1,5 @@
-//! Notes the distinct file operations and sites of nodes, and the sizes of their opaque peer traffic.
+//! Notes the distinct file operations and sites of nodes, and the sizes of their opaque peer
+//! traffic.
 
 use std::collections::HashMap;
 use std::path::Path;

@@ -34,7 +34,7 @@ impl Traced {
         Some(format!("the nodes have no sites: {why}"))
     }
 
-    /// Writes the coverage, and notes the requests for sites that could not be met.
+    /// Writes the code coverage, and records the site requests that could not be met.
     pub(super) fn record_sites(&mut self) {
         let mut coverage = CodeCoverage::default();
         for (image, sites) in self.machine.coverage() {

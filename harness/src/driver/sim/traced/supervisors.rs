@@ -1,4 +1,4 @@
-//! Takes the reports of the supervisors of traced nodes.
+//! Handles reports from the supervisors of traced nodes.
 
 use super::machine::Traced;
 use crate::coordinator::event::Event;
