@@ -15,7 +15,8 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
-# The seeded bugs that take from 2 to 20 CPU seconds. Easier and harder ones tell no heuristics apart.
+# The seeded bugs that take 2 to 20 CPU seconds to find. Easier and harder ones do not distinguish
+# between heuristics.
 BUGS = """vote-by-last-index late-answer-bumps-term old-answers-count rollback-after-rejection commit-beyond-verified
 boot-demands-commit commit-ahead-of-log damage-believed purged-prev-is-conflict old-snapshot-installed
 snapshot-without-membership sessions-not-in-snapshot membership-not-rolled-back membership-before-own-commit

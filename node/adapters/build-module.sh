@@ -13,6 +13,6 @@ command -v go >/dev/null || {
 }
 scratch=$(mktemp -d .build.XXXXXX)
 trap 'rm -rf "$scratch"' EXIT
-# The same Go gives the same binary on every machine, so that a lockstep run replays elsewhere.
+# The build is reproducible for a given Go version, so that lockstep runs replay on other machines.
 CGO_ENABLED=0 GOAMD64=v1 GOFLAGS=-mod=readonly GOWORK=off go build -trimpath -buildvcs=false -o "$scratch/$name" .
 mv -f "$scratch/$name" "$name"

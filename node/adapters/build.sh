@@ -1,6 +1,5 @@
 #!/bin/sh
-# Builds a program in Go of one version of a package: build.sh PROGRAM PACKAGE VERSION. It is called in the
-# folder where the program is to lie.
+# Builds one version of a Go package into the working directory: build.sh PROGRAM PACKAGE VERSION
 set -eu
 command -v go >/dev/null || { echo "Go is needed to build $1: https://go.dev/doc/install" >&2; exit 1; }
 mkdir -p source

@@ -1,4 +1,4 @@
-// The part that client programs in Go share: the request loop, error codes and assertions.
+// Shared by the Go client programs: the request loop, error codes and assertions.
 
 package main
 

@@ -1,6 +1,7 @@
 #!/bin/sh
-# build.sh CACHE_DIR
-# One program serves all systems of this crate, so it is built beside their cache directories.
+# Usage: build.sh CACHE_DIR
+#
+# One binary serves all systems of this crate, so it is built next to their cache directories.
 set -eu
 mkdir -p "$1"
 shared=$(dirname "$1")/bft-reference-nodes

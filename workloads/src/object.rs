@@ -58,8 +58,8 @@ pub(crate) trait Object: Default + Send + 'static {
         false
     }
 
-    /// Records the late outcome of an indeterminate operation. An eventually consistent object needs
-    /// it, because its final reads continue until they show every acknowledged write.
+    /// Records the late outcome of an indeterminate operation. An eventually consistent object
+    /// needs it, because its final reads continue until they show every acknowledged write.
     fn completed_late(&mut self, _client: usize, _f: &str, _value: &Json, _outcome: &Outcome) {}
 
     /// Whether every client makes final reads of every key. Otherwise each key has one reader.

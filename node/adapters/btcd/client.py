@@ -13,16 +13,16 @@ import typing
 from clients import Body, refusal, serve
 
 NODES, CONFIRMATIONS, BLOCK_INTERVAL_MS = map(int, sys.argv[1:])
-# The blocks in an answer to `chain`.
+# The number of blocks in a reply to `chain`.
 LATEST = 200
-# Each node makes its own when it starts.
+# Each node generates a self-signed certificate at startup.
 ANY_CERTIFICATE = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 ANY_CERTIFICATE.check_hostname = False
 ANY_CERTIFICATE.verify_mode = ssl.CERT_NONE
 
 # The headers seen so far, by block hash.
 HEADERS: dict[str, Body] = {}
-# The nodes that have had all their connections.
+# The nodes that have connected to all their peers.
 CONNECTED: set[str] = set()
 
 
@@ -48,7 +48,7 @@ PACE = Pace()
 def call(node: str, method: str, *params: object) -> typing.Any:  # noqa: ANN401
     request = {"jsonrpc": "2.0", "id": 0, "method": method, "params": params}
     connection = http.client.HTTPSConnection(node, 18334, timeout=5, context=ANY_CERTIFICATE)
-    connection.connect()  # What fails here was never sent.
+    connection.connect()  # If this fails, nothing was sent.
     try:
         headers = {"Authorization": "Basic " + base64.b64encode(b"u:p").decode()}
         connection.request("POST", "/", json.dumps(request), headers)

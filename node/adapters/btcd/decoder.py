@@ -164,7 +164,7 @@ class Decoder:
                 node.fates[block] = kind
 
     def accept(self, node: Node, first: str) -> None:
-        """ProcessBlock has taken a block and then, breadth first, the orphans that descend from it."""
+        """ProcessBlock has accepted a block and then, breadth first, the orphans that descend from it."""
         blocks = [first]
         for block in blocks:
             # Only a block that extends the best chain has no line of its own.

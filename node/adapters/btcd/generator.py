@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What clients do: they alternately try to mine a block and read a node's chain."""
+"""Clients alternate between mining a block and reading a node's chain."""
 
 import collections
 import itertools

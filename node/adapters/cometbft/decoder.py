@@ -69,7 +69,7 @@ def event(name: str, height: int, term: int, block: str = NIL, **fields: object)
 
 
 class Node:
-    """What one node's log has shown."""
+    """One node's state, as inferred from its log."""
 
     def __init__(self, validators: dict[str, str]) -> None:
         self.validators = validators

@@ -1,6 +1,6 @@
 """Writes a CometBFT node's home directory: home.py HOME NUMBER VALIDATOR VALIDATORS NUMBER@IP,... TIMEOUT_PROPOSE TIMEOUT_VOTE
 
-Keys are derived from node numbers, so they are the same on every machine, and are no secrets. A twin has its own
+Keys are derived from node numbers, so they are the same on every machine, and are not secret. A twin has its own
 NUMBER, and the VALIDATOR number of its original.
 """
 

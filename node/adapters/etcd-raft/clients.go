@@ -148,7 +148,7 @@ func (n *node) changesFor(target *ww.Request) (changes []string) {
 
 func (n *node) isJoint() bool { return len(n.members.VotersOutgoing) > 0 }
 
-// answerAdmin answers a transfer or membership change that has ended.
+// answerAdmin answers a leadership transfer or membership change that has finished.
 func (n *node) answerAdmin() {
 	if n.transfer != nil && n.raft.BasicStatus().Lead == n.id(n.transfer.Transferee) {
 		answer(&n.transfer, ww.Reply{"type": "transfer_leader_ok"})

@@ -18,8 +18,8 @@ const (
 	keyVoteCandidate = "LastVoteCand"
 )
 
-// events derives the contract's trace from what the library saves, observes, answers and applies.
-// The library calls it from several goroutines.
+// events derives the contract's trace from the library's storage calls, observations, replies and
+// applied entries. The library calls it from several goroutines.
 type events struct {
 	mutex   sync.Mutex
 	trace   *ww.Trace
@@ -28,10 +28,11 @@ type events struct {
 
 	// The durable term.
 	term uint64
-	// The latest term of an entry in the log. It can be ahead: when a node leads twice in a row, what still sends for
-	// its earlier term sends entries of the later one, and nodes take them.
+	// The highest term in the log. It can exceed term: if a node leads twice in a row, a
+	// replication goroutine of its earlier term may send entries of the later one, and followers
+	// accept them.
 	logTerm uint64
-	// The latest vote that is durable, and its term.
+	// The latest durable vote, and its term.
 	vote     string
 	voteTerm uint64
 	role     string
@@ -39,11 +40,11 @@ type events struct {
 	commit   uint64
 	// The configuration in effect.
 	members members
-	// Who has granted this node a vote, by term.
+	// The nodes that granted this node their vote, by term.
 	granted map[uint64][]string
 }
 
-// newEvents traces what the node found on its disk.
+// newEvents traces the recovered state.
 func newEvents(launch *ww.Launch, j *journal) *events {
 	e := &events{launch: launch, trace: ww.OpenTrace(launch), role: "follower", granted: map[uint64][]string{}}
 	e.term = j.number(keyTerm)
@@ -125,8 +126,8 @@ func (e *events) voteOf(term uint64) any {
 }
 
 // valueSaved traces a new term or vote. The library saves the term, then the vote's term, then the
-// vote. It may save the same term once more, which leaves the vote as it is: the main loop and the
-// goroutine that handles heartbeats both do.
+// vote. The main loop and the heartbeat handler may both save the same term, which leaves the vote
+// unchanged.
 func (e *events) valueSaved(key string, j *journal) {
 	if e == nil {
 		return
@@ -156,7 +157,7 @@ func (e *events) voted(term uint64, candidate string, granted, pre bool, lastInd
 	})
 }
 
-// observed traces changes of the role. The library calls it before it goes on.
+// observed traces role changes. The library calls it synchronously.
 func (e *events) observed(observation *raft.Observation, j *journal) bool {
 	switch data := observation.Data.(type) {
 	case raft.LeaderObservation:
@@ -179,8 +180,8 @@ func (e *events) observed(observation *raft.Observation, j *journal) bool {
 	return false
 }
 
-// applied traces an entry that reached the state machine, and with it that the entry is committed:
-// the library does not tell earlier.
+// applied traces an entry that reached the state machine, and also its commit, which the library
+// does not report earlier.
 func (e *events) applied(entry ww.Entry, request *ww.Request, reply ww.Reply) {
 	e.mutex.Lock()
 	defer e.mutex.Unlock()

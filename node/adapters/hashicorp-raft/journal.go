@@ -10,8 +10,8 @@ import (
 	ww "hashicorp-raft/whitewater"
 )
 
-// journal is the library's LogStore and StableStore: a file of everything that was ever saved, one
-// JSON record a line, and what it amounts to in memory.
+// journal is the library's LogStore and StableStore: an append-only file with one JSON record per
+// line, and the resulting state in memory.
 type journal struct {
 	mutex  sync.Mutex
 	file   *ww.Journal[*record]
@@ -20,20 +20,20 @@ type journal struct {
 	values      map[string][]byte
 	logs        map[uint64]*entry
 	first, last uint64
-	// The latest snapshot: the log may go on behind it, with a gap before.
+	// The latest snapshot. The log may continue after it, with a gap before it.
 	snapshot snapshotInfo
 	// A leader's snapshot that is on disk and has yet to reach the state machine.
 	installed *snapshotInfo
 }
 
-// entry is a log entry with its chain hash, which cannot be computed again once the entries before
-// it are gone.
+// entry is a log entry with its chain hash, which cannot be recomputed after compaction.
 type entry struct {
 	Log   raft.Log `json:"log"`
 	Chain string   `json:"chain"`
 }
 
-// record is a line of the file; one of its parts is there.
+// record is a line of the file. It holds a key with its value, entries to store, or a range to
+// delete.
 type record struct {
 	Key    string     `json:"key,omitempty"`
 	Value  []byte     `json:"value,omitempty"`
@@ -54,7 +54,7 @@ func (j *journal) save(record *record) {
 	j.take(record)
 }
 
-// take puts a record into memory.
+// take applies a record to the in-memory state.
 func (j *journal) take(record *record) {
 	if record.Key != "" {
 		j.values[record.Key] = record.Value
@@ -153,8 +153,8 @@ func (j *journal) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// DeleteRange implements raft.LogStore. It cuts the log's end where that conflicts with the leader's,
-// or its beginning, which a snapshot covers.
+// DeleteRange implements raft.LogStore. It truncates a conflicting suffix, or compacts a prefix
+// that a snapshot covers.
 func (j *journal) DeleteRange(first, last uint64) error {
 	j.mutex.Lock()
 	defer j.mutex.Unlock()

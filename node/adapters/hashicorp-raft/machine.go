@@ -16,7 +16,7 @@ type machine struct {
 	state   state
 }
 
-// state is what a snapshot holds.
+// state is the content of a snapshot.
 type state struct {
 	// Chain is the chain hash of the last entry applied.
 	Chain  string   `json:"chain"`
@@ -50,8 +50,8 @@ func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 	return frozen(text), err
 }
 
-// Restore implements raft.FSM. The library calls it when the node starts, and for a leader's snapshot
-// once everything handed over before it has been applied.
+// Restore implements raft.FSM. The library calls it at startup, and for a leader's snapshot once
+// all earlier entries have been applied.
 func (m *machine) Restore(source io.ReadCloser) error {
 	defer source.Close()
 	m.state = state{}
@@ -68,7 +68,7 @@ func (m *machine) Restore(source io.ReadCloser) error {
 	return nil
 }
 
-// frozen is a state that is to be saved.
+// frozen is a serialized state, waiting to be saved.
 type frozen []byte
 
 // Persist implements raft.FSMSnapshot.
@@ -84,14 +84,14 @@ func (f frozen) Persist(to raft.SnapshotSink) error {
 // Release implements raft.FSMSnapshot.
 func (f frozen) Release() {}
 
-// snapshots is the library's own store of snapshots, which also traces them.
+// snapshots wraps the library's snapshot store with tracing.
 type snapshots struct {
 	*raft.FileSnapshotStore
 	journal *journal
 	events  *events
 }
 
-// snapshotInfo is what the journal and the trace need to know of a snapshot.
+// snapshotInfo is the snapshot metadata that the journal and the trace need.
 type snapshotInfo struct {
 	index, term uint64
 	chain, hash string
@@ -138,12 +138,13 @@ func (s *sink) Close() error {
 		return err
 	}
 	s.store.journal.mutex.Lock()
-	// A snapshot of this node's own may be finished after a later one was installed.
+	// A local snapshot may finish after a later one was installed.
 	if s.info.index > s.store.journal.snapshot.index {
 		s.store.journal.snapshot = s.info
 	}
 	if s.operation == "install" {
-		// The machine may still be applying entries from before it, and traces it when it is there.
+		// The state machine may still be applying earlier entries. It traces the install in
+		// Restore.
 		s.store.journal.installed = &s.info
 	}
 	s.store.journal.mutex.Unlock()
@@ -160,7 +161,7 @@ func (i *snapshotInfo) read(text []byte) error {
 	return err
 }
 
-// latest returns what is known of the latest snapshot on disk.
+// latest returns the metadata of the latest snapshot on disk.
 func (s *snapshots) latest() (snapshotInfo, error) {
 	all, err := s.List()
 	if err != nil || len(all) == 0 {

@@ -9,14 +9,14 @@ import (
 	ww "hashicorp-raft/whitewater"
 )
 
-// stream lets the library's TCP transport know nodes by their names. The library replicates its
-// peers' addresses, but here every node has an address of its own for every other.
+// stream makes the library's TCP transport address nodes by name. The library replicates peer
+// addresses, but here each node dials a different proxy address for the same peer.
 type stream struct {
 	net.Listener
 	launch *ww.Launch
 }
 
-// name is the address that a node tells the others.
+// name is the address that a node advertises.
 type name string
 
 func (n name) Network() string { return "tcp" }
@@ -33,7 +33,7 @@ type transport struct {
 	*raft.NetworkTransport
 	events   *events
 	requests chan raft.RPC
-	// Whether heartbeats are handled beside the library's main loop.
+	// Whether heartbeats bypass the library's main loop.
 	asyncHeartbeats bool
 }
 
@@ -59,7 +59,7 @@ func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	}
 }
 
-// traced returns a request whose answer, if it is a vote, is traced before it leaves.
+// traced wraps a request, so that a vote is traced before the response is sent.
 func (t *transport) traced(request raft.RPC) raft.RPC {
 	var trace func(answer any)
 	switch asked := request.Command.(type) {

@@ -1,7 +1,7 @@
 """One connection between a follower and its leader: discovery, synchronisation and broadcast.
 
 Sources: LearnerHandler.java, Learner.java and Follower.java. A packet that was sent may never arrive, so a follower
-delivers a transaction only once it answers a packet behind the COMMIT.
+delivers a transaction only once it answers a packet that follows the COMMIT.
 """
 
 import collections
@@ -24,7 +24,8 @@ class Follower:
         self._snapshot_zxid = -1
         self._uncommitted: dict[int, str] = {}
         self._newleader_acks = 0
-        # What was committed before UPTODATE, and before each later PROPOSAL and PING that is not yet answered.
+        # The committed history at UPTODATE, and at each later PROPOSAL and PING that is still
+        # unanswered.
         self._at_uptodate: History | None = None
         self._at_proposal: collections.deque[tuple[int, History]] = collections.deque()
         self._at_ping: collections.deque[History] = collections.deque()
@@ -61,7 +62,8 @@ class Follower:
         elif packet.kind == "newleader":
             self._cluster.begin_epoch(self._leader, self._epoch, self._last_zxid)
         elif packet.kind == "uptodate":
-            # The COMMITs of a synchronisation bind only now: until the epoch is established, a later one may undo them.
+            # The COMMITs of a synchronisation take effect only now: until the epoch is established,
+            # a later epoch may undo them.
             self._cluster.establish(self._led())
             self._at_uptodate = self._committed
         elif packet.kind == "ping" and self._at_uptodate:

@@ -57,7 +57,7 @@ class Epoch:
 class Server:
     # Each history that it was sent or has proposed, by its last zxid. It may have received fewer.
     offered: dict[int, History] = field(default_factory=dict)
-    # What it has delivered, by slot, and in which epoch.
+    # The delivered histories by slot, each with its epoch.
     delivered: list[tuple[History, int]] = field(default_factory=list)
     epochs_led: dict[int, Epoch] = field(default_factory=dict)
 
@@ -89,7 +89,7 @@ class Cluster:
             history = history.parent
 
     def history_of(self, node: str, zxid: int) -> History:
-        """The history of a server that says that it ends with this zxid."""
+        """The history of a server that reports this last zxid."""
         server = self.servers[node]
         # An established leader, and a snapshot of it, name the initial history by the counter 0.
         if counter_of(zxid) == 0 and epoch_of(zxid) in self._initial:

@@ -30,7 +30,7 @@ pub(crate) struct MessageStreams {
     /// The streams that are not known to be dropped.
     streams: BTreeMap<String, StreamView>,
     created: u64,
-    /// Counts the operations that take the streams in turn.
+    /// The round-robin counter of the operations that cycle through the streams.
     turn: usize,
 }
 
@@ -74,7 +74,8 @@ impl Generator for MessageStreams {
             self.streams.insert(format!("s{}", self.created), view);
             self.created += 1;
         }
-        // Creation and deletion may need every node, and must not occupy the clients during a fault.
+        // Creation and deletion may need every node, and must not occupy the clients during a
+        // fault.
         let picks = [(); 3].map(|()| draw.below(self.streams.len() as u64) as usize);
         let is_live =
             |at: &usize| self.streams.values().nth(*at).is_some_and(|it| it.stage == Stage::Live);

@@ -185,7 +185,7 @@ impl Mix {
                 ("fetch", json!({ "consumer": name, "limit": one_of(&[1, 4, 16], draw) }))
             }
             _ => {
-                // Some stay behind, so that acks are out of order and deliveries time out.
+                // Leave some unacknowledged, so that acks are out of order and deliveries time out.
                 let mut sequences = Vec::from_iter(consumer.held.iter().copied());
                 draw.shuffle(&mut sequences);
                 sequences.truncate(one_of(&[1, 4, 16], draw));
@@ -196,7 +196,7 @@ impl Mix {
         })
     }
 
-    /// Some subjects; none stands for all.
+    /// A subject filter. An empty one matches all subjects.
     fn filter(&self, draw: &mut Draw) -> Json {
         let share = one_of(&[0.0, 0.3, 0.7], draw);
         self.subjects.iter().filter(|_| draw.chance(share)).cloned().collect()

@@ -1,4 +1,5 @@
-//! The generator and the checker against a sequential broker, which is correct or makes one mistake.
+//! The generator and the checker against a sequential broker, which is correct or makes one
+//! mistake.
 
 use std::collections::BTreeSet;
 

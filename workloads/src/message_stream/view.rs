@@ -13,7 +13,7 @@ pub(super) type Request = (&'static str, Json);
 /// Only this many indeterminate publishes are kept for a retry.
 const RETRIES_MAX: usize = 8;
 
-/// The life of a stream or a consumer. Creation and deletion are repeated until they succeed.
+/// The lifecycle of a stream or a consumer. Creation and deletion are repeated until they succeed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Stage {
     #[default]

@@ -54,7 +54,7 @@ const WEIGHTS: [(Kind, [usize; 4]); 10] = [
 /// It is low because a refusal makes etcd's replicas diverge before 3.7, which masks other bugs.
 const REFUSED_WRITES: f64 = 0.1;
 
-/// The share of runs that go on renewing and using a lease after its revocation.
+/// The share of runs that keep renewing and using a lease after its revocation.
 const USES_REVOKED: f64 = 0.25;
 
 /// An outstanding operation of the final phase.

@@ -77,7 +77,7 @@ func setup(ctx context.Context, node string, _ struct{}) (Fields, error) {
 		if err == nil {
 			_, err = at(node).AuthEnable(ctx)
 		}
-		// A request needs a user only if an earlier attempt has succeeded.
+		// Credentials are needed only if an earlier attempt has succeeded.
 		if err != nil && !is(err, rpctypes.ErrUserEmpty) {
 			return nil, err
 		}

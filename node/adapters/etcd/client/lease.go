@@ -19,7 +19,8 @@ import (
 
 const (
 	foreverTTL = 100_000_000 // Seconds: three years.
-	// Only this much of each second of a TTL is demanded: drawn clock faults speed a node up by 60% at most.
+	// A lease must last only this much of each second of its TTL, because random clock faults speed
+	// a node up by at most 60%.
 	ttlSecond = 600 * time.Millisecond
 	// The end of a run waits for the expiry of leases up to this TTL, in seconds.
 	awaitedTTL = 4
@@ -73,7 +74,7 @@ func (before lifetime) mustBeGone(id clientv3.LeaseID) bool {
 	return before.isRevoked && leases.get(id).grants <= 1
 }
 
-// check judges a reply that tells whether a lease exists. The reply must not be stale.
+// check validates a reply that reports whether a lease exists. The reply must not be stale.
 func (before lifetime) check(id clientv3.LeaseID, request string, exists bool) {
 	details := Fields{"lease": id, "request": request}
 	if before.mustBeGone(id) {
@@ -84,7 +85,7 @@ func (before lifetime) check(id clientv3.LeaseID, request string, exists bool) {
 	}
 }
 
-// checkRefusal judges the error of a request that goes through Raft. The model judges its success.
+// checkRefusal validates the error of a request that goes through Raft. The model checks successes.
 func (before lifetime) checkRefusal(id clientv3.LeaseID, request string, err error) {
 	if before.mustExist(id) {
 		before.check(id, request, !is(err, rpctypes.ErrLeaseNotFound))
@@ -111,7 +112,8 @@ func grant(ctx context.Context, node string, r kvRequest) (Fields, error) {
 	return Fields{"revision": response.Header.Revision, "lease": response.ID}, nil
 }
 
-// promise ignores a response that a recovery may undo.
+// promise extends the time until which a lease must exist. It ignores a response that a recovery
+// may undo.
 func promise(ctx context.Context, id clientv3.LeaseID, invoked time.Time, ttl int64) {
 	until := invoked.Add(time.Duration(ttl) * ttlSecond)
 	leases.update(id, func(it *lifetime) {

@@ -27,7 +27,7 @@ type holding struct {
 	token int64
 }
 
-// The lease of each holding.
+// The lease of each held lock.
 var holders sync.Map
 
 func acquire(ctx context.Context, node string, r lockRequest) (Fields, error) {
@@ -48,7 +48,7 @@ func acquire(ctx context.Context, node string, r lockRequest) (Fields, error) {
 	return nil, Refuse(Aborted, "%v", err)
 }
 
-// abandon revokes a lease whose token no client knows. It would otherwise block its lock for good.
+// abandon revokes a lease whose token no client knows. It would otherwise block its lock forever.
 func abandon(node string, lease clientv3.LeaseID) {
 	for range time.Tick(time.Second) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)

@@ -137,7 +137,7 @@ func prepareUpgrade(ctx context.Context, via string, r upgradeRequest) (Fields, 
 	return nil, nil
 }
 
-// Whether the action `downgrade` has ever requested one.
+// Whether the action `downgrade` has ever requested a downgrade.
 var mayBeDowngrading bool
 
 // toggleDowngrade enables a downgrade, which migrates each node's storage, or cancels it.

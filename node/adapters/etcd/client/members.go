@@ -23,7 +23,7 @@ const (
 	joinTimeout = 12 * time.Second
 )
 
-// memberState is what was requested for a member, and seen of it.
+// memberState records the changes requested for a member, and its observed state.
 type memberState struct {
 	// A request that timed out may commit at any time. A removal is therefore repeated until the member is gone.
 	isRemoving, isPromoting bool
@@ -94,14 +94,14 @@ func transferLeader(ctx context.Context, via string, r struct{ To string }) (Fie
 	return nil, errorOf(at(via).MoveLeader(ctx, id))
 }
 
-// updateMember sets the peer URLs of a random member to those that it has.
+// updateMember sets a random member's peer URLs to their current value.
 func updateMember(ctx context.Context, via string, _ struct{}) (Fields, error) {
 	members, err := listMembers(ctx, via)
 	if err != nil {
 		return nil, err
 	}
 	member := members[rand.IntN(len(members))]
-	// Learners are rare, so they go first.
+	// Learners are rare, so prefer them.
 	if i := slices.IndexFunc(members, (*pb.Member).GetIsLearner); i >= 0 {
 		member = members[i]
 	}
@@ -145,7 +145,8 @@ func (r membersRequest) step(ctx context.Context, via string) (Fields, error) {
 			return nil, err
 		}
 	}
-	// etcd admits one learner, so that goes first. All voters are restored before another node leaves.
+	// etcd admits only one learner, so it is handled first. All voters are restored before another
+	// node leaves.
 	learners := slices.DeleteFunc(slices.Clone(r.Nodes), func(node string) bool { return !memberOf(members, node).GetIsLearner() })
 	for _, node := range slices.Concat(learners, r.Voters, r.Nodes) {
 		member, votes, learns := memberOf(members, node), slices.Contains(r.Voters, node), slices.Contains(r.Learners, node)

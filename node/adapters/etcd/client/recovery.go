@@ -1,7 +1,7 @@
 // Disaster recovery (docs/reference/system-files.md#disaster-recovery).
 //
-// A recovery keeps only what one node has stored. So clients are fenced off first, and that node
-// then stores all that they can have seen. Whatever is lost belongs to indeterminate requests.
+// A recovery keeps only one node's stored state. Clients are therefore fenced off first, and that
+// node then persists everything they may have observed. Only indeterminate requests can be lost.
 
 package main
 
@@ -35,7 +35,7 @@ func openFence() {
 
 type fenceKey struct{}
 
-// admitted returns a context that ends when the fence closes behind a request.
+// admitted returns a context that is cancelled when the fence closes.
 func admitted(ctx context.Context) context.Context { return ctx.Value(fenceKey{}).(context.Context) }
 
 func isFencedOff(ctx context.Context) bool { return admitted(ctx).Err() != nil }
@@ -66,7 +66,8 @@ type recoveryRequest struct {
 var (
 	// The node of a prepared recovery; "" if there is none.
 	survivor string
-	// The latest request that concerned the fence. Earlier ones were abandoned, and must not move it.
+	// The latest request that opened or closed the fence. Earlier ones were abandoned, and must not
+	// change it.
 	latestRequest uint64
 )
 
@@ -83,7 +84,7 @@ func prepare(ctx context.Context, node string, r recoveryRequest, persist func()
 	if err := checkOrder(r.MsgID); err != nil {
 		return err
 	}
-	// A node without a quorum is no reason to interrupt the clients.
+	// Do not interrupt the clients if the node has no quorum.
 	if _, err := listMembers(ctx, node); err != nil {
 		return err
 	}
@@ -99,9 +100,9 @@ func prepare(ctx context.Context, node string, r recoveryRequest, persist func()
 	return err
 }
 
-// prepareForce stores the commit index, beyond which --force-new-cluster discards the log. etcd
-// syncs it only with a later entry. Neither of these two creates a revision, and the first is
-// synced before the second is applied.
+// prepareForce persists the commit index, beyond which --force-new-cluster discards the log. etcd
+// syncs it only with a later entry, so two requests follow. Neither creates a revision, and the
+// first is synced before the second is applied.
 func prepareForce(ctx context.Context, node string, r recoveryRequest) (Fields, error) {
 	return nil, prepare(ctx, node, r, func() error {
 		lease, err := at(node).Grant(ctx, awaitedTTL)

@@ -76,7 +76,7 @@ func localHash(ctx context.Context, node string, v version) (Fields, error) {
 	if v.Compacted = hash.CompactRevision; v.Revision == 0 {
 		v.Revision = hash.Header.Revision
 	}
-	// Without a live key, the hash includes whatever a compaction has not deleted yet.
+	// Without a live key, the hash depends on the progress of compaction.
 	keys, err := localRange(ctx, node, v.Revision, clientv3.WithCountOnly())
 	if err != nil || keys.Count == 0 {
 		return nil, err

@@ -62,7 +62,7 @@ type watcher struct {
 	poll
 }
 
-// poll is what the current poll has received.
+// poll holds the responses of the current poll.
 type poll struct {
 	reply                   Fields
 	responses               []Fields

@@ -120,7 +120,7 @@ func (c *cluster) logged(name string, line logLine) {
 	}
 }
 
-// link returns the entry that raw is when it follows parent.
+// link returns the entry for raw, with its hash chained to parent.
 func (c *cluster) link(parent *entry, raw *raftpb.Entry) (*entry, error) {
 	linked := newEntry(raw, parent.hash)
 	known := c.entries[linked.position]

@@ -103,7 +103,7 @@ func (n *node) needsEarlierConfig(ids []uint64, index uint64) bool {
 	return false
 }
 
-// switched takes the log line of an applied configuration.
+// switched handles the log line of an applied configuration.
 func (n *node) switched(voters []uint64) {
 	n.loggedVoters, n.loggedAt = voters, max(n.log.last().index, n.announced)
 	if n.lead != nil {

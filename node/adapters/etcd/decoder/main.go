@@ -20,7 +20,7 @@ type observer interface {
 	logged(node string, line logLine)
 	// recover forgets the cluster: a new one follows, from a log whose history is unknown.
 	recover()
-	// record takes the records that concern neither connections nor logs.
+	// record handles the records that concern neither connections nor logs.
 	record(record *Record) error
 }
 

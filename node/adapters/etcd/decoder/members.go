@@ -65,7 +65,7 @@ func (m *members) nodeAt(peerURL string) (string, bool) {
 	return "", false
 }
 
-// logged takes the flags that etcd logs at startup.
+// logged handles the flags that etcd logs at startup.
 func (m *members) logged(line logLine) {
 	if line.MaxLearners > 0 {
 		m.maxLearners = line.MaxLearners

@@ -25,7 +25,7 @@ type partial struct {
 	proposed map[string]uint64
 }
 
-// campaign is what is known of one member's candidacy and leadership in one term.
+// campaign holds the evidence about one member's candidacy and leadership in one term.
 type campaign struct {
 	term    uint64
 	leader  string    // Set once it acts as the leader.

@@ -5,7 +5,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// write takes a write to the WAL.
+// write handles a write to the WAL.
 func (n *node) write(at walPosition, data []byte) error {
 	records, err := n.tail.write(at, data)
 	if err != nil {
@@ -23,7 +23,7 @@ func (n *node) write(at walPosition, data []byte) error {
 	return n.drain()
 }
 
-// sync takes an fsync of the WAL.
+// sync handles an fsync of the WAL.
 func (n *node) sync() error {
 	if err := n.drain(); err != nil {
 		return err

@@ -88,7 +88,8 @@ func (c *connection) transferLeader(ctx context.Context, request struct{ To stri
 
 var aggregates atomic.Int64
 
-// newStream gives sets a new stream. Otherwise it replaces a stream that sources from the workload's.
+// newStream adds a stream to the workload `set`. For other workloads it replaces a stream that
+// sources from the workload's stream.
 func (c *connection) newStream(ctx context.Context, _ struct{}) (Fields, error) {
 	active := activeStreams()
 	if count := len(currentSetStreams()); count > 0 || len(active) == 0 {

@@ -99,7 +99,7 @@ func (o *consumer) localState(_ context.Context, s *stream, local *replica, isFi
 		if isFinal {
 			state["subjects"] = it.Config.FilterSubjects
 		}
-		// A follower forgets a pending message that was removed only when it becomes the leader.
+		// A follower drops a removed message from its pending set only when it becomes the leader.
 		if isFinal && s.keepsDeliveries() {
 			state["unacknowledged"] = it.NumAckPending
 		}

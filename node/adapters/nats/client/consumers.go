@@ -106,7 +106,7 @@ func (c *connection) awaitReplicas(ctx context.Context, s *stream, wanted jetstr
 	return nil
 }
 
-// updateConsumer sends the consumer's configuration, as `edit` leaves it.
+// updateConsumer applies `edit` to the consumer's configuration, and sends it.
 func (c *connection) updateConsumer(ctx context.Context, s *stream, o *consumer, edit func()) error {
 	if !o.updating.TryLock() {
 		return unavailable(errors.New("another update is in flight"))
@@ -134,7 +134,7 @@ func (c *connection) unsubscribe(ctx context.Context, s *stream, request consume
 		return o.remove(&s.consumerNames, func() error {
 			err := c.js.DeleteConsumer(ctx, s.text, o.text)
 			if errors.Is(err, jetstream.ErrConsumerNotFound) {
-				o.retire() // A deposed meta leader may say so.
+				o.retire() // A deposed meta leader may report this wrongly.
 				return nil
 			}
 			return err

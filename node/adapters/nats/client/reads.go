@@ -18,7 +18,7 @@ import (
 // A larger batch could overflow a subscription's buffer.
 const batchMax = 500
 
-// A read fails after this many requests that brought no message.
+// A read fails after this many requests that returned no message.
 const missesMax = 12
 
 var errUnserved = errors.New("the replica does not answer")

@@ -137,7 +137,7 @@ func (c *connection) contents(ctx context.Context, s *stream, before *replica, i
 		return nil, false, err
 	}
 	after, err := replicaAt(c.node, s, before.Name, false)
-	// If the connection is still the same, so is the process.
+	// An unchanged connection implies that the node has not restarted.
 	isExact = err == nil && after.State.LastSeq == before.State.LastSeq && after.State.Msgs == before.State.Msgs &&
 		c.FlushWithContext(ctx) == nil
 	return append([]message{}, messages...), isExact, err

@@ -79,7 +79,7 @@ func (c *connection) readSet(ctx context.Context, request setRequest) (Fields, e
 		if err := c.api(ctx, "STREAM.INFO."+s.text, Fields{"subjects_filter": prefix + ">"}, &info); err != nil {
 			seen, _ := lastSeen.Load(s)
 			if hasCode(err, jetstream.JSErrCodeStreamNotFound) && time.Since(seen.(time.Time)) > goneAfter {
-				_ = c.createStream(ctx, s) // Or else the next read does.
+				_ = c.createStream(ctx, s) // On failure, the next read retries.
 			}
 			return nil, err
 		}

@@ -83,7 +83,7 @@ func lookUp(key string) *stream {
 func onStream[R any](answer func(*connection, context.Context, *stream, R) (Fields, error)) Handler {
 	return func(ctx context.Context, node string, body json.RawMessage) (Fields, error) {
 		var target struct{ Stream string }
-		_ = json.Unmarshal(body, &target) // A malformed name is that of no stream.
+		_ = json.Unmarshal(body, &target) // A malformed name matches no stream.
 		s := lookUp(target.Stream)
 		if s == nil {
 			return nil, Refuse(Aborted, "there is no stream %q", target.Stream)
@@ -157,7 +157,7 @@ func (c *connection) drop(ctx context.Context, target settings) (Fields, error) 
 		}
 		err := c.js.DeleteStream(ctx, s.text)
 		if errors.Is(err, jetstream.ErrStreamNotFound) {
-			s.retire() // A deposed meta leader may say so.
+			s.retire() // A deposed meta leader may report this wrongly.
 			return nil
 		}
 		return err

@@ -1,4 +1,4 @@
-// Elections, commits and configurations of a Raft group, as its messages show them.
+// Infers a Raft group's elections, commits and configurations from its messages.
 
 package main
 
@@ -25,7 +25,7 @@ type group struct {
 	replicas    map[string]*replica // The latest incarnation of each node.
 	stored      map[string]bool     // False once a node has deleted its replica.
 	candidacies map[nodeTerm]*candidacy
-	leading     map[string]*candidacy // The latest that each node won.
+	leading     map[string]*candidacy // The latest candidacy that each node won.
 	leaderTerm  uint64                // The highest term with a known leader.
 	entries     map[position]entry    // As the leaders created them.
 
@@ -207,7 +207,7 @@ func (r *replica) lead(ae *appendEntry) error {
 		if ae.prev.term < ae.term {
 			c.first = ae.prev.index + 1
 		}
-		// A leader without routes appends entries that nobody sees.
+		// A leader without routes appends entries that are never sent.
 		if ae.prev.index > c.sent {
 			c.members = nil
 		}

@@ -11,7 +11,7 @@ import (
 type store struct {
 	storedTerm uint64
 	hardTerm   uint64              // Of the latest hard event.
-	ballots    map[ballot]position // Each that was durable, with the end of the log at that time.
+	ballots    map[ballot]position // Every durable vote, with the end of the log at that time.
 
 	blocks          []*block // Ordered by number.
 	snapshot        position
@@ -88,7 +88,7 @@ func (r *replica) changed(f *file, unchanged int) error {
 			return err
 		}
 	case len(f.data) == 0:
-	case f.snapshot != nil && f.snapshot.index < r.snapshot.index: // Taken in the background, and overtaken.
+	case f.snapshot != nil && f.snapshot.index < r.snapshot.index: // A background snapshot that a later one has superseded.
 	case f.snapshot != nil:
 		if at := *f.snapshot; at != r.snapshot {
 			op := "take"

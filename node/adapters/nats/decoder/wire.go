@@ -21,7 +21,8 @@ type route struct {
 	starts          int // How often its sender had started when it first sent.
 }
 
-// arrival is the effect of a response on its receiver, who cannot know of it before byte start arrives.
+// arrival is the effect of a response on its receiver, which cannot precede the delivery of byte
+// start.
 type arrival struct {
 	start  int64
 	effect func()

@@ -1,4 +1,4 @@
-//! Mistakes of an application, one for each check of the family. The library is not changed.
+//! Seeded bugs in the application, one for each check of the family. The library is unmodified.
 
 use whitewater_node::{Bug, Launch, OrExit};
 

@@ -1,7 +1,7 @@
-//! Makes the library's storage calls durable, one by one, and traces what they promise and accept.
+//! Makes the library's storage calls durable one by one, and traces their promises and accepts.
 //!
-//! The library has no other effect until its messages are taken. So to write its calls after it has
-//! returned gives the same crash points as to write each during the call.
+//! The library has no other effect until its messages are taken. Writing the calls after it returns
+//! therefore gives the same crash points as writing each synchronously.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -11,7 +11,8 @@ use whitewater_node::{Io, Json, OrExit, json, serde_json};
 
 use crate::storage::{Call, Index, State, Store, Write};
 
-/// A ballot as a trace's `term`, in the same order: all priorities are equal, and ids are below 100.
+/// A ballot as a trace's `term`, in the same order: all priorities are equal, and ids are below
+/// 100.
 pub fn term(ballot: Ballot) -> u64 {
     u64::from(ballot.n) * 100 + ballot.pid
 }
@@ -34,7 +35,7 @@ impl Disk {
             let call: Call = serde_json::from_value(record).or_exit("read the journal");
             call.iter().for_each(|write| durable.apply(write));
         }
-        // A crash may have come between a sync and its events, but not once a later promise is stored.
+        // A crash may have separated a sync from its events, unless a later promise is stored.
         let is_current = durable.accepted_round == durable.promise;
         let untraced = if is_current { durable.decided } else { durable.end() };
         let store = Store { state: durable.clone(), unsynced: Rc::default() };

@@ -6,7 +6,7 @@ use omnipaxos::storage::{Entry, Snapshot};
 use serde::{Deserialize, Serialize};
 use whitewater_node::{Json, hash};
 
-/// The library asks the snapshot type, not an instance.
+/// Static, because the library queries the snapshot type rather than an instance.
 pub static USES_SNAPSHOTS: AtomicBool = AtomicBool::new(false);
 
 /// A client's request, reads included.
@@ -24,7 +24,7 @@ impl Entry for Command {
     type Snapshot = Prefix;
 }
 
-/// A snapshot that keeps all its commands, so that the trace can show what it holds for each slot.
+/// A snapshot that keeps all its commands, so that the trace can show each slot's value.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct Prefix(pub Vec<Command>);
 

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// exchange it with every message and keep the maximum of each part, so no value is used twice.
 type SessionId = [u64; 3];
 
-/// A message's place on its link.
+/// A message's session and sequence number.
 #[derive(Clone, Copy, Deserialize, Serialize)]
 pub struct Stamp(SessionId, u64);
 
@@ -21,7 +21,7 @@ pub struct Session {
     received: u64,
 }
 
-/// What a message means for its receiver.
+/// The effects of a message on the receiver's session.
 #[derive(Debug, PartialEq)]
 pub struct Arrival {
     pub has_reconnected: bool,

@@ -75,7 +75,7 @@ impl State {
         index.checked_sub(self.trimmed).expect("the library writes no trimmed index") as _
     }
 
-    /// As `Storage` demands: nothing unless the whole interval exists.
+    /// Empty unless the whole interval exists, as `Storage` requires.
     pub fn entries(&self, from: Index, to: Index) -> &[Command] {
         let exists = self.trimmed <= from && from <= to && to <= self.end();
         if exists { &self.log[self.offset(from)..self.offset(to)] } else { &[] }

@@ -1,4 +1,4 @@
-//! The records of the journal, and the state that they amount to.
+//! The records of the journal, and the state that results from replaying them.
 
 use std::collections::BTreeMap;
 
@@ -11,15 +11,15 @@ use crate::types::{Membership, index, membership};
 pub enum Record {
     Vote(Vote),
     Append(Vec<Chained>),
-    /// The entries from this index on are gone.
+    /// Removes the entries from this index on.
     Truncate(u64),
-    /// The entries up to this one are gone.
+    /// Removes the entries up to and including this one.
     Purge(LogId),
     Committed(Option<LogId>),
     Snapshot(Snapshot),
 }
 
-/// An entry with its chain hash, which cannot be computed again once the entries before it are gone.
+/// An entry with its chain hash, which cannot be recomputed after a purge.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Chained {
     pub entry: Entry,
@@ -94,7 +94,7 @@ impl Saved {
         })
     }
 
-    /// The last entry that this node has or had.
+    /// The last entry, even if it has been purged.
     pub fn last(&self) -> Option<LogId> {
         self.log.last_key_value().map(|(_, last)| last.entry.log_id).or(self.purged)
     }

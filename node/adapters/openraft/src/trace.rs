@@ -86,7 +86,7 @@ impl Events {
         }
     }
 
-    /// A vote is durable. If it is committed, a quorum has granted it.
+    /// Traces a durable vote. A committed vote has been granted by a quorum.
     pub fn voted(&mut self, vote: Vote, last: &Option<LogId>) {
         let is_new = vote.leader_id != self.vote.leader_id;
         let is_own = vote.leader_id.node_id == self.id;
@@ -118,7 +118,7 @@ impl Events {
         self.event("leader", fields);
     }
 
-    /// A vote request is answered; `now` is this node's vote after that.
+    /// Traces the response to a vote request. `now` is this node's vote afterwards.
     pub fn answered(&self, asked: &Vote, now: &Vote, granted: bool, last: &Option<LogId>) {
         let fields = json!({
             "cand": self.launch.name(asked.leader_id.node_id), "granted": granted,

@@ -12,7 +12,7 @@ use crate::state::State;
 /// The type and fields of an event that waits for a sync.
 pub type Event = (&'static str, Json);
 
-/// What has been traced, and what later events need from received messages.
+/// The state traced so far, and the fields of received messages that later events need.
 #[derive(Default)]
 pub struct Events {
     term: u64,

@@ -22,7 +22,8 @@ pub struct Finality {
     waiting: BTreeMap<Id, VecDeque<Signed<Link>>>,
 }
 
-/// A validator's deposit. The first has as much as leaves any f validators below a third.
+/// A validator's deposit. The first validator has the largest stake that keeps any f validators
+/// below a third of the total.
 pub fn stake(cluster: &Cluster, id: Id) -> u64 {
     let slack = STAKE * (cluster.size() - 3 * cluster.faulty()) as u64;
     if id == Id(0) { STAKE + (slack - 1) / 2 } else { STAKE }
@@ -77,7 +78,7 @@ impl Finality {
         }
     }
 
-    /// The lowest admissible link for which a supermajority of votes waits.
+    /// The lowest admissible link that has a supermajority of pending votes.
     pub fn tally(&self, cx: &Cx, tree: &Tree) -> Option<Certificate<Link>> {
         let mut by_link: BTreeMap<Link, Vec<_>> = BTreeMap::new();
         for vote in self.waiting.values().flatten() {

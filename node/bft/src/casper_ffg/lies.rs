@@ -1,4 +1,4 @@
-//! Small mutations of messages, signed again.
+//! Small mutations of messages, re-signed.
 
 use super::messages::{Block, Link, Message};
 use super::{Casper, Cx};

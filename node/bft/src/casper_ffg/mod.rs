@@ -4,8 +4,8 @@
 //! block is executed once it is finalised. The validator set is fixed; deposits are never slashed
 //! or leaked.
 //!
-//! The journal has every block and accepted link. So a validator can prove its vote's source after a
-//! restart, which plausible liveness needs.
+//! The journal has every block and accepted link. So a validator can prove its vote's source after
+//! a restart, which plausible liveness needs.
 
 mod bugs;
 mod finality;
@@ -91,7 +91,7 @@ impl Core for Casper {
         it
     }
 
-    /// Blocks are proposed by the clock, also empty ones: finality needs descendants.
+    /// Blocks are proposed on a timer, even if empty, because finality needs descendants.
     fn commands_pending(&mut self, _: &mut Cx) {}
 
     fn message(&mut self, cx: &mut Cx, from: Id, message: Message) {
@@ -122,7 +122,7 @@ impl Core for Casper {
         self.advance(cx);
     }
 
-    /// Faults that aim at the leader hit the validator whose turn it is to propose.
+    /// Faults that target the leader hit the next proposer.
     fn status(&self, cluster: &Cluster) -> Status {
         let leader = Some(proposal::first(cluster, self.tree.height() + 1));
         Status { term: self.term, leader, commit: self.decided }
@@ -140,7 +140,7 @@ impl Core for Casper {
 }
 
 impl Casper {
-    /// Draws all consequences of new blocks and votes.
+    /// Processes new blocks and votes.
     fn advance(&mut self, cx: &mut Cx) {
         loop {
             while let Some(votes) = self.finality.tally(cx, &self.tree) {
@@ -215,8 +215,8 @@ impl Casper {
         }
     }
 
-    /// The effects of a link that a restart repeats. Returns whether it finalises a checkpoint, and
-    /// the heights that the chain loses.
+    /// Applies the effects of a link that recovery also replays. Returns whether it finalises a
+    /// checkpoint, and the heights that the chain loses.
     fn apply(&mut self, cx: &mut Cx, votes: Certificate<Link>) -> (bool, Range<u64>) {
         let Link { source, target } = votes.statement;
         let finalises = self.finality.accept(cx, &self.tree, votes);

@@ -50,7 +50,8 @@ impl Casper {
         block
     }
 
-    /// Stores a valid block that extends the finalised checkpoint. Returns whether it is in the tree.
+    /// Stores a valid block that extends the finalised checkpoint. Returns whether it is in the
+    /// tree.
     pub(super) fn receive_block(&mut self, cx: &mut Cx, block: Signed<Block>) -> bool {
         let (digest, Block { parent, height, commands }) = (block.digest(), &block.statement);
         if self.tree.get(digest).is_some() {

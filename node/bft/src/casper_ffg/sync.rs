@@ -29,7 +29,7 @@ impl Casper {
         set_timer(cx);
     }
 
-    /// The peer has shown a block or a source that this validator lacks. Asks at most once a slot.
+    /// Requests a missing block or source from the peer that referenced it, at most once per slot.
     pub(super) fn catch_up(&mut self, cx: &mut Cx, peer: Id) {
         if self.asked_at.is_none_or(|at| cx.now() >= at + proposal::slot(cx)) {
             self.ask(cx, peer);

@@ -84,7 +84,7 @@ impl Tree {
         self.blocks.insert(digest, block);
     }
 
-    /// Gives up the branches that conflict with a finalised checkpoint.
+    /// Discards the branches that conflict with a finalised checkpoint.
     pub fn prune(&mut self, finalised: Checkpoint) {
         self.tips = self.tips.iter().copied().filter(|it| self.descends(*it, finalised)).collect();
     }

@@ -49,7 +49,7 @@ impl HotStuff {
             // Equivocation: another block that is just as valid.
             0..3 if block.commands.is_empty() => signatures.reverse(),
             0..3 => drop(block.commands.pop()),
-            // A fork from an ancestor: within the lock, or behind it.
+            // A fork from an ancestor, above or below the locked block.
             3..5 => {
                 let ancestors = self.tree.branch(block.justify.statement.block, 0).take(4);
                 block.justify = random.pick(ancestors)?.block.justify.clone();

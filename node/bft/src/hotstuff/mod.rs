@@ -54,7 +54,7 @@ struct HotStuff {
     /// As the leader, the votes of this view.
     votes: Votes<Vote>,
     wishes: Wishes,
-    /// While the journal is replayed, whose events were traced by earlier incarnations.
+    /// True during journal replay. Earlier incarnations have already traced its events.
     is_recovering: bool,
 }
 

@@ -1,8 +1,8 @@
 //! View synchronisation and the leader schedule, which the paper leaves open (section 6).
 //!
-//! A leader has a turn of several views. With a new leader in each view, one crashed replica of four
-//! would spoil every three-chain. A QC moves a replica to the next view. After a timeout it wishes
-//! for the next turn; it joins a wish of f+1 replicas, and follows that of a quorum.
+//! A leader has a turn of several views. With a new leader in each view, one crashed replica of
+//! four would spoil every three-chain. A QC moves a replica to the next view. After a timeout it
+//! wishes for the next turn; it joins a wish of f+1 replicas, and follows that of a quorum.
 //!
 //! Source of the wishes: M. Bravo, G. Chockler and A. Gotsman, "Making Byzantine Consensus Live"
 //! (DISC 2020). Only each replica's highest wish counts, so repeating it makes up for any loss.
@@ -12,7 +12,7 @@ use crate::shell::{Cluster, Id};
 /// The views of one leader's turn. At least four, to commit a block and announce it.
 pub const TURN: u64 = 8;
 
-/// The view timeout doubles at most so often.
+/// The maximum number of doublings of the view timeout.
 const DOUBLINGS_MAX: u64 = 3;
 
 pub fn leader(cluster: &Cluster, view: u64) -> Id {

@@ -10,7 +10,7 @@ pub fn slot_of(stable: Option<&Certificate<Checkpoint>>) -> u64 {
 }
 
 impl Pbft {
-    /// Takes a checkpoint if the slot just executed is due one.
+    /// Takes a checkpoint if one is due at the slot just executed.
     pub(super) fn take_checkpoint(&mut self) {
         let slot = self.executed();
         if slot.is_multiple_of(CHECKPOINT_INTERVAL) {

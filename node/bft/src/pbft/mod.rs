@@ -67,7 +67,8 @@ struct Pbft {
     checkpoints: BTreeMap<Id, Signed<Checkpoint>>,
     /// Each replica's latest view-change message, and for its primary the prepared batches.
     view_changes: BTreeMap<Id, (Signed<ViewChange>, Vec<Batch>)>,
-    /// What the view timer waits for: a view, and in it a command's execution or else its start.
+    /// The view timer's condition: the execution of a command in a view, or else the start of the
+    /// view.
     awaited: Option<(u64, Option<Signature>)>,
     /// View changes since the last execution.
     failed_views: u32,

@@ -7,10 +7,10 @@ use super::messages::{Checkpoint, Message, NewView, Phase, Proposal, ViewChange,
 use super::{Cx, Pbft, Record, VIEW_TIMER, WINDOW, bugs, null_digest, quorum};
 use crate::shell::{Batch, Certificate, Digest, Id, Json, Signed, json};
 
-/// The view timeout doubles at most so many times.
+/// The maximum number of doublings of the view timeout.
 const DOUBLINGS_MAX: u32 = 10;
 
-/// What a view inherits from earlier ones.
+/// The state that a view inherits from earlier ones.
 #[derive(Default)]
 pub struct Plan {
     /// The latest stable checkpoint in the view changes: min-s.

@@ -41,7 +41,8 @@ impl Cluster {
         (0..self.size()).map(Id).filter(move |id| *id != me)
     }
 
-    /// A replica's node id, for traces. Panics if `id` is out of range, which no verified signer is.
+    /// A replica's node id, for traces. Panics if `id` is out of range, which no verified signer
+    /// is.
     pub fn name(&self, id: Id) -> &str {
         &self.names[id.0]
     }

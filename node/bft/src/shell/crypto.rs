@@ -118,7 +118,7 @@ impl<T: Clone + Ord> Votes<T> {
         signatures.len()
     }
 
-    /// A certificate of exactly `quorum` signatures, if the statement has so many.
+    /// A certificate of exactly `quorum` signatures, if the statement has enough.
     pub fn certificate(&self, statement: &T, quorum: usize) -> Option<Certificate<T>> {
         let all = self.0.get(statement).filter(|all| all.len() >= quorum)?;
         let signatures = all.iter().take(quorum).map(|(id, signature)| (*id, *signature)).collect();

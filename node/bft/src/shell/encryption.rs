@@ -1,8 +1,8 @@
 //! Encrypted links after a signed X25519 exchange, without I/O. PROTOCOL.md has the wire format.
 //!
-//! There are no sessions that could get out of step. Each message names the two keys that seal it,
-//! and a replica that lacks one asks for a new exchange. That repairs loss, restarts, and a twin
-//! with other keys. Duplicates and replays are delivered, as on unencrypted links.
+//! There are no sessions that could lose synchronisation. Each message names the two keys that seal
+//! it, and a replica that lacks one asks for a new exchange. That repairs loss, restarts, and a
+//! twin with other keys. Duplicates and replays are delivered, as on unencrypted links.
 //!
 //! This is an example for the fault `mitm`, not a secure channel: keys derive from the run's seed.
 

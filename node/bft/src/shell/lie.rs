@@ -13,9 +13,9 @@ pub(super) struct Liar<C: Core> {
     /// The altered messages sent so far.
     pub lies: u64,
     random: Random,
-    /// They all get the same altered message, and the other peers the original.
+    /// The peers that get the altered message. The others get the original.
     victims: Vec<Id>,
-    /// One in so many messages is altered.
+    /// One in `rarity` messages is altered.
     rarity: u64,
     earlier: Vec<C::Message>,
 }

@@ -1,4 +1,5 @@
-//! Everything but the protocol: clients, cryptography, links, the journal and the trace.
+//! The protocol-independent part of a replica: clients, cryptography, links, the journal and the
+//! trace.
 //!
 //! A protocol implements [`Core`], a deterministic state machine without I/O. Each handler records
 //! its outputs in a [`Context`]. The shell then performs them in a fixed order, whatever the order
@@ -69,8 +70,8 @@ pub trait Core: Sized {
     /// While this replica lies: a slightly different `message`, which some peers get instead, or
     /// `None` to leave it as it is. `earlier` holds recent sent and received messages.
     ///
-    /// Draw from `random`, [`Context::sign`] altered statements again, and trace `propose` for a new
-    /// value. Commands may be omitted or reordered, but never invented or altered.
+    /// Draw from `random`, [`Context::sign`] altered statements again, and trace `propose` for a
+    /// new value. Commands may be omitted or reordered, but never invented or altered.
     fn mutate(
         &self,
         cx: &mut Context<Self>,

@@ -135,7 +135,7 @@ impl<C: Core> Replica<C> {
         })
     }
 
-    /// Starts to lie, or goes on with another seed.
+    /// Starts lying, or continues with another seed.
     pub fn lie(&mut self, seed: u64) {
         let lies = self.stop_lying();
         self.liar.insert(Liar::new(&self.cx.cluster, seed)).lies = lies;
