@@ -6,6 +6,8 @@
 //!
 //! A run without [`Service`] predates parts of the rule, and is judged without them.
 
+use std::collections::BTreeSet;
+
 use results::fault_group::Group;
 use results::scenario::Mode;
 use results::vacuity::{self, Activity as Counts};
@@ -68,6 +70,18 @@ pub fn judge(records: &Records<'_>) -> Tested {
     Tested { vacuity, liveness, not_covered: records.not_covered(&shortfall) }
 }
 
+/// The fault groups that were injected without effect, if they are the only reason why the run is
+/// vacuous. A soak may exempt such a run from `--max-undecided`.
+fn ineffective_groups(counts: &Counts, min_ok: u64) -> Option<BTreeSet<&str>> {
+    let groups_with = |count: fn(&FaultCount) -> u64| {
+        let faults = counts.faults.iter().filter(|it| count(it) > 0);
+        BTreeSet::from_iter(faults.map(|it| vacuity::kind_of(&it.fault)))
+    };
+    let groups = &groups_with(|it| it.injected) - &groups_with(|it| it.effective);
+    // Each of these groups contributes one reason.
+    (!groups.is_empty() && vacuity::vacuous(counts, min_ok).len() == groups.len()).then_some(groups)
+}
+
 /// A reason why a run is vacuous, and its remedy.
 type Gap = (String, Option<&'static str>);
 
@@ -109,6 +123,8 @@ impl Records<'_> {
             let reasons = gaps.into_iter().map(|gap| gap.0).chain([check.reason]);
             check.reason = Vec::from_iter(reasons.filter(|it| !it.is_empty())).join("; ");
             check.verdict = CheckVerdict::Unknown;
+        } else if let Some(groups) = ineffective_groups(&counts, self.manifest.scenario.min_ok) {
+            check.evidence["ineffective_groups"] = serde_json::json!(groups);
         }
         check
     }

@@ -196,7 +196,7 @@ pub fn record(place: Place, result: &RunResult, thresholds: Thresholds) -> Recor
 fn ineffective_groups(verdict: &RunVerdict) -> Option<BTreeSet<String>> {
     let is_vacuous = |it: &&Check| it.name == "vacuity" && it.verdict == CheckVerdict::Unknown;
     let evidence = &verdict.checks.iter().find(is_vacuous)?.evidence;
-    BTreeSet::deserialize(&evidence["ineffective_groups"]).ok()
+    Some(BTreeSet::deserialize(&evidence["ineffective_groups"]).unwrap_or_default())
 }
 
 /// The reason of the first check with the run's verdict, or of the first harness failure.
