@@ -17,6 +17,8 @@ pub const PREEMPTED_MAX: u32 = 10;
 pub const SPIN_NS: u64 = 1_000_000;
 /// Maximum backoff, and the delay of a preempted CPU-bound thread.
 pub const SPIN_NS_MAX: u64 = 100_000_000;
+/// Consecutive futile wakeups of a mutex's waiter after which the spinning owner yields to it.
+pub(crate) const STARVED_ROUNDS_MAX: u32 = 4;
 /// Consecutive polls with a zero timeout after which a thread is busy-polling.
 pub const BUSY_POLLS: u64 = 8;
 /// Real time for which a thread may block in an unintercepted syscall.

@@ -302,7 +302,7 @@ impl Kernel {
         if self.patcher.has_trampolines(self.scheduler[at].process) {
             // Each stop rounds the cost of clock reads on a drifting clock, so none may be left out.
             let drifts = clock.drifts(self.scheduler.now());
-            self.page.allow(if drifts { 0 } else { self.scheduler.budget() });
+            self.page.allow(if drifts { 0 } else { self.scheduler.budget(at) });
         }
     }
 

@@ -228,8 +228,10 @@ fn check_spinning(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
     }
     // A wait loop that counts its iterations has no cycle of states, but one of addresses. At its
     // head only the counts differ between runs, which is often harmless.
-    if let StepOutcome::Stopped(stop) = find_loop(kernel, at, limits::STEPS_MAX, control_flow)? {
-        return handle_stop(kernel, at, stop);
+    match find_loop(kernel, at, limits::STEPS_MAX, control_flow)? {
+        StepOutcome::Loop(found) => kernel.scheduler[at].starvation.park(found.first),
+        StepOutcome::Stopped(stop) => return handle_stop(kernel, at, stop),
+        StepOutcome::Work => {}
     }
     // Leave the trampoline first: it is not reentrant for signal handlers.
     while trampoline::contains(kernel.scheduler[at].registers()?.ip()) {
@@ -247,6 +249,7 @@ fn check_spinning(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
 }
 
 fn deschedule_spinner(kernel: &mut Kernel, at: usize, found: Loop) {
+    kernel.scheduler[at].starvation.park(found.first);
     let delay = kernel.scheduler[at].spin_state().back_off(found);
     kernel.account_clock_reads(at);
     kernel.scheduler.deschedule(at, delay);

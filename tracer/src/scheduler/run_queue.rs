@@ -201,7 +201,10 @@ impl Scheduler {
     }
 
     /// The number of syscalls that the running thread can make without being preempted.
-    pub(crate) fn budget(&self) -> u64 {
+    pub(crate) fn budget(&self, at: usize) -> u64 {
+        if self.threads[at].starvation.needs_stop() {
+            return 0;
+        }
         let left = limits::TURN_CALLS_MAX.saturating_sub(self.slice_calls);
         self.policy.calls_until_preemption(self.calls).min(left.into())
     }
@@ -209,6 +212,7 @@ impl Scheduler {
     pub(crate) fn count_calls(&mut self, at: usize, calls: u64) {
         self.calls += calls;
         self.threads[at].polling.calls += calls;
+        self.threads[at].starvation.calls += calls;
         self.threads[at].spinning = SpinState::default();
     }
 

@@ -55,6 +55,52 @@ impl SpinState {
     }
 }
 
+/// Detects a spinner that holds a mutex at its loop head, and so starves the mutex's waiters.
+///
+/// In each round such a thread unlocks, wakes a waiter, locks again and is parked at the same head.
+/// The waiter runs only then, and blocks again. After [`limits::STARVED_ROUNDS_MAX`] rounds the
+/// spinner yields at that `FUTEX_WAKE`, where the mutex is free.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Starvation {
+    /// The state in which the thread was last parked.
+    head: Option<Snapshot>,
+    /// Syscalls since then.
+    pub(super) calls: u64,
+    /// One of them was a `FUTEX_WAKE` that woke a thread.
+    pub(super) has_woken: bool,
+    /// Consecutive rounds. At the limit, only another head resets it.
+    rounds: u32,
+}
+
+impl Starvation {
+    pub(crate) fn park(&mut self, head: Snapshot) {
+        let rounds = match self.head == Some(head) {
+            true if self.is_detected() => self.rounds,
+            true if self.has_only_woken() => self.rounds + 1,
+            _ => 0,
+        };
+        *self = Starvation { head: Some(head), rounds, ..Starvation::default() };
+    }
+
+    /// Whether the thread must yield after its current `FUTEX_WAKE`.
+    pub(crate) fn must_yield(&self) -> bool {
+        self.is_detected() && self.has_only_woken()
+    }
+
+    /// Whether it may have to yield at its next syscall, which must then not bypass the tracer.
+    pub(super) fn needs_stop(&self) -> bool {
+        self.is_detected() && self.calls == 0
+    }
+
+    fn is_detected(&self) -> bool {
+        self.rounds == limits::STARVED_ROUNDS_MAX
+    }
+
+    fn has_only_woken(&self) -> bool {
+        self.calls == 1 && self.has_woken
+    }
+}
+
 /// Detects a thread whose only syscalls are polls with a zero timeout.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BusyPolling {
@@ -79,8 +125,8 @@ pub(crate) struct Loop {
     pub(crate) instructions: usize,
 }
 
-/// The first instruction of a loop: the lowest address in its outermost function, where it is least
-/// likely to hold a lock.
+/// The head of a loop: the lowest address in its outermost function. No lock is usually held there,
+/// unless the compiler has inlined the unlock and rotated the loop ([`Starvation`]).
 pub(crate) fn first_instruction(iteration: &[Snapshot]) -> Option<&Snapshot> {
     iteration.iter().max_by_key(|state| (state[1], Reverse(**state)))
 }
@@ -150,5 +196,24 @@ mod tests {
             assert!(found(before().chain([3].into_iter().cycle())).unwrap().1 < 400);
         }
         assert_eq!(found(0..), None);
+    }
+
+    #[test]
+    fn only_consecutive_wakes_from_one_head_are_starvation() {
+        let mut starvation = Starvation::default();
+        let mut yields = |head, calls, has_woken| {
+            starvation.park([head; 18]);
+            (starvation.calls, starvation.has_woken) = (calls, has_woken);
+            starvation.must_yield()
+        };
+        for (head, calls, has_woken) in [(1, 0, false), (1, 1, false), (1, 2, true), (2, 1, true)] {
+            assert!((1..limits::STARVED_ROUNDS_MAX).all(|_| !yields(1, 1, true)));
+            assert!(!yields(head, calls, has_woken));
+        }
+        assert!((0..limits::STARVED_ROUNDS_MAX).all(|_| !yields(1, 1, true)));
+        assert!(yields(1, 1, true));
+        // The next waiter is served at once, also after a time without waiters.
+        assert!(!yields(1, 0, false) && yields(1, 1, true));
+        assert!(!yields(2, 1, true));
     }
 }

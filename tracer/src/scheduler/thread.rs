@@ -11,7 +11,7 @@ use crate::clock::host::ClockKind;
 use crate::error::TraceError;
 use crate::fs::directory::Inode;
 use crate::process::table::ProcessIndex;
-use crate::scheduler::spin::{BusyPolling, SpinState};
+use crate::scheduler::spin::{BusyPolling, SpinState, Starvation};
 use crate::time::Nanos;
 use crate::tracee;
 use crate::tracee::Until;
@@ -51,6 +51,7 @@ pub(crate) struct Thread {
     /// It was last resumed for a single step.
     pub(crate) is_stepping: bool,
     pub(super) spinning: SpinState,
+    pub(crate) starvation: Starvation,
     pub(crate) polling: BusyPolling,
     /// The time slice for which a polled descriptor is known to be ready.
     pub(crate) ready_in: Option<u64>,
@@ -138,6 +139,7 @@ impl Thread {
             at_syscall_entry: false,
             is_stepping: false,
             spinning: SpinState::default(),
+            starvation: Starvation::default(),
             polling: BusyPolling::default(),
             ready_in: None,
             is_exiting: false,

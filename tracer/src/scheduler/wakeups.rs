@@ -131,7 +131,14 @@ impl Scheduler {
     }
 
     pub(crate) fn futex_wake_private(&mut self, at: usize, address: u64, count: u32) {
-        self.wake(FutexKey::Private(self.threads[at].process, address), count, u32::MAX);
+        self.futex_wake(at, FutexKey::Private(self.threads[at].process, address), count, u32::MAX);
+    }
+
+    /// Emulates the `FUTEX_WAKE` of a thread. Returns the number of waiters woken.
+    pub(crate) fn futex_wake(&mut self, at: usize, key: FutexKey, count: u32, bits: u32) -> i64 {
+        let woken = self.wake(key, count, bits);
+        self.threads[at].starvation.has_woken |= woken > 0;
+        woken
     }
 
     pub(crate) fn wake(&mut self, key: FutexKey, count: u32, bits: u32) -> i64 {

@@ -6,6 +6,7 @@ use nix::libc;
 use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::fs::mappings::Mapping;
 use crate::kernel::state::Kernel;
+use crate::limits;
 use crate::scheduler::thread::{Condition, FutexKey};
 use crate::syscalls::action::Action;
 use crate::syscalls::time::{absolute_deadline, read_duration, relative_deadline};
@@ -35,7 +36,13 @@ fn operate(kernel: &mut Kernel, at: usize, r: &Registers) -> Result<Action, Errn
             return Ok(Action::Block(deadline, Condition::Futex { key, address, expected, bits }));
         }
         libc::FUTEX_WAKE | libc::FUTEX_WAKE_BITSET => {
-            kernel.scheduler.wake(key(kernel, at, r, address), count, bits)
+            let woken = kernel.scheduler.futex_wake(at, key(kernel, at, r, address), count, bits);
+            if kernel.scheduler[at].starvation.must_yield() {
+                kernel.scheduler[at].result = Some(woken);
+                let until = kernel.scheduler.now() + limits::YIELD_NS;
+                return Ok(Action::Block(Some(until), Condition::Descheduled));
+            }
+            woken
         }
         libc::FUTEX_REQUEUE | libc::FUTEX_CMP_REQUEUE => {
             let is_compared = operation == libc::FUTEX_CMP_REQUEUE;

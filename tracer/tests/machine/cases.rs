@@ -34,7 +34,7 @@ pub fn main() -> ExitCode {
         eprintln!("SKIPPED machine: this computer allows no namespaces");
         return ExitCode::SUCCESS;
     }
-    let tests: [(&str, fn()); 35] = [
+    let tests: [(&str, fn()); 36] = [
         ("clocks_show_virtual_time", clocks_show_virtual_time),
         ("the_same_seed_gives_the_same_run", the_same_seed_gives_the_same_run),
         ("programs_read_the_same_in_proc", programs_read_the_same_in_proc),
@@ -86,6 +86,7 @@ pub fn main() -> ExitCode {
             "a_thread_that_looks_at_the_clock_in_a_loop_lets_others_go_first",
             a_thread_that_looks_at_the_clock_in_a_loop_lets_others_go_first,
         ),
+        ("a_spinner_does_not_starve_a_mutex_waiter", a_spinner_does_not_starve_a_mutex_waiter),
         ("a_program_ends_with_all_its_threads", a_program_ends_with_all_its_threads),
         ("a_program_that_others_kill_has_ended", a_program_that_others_kill_has_ended),
         ("timers_detect_half_open_connections", timers_detect_half_open_connections),
@@ -386,6 +387,17 @@ fn a_loop_is_left_at_the_same_place_in_each_run() {
     };
     let first = run();
     assert!((0..7).all(|_| run() == first));
+}
+
+fn a_spinner_does_not_starve_a_mutex_waiter() {
+    let run = || {
+        let mut cluster = Cluster::new(1, &[&["relock"]]);
+        // Under starvation, each virtual millisecond costs a watchdog interrupt.
+        cluster.run(SECOND / 50);
+        assert_eq!(cluster.printed(0), "seen\n");
+        cluster.digest()
+    };
+    assert_eq!(run(), run());
 }
 
 fn a_thread_that_looks_at_the_clock_in_a_loop_lets_others_go_first() {

@@ -8,7 +8,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitCode};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, mpsc};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, mpsc};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -68,6 +68,7 @@ pub fn run_if_asked() -> Option<ExitCode> {
         ("spin", []) => spin(std::hint::spin_loop),
         ("watch", []) => spin(look_once),
         ("lock", []) => lock_in_a_loop(),
+        ("relock", []) => relock_in_a_loop(),
         ("like-go", []) => super::like_go::run(),
         ("sleep", [seconds]) => thread::sleep(Duration::from_secs(seconds.parse().unwrap())),
         ("exit", [code]) => exit(code.parse().unwrap()),
@@ -513,6 +514,22 @@ fn lock_in_a_loop() {
     });
     while !*is_set.lock().unwrap() {}
     setter.join().unwrap();
+    println!("seen");
+}
+
+/// Polls a flag under a mutex, which it holds at the loop head at every optimisation level.
+fn relock_in_a_loop() {
+    static IS_SET: Mutex<bool> = Mutex::new(false);
+    #[inline(never)]
+    fn relock(guard: MutexGuard<'static, bool>) -> MutexGuard<'static, bool> {
+        drop(guard);
+        IS_SET.lock().unwrap()
+    }
+    let mut guard = IS_SET.lock().unwrap();
+    thread::spawn(|| *IS_SET.lock().unwrap() = true);
+    while !*guard {
+        guard = relock(guard);
+    }
     println!("seen");
 }
 
