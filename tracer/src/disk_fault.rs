@@ -27,7 +27,7 @@ pub struct DiskFault {
     pub effect: DiskEffect,
     /// Matching operations that succeed first.
     pub skip: u64,
-    /// It affects only one operation. A stall ignores this.
+    /// It affects only one operation. A disk stall ignores this.
     pub once: bool,
 }
 

@@ -7,7 +7,7 @@ pub const SPIN_TIME: Duration = Duration::from_millis(100);
 /// Maximum number of instructions single-stepped to detect a spin loop.
 pub const STEPS_MAX: usize = 10_000;
 
-/// The same at the first interrupt, which mostly meets ordinary computation.
+/// The limit at the first interrupt, when the thread is usually just computing.
 pub(crate) const STEPS_FIRST: usize = 2_500;
 /// Watchdog interrupts after which a CPU-bound thread is preempted.
 pub const WORK_INTERRUPTS_MAX: u32 = 20;

@@ -1,9 +1,9 @@
-//! Runs programs, each on a host of its own, and prints what it took and a digest: equal digests, equal runs.
+//! Runs each program on its own host, and prints statistics and the run's digest.
 //!
 //!     cargo run --release -p whitewater-tracer --example cluster SEED SECONDS PROGRAM ARGUMENT… :: PROGRAM …
 //!
-//! The hosts are 10.77.0.1, 10.77.0.2, … and know each other as n1, n2, … What programs print goes to n1.log, n2.log, … in
-//! the current folder. `KILL=2@7000` kills the second program after 7,000 ms.
+//! The hosts are n1, n2, … at 10.77.0.1, 10.77.0.2, … Their output goes to n1.log, n2.log, … in the
+//! current directory. `KILL=2@7000` kills the second program after 7,000 ms.
 
 #[cfg(target_arch = "x86_64")]
 mod run;

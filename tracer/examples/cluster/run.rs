@@ -1,4 +1,4 @@
-//! The example itself, which needs the tracer.
+//! The body of the example, which builds only on x86-64.
 
 use std::fs::File;
 use std::net::Ipv4Addr;

@@ -22,7 +22,7 @@ use crate::scheduler::thread::Thread;
 use crate::symbols::{Image, NoSites, Scope};
 use crate::tracee::Visit;
 
-/// The readings of one file that are cached, each for another scope.
+/// The number of cached analyses per file, one for each scope.
 const SCOPES_MAX: usize = 4;
 
 /// A file's sites, or why it has none. Files of the operating system need no reason.
@@ -48,7 +48,7 @@ pub(crate) struct Breakpoints {
     executables: FxHashMap<ProcessIndex, Vec<(Mapping, usize)>>,
 }
 
-/// The runs of a soak share their readings.
+/// The runs of a soak share the cached analyses.
 fn read(file: &File, path: &Path, scope: &Scope) -> Reading {
     // The caller's executable runs in hosts only as a supervisor or a wrapper.
     if File::open("/proc/self/exe").and_then(|own| inode_of(&own)).ok() == inode_of(file).ok()
@@ -97,7 +97,7 @@ impl Breakpoints {
     fn note_unsupported(&mut self, path: &Path, why: &str) {
         let name = PathBuf::from(path.file_name().unwrap_or_default());
         let sentence = format!("{} {why}", name.to_string_lossy().escape_debug());
-        // The libraries of a virtual machine repeat its reason.
+        // A language runtime's libraries would only repeat the reason of its executable.
         let is_repeated = |it: &String| {
             *it == sentence || (it.ends_with(why) && why == NoSites::Interpreter.to_string())
         };

@@ -124,7 +124,7 @@ impl Journal {
                 other.describe(again)
             ),
         };
-        // A thread that merely runs next is no suspect: the one before it has gone another way.
+        // If only the next thread differs, suspect the previous one: it blocked in just one run.
         let previous = self.entries[..same].last().filter(|it| it.step != Step::Block);
         let suspects = [one.map(|it| self.actor(it)), again.map(|it| other.actor(it))];
         let suspects: Vec<&Actor> =

@@ -38,7 +38,7 @@ impl Kernel {
             if signals.pending() & bit(libc::SIGKILL) != 0
                 || !(signals.is_in_ptrace_stop || thread.is_in_vfork())
             {
-                // Waiting for its end now keeps real time out of the schedule.
+                // Waiting for its exit now keeps real time out of the schedule.
                 self.scheduler[at].is_exiting = false;
                 return self.on_thread_exit(at, libc::SIGKILL);
             }

@@ -111,8 +111,8 @@ impl Machine {
         self.kernel.outside.allowed.push(path);
     }
 
-    /// The first accesses to state outside [`Program::folders`], of the programs that have some
-    /// besides those of [`Machine::allow_outside`].
+    /// The first accesses to state outside [`Program::folders`]. Only programs with a folder that
+    /// [`Machine::allow_outside`] does not cover are tracked.
     pub fn outside_accesses(&self) -> &[OutsideAccess] {
         &self.kernel.outside.accesses
     }
@@ -228,7 +228,7 @@ impl Machine {
         self.kernel.scheduler.throttles_polling = true;
     }
 
-    /// Lets power loss go beyond ext4 and XFS, for programs that start from now on.
+    /// Allows power-loss outcomes that ext4 and XFS exclude, for programs that start from now on.
     pub fn assume_only_posix(&mut self) {
         self.is_posix = true;
     }

@@ -386,7 +386,7 @@ impl End {
 fn bind_hub(folder: &Path) -> io::Result<UnixListener> {
     let bind = || match unshare(CloneFlags::CLONE_FS) {
         Ok(()) => std::env::set_current_dir(folder).and_then(|()| UnixListener::bind(HUB)),
-        // No program can be started either, which has the better error message.
+        // Starting a program will fail too, with a better error message.
         Err(_) => UnixListener::bind(folder.join(HUB)),
     };
     std::thread::scope(|scope| scope.spawn(bind).join().expect("binding does not panic"))

@@ -23,7 +23,7 @@ pub(crate) struct Scheduler {
     current: Option<Pid>,
     /// Time slices so far.
     pub(super) slices: u64,
-    /// Syscalls in the current slice, which are preemption points or not.
+    /// Syscalls in the current slice: preemption points, and the others.
     slice_calls: u32,
     slice_other_calls: u32,
     /// Emulated instructions in the current slice.

@@ -215,7 +215,7 @@ fn perform(
     let length = match iocb.fault(kernel, at) {
         Outcome::Fail(errno) => return Ok((Err(errno), None)),
         Outcome::Shorten(length) => length,
-        // A stall delays the completion.
+        // A disk stall delays the completion.
         Outcome::Proceed | Outcome::Stall => iocb.length(),
     };
     if matches!(iocb.opcode, IOCB_CMD_FSYNC | IOCB_CMD_FDSYNC) {

@@ -14,8 +14,8 @@ use crate::tracee;
 
 const UIO_MAXIOV: u64 = 1_024;
 
-/// The descriptor of a read or write, or else the end of the call. A blocked call ends if another
-/// thread has closed its descriptor, whose number may belong to another file by now.
+/// The descriptor of a read or write, or the action that completes the syscall. A blocked syscall
+/// returns if another thread has closed its descriptor, whose number may have been reused.
 pub(super) fn descriptor(
     kernel: &mut Kernel,
     at: usize,
@@ -33,7 +33,7 @@ pub(super) fn descriptor(
     found.map(|(status, it)| (it, status)).ok_or(Action::Passthrough)
 }
 
-/// The rest of the buffer that holds the byte after the first `done`.
+/// The unused part of the current buffer, after `done` bytes have been transferred.
 pub(super) fn rest(thread: Pid, r: &Registers, mut done: u64) -> [u64; 2] {
     let rest = buffers(thread, r).into_iter().flatten().find_map(|[address, length]| {
         let skipped = done.min(length);

@@ -23,7 +23,7 @@ use crate::syscalls::sync;
 use crate::time::Nanos;
 use crate::tracee;
 
-/// How often a stalled operation is retried.
+/// The interval at which an operation is retried during a disk stall.
 pub(super) const STALL_POLL: Nanos = 10_000_000;
 
 pub(super) const SYNC: Operation = Operation { writes: false, syncs: true, short_length: None };
@@ -44,7 +44,7 @@ pub(super) fn intercept(
     r: &Registers,
     handler: Handler,
 ) -> Result<Action, TraceError> {
-    // Left by a stall.
+    // A disk stall may have left a deadline.
     kernel.scheduler[at].deadline = None;
     let is_faulty = kernel.disk_faults.affects(kernel.scheduler[at].host);
     let Some(file) = is_faulty.then(|| OpenFile::of(kernel, at, r.arg(0))).flatten() else {

@@ -45,7 +45,8 @@ impl OpenFile {
         }
     }
 
-    /// `Some` if a write with these `RWF_*` flags syncs itself: whether only as `fdatasync` does.
+    /// `Some` if a write with these `RWF_*` flags is synchronous: true for `O_DSYNC` semantics,
+    /// false for `O_SYNC`.
     pub(super) fn syncs_data_only(&self, flags: i32) -> Option<bool> {
         let is_full = self.flags & libc::O_SYNC == libc::O_SYNC || flags & libc::RWF_SYNC != 0;
         let syncs = is_full || self.flags & libc::O_DSYNC != 0 || flags & libc::RWF_DSYNC != 0;

@@ -99,7 +99,7 @@ fn virtualize(
     let now = kernel.file_time(at);
     let real = is_stored.then_some(Times { access, modify, change, birth });
     let Times { access, modify, change, birth } = *kernel.inodes.times(inode, real, now);
-    // These times of an image's file say when it was unpacked.
+    // For a file of an image, these times only record when it was unpacked.
     let is_unpacked = is_in_image(kernel, at) && real.is_some_and(|it| it.change == change);
     let (change, birth) = if is_unpacked { (modify, modify) } else { (change, birth) };
     // `struct stat` has no birth time: its ctime is written last.

@@ -19,14 +19,14 @@ const GETRANDOM_BYTES_MAX: u64 = 32 << 20;
 /// The reported RAM size.
 const MEMORY_BYTES: u64 = 8 << 30;
 
-pub(super) fn system_info(kernel: &mut Kernel, at: usize, r: &Registers) -> Action {
-    let id = kernel.scheduler[at].id;
-    let write = |at: u64, bytes: &[u8]| at == 0 || tracee::write(id, at, bytes);
+pub(super) fn system_info(kernel: &mut Kernel, thread: usize, r: &Registers) -> Action {
+    let id = kernel.scheduler[thread].id;
+    let write = |address: u64, bytes: &[u8]| address == 0 || tracee::write(id, address, bytes);
     let (written, result) = match r.number() {
         libc::SYS_getrandom => {
             let length = r.arg(1).min(GETRANDOM_BYTES_MAX) as usize;
             let mut bytes = vec![0; length];
-            kernel.random_of(at).fill(&mut bytes);
+            kernel.random_of(thread).fill(&mut bytes);
             (tracee::write(id, r.arg(0), &bytes), length as i64)
         }
         libc::SYS_sched_getaffinity if r.arg(1) >= 8 => {
@@ -34,7 +34,7 @@ pub(super) fn system_info(kernel: &mut Kernel, at: usize, r: &Registers) -> Acti
             (write(r.arg(2), &processors.to_le_bytes()), 8)
         }
         libc::SYS_sched_getaffinity => return Action::error(Errno::EINVAL),
-        // The run stays on its CPU.
+        // Ignored, so that the run stays pinned to its CPU.
         libc::SYS_sched_setaffinity => (true, 0),
         libc::SYS_getcpu => (write(r.arg(0), &[0; 4]) && write(r.arg(1), &[0; 4]), 0),
         libc::SYS_getrusage if !(-1..=1).contains(&(r.arg(0) as i32)) => {
@@ -47,9 +47,10 @@ pub(super) fn system_info(kernel: &mut Kernel, at: usize, r: &Registers) -> Acti
         }
         libc::SYS_sysinfo => {
             let mut bytes = [0; SYSINFO_BYTES];
-            let mut put = |at: usize, value: u64| {
-                bytes[at..at + 8].copy_from_slice(&value.to_le_bytes());
+            let mut put = |offset: usize, value: u64| {
+                bytes[offset..offset + 8].copy_from_slice(&value.to_le_bytes());
             };
+            // `uptime`, `totalram` and `freeram`.
             put(0, 10 + kernel.scheduler.now() / SECOND);
             put(32, MEMORY_BYTES);
             put(40, MEMORY_BYTES / 2);
@@ -67,11 +68,11 @@ pub(super) fn system_info(kernel: &mut Kernel, at: usize, r: &Registers) -> Acti
 /// Reports a half-full file system of constant size.
 pub(super) fn sys_statfs(
     kernel: &mut Kernel,
-    at: usize,
+    thread: usize,
     r: Registers,
 ) -> Result<Action, TraceError> {
-    let Some(found) = kernel.execute(at, &r, r)? else { return Ok(Action::Exited) };
-    let id = kernel.scheduler[at].id;
+    let Some(found) = kernel.execute(thread, &r, r)? else { return Ok(Action::Exited) };
+    let id = kernel.scheduler[thread].id;
     if found == 0
         && let Some(block) = tracee::read_u64(id, r.arg(1) + 8).filter(|block| *block > 0)
     {

@@ -1,4 +1,4 @@
-// The frame of a file of cases. `PROGRAM` lists them, and `PROGRAM NAME` runs one.
+// The test framework of each C file. `PROGRAM` lists its cases, and `PROGRAM NAME` runs one.
 //
 // A case prints its observations. They must not depend on timing: `LATER` only makes it likely that
 // the native run blocks, while the traced run always does.

@@ -10,7 +10,7 @@ use libtest_mimic::{Arguments, Trial};
 use nix::sched::CloneFlags;
 use whitewater_tracer::{Courier, Exit, Host, Journal, Machine, Output, Program};
 
-/// Between them, they use every scheduling strategy.
+/// Together these seeds select every scheduling strategy.
 const SEEDS: std::ops::Range<u64> = 0..8;
 const VIRTUAL_NS_MAX: u64 = 60_000_000_000;
 const PROBE: &str = "--probe-namespaces";
@@ -119,7 +119,7 @@ impl Case {
         stdout_of(shell.stdin(Stdio::piped()).current_dir(&dir))
     }
 
-    /// Runs it behind a shell. The file `input` gets this content, unless that is empty.
+    /// Runs the case from a shell. A non-empty `input` is written to the file of that name.
     fn traced(&self, seed: u64, input: &str) -> Traced {
         let [scratch, dir] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let host = Host { name: "n1".to_owned(), address: Ipv4Addr::new(10, 77, 0, 1).into() };

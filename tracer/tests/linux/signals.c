@@ -99,7 +99,7 @@ CASE(a_subreaper_waits_for_orphans) {
 
 CASE(orphans_are_reaped) {
     OK(pipe(ends));
-    // Natively the reaper is whichever process has asked to be.
+    // In a native run, any ancestor may be the subreaper.
     if (getppid() != 1) prctl(PR_SET_CHILD_SUBREAPER, 1), signal(SIGCHLD, SIG_IGN);
     for (pid_t orphan, round = 0; round < 3; round++) {
         LATER(orphan = LATER(), OK(write(ends[1], &orphan, sizeof orphan)));

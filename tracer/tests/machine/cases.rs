@@ -1,4 +1,5 @@
-//! Runs small programs in a machine. They are parts of this very program ([`programs`]), so nothing has to be installed.
+//! Traces small programs. They are subcommands of this test binary ([`programs`]), so nothing has
+//! to be installed.
 
 #[path = "isolation.rs"]
 mod isolation;
@@ -17,7 +18,7 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use run::{Cluster, SECOND};
 use whitewater_tracer::Exit;
 
-/// The limit of open files that these tests are started with: less than they need.
+/// The soft `RLIMIT_NOFILE` of these tests. The tracer needs more, and must raise it.
 const OPEN_FILES: u64 = 200;
 
 pub fn main() -> ExitCode {
@@ -37,61 +38,40 @@ pub fn main() -> ExitCode {
     let tests: [(&str, fn()); 36] = [
         ("clocks_show_virtual_time", clocks_show_virtual_time),
         ("the_same_seed_gives_the_same_run", the_same_seed_gives_the_same_run),
-        ("programs_read_the_same_in_proc", programs_read_the_same_in_proc),
+        ("procfs_is_deterministic", procfs_is_deterministic),
         ("programs_wait_for_many_descriptors", programs_wait_for_many_descriptors),
-        (
-            "a_pipe_without_a_writer_holds_nothing_urgent",
-            a_pipe_without_a_writer_holds_nothing_urgent,
-        ),
+        ("a_hangup_is_no_exceptional_condition", a_hangup_is_no_exceptional_condition),
         ("programs_talk_over_tcp", programs_talk_over_tcp),
         ("datagrams_pass_between_hosts", datagrams_pass_between_hosts),
-        ("a_call_receives_all_that_it_wants", a_call_receives_all_that_it_wants),
-        (
-            "a_socket_waits_for_datagrams_as_long_as_it_should",
-            a_socket_waits_for_datagrams_as_long_as_it_should,
-        ),
-        ("a_slow_clock_does_not_fall", a_slow_clock_does_not_fall),
-        (
-            "a_loss_of_power_leaves_what_the_kernel_synced_by_itself",
-            a_loss_of_power_leaves_what_the_kernel_synced_by_itself,
-        ),
+        ("msg_waitall_fills_the_buffer", msg_waitall_fills_the_buffer),
+        ("a_udp_receive_times_out", a_udp_receive_times_out),
+        ("a_slow_clock_is_monotonic", a_slow_clock_is_monotonic),
+        ("power_loss_keeps_dsync_and_msync_data", power_loss_keeps_dsync_and_msync_data),
         ("a_failed_sync_does_not_undo_another", a_failed_sync_does_not_undo_another),
         ("io_destroy_wakes_waiters", io_destroy_wakes_waiters),
-        ("much_data_passes_whole", much_data_passes_whole),
+        ("a_large_transfer_arrives_intact", a_large_transfer_arrives_intact),
         ("a_port_without_a_listener_refuses", a_port_without_a_listener_refuses),
-        ("a_killed_program_ends_its_connections", a_killed_program_ends_its_connections),
-        (
-            "a_program_is_killed_between_two_changes_to_files",
-            a_program_is_killed_between_two_changes_to_files,
-        ),
-        ("a_loss_of_power_takes_what_was_not_synced", a_loss_of_power_takes_what_was_not_synced),
+        ("a_kill_closes_connections", a_kill_closes_connections),
+        ("a_kill_hits_the_chosen_crash_point", a_kill_hits_the_chosen_crash_point),
+        ("power_loss_discards_unsynced_changes", power_loss_discards_unsynced_changes),
         ("a_paused_host_does_nothing", a_paused_host_does_nothing),
         ("clocks_of_a_host_can_be_set", clocks_of_a_host_can_be_set),
-        (
-            "a_thread_that_asks_in_a_loop_lets_others_go_first",
-            a_thread_that_asks_in_a_loop_lets_others_go_first,
-        ),
-        ("a_wait_until_a_moment_follows_the_clock", a_wait_until_a_moment_follows_the_clock),
+        ("a_busy_polling_thread_is_preempted", a_busy_polling_thread_is_preempted),
+        ("an_absolute_sleep_follows_clock_steps", an_absolute_sleep_follows_clock_steps),
         ("children_are_waited_for", children_are_waited_for),
-        ("signals_that_only_a_wait_lets_in_end_it", signals_that_only_a_wait_lets_in_end_it),
+        ("sigsuspend_and_waitid_see_a_child_exit", sigsuspend_and_waitid_see_a_child_exit),
         ("only_its_own_child_ends_a_vfork", only_its_own_child_ends_a_vfork),
-        ("closing_takes_no_turn", closing_takes_no_turn),
-        ("calls_without_a_stop_do_the_same", calls_without_a_stop_do_the_same),
-        ("a_thread_that_spins_lets_others_go_first", a_thread_that_spins_lets_others_go_first),
-        (
-            "a_loop_is_left_at_the_same_place_in_each_run",
-            a_loop_is_left_at_the_same_place_in_each_run,
-        ),
-        (
-            "a_thread_that_looks_at_the_clock_in_a_loop_lets_others_go_first",
-            a_thread_that_looks_at_the_clock_in_a_loop_lets_others_go_first,
-        ),
+        ("close_does_not_exhaust_the_time_slice", close_does_not_exhaust_the_time_slice),
+        ("patched_syscalls_behave_the_same", patched_syscalls_behave_the_same),
+        ("a_spinning_thread_is_preempted", a_spinning_thread_is_preempted),
+        ("a_locking_loop_is_preempted_repeatably", a_locking_loop_is_preempted_repeatably),
+        ("a_clock_polling_thread_is_preempted", a_clock_polling_thread_is_preempted),
         ("a_spinner_does_not_starve_a_mutex_waiter", a_spinner_does_not_starve_a_mutex_waiter),
-        ("a_program_ends_with_all_its_threads", a_program_ends_with_all_its_threads),
-        ("a_program_that_others_kill_has_ended", a_program_that_others_kill_has_ended),
+        ("exit_ends_all_threads", exit_ends_all_threads),
+        ("an_external_kill_is_reported", an_external_kill_is_reported),
         ("timers_detect_half_open_connections", timers_detect_half_open_connections),
-        ("a_cut_ends_connections", a_cut_ends_connections),
-        ("nothing_is_left_behind", nothing_is_left_behind),
+        ("a_cut_resets_connections", a_cut_resets_connections),
+        ("drop_kills_all_tracees", drop_kills_all_tracees),
     ];
     let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).expect("there is a limit");
     setrlimit(Resource::RLIMIT_NOFILE, OPEN_FILES, hard).expect("it may be lowered");
@@ -132,11 +112,11 @@ fn the_same_seed_gives_the_same_run() {
     assert!(first.1.lines().count() > 20, "{}", first.1);
     assert_eq!(first, run(7));
     let others: Vec<String> = (8..12).map(|seed| run(seed).1).collect();
-    assert!(others.iter().any(|other| *other != first.1), "no seed lets threads take other turns");
+    assert!(others.iter().any(|other| *other != first.1), "no seed gives another schedule");
 }
 
-fn calls_without_a_stop_do_the_same() {
-    // Threads give up their turns by various rules.
+fn patched_syscalls_behave_the_same() {
+    // The seeds select different scheduling strategies.
     for seed in 0..8 {
         let mut cluster = Cluster::new(seed, &[&["like-go"]]);
         cluster.run(5 * SECOND);
@@ -145,14 +125,14 @@ fn calls_without_a_stop_do_the_same() {
     }
 }
 
-fn programs_read_the_same_in_proc() {
+fn procfs_is_deterministic() {
     let run = || {
         let mut cluster = Cluster::new(1, &[&["proc"]]);
         cluster.run(SECOND);
         assert_eq!(cluster.exits(), [(0, Exit::Code(0))]);
         cluster
     };
-    // The first one stays, and with it the numbers that the kernel has given to its mounts.
+    // The first cluster stays alive, so the kernel gives the second one other mount IDs.
     let (first, second) = (run(), run());
     assert!(first.printed(0).contains(" /mnt "), "{}", first.printed(0));
     assert_eq!(first.printed(0), second.printed(0));
@@ -164,32 +144,32 @@ fn programs_wait_for_many_descriptors() {
     assert_eq!(cluster.printed(0), format!("{OPEN_FILES} files may be open\nready\n"));
 }
 
-fn a_pipe_without_a_writer_holds_nothing_urgent() {
+fn a_hangup_is_no_exceptional_condition() {
     let mut cluster = Cluster::new(1, &[&["hung-up"]]);
     cluster.run(SECOND);
     let expected = "Ok(0) after 50 ms, left 0 seconds\nOk(1), left 0.050 seconds\n";
     assert_eq!(cluster.printed(0), expected);
 }
 
-fn a_call_receives_all_that_it_wants() {
-    let mut cluster = Cluster::new(1, &[&["gather", "7000"], &["drip", "n1:7000"]]);
+fn msg_waitall_fills_the_buffer() {
+    let mut cluster = Cluster::new(1, &[&["recv-all", "7000"], &["send-slowly", "n1:7000"]]);
     cluster.run(SECOND);
     let expected = "10 bytes after 91 ms: [0, 1, 2, 3, 4, 5, 6, 7, 8, 9]\n";
     assert_eq!(cluster.printed(0), expected);
 }
 
-fn a_socket_waits_for_datagrams_as_long_as_it_should() {
-    let mut cluster = Cluster::new(1, &[&["deaf"]]);
+fn a_udp_receive_times_out() {
+    let mut cluster = Cluster::new(1, &[&["recv-timeout"]]);
     cluster.run(SECOND);
-    // The kernel keeps the time in ticks of up to 10 ms.
+    // The kernel rounds the timeout up to a jiffy, which is at most 10 ms.
     let printed = cluster.printed(0);
     assert!(printed.starts_with("Err(WouldBlock) after 5"), "{printed}");
 }
 
 fn programs_talk_over_tcp() {
-    let mut cluster = Cluster::new(1, &[&["echo", "7000"], &["ask", "n1:7000", "2"]]);
+    let mut cluster = Cluster::new(1, &[&["echo", "7000"], &["echo-client", "n1:7000", "2"]]);
     cluster.run(5 * SECOND);
-    // The way there and back takes a millisecond.
+    // The round trip takes 1 ms.
     let expected = "connected to 10.77.0.1:7000 from 10.77.0.2\necho 5 bytes after 1 ms\necho 5 bytes after 1 ms\nend\n";
     assert_eq!(cluster.printed(1), expected);
     assert_eq!(cluster.printed(0), "from 10.77.0.2\n");
@@ -197,7 +177,8 @@ fn programs_talk_over_tcp() {
 
 fn datagrams_pass_between_hosts() {
     let run = || {
-        let mut cluster = Cluster::new(1, &[&["hear", "7000", "2"], &["say", "n1:7000", "2"]]);
+        let mut cluster =
+            Cluster::new(1, &[&["udp-server", "7000", "2"], &["udp-client", "n1:7000", "2"]]);
         cluster.run(5 * SECOND);
         assert_eq!(cluster.printed(1), "250 bytes after 1 ms\n500 bytes after 1 ms\n");
         cluster
@@ -208,20 +189,20 @@ fn datagrams_pass_between_hosts() {
     assert_eq!((heard, first.digest()), (second.printed(0), second.digest()));
 }
 
-fn much_data_passes_whole() {
-    let mut cluster = Cluster::new(1, &[&["sink", "7000"], &["pour", "n1:7000", "30000000"]]);
+fn a_large_transfer_arrives_intact() {
+    let mut cluster = Cluster::new(1, &[&["sink", "7000"], &["send-bulk", "n1:7000", "30000000"]]);
     cluster.run(20 * SECOND);
     assert_eq!(cluster.printed(0), "30000000 bytes, none wrong\n");
 }
 
 fn a_port_without_a_listener_refuses() {
-    let mut cluster = Cluster::new(1, &[&["clock"], &["ask", "n1:7000", "1"]]);
+    let mut cluster = Cluster::new(1, &[&["clock"], &["echo-client", "n1:7000", "1"]]);
     cluster.run(5 * SECOND);
     assert_eq!(cluster.printed(1), "refused\n");
 }
 
-fn a_killed_program_ends_its_connections() {
-    let mut cluster = Cluster::new(1, &[&["echo", "7000"], &["ask", "n1:7000", "1000"]]);
+fn a_kill_closes_connections() {
+    let mut cluster = Cluster::new(1, &[&["echo", "7000"], &["echo-client", "n1:7000", "1000"]]);
     cluster.run(SECOND);
     cluster.kill(0);
     cluster.run(5 * SECOND);
@@ -230,8 +211,8 @@ fn a_killed_program_ends_its_connections() {
     assert_eq!(cluster.exits(), [(1, Exit::Code(0))]);
 }
 
-fn a_program_is_killed_between_two_changes_to_files() {
-    // It writes `a`, syncs it, renames it to `b`, and so on.
+fn a_kill_hits_the_chosen_crash_point() {
+    // The program writes `a`, syncs it, renames it to `b`, and repeats.
     for (changes, files) in [(0, "a"), (1, "a 1"), (2, "a 1"), (3, "a b 1"), (4, "a 2 b 1")] {
         let mut cluster = Cluster::new(1, &[&["write"]]);
         cluster.kill_after(0, changes);
@@ -241,8 +222,9 @@ fn a_program_is_killed_between_two_changes_to_files() {
     }
 }
 
-fn a_loss_of_power_takes_what_was_not_synced() {
-    // It makes `a`, writes to it, syncs it, renames it to `b`, and makes the next one. New names may be lost, too.
+fn power_loss_discards_unsynced_changes() {
+    // The program creates `a`, writes to it, syncs it, renames it to `b`, and repeats. Unsynced
+    // directory entries may be lost too.
     let cases: [(u64, &[&str]); 5] = [
         (1, &["", "a"]),
         (2, &["", "a", "a \0", "a 1"]),
@@ -265,10 +247,8 @@ fn a_loss_of_power_takes_what_was_not_synced() {
     }
 }
 
-fn a_loss_of_power_leaves_what_the_kernel_synced_by_itself() {
-    for (seed, program) in
-        (0..24).zip(["sync-itself", "sync-by-aio", "sync-mapping"].iter().cycle())
-    {
+fn power_loss_keeps_dsync_and_msync_data() {
+    for (seed, program) in (0..24).zip(["dsync", "sync-by-aio", "sync-mapping"].iter().cycle()) {
         let mut cluster = Cluster::with_disks(seed, &[&[program]], true);
         cluster.run(SECOND);
         assert_eq!(cluster.printed(0).trim(), "synced", "{program}");
@@ -312,7 +292,7 @@ fn clocks_of_a_host_can_be_set() {
     let mut cluster = Cluster::new(1, &[&["clock"]]);
     cluster.set_clock(0, 1_000_000_000, 60 * SECOND as i64);
     cluster.run(5 * SECOND);
-    // Twice as fast, and a minute ahead: the program sleeps for 1.5 s of its own.
+    // Twice as fast, and a minute ahead: the sleep of 1.5 s takes 0.75 s of virtual time.
     assert_eq!(cluster.printed(0), "1700000060.000 0.000\n1700000061.500 1.500\n");
     assert_eq!(cluster.exited_at(0) / 10_000_000, 75);
 
@@ -324,23 +304,23 @@ fn clocks_of_a_host_can_be_set() {
     assert!(cluster.printed(0).ends_with(" 1.500\n"), "{}", cluster.printed(0));
 }
 
-fn a_slow_clock_does_not_fall() {
+fn a_slow_clock_is_monotonic() {
     for rate_ppb in [-10_000_000, -500_000_000, -999_000_000] {
-        let mut cluster = Cluster::new(1, &[&["look"]]);
+        let mut cluster = Cluster::new(1, &[&["read-clocks"]]);
         cluster.set_clock(0, rate_ppb, 0);
         cluster.run(5 * SECOND);
         assert_eq!(cluster.printed(0), "0 times\n", "{rate_ppb}");
     }
 }
 
-fn a_thread_that_asks_in_a_loop_lets_others_go_first() {
-    let mut cluster = Cluster::new(1, &[&["impatient"]]);
+fn a_busy_polling_thread_is_preempted() {
+    let mut cluster = Cluster::new(1, &[&["busy-poll"]]);
     cluster.run(SECOND);
     assert_eq!(cluster.printed(0), "got it\n");
 }
 
-fn a_wait_until_a_moment_follows_the_clock() {
-    let mut cluster = Cluster::new(1, &[&["until"]]);
+fn an_absolute_sleep_follows_clock_steps() {
+    let mut cluster = Cluster::new(1, &[&["sleep-until"]]);
     cluster.run(SECOND);
     cluster.set_clock(0, 0, -60 * SECOND as i64);
     cluster.run(120 * SECOND);
@@ -359,26 +339,26 @@ fn children_are_waited_for() {
     );
 }
 
-fn signals_that_only_a_wait_lets_in_end_it() {
+fn sigsuspend_and_waitid_see_a_child_exit() {
     let mut cluster = Cluster::new(1, &[&["shell"], &["waitid"]]);
     cluster.run(5 * SECOND);
     assert_eq!(cluster.printed(0), "the child has ended\n");
     assert_eq!(cluster.printed(1), "0 after 1 s, true\n0 after 2 s, false\n");
 }
 
-fn closing_takes_no_turn() {
+fn close_does_not_exhaust_the_time_slice() {
     let mut cluster = Cluster::new(1, &[&["close"]]);
     cluster.run(SECOND);
     assert_eq!(cluster.printed(0), "0 failed, 0 ms\n");
 }
 
-fn a_thread_that_spins_lets_others_go_first() {
+fn a_spinning_thread_is_preempted() {
     let mut cluster = Cluster::new(1, &[&["spin"]]);
     cluster.run(SECOND);
     assert_eq!(cluster.printed(0), "seen\n");
 }
 
-fn a_loop_is_left_at_the_same_place_in_each_run() {
+fn a_locking_loop_is_preempted_repeatably() {
     let run = || {
         let mut cluster = Cluster::new(1, &[&["lock"]]);
         cluster.run(SECOND);
@@ -400,9 +380,9 @@ fn a_spinner_does_not_starve_a_mutex_waiter() {
     assert_eq!(run(), run());
 }
 
-fn a_thread_that_looks_at_the_clock_in_a_loop_lets_others_go_first() {
+fn a_clock_polling_thread_is_preempted() {
     let run = || {
-        let mut cluster = Cluster::new(1, &[&["watch"]]);
+        let mut cluster = Cluster::new(1, &[&["poll-clock"]]);
         cluster.run(SECOND);
         assert_eq!(cluster.printed(0), "seen\n");
         (cluster.digest(), cluster.exited_at(0))
@@ -412,14 +392,14 @@ fn a_thread_that_looks_at_the_clock_in_a_loop_lets_others_go_first() {
     assert_eq!(first, run());
 }
 
-fn a_program_ends_with_all_its_threads() {
+fn exit_ends_all_threads() {
     let mut cluster = Cluster::new(1, &[&["exit", "3"], &["tick"]]);
     cluster.run(SECOND);
     assert_eq!(cluster.exits(), [(0, Exit::Code(3))]);
-    assert!(cluster.printed(1).lines().count() > 8, "the other host goes on");
+    assert!(cluster.printed(1).lines().count() > 8, "the other host keeps running");
 }
 
-fn a_program_that_others_kill_has_ended() {
+fn an_external_kill_is_reported() {
     let mut cluster = Cluster::new(1, &[&["tick"], &["tick"]]);
     cluster.run(SECOND / 2);
     run::kill_one_with(&cluster.mark(), "tick");
@@ -444,8 +424,8 @@ fn timers_detect_half_open_connections() {
     }
 }
 
-fn a_cut_ends_connections() {
-    let mut cluster = Cluster::new(1, &[&["echo", "7000"], &["ask", "n1:7000", "1000"]]);
+fn a_cut_resets_connections() {
+    let mut cluster = Cluster::new(1, &[&["echo", "7000"], &["echo-client", "n1:7000", "1000"]]);
     cluster.run(SECOND);
     assert_eq!(cluster.cut(0, 1), 1);
     cluster.run(5 * SECOND);
@@ -453,7 +433,7 @@ fn a_cut_ends_connections() {
     assert!(printed.ends_with("ms\nend\n") || printed.ends_with("ms\nbroken\n"), "{printed}");
 }
 
-fn nothing_is_left_behind() {
+fn drop_kills_all_tracees() {
     let mut cluster = Cluster::new(1, &[&["parent"], &["echo", "7000"]]);
     cluster.run(SECOND / 2);
     let mark = cluster.mark();

@@ -1,4 +1,4 @@
-//! What a program sees of its host: mounts, temporary files and interfaces.
+//! A program's view of its host: mounts, temporary files and network interfaces.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -1,4 +1,4 @@
-//! A small program that makes system calls as programs written in Go do, and is loaded to a fixed place like them.
+//! A minimal non-PIE executable with the syscall sites of a Go binary, which the tracer patches.
 
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt as _;
@@ -8,12 +8,12 @@ use std::process::Command;
 use nix::libc;
 
 const ADDRESS: u64 = 0x40_0000;
-/// The ELF header, and the header of the program's only part.
-const HEADERS_BYTES: u64 = 64 + 56;
-/// Where the machine keeps a bit for each descriptor that never waits.
-const TABLE: u64 = 0x10_1000;
+/// The ELF header, and the program header of the only segment.
+const HEADER_BYTES: u64 = 64 + 56;
+/// The address of the tracer's bitmap of non-blocking descriptors.
+const BITMAP: u64 = 0x10_1000;
 
-// It ends with code 7 after 2 s if all is as it should be. r12: descriptors of a pipe; r13: a word that a thread waits for.
+// On success it exits with code 7 after 2 s. r12 points to a pipe's descriptors, r13 to a futex.
 std::arch::global_asm!(
     ".globl whitewater_like_go",
     ".globl whitewater_like_go_end",
@@ -28,7 +28,7 @@ std::arch::global_asm!(
     "mov esi, {nonblocking}",
     "mov eax, {pipe2}",
     "syscall",
-    // A hundred bytes through the pipe, and one more that is not there.
+    // Write and read 100 bytes, one at a time. The next read fails with EAGAIN.
     "mov ebx, 100",
     "2: mov edi, [r12 + 4]",
     "mov eax, {write}",
@@ -47,11 +47,11 @@ std::arch::global_asm!(
     "call 50f",
     "cmp rax, -{again}",
     "jne 41f",
-    // The machine knows that the descriptor never waits.
+    // The tracer has marked the descriptor as non-blocking.
     "mov ecx, [r12]",
-    "bt dword ptr [{table}], ecx",
+    "bt dword ptr [{bitmap}], ecx",
     "jnc 42f",
-    // A thread waits for a word, which changes after a second.
+    // A second thread waits on the futex, which is woken after 1 s.
     "mov edi, {thread}",
     "lea rsi, [rsp + 1024]",
     "xor edx, edx",
@@ -67,7 +67,7 @@ std::arch::global_asm!(
     "mov esi, {wake}",
     "mov edx, 1",
     "call 60f",
-    // From now on the descriptor waits: nothing comes until the other thread ends the program.
+    // Clear O_NONBLOCK: the read blocks until the other thread calls exit_group.
     "mov edi, [r12]",
     "mov esi, {set_flags}",
     "xor edx, edx",
@@ -91,7 +91,7 @@ std::arch::global_asm!(
     "42: mov edi, 2",
     "43: mov eax, {exit}",
     "syscall",
-    // Any system call with the descriptor edi and a byte.
+    // A generic syscall site, for one byte on the descriptor in edi.
     "50: lea rsi, [r12 + 128]",
     "mov edx, 1",
     "syscall",
@@ -116,7 +116,7 @@ std::arch::global_asm!(
     write = const libc::SYS_write,
     read = const libc::SYS_read,
     again = const libc::EAGAIN,
-    table = const TABLE,
+    bitmap = const BITMAP,
     thread = const libc::CLONE_VM | libc::CLONE_FS | libc::CLONE_FILES | libc::CLONE_SIGHAND | libc::CLONE_THREAD | libc::CLONE_SYSVSEM,
     clone = const libc::SYS_clone,
     wake = const libc::FUTEX_WAKE | libc::FUTEX_PRIVATE_FLAG,
@@ -133,22 +133,22 @@ unsafe extern "C" {
     static whitewater_like_go_end: u8;
 }
 
-/// The program as a file in the format ELF.
+/// The program as an ELF file.
 fn file() -> Vec<u8> {
     let (from, to) = (&raw const whitewater_like_go, &raw const whitewater_like_go_end);
-    // SAFETY: both symbols are ends of the code above, which is never written.
+    // SAFETY: the symbols delimit the read-only code above.
     let code = unsafe { std::slice::from_raw_parts(from, to.addr() - from.addr()) };
-    let size = HEADERS_BYTES + code.len() as u64 + 4;
+    let size = HEADER_BYTES + code.len() as u64 + 4;
     let mut file = b"\x7fELF\x02\x01\x01\0\0\0\0\0\0\0\0\0".to_vec();
-    // An executable for x86-64 that is always loaded to the same place.
+    // ET_EXEC, EM_X86_64, EV_CURRENT.
     file.extend([2, 0, 62, 0, 1, 0, 0, 0]);
-    for number in [ADDRESS + HEADERS_BYTES, 64, 0] {
+    for number in [ADDRESS + HEADER_BYTES, 64, 0] {
         file.extend(number.to_le_bytes());
     }
     for number in [0_u16, 0, 64, 56, 1, 64, 0, 0] {
         file.extend(number.to_le_bytes());
     }
-    // To be loaded, readable and executable.
+    // PT_LOAD, PF_R | PF_X.
     file.extend([1, 0, 0, 0, 5, 0, 0, 0]);
     for number in [0, ADDRESS, ADDRESS, size, size, 4_096] {
         file.extend(number.to_le_bytes());
@@ -158,7 +158,7 @@ fn file() -> Vec<u8> {
     file
 }
 
-/// Becomes the program.
+/// Writes the executable, and execs it.
 pub fn run() {
     let path = Path::new("like-go");
     std::fs::write(path, file()).unwrap();

@@ -1,4 +1,4 @@
-//! Tests of the tracer, on the architecture that has one.
+//! Tests of `Machine`, which exists only on x86-64.
 
 #[cfg(target_arch = "x86_64")]
 mod cases;

@@ -1,4 +1,4 @@
-//! The programs that run in the machine: ordinary ones, which know nothing of it.
+//! The programs that the tests trace. They are ordinary programs, unaware of the tracer.
 
 use std::fs::{File, rename};
 use std::io::{self, Read as _, Write as _};
@@ -21,7 +21,7 @@ use nix::sys::socket::{MsgFlags, recv};
 use nix::sys::time::{TimeVal, TimeValLike as _};
 use nix::time::{ClockId, clock_gettime};
 
-/// First argument that makes this program one of them.
+/// The first argument with which the test binary runs one of these programs.
 pub const SUBCOMMAND: &str = "program";
 
 pub fn run_if_asked() -> Option<ExitCode> {
@@ -34,30 +34,30 @@ pub fn run_if_asked() -> Option<ExitCode> {
     match (*name, rest) {
         ("namespaces", []) => return Some(namespaces()),
         ("clock", []) => clock(),
-        ("until", []) => until(),
-        ("impatient", []) => impatient(),
+        ("sleep-until", []) => sleep_until(),
+        ("busy-poll", []) => busy_poll(),
         ("threads", []) => threads(),
         ("proc", []) => proc(),
         ("interfaces", []) => super::isolation::interfaces(),
         ("map", [kind, path]) => super::isolation::map(kind, path),
         ("hung-up", []) => hung_up(),
-        ("look", []) => look(),
-        ("sync-itself", []) => sync_itself(),
+        ("read-clocks", []) => read_clocks(),
+        ("dsync", []) => dsync(),
         ("sync-by-aio", []) => sync_by_aio(),
         ("fail-sync", [how]) => fail_sync(how),
         ("destroy-aio", []) => destroy_aio(),
         ("sync-mapping", []) => sync_mapping(),
-        ("gather", [port]) => gather(port.parse().unwrap()),
-        ("drip", [address]) => drip(address),
-        ("deaf", []) => deaf(),
+        ("recv-all", [port]) => recv_all(port.parse().unwrap()),
+        ("send-slowly", [address]) => send_slowly(address),
+        ("recv-timeout", []) => recv_timeout(),
         ("wait", [descriptors]) => wait(descriptors.parse().unwrap()),
         ("echo", [port]) => echo(port.parse().unwrap()),
-        ("ask", [address, times]) => ask(address, times.parse().unwrap()),
-        ("hear", [port, times]) => hear(port.parse().unwrap(), times.parse().unwrap()),
-        ("say", [address, times]) => say(address, times.parse().unwrap()),
+        ("echo-client", [address, times]) => echo_client(address, times.parse().unwrap()),
+        ("udp-server", [port, times]) => udp_server(port.parse().unwrap(), times.parse().unwrap()),
+        ("udp-client", [address, times]) => udp_client(address, times.parse().unwrap()),
         ("idle", [address, option]) => idle(address, option),
         ("sink", [port]) => sink(port.parse().unwrap()),
-        ("pour", [address, bytes]) => pour(address, bytes.parse().unwrap()),
+        ("send-bulk", [address, bytes]) => send_bulk(address, bytes.parse().unwrap()),
         ("write", []) => write(),
         ("tick", []) => tick(),
         ("parent", []) => parent(),
@@ -66,7 +66,7 @@ pub fn run_if_asked() -> Option<ExitCode> {
         ("waitid", []) => waitid(),
         ("close", []) => close(),
         ("spin", []) => spin(std::hint::spin_loop),
-        ("watch", []) => spin(look_once),
+        ("poll-clock", []) => spin(read_clock),
         ("lock", []) => lock_in_a_loop(),
         ("relock", []) => relock_in_a_loop(),
         ("like-go", []) => super::like_go::run(),
@@ -77,7 +77,7 @@ pub fn run_if_asked() -> Option<ExitCode> {
     Some(ExitCode::SUCCESS)
 }
 
-/// Whether this computer lets a program have namespaces, in its exit code.
+/// Succeeds if this host allows creating namespaces.
 fn namespaces() -> ExitCode {
     let spaces = CloneFlags::CLONE_NEWPID | CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWNET;
     match whitewater_tracer::unshare_as_allowed(spaces) {
@@ -97,17 +97,17 @@ fn clock() {
     show();
 }
 
-/// Waits until the clock shows a moment that is 100 s away.
-fn until() {
+/// Sleeps until an absolute CLOCK_REALTIME deadline, 100 s from now.
+fn sleep_until() {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
-    let moment = nix::sys::time::TimeSpec::from_duration(now + Duration::from_secs(100));
+    let deadline = nix::sys::time::TimeSpec::from_duration(now + Duration::from_secs(100));
     let flags = nix::time::ClockNanosleepFlags::TIMER_ABSTIME;
-    nix::time::clock_nanosleep(nix::time::ClockId::CLOCK_REALTIME, flags, &moment).unwrap();
+    nix::time::clock_nanosleep(nix::time::ClockId::CLOCK_REALTIME, flags, &deadline).unwrap();
     println!("woken");
 }
 
-/// Asks in a loop for what another thread writes some time later.
-fn impatient() {
+/// Busy-polls a non-blocking pipe, to which another thread writes after 20 ms.
+fn busy_poll() {
     let (mut reader, mut writer) = std::io::pipe().unwrap();
     let flags = nix::fcntl::FcntlArg::F_SETFL(nix::fcntl::OFlag::O_NONBLOCK);
     nix::fcntl::fcntl(&reader, flags).unwrap();
@@ -119,7 +119,7 @@ fn impatient() {
     println!("got it");
 }
 
-/// Threads that wait for each other in every way there is; whose turn it was when.
+/// Synchronises threads with a mutex, a condition variable and a channel, and prints their order.
 fn threads() {
     let turns = Arc::new((Mutex::new(Vec::new()), Condvar::new()));
     let (sender, receiver) = mpsc::channel();
@@ -149,7 +149,7 @@ fn threads() {
     println!("{:?}", turns.0.lock().unwrap());
 }
 
-/// Shows what files of `/proc` say, read in small pieces.
+/// Prints files of `/proc`, read in small chunks.
 fn proc() {
     for name in ["mountinfo", "stat", "status", "statm"] {
         let mut file = File::open(format!("/proc/self/{name}")).unwrap();
@@ -161,40 +161,40 @@ fn proc() {
     }
 }
 
-/// Waits for something urgent in a pipe that has no writer any more.
+/// Calls `select` on a pipe without a writer: for exceptional conditions, then for reading.
 fn hung_up() {
     let (reader, writer) = io::pipe().unwrap();
     drop(writer);
-    let mut urgent = FdSet::new();
-    urgent.insert(reader.as_fd());
+    let mut exceptional = FdSet::new();
+    exceptional.insert(reader.as_fd());
     let began = Instant::now();
-    let mut patience = TimeVal::milliseconds(50);
-    let found = select(None, None, None, &mut urgent, &mut patience);
-    println!("{found:?} after {} ms, left {patience}", began.elapsed().as_millis());
+    let mut timeout = TimeVal::milliseconds(50);
+    let found = select(None, None, None, &mut exceptional, &mut timeout);
+    println!("{found:?} after {} ms, left {timeout}", began.elapsed().as_millis());
     let mut readable = FdSet::new();
     readable.insert(reader.as_fd());
-    patience = TimeVal::milliseconds(50);
-    let found = select(None, &mut readable, None, None, &mut patience);
-    println!("{found:?}, left {patience}");
+    timeout = TimeVal::milliseconds(50);
+    let found = select(None, &mut readable, None, None, &mut timeout);
+    println!("{found:?}, left {timeout}");
 }
 
-/// Looks at the clock often, and counts how often it has fallen.
-fn look() {
+/// Counts how often CLOCK_MONOTONIC goes backwards.
+fn read_clocks() {
     let clock = || clock_gettime(ClockId::CLOCK_MONOTONIC).unwrap();
-    let (mut last, mut falls) = (clock(), 0);
+    let (mut last, mut regressions) = (clock(), 0);
     for _ in 0..2_000 {
-        // Each call of the machine sets the clock anew.
+        // Each intercepted syscall publishes the time in the shared page again.
         thread::yield_now();
         let now = clock();
-        falls += u32::from(now < last);
-        // The last of several looks has let the most time pass.
+        regressions += u32::from(now < last);
+        // Each read advances the clock, so the last one is furthest ahead of the tracer's time.
         (0..10).for_each(|_| last = clock());
     }
-    println!("{falls} times");
+    println!("{regressions} times");
 }
 
-/// Writes to a file that the kernel syncs at each write.
-fn sync_itself() {
+/// Writes to a file with `O_DSYNC`.
+fn dsync() {
     let mut file = File::options();
     let mut file = file.write(true).create(true).custom_flags(libc::O_DSYNC).open("a").unwrap();
     file.write_all(b"1").unwrap();
@@ -292,8 +292,8 @@ fn await_power_loss() {
     thread::sleep(Duration::from_secs(10));
 }
 
-/// Receives ten bytes at once.
-fn gather(port: u16) {
+/// Receives ten bytes with `MSG_WAITALL`.
+fn recv_all(port: u16) {
     let listener = TcpListener::bind(("0.0.0.0", port)).unwrap();
     let (stream, _) = listener.accept().unwrap();
     let mut bytes = [0; 10];
@@ -302,26 +302,26 @@ fn gather(port: u16) {
     println!("{received} bytes after {} ms: {bytes:?}", began.elapsed().as_millis());
 }
 
-fn drip(address: &str) {
+fn send_slowly(address: &str) {
     thread::sleep(Duration::from_millis(100));
     let mut stream = TcpStream::connect(address).unwrap();
     for byte in 0..12 {
-        // In the end nothing listens any more.
+        // The receiver exits before the last bytes.
         let _ = stream.write_all(&[byte]);
         thread::sleep(Duration::from_millis(10));
     }
 }
 
-/// Waits for a datagram that does not come.
-fn deaf() {
+/// Receives from an idle UDP socket until `SO_RCVTIMEO` expires.
+fn recv_timeout() {
     let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
     socket.set_read_timeout(Some(Duration::from_millis(50))).unwrap();
     let began = Instant::now();
-    let heard = socket.recv(&mut [0]).map_err(|error| error.kind());
-    println!("{heard:?} after {} ms", began.elapsed().as_millis());
+    let received = socket.recv(&mut [0]).map_err(|error| error.kind());
+    println!("{received:?} after {} ms", began.elapsed().as_millis());
 }
 
-/// Waits for so many pipes at once, until there is something in the last one.
+/// Polls this many pipes, until the last one is readable.
 fn wait(descriptors: usize) {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
     println!("{soft} files may be open");
@@ -349,8 +349,8 @@ fn echo(port: u16) {
     }
 }
 
-/// Answers datagrams.
-fn hear(port: u16, times: u32) {
+/// Replies to each datagram with its first half.
+fn udp_server(port: u16, times: u32) {
     let socket = UdpSocket::bind(("0.0.0.0", port)).unwrap();
     for _ in 0..times {
         let mut buffer = [0; 2_000];
@@ -360,19 +360,19 @@ fn hear(port: u16, times: u32) {
     }
 }
 
-fn say(address: &str, times: usize) {
+fn udp_client(address: &str, times: usize) {
     thread::sleep(Duration::from_millis(100));
     let socket = UdpSocket::bind(("0.0.0.0", 0)).unwrap();
     socket.connect(address).unwrap();
     for number in 1..=times {
         let began = Instant::now();
         socket.send(&vec![7; 500 * number]).unwrap();
-        let heard = socket.recv(&mut [0; 2_000]).unwrap();
-        println!("{heard} bytes after {} ms", began.elapsed().as_millis());
+        let received = socket.recv(&mut [0; 2_000]).unwrap();
+        println!("{received} bytes after {} ms", began.elapsed().as_millis());
     }
 }
 
-fn ask(address: &str, times: u32) {
+fn echo_client(address: &str, times: u32) {
     thread::sleep(Duration::from_millis(100));
     let mut stream = match TcpStream::connect(address) {
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
@@ -417,7 +417,7 @@ fn sink(port: u16) {
     );
 }
 
-fn pour(address: &str, bytes: usize) {
+fn send_bulk(address: &str, bytes: usize) {
     thread::sleep(Duration::from_millis(100));
     let bytes: Vec<u8> = (0..bytes).map(|number| number as u8).collect();
     TcpStream::connect(address).unwrap().write_all(&bytes).unwrap();
@@ -450,31 +450,31 @@ fn parent() {
     );
 }
 
-/// Becomes a shell that waits for a child: signals are let in only while it waits.
+/// Execs a shell that waits for a child. It unblocks SIGCHLD only inside `sigsuspend`.
 fn shell() {
     let script = "sleep 1 & wait; echo the child has ended";
     panic!("{}", Command::new("/bin/sh").args(["-c", script]).exec());
 }
 
-/// Waits for a child, with and without learning about it.
+/// Calls `waitid` with and without a `siginfo_t`.
 fn waitid() {
     let began = Instant::now();
     let program = std::env::current_exe().unwrap();
-    for asks in [true, false] {
+    for wants_info in [true, false] {
         let mut child = Command::new(&program).args([SUBCOMMAND, "sleep", "1"]).spawn().unwrap();
-        let mut about = [0_i32; 32];
-        let place = if asks { about.as_mut_ptr() } else { std::ptr::null_mut() };
-        // SAFETY: the place is as large as what the kernel writes there.
+        let mut info = [0_i32; 32];
+        let infop = if wants_info { info.as_mut_ptr() } else { std::ptr::null_mut() };
+        // SAFETY: the pointer is null, or its buffer has the size of a `siginfo_t`.
         let waited = unsafe {
-            libc::syscall(libc::SYS_waitid, libc::P_PID, child.id(), place, libc::WEXITED, 0)
+            libc::syscall(libc::SYS_waitid, libc::P_PID, child.id(), infop, libc::WEXITED, 0)
         };
-        let names_it = about[4] == child.id().cast_signed();
-        println!("{waited} after {} s, {names_it}", began.elapsed().as_secs());
-        assert!(child.wait().is_err(), "its end was taken twice");
+        let has_pid = info[4] == child.id().cast_signed();
+        println!("{waited} after {} s, {has_pid}", began.elapsed().as_secs());
+        assert!(child.wait().is_err(), "the child was reaped twice");
     }
 }
 
-/// Opens and closes a file more often than a turn lasts.
+/// Makes more `close` calls than a time slice has syscalls.
 fn close() {
     let (began, file) = (Instant::now(), File::open("/dev/null").unwrap());
     let failed = (0..25_000).filter(|_| {
@@ -484,12 +484,11 @@ fn close() {
     println!("{} failed, {} ms", failed.count(), began.elapsed().as_millis());
 }
 
-/// Waits for another thread without a system call.
-fn look_once() {
+fn read_clock() {
     let _ = Instant::now();
 }
 
-/// Waits for another thread in a loop.
+/// Spins on an atomic flag that another thread sets.
 fn spin(pause: fn()) {
     let is_set = Arc::new(AtomicBool::new(false));
     let other = Arc::clone(&is_set);
@@ -504,7 +503,7 @@ fn spin(pause: fn()) {
     println!("seen");
 }
 
-/// Waits for another thread in a loop, and holds a lock for a part of each turn that the other one needs.
+/// Polls a flag under a mutex, which the setter needs too.
 fn lock_in_a_loop() {
     let is_set = Arc::new(Mutex::new(false));
     let other = Arc::clone(&is_set);
@@ -533,7 +532,7 @@ fn relock_in_a_loop() {
     println!("seen");
 }
 
-/// Ends while other threads live, some of which wait and some of which work.
+/// Exits while one thread is blocked and another is active.
 fn exit(code: i32) {
     let (_sender, receiver) = mpsc::channel::<()>();
     thread::spawn(move || receiver.recv());
@@ -542,7 +541,7 @@ fn exit(code: i32) {
     std::process::exit(code);
 }
 
-/// Connects, sets a socket option, and prints how and in which second a read ends.
+/// Connects and sets a socket option. Prints the error of a read, and the seconds until then.
 fn idle(address: &str, option: &str) {
     use nix::sys::socket::{setsockopt, sockopt};
     let began = Instant::now();

@@ -1,4 +1,4 @@
-//! A machine with a program on each host, as tests use it.
+//! A test fixture: a machine with one program on each host.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -14,7 +14,7 @@ use super::programs::SUBCOMMAND;
 
 pub const SECOND: Nanos = 1_000_000_000;
 const LATENCY: Nanos = 500_000;
-/// The variable by which a cluster's processes are known.
+/// The environment variable that identifies a cluster's processes.
 const MARK: &str = "WHITEWATER_TEST";
 
 pub struct Cluster {
@@ -30,7 +30,7 @@ impl Cluster {
         Cluster::with_disks(seed, programs, false)
     }
 
-    /// The same; a kill may be like a loss of power.
+    /// With `forgets`, a kill simulates power loss.
     pub fn with_disks(seed: u64, programs: &[&[&str]], forgets: bool) -> Cluster {
         let folder = tempfile::tempdir().unwrap();
         let host = |number: usize| Host {
@@ -79,7 +79,7 @@ impl Cluster {
         std::fs::read_to_string(self.folder.path().join(format!("printed by {program}"))).unwrap()
     }
 
-    /// The programs that have ended, and how.
+    /// The programs that have exited, with their statuses.
     pub fn exits(&self) -> Vec<(usize, Exit)> {
         let mut exits: Vec<_> =
             self.exits.iter().map(|(program, exit, _)| (*program, *exit)).collect();
@@ -159,13 +159,13 @@ impl Cluster {
         words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ")
     }
 
-    /// What all processes of this cluster have in their environment.
+    /// The environment entry that all processes of this cluster have.
     pub fn mark(&self) -> String {
         format!("{MARK}={}", self.folder.path().file_name().unwrap().display())
     }
 }
 
-/// Processes with this in their environment.
+/// Counts the processes that have `mark` in their environment.
 pub fn processes_with(mark: &str) -> usize {
     let processes = std::fs::read_dir("/proc")
         .unwrap()
@@ -177,7 +177,7 @@ pub fn processes_with(mark: &str) -> usize {
         .count()
 }
 
-/// Kills a process that has this in its environment and was started with this argument.
+/// Sends SIGKILL to a process with `mark` in its environment and `argument` in its argv.
 pub fn kill_one_with(mark: &str, argument: &str) {
     let has = |path: PathBuf, wanted: &str| {
         let text = std::fs::read(path).unwrap_or_default();

@@ -31,7 +31,8 @@ pub(super) struct Binding {
 }
 
 impl Binding {
-    /// A datagram socket's `connect` tells a bound stream socket from a stale path, unnoticed.
+    /// Connecting a datagram socket distinguishes a bound stream socket from a stale path, without
+    /// the tracee noticing.
     fn is_open(&self) -> bool {
         let probe = UnixDatagram::unbound().and_then(|probe| probe.connect(&self.path));
         probe.is_err_and(|error| error.raw_os_error() == Some(Errno::EPROTOTYPE as i32))

@@ -1,4 +1,5 @@
-//! Tells the product's own code from its runtime, its dependencies and the operating system.
+//! Distinguishes the product's own code from its runtime, its dependencies and the operating
+//! system.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -105,7 +105,7 @@ fn get(kernel: &mut Kernel, at: usize, r: &Registers, socket: &Socket) -> Result
             let linger = socket.options.linger_s.map_or([0, 0], |seconds| [1, seconds]);
             return Ok(linger.map(u32::to_le_bytes).concat());
         }
-        // No process, and no user.
+        // PID 0, and an invalid UID and GID.
         (SOL_SOCKET, libc::SO_PEERCRED) => return Ok([0, -1, -1].map(i32::to_le_bytes).concat()),
         (SOL_TCP, libc::TCP_INFO) => return Ok(tcp_info(state)),
         // sshd and rsh refuse connections with IP options.
