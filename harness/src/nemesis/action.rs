@@ -1,4 +1,4 @@
-//! What a fault does to the cluster, and the parameters that records and scenarios spell it out by.
+//! Fault actions, and their encoding as parameters in records and scenarios.
 
 use protocol::NodeId;
 use results::Span;
@@ -10,18 +10,18 @@ use super::membership::{self, Members};
 use super::{Damage, FaultKind, clock, damage, disk, kill, lie, process, stall, twins};
 pub use crate::host::time::ClockSetting;
 
-/// What a fault does until it is healed.
+/// The effect of a fault, from injection to healing.
 #[derive(Clone, Debug, PartialEq)]
 pub enum FaultAction {
     /// Kill these nodes; healing restarts them.
     Kill(Vec<NodeId>),
-    /// Kill each of these nodes at a point of what it does next; healing restarts them.
+    /// Kill each of these nodes at a crash point; healing restarts them.
     Halt(Vec<NodeId>, HaltPoint),
     /// Kill these nodes; healing corrupts a file of each, and restarts them.
     Damage(Vec<NodeId>, Damage),
     /// Make the disks of these nodes fail; healing restarts those that got an error.
     Disk(Vec<NodeId>, tracer::DiskFault),
-    /// Stop these nodes; healing lets them go on.
+    /// Pause these nodes; healing resumes them.
     Pause(Vec<NodeId>),
     /// Hold the thread of this node that has just reached a site, and send it bursts of requests at
     /// these times; healing lets the thread continue.
@@ -30,32 +30,31 @@ pub enum FaultAction {
     Process(Vec<NodeId>, String, process::Hit),
     /// Stop and start these nodes in several steps.
     Restart(Vec<NodeId>, super::Restart),
-    /// Falsify the clocks of these nodes; healing lets them run right again.
+    /// Skew the clocks of these nodes; healing removes the skew.
     Clock(Vec<NodeId>, ClockSetting),
-    /// Put these effects on these directed links; healing takes them away.
+    /// Apply these effects to directed links; healing removes them.
     Links(LinkEffects),
     /// Ask these nodes to lie, with this seed; healing asks them to stop.
     Lie(Vec<NodeId>, u32),
-    /// Ask the leader to hand over to this node.
+    /// Ask the leader to transfer leadership to this node.
     Transfer(NodeId),
-    /// Have this node do what the fault is called after.
+    /// Run the fault's operator action on this node.
     Act(NodeId),
-    /// Ask for these members, one membership after the other; healing asks for all nodes.
+    /// Request these configurations in order; healing makes all nodes voters again.
     Members(Vec<Members>),
 }
 
-/// A point in the work of a node, for a kill.
+/// A crash point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HaltPoint {
-    /// Within its next step, after so many effects.
+    /// Within the node's next step, after this many effects.
     Effects(u32),
-    /// When its disk has done a sync and has another to do: what was written first is there, what was
-    /// written next is lost.
+    /// Between two pending syncs: the earlier write is durable, and the later one is lost.
     BetweenSyncs,
 }
 
 impl FaultAction {
-    /// Adds the parameters that, with the targets, say what it does.
+    /// Adds the parameters that, together with the targets, determine the action.
     pub fn write(&self, params: &mut Map<String, Json>) {
         match self {
             FaultAction::Kill(_)
@@ -77,10 +76,10 @@ impl FaultAction {
         }
     }
 
-    /// What a fault of this kind does by its targets and parameters; `None` where they leave it open.
+    /// Decodes an action from targets and parameters; `None` if they are incomplete.
     ///
     /// # Errors
-    /// A sentence that says which parameter is wrong.
+    /// A parameter is invalid.
     pub fn read(
         kind: &FaultKind,
         targets: &[NodeId],

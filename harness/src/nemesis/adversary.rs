@@ -27,7 +27,7 @@ pub const KIND: &FaultKind = &FaultKind {
     hooks: Hooks::NONE,
 };
 
-/// What the adversary knows of the protocol.
+/// The adversary's knowledge of the protocol.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Aim {
     /// The deciding message types, separated by spaces. Empty if types are not visible.

@@ -1,4 +1,4 @@
-//! The terms of a run with `availability`, and its schedule of long faults.
+//! The progress requirements of a run with `availability`, and its schedule of long faults.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use super::targets::majority;
 use super::{FaultKind, NodeView, View};
 pub use crate::manifest::Terms;
 
-/// With a shorter `op_timeout`, a slow cluster looks like a stalled one.
+/// With a shorter `op_timeout`, a slow cluster looks like an outage.
 pub const OP_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// Share of faults that a second one joins, if the system tolerates several failures.
 const PAIR_SHARE: f64 = 0.4;
@@ -38,8 +38,8 @@ impl Terms {
         (is_covered && impact.excuse == Excuse::None && core != 0).then_some(core)
     }
 
-    /// The pause before each fault, and its duration. Clients need time to try every node after the
-    /// stall limit has passed.
+    /// The pause before each fault, and its duration. A fault outlasts the longest permitted
+    /// outage, so that clients have time to try every node afterwards.
     pub(crate) fn episode(&self, interval: Duration, duration: Duration) -> (Duration, Duration) {
         let limit = self.stall_limit.0;
         (interval.max(limit / 4), duration.max(limit.saturating_mul(7) / 4))

@@ -1,8 +1,7 @@
-//! `client-links`: what clients send to nodes, and what nodes answer, comes late, not at all, or
-//! twice.
+//! `client-links`: delays, drops or duplicates client requests and replies.
 //!
-//! To a cluster that is nothing new: clients may be slow, vanish and retry. What it shows is
-//! whether an answer that got lost is taken for one that was never given.
+//! For the cluster this is no different from clients that are slow, disconnect or retry. It tests
+//! that a lost reply is not mistaken for an operation that never took effect.
 
 use std::time::Duration;
 
@@ -15,14 +14,13 @@ use super::targets::{choose, names};
 use super::{Assumption, FaultAction, FaultKind, Hooks, Need, Plan, Skip, View};
 use crate::net::{Effect, TcpEffect};
 
-/// The probabilities that are drawn from, in percent.
+/// The range of the per-message probability, in percent.
 const PERCENT: std::ops::Range<u64> = 10..50;
-/// How long after a request or an answer its copy comes, at most, in milliseconds.
+/// The range of the maximum delay of a replayed message.
 const REPLAY_MS: std::ops::Range<u64> = 100..3_000;
 
 pub const LOSE_REPLY: &str = "client-links-lose-reply";
 
-/// Late, lost, twice, or one node that clients cannot reach.
 pub const KINDS: &[&FaultKind] = &[
     &FaultKind {
         name: "client-links-delay",
@@ -42,7 +40,7 @@ pub const KINDS: &[&FaultKind] = &[
         plan: |view, draw| {
             let up = correct(view).filter(|&node| view.nodes[node].up).collect();
             let node = *choose(view, draw, up, 1).first().ok_or_else(no_node)?;
-            Ok(on(view, &[node], Effect::Block))
+            Ok(on_nodes(view, &[node], Effect::Block))
         },
         hooks: Hooks::NONE,
     },
@@ -100,7 +98,7 @@ fn on_all(view: &View<'_>, effect: Effect) -> Result<Plan, Skip> {
     if !correct(view).any(|node| view.nodes[node].up) {
         return Err(no_node());
     }
-    Ok(on(view, &correct(view).collect::<Vec<_>>(), effect))
+    Ok(on_nodes(view, &correct(view).collect::<Vec<_>>(), effect))
 }
 
 /// Clients have no traffic with Byzantine nodes.
@@ -108,8 +106,8 @@ fn correct(view: &View<'_>) -> impl Iterator<Item = usize> {
     (0..view.nodes.len()).filter(|&node| !view.byzantine.contains(&view.nodes[node].id))
 }
 
-/// The effect on all links of these nodes with clients, both ways.
-fn on(view: &View<'_>, nodes: &[usize], effect: Effect) -> Plan {
+/// Applies the effect to both directions of all links between these nodes and clients.
+fn on_nodes(view: &View<'_>, nodes: &[usize], effect: Effect) -> Plan {
     let ids = names(view, nodes);
     let links: Vec<(NodeId, NodeId, Effect)> = ids
         .iter()

@@ -1,8 +1,8 @@
 //! `clock`: a node's clock jumps ahead, or runs fast or slow, until the fault is healed.
 //!
-//! `CLOCK_REALTIME` steps back on healing. A monotonic clock never does: one that was ahead
-//! stands still (or nearly so) until time has caught up with it. Where nodes rely on a bound between
-//! their clocks, each is kept within half of it of the run's time, so that no two differ by more.
+//! `CLOCK_REALTIME` steps back on healing. A monotonic clock cannot: if it is ahead, it stops or
+//! slows down until the run's time has caught up. With a `clock_bound`, each clock stays within
+//! half the bound of the run's time, so that no two differ by more than the bound.
 
 use std::time::Duration;
 
@@ -14,18 +14,16 @@ use super::targets::{choose, minority, names};
 use super::{Assumption, ClockSetting, FaultAction, FaultKind, Hooks, Need, Plan, Skip, View};
 use crate::host::time::{Nanos, nanos};
 
-/// How far a clock jumps, in milliseconds: beyond a heartbeat, and beyond several elections.
+/// The size of a jump: from about a heartbeat interval to several election timeouts.
 const JUMP_MS: std::ops::Range<u64> = 50..2_000;
 /// How much faster or slower a clock runs, in percent.
 const RATE_PERCENT: std::ops::Range<u64> = 5..60;
 
-/// The parameters of a setting: how far ahead a clock is, how much too fast it runs, and the bound of its
-/// error.
+/// The parameters of a [`ClockSetting`]: step, drift rate and maximum offset.
 const OFFSET: &str = "offset_ns";
 const RATE: &str = "rate_ppb";
 const ERROR_MAX: &str = "error_max_ns";
 
-/// A jump, a wrong rate.
 pub const KINDS: &[&FaultKind] = &[
     &FaultKind {
         name: "clock-jump",
@@ -66,7 +64,6 @@ fn plan(view: &View<'_>, draw: &mut Draw, setting: ClockSetting) -> Result<Plan,
     Ok(Plan::new(targets.clone(), FaultAction::Clock(targets, setting)))
 }
 
-/// Adds the parameters that spell out the setting.
 pub(super) fn write(setting: ClockSetting, params: &mut Map<String, Json>) {
     let ClockSetting { offset_ns, rate_ppb, error_max_ns } = setting;
     params.insert(OFFSET.to_owned(), offset_ns.into());
@@ -76,10 +73,10 @@ pub(super) fn write(setting: ClockSetting, params: &mut Map<String, Json>) {
     }
 }
 
-/// The setting that parameters spell out; `None` where they leave it open.
+/// Decodes a setting; `None` if it has neither an offset nor a rate.
 ///
 /// # Errors
-/// A sentence that says which parameter is wrong.
+/// A parameter is invalid.
 pub(super) fn read(params: &Map<String, Json>) -> Result<Option<ClockSetting>, String> {
     let integer = |key: &str| match params.get(key) {
         None => Ok(None),
@@ -91,27 +88,27 @@ pub(super) fn read(params: &Map<String, Json>) -> Result<Option<ClockSetting>, S
     let error_max_ns = integer(ERROR_MAX)?
         .map(|error| Nanos::try_from(error).map_err(|_| format!("`{ERROR_MAX}` is negative")))
         .transpose()?;
-    let is_open = offset_ns.is_none() && rate_ppb.is_none();
-    Ok((!is_open).then(|| ClockSetting {
+    let is_unspecified = offset_ns.is_none() && rate_ppb.is_none();
+    Ok((!is_unspecified).then(|| ClockSetting {
         offset_ns: offset_ns.unwrap_or(0),
         rate_ppb: rate_ppb.unwrap_or(0),
         error_max_ns,
     }))
 }
 
-/// How far clocks may be from the run's time if no two of them are to differ by more than `bound`.
+/// The maximum offset from the run's time that keeps any two clocks within `bound`.
 pub fn error_max(bound: Duration) -> Nanos {
     nanos(bound) / 2
 }
 
-/// The parameters of a fault, in force for so long, with what keeps its clocks within the bound; `None`
-/// if they are meant to go beyond.
+/// Adds `error_max_ns` to the parameters of a fault with duration `lasts`, so that its clocks stay
+/// within `bound`. `None` if the parameters are invalid, or ask for a larger offset.
 pub fn kept_within(
     bound: Duration,
     params: &Map<String, Json>,
     lasts: Option<Duration>,
 ) -> Option<Map<String, Json>> {
-    let most = error_max(bound);
+    let limit = error_max(bound);
     let setting = read(params).ok()?.unwrap_or_default();
     let drift = match (setting.rate_ppb, lasts) {
         (0, _) => 0,
@@ -126,8 +123,8 @@ pub fn kept_within(
         None => error,
     };
     let mut params = params.clone();
-    params.entry(ERROR_MAX).or_insert_with(|| most.into());
-    (error <= most.into()).then_some(params)
+    params.entry(ERROR_MAX).or_insert_with(|| limit.into());
+    (error <= limit.into()).then_some(params)
 }
 
 #[cfg(test)]
@@ -137,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_script_says_is_held_against_the_bound() {
+    fn scripted_skew_is_checked_against_the_bound() {
         let bound = Duration::from_millis(100);
         let second = Some(Duration::from_secs(1));
         for (params, lasts, expected) in [

@@ -59,7 +59,7 @@ pub const KINDS: &[&FaultKind] = &[
     },
 ];
 
-/// The parameter that fixes which bit of which file it is.
+/// The parameter that selects the file and the offset.
 const PLACE: &str = "place";
 
 fn plan(view: &View<'_>, draw: &mut Draw, kind: DamageKind) -> Result<Plan, Skip> {
@@ -72,15 +72,14 @@ fn plan(view: &View<'_>, draw: &mut Draw, kind: DamageKind) -> Result<Plan, Skip
     Ok(Plan::new(targets.clone(), FaultAction::Damage(targets, Damage { kind, place })))
 }
 
-/// Adds the parameter that names the place.
 pub(super) fn write(damage: Damage, params: &mut Map<String, Json>) {
     params.insert(PLACE.to_owned(), damage.place.into());
 }
 
-/// The damage of the fault of this name; `None` if the place is left to be drawn.
+/// Decodes the damage of the named fault; `None` if `place` is missing.
 ///
 /// # Errors
-/// What would be right.
+/// `place` is not a non-negative integer.
 pub(super) fn read(name: &str, params: &Map<String, Json>) -> Result<Option<Damage>, String> {
     let kind = match name {
         FLIP => DamageKind::Flip,

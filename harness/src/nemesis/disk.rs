@@ -13,7 +13,7 @@ const WRITE_ERROR: &str = "disk-write-error";
 const SYNC_ERROR: &str = "disk-sync-error";
 const SHORT_WRITE: &str = "disk-short-write";
 
-const STALL: FaultKind = FaultKind {
+const DISK_STALL: FaultKind = FaultKind {
     name: "disk-stall",
     group: Some(Group::Disk),
     summary: "writes and syncs block, while the network works",
@@ -28,7 +28,7 @@ pub const KINDS: &[&FaultKind] = &[
         name: WRITE_ERROR,
         summary: "writes fail with EIO or ENOSPC",
         plan: |view, draw| plan(DiskEffect::WriteError(errno(draw)), view, draw),
-        ..STALL
+        ..DISK_STALL
     },
     &FaultKind {
         name: SYNC_ERROR,
@@ -38,18 +38,18 @@ pub const KINDS: &[&FaultKind] = &[
                 DiskEffect::SyncError { errno: errno(draw), drop_dirty: draw.chance(0.75) };
             plan(effect, view, draw)
         },
-        ..STALL
+        ..DISK_STALL
     },
     &FaultKind {
         name: SHORT_WRITE,
         summary: "writes transfer fewer bytes than requested",
         plan: |view, draw| plan(DiskEffect::ShortWrite, view, draw),
-        ..STALL
+        ..DISK_STALL
     },
-    &STALL,
+    &DISK_STALL,
 ];
 
-/// How often a fault hits a majority. Replication hides a write that only one node loses.
+/// Share of faults that hit a majority. Replication hides a write that only one node loses.
 const MAJORITY_SHARE: f64 = 0.3;
 /// Matching operations that succeed first.
 const SKIP: std::ops::Range<u64> = 0..4;
@@ -70,7 +70,6 @@ fn plan(effect: DiskEffect, view: &View<'_>, draw: &mut Draw) -> Result<Plan, Sk
     Ok(Plan::new(targets.clone(), FaultAction::Disk(targets, fault)))
 }
 
-/// Adds the parameters of a fault.
 pub(super) fn write(fault: DiskFault, params: &mut Map<String, Json>) {
     params.insert("skip".into(), fault.skip.into());
     if fault.effect != DiskEffect::Stall {
@@ -84,7 +83,7 @@ pub(super) fn write(fault: DiskFault, params: &mut Map<String, Json>) {
     }
 }
 
-/// The fault of this name; `None` if a parameter is left to be drawn.
+/// Decodes the named fault; `None` if a parameter is missing.
 ///
 /// # Errors
 /// A parameter is invalid.

@@ -8,10 +8,9 @@ use super::targets::{choose, is_awake, names, peer_links};
 use super::{Assumption, FaultKind, Hooks, Plan, View, link_plan};
 use crate::net::Effect;
 
-/// The probabilities that are drawn from, in percent.
+/// The range of the drop probability, in percent.
 const PERCENT: std::ops::Range<u64> = 10..60;
 
-/// All links, those of one node, a random half.
 pub const KINDS: &[&FaultKind] = &[
     &FaultKind {
         name: "drop-all",
@@ -21,8 +20,8 @@ pub const KINDS: &[&FaultKind] = &[
         needs: None,
         plan: |view, draw| {
             let links = peer_links(view)?;
-            let everyone: Vec<usize> = (0..view.nodes.len()).collect();
-            Ok(plan(view, draw, &everyone, &links))
+            let all_nodes: Vec<usize> = (0..view.nodes.len()).collect();
+            Ok(plan(view, draw, &all_nodes, &links))
         },
         hooks: Hooks::NONE,
     },
@@ -52,8 +51,8 @@ pub const KINDS: &[&FaultKind] = &[
             draw.shuffle(&mut links);
             links.truncate(links.len().div_ceil(2));
             links.sort_unstable();
-            let everyone: Vec<usize> = (0..view.nodes.len()).collect();
-            Ok(plan(view, draw, &everyone, &links))
+            let all_nodes: Vec<usize> = (0..view.nodes.len()).collect();
+            Ok(plan(view, draw, &all_nodes, &links))
         },
         hooks: Hooks::NONE,
     },

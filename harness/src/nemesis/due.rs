@@ -4,60 +4,61 @@ use std::time::Duration;
 
 use super::moments::Moment;
 
-/// How often faults come.
+/// The timing parameters of a schedule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pace {
-    /// How long the workload runs under faults.
+    /// The length of the fault phase.
     pub length: Duration,
-    /// Mean time between the beginnings of two faults.
+    /// The mean time between the starts of two faults.
     pub interval: Duration,
-    /// Mean time that a fault lasts.
+    /// The mean duration of a fault.
     pub duration: Duration,
 }
 
-/// A fault that is due.
+/// A scheduled fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Due {
-    /// Its number in the run, from 0, in order of `at`. Its choices are keyed by it.
+    /// Its index in the schedule, in order of `at`. It keys the fault's random draws.
     pub id: u64,
-    /// Since the workload began.
+    /// Its start, relative to the start of the workload.
     pub at: Duration,
-    /// Until it is healed.
+    /// Its duration.
     pub lasts: Duration,
-    /// Index into the kinds the schedule was made for.
+    /// An index into the schedule's kinds.
     pub kind: usize,
-    /// What it waits for from `at` on, for as long as `patience`.
+    /// The trigger that it waits for from `at` on.
     pub moment: Option<DueMoment>,
-    /// It comes this long after the fault before it and hits the same node, unless its own time comes first.
+    /// If set, it starts this long after the previous fault and hits the same node, unless `at`
+    /// comes first.
     pub joins_after: Option<Duration>,
-    /// It ends this long after such an event, or when its time is up.
+    /// If set, it heals this long after the event, unless `lasts` expires first.
     pub ends_with: Option<(&'static Moment, Duration)>,
-    /// Where nodes crash in turn (`relay`): it hits those whose turn it is, once the others serve.
+    /// Its role in a rolling crash (`relay`). It is postponed until earlier victims have recovered.
     pub turn: Option<Turn>,
 }
 
-/// What a fault waits for.
+/// The trigger of a scheduled fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DueMoment {
-    /// The event.
     pub moment: &'static Moment,
-    /// Which occurrence of the event it waits for.
+    /// The awaited occurrence of the event, from 1.
     pub count: u32,
-    /// How long after it.
+    /// The delay from the event to the injection.
     pub after: Duration,
-    /// The fault hits another node than the one that caused the event.
+    /// Instead of the node that caused the event, the fault hits the message's other end. For other
+    /// events its target is drawn.
     pub spares_actor: bool,
-    /// The fault comes all the same when the event has not happened for so long.
+    /// The timeout of the wait. A scheduled fault is then injected anyway; a follow-up lapses.
     pub patience: Duration,
 }
 
-/// The nodes that crash next where they take turns.
+/// The victims of one step of a rolling crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Turn {
-    /// A node that does not lead. It returns when it is the leader's turn.
+    /// A follower, which stays down until the `Leader` step.
     First,
-    /// Another one.
+    /// A second follower.
     Follower,
-    /// The leader and others, a minority together, but not the node that returned last.
+    /// The largest minority, including the leader and avoiding the node that restarted last.
     Leader,
 }

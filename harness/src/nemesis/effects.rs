@@ -1,8 +1,8 @@
-//! Link faults as data: what a plan does to links, written into a fault's `params` and read back.
+//! Encodes link effects as the `params` of a fault, and decodes them.
 //!
-//! `links` names them (`n1->n2`), `effect` says what happens on all of them, beside it stand the
-//! effect's own figures (`probability`, `min`, `max`, `shape`). `messages` picks single messages
-//! instead (`n1->n2#17`: number 17 of that link). Reading back gives the same effects.
+//! `links` lists the links (`n1->n2`), and `effect` names their common effect, whose arguments are
+//! further keys (`probability`, `min`, `max`, `shape`). Alternatively, `messages` selects single
+//! messages (`n1->n2#17` is message 17 on that link).
 
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ use serde_json::{Map, Value as Json, json};
 
 use crate::net::{DelayShape, Effect, TcpEffect};
 
-/// Directed links, each with what happens to its messages.
+/// Directed links, each with its effect.
 pub type LinkEffects = Vec<(NodeId, NodeId, Effect)>;
 
-/// Adds what is done to `links` to the parameters of a fault. All have the same effect.
+/// Encodes `links`, which must all have the same effect.
 pub fn write(params: &mut Map<String, Json>, links: &[(NodeId, NodeId, Effect)]) {
     let Some((_, _, effect)) = links.first() else { return };
     let name = |(from, to, _): &(NodeId, NodeId, Effect)| {
@@ -25,7 +25,7 @@ pub fn write(params: &mut Map<String, Json>, links: &[(NodeId, NodeId, Effect)])
     let names: Vec<String> = links.iter().map(name).collect();
     params.insert("links".into(), json!(names));
     let span = |duration: Duration| json!(Span(duration));
-    let (name, figures) = match *effect {
+    let (name, arguments) = match *effect {
         Effect::Drop { probability } => ("drop", json!({ "probability": probability })),
         Effect::Delay { min, max, shape } => {
             ("delay", json!({ "min": span(min), "max": span(max), "shape": shape.name() }))
@@ -43,16 +43,16 @@ pub fn write(params: &mut Map<String, Json>, links: &[(NodeId, NodeId, Effect)])
         Effect::Withhold { types } => {
             ("withhold", json!({ "types": Vec::from_iter(types.split_whitespace()) }))
         }
-        Effect::Tcp(effect) => (effect.name(), tcp_figures(effect)),
+        Effect::Tcp(effect) => (effect.name(), tcp_arguments(effect)),
         Effect::DropOne { .. } | Effect::DelayOne { .. } => return,
     };
     params.insert("effect".into(), json!(name));
-    if let Json::Object(figures) = figures {
-        params.extend(figures);
+    if let Json::Object(arguments) = arguments {
+        params.extend(arguments);
     }
 }
 
-fn tcp_figures(effect: TcpEffect) -> Json {
+fn tcp_arguments(effect: TcpEffect) -> Json {
     match effect {
         TcpEffect::Reset { probability }
         | TcpEffect::LoseReply { probability }
@@ -63,10 +63,10 @@ fn tcp_figures(effect: TcpEffect) -> Json {
     }
 }
 
-/// What the parameters say is to be done to links; `None` if they leave open what or to which.
+/// Decodes the link effects; `None` if the links or the effect are missing.
 ///
 /// # Errors
-/// A sentence that names what is wrong and what would be right.
+/// A parameter is invalid.
 pub fn read(params: &Map<String, Json>) -> Result<Option<LinkEffects>, String> {
     let names = |key: &str| -> Result<Vec<String>, String> {
         match params.get(key) {
@@ -84,12 +84,12 @@ pub fn read(params: &Map<String, Json>) -> Result<Option<LinkEffects>, String> {
     if links.is_empty() {
         return Ok(None);
     }
-    let ends = links.iter().map(|text| link(text)).collect::<Result<Vec<_>, _>>()?;
+    let endpoints = links.iter().map(|text| link(text)).collect::<Result<Vec<_>, _>>()?;
     if !params.contains_key("effect") {
         return Ok(None);
     }
     let effect = effect(params)?;
-    Ok(Some(ends.into_iter().map(|(from, to)| (from, to, effect)).collect()))
+    Ok(Some(endpoints.into_iter().map(|(from, to)| (from, to, effect)).collect()))
 }
 
 fn link(text: &str) -> Result<(NodeId, NodeId), String> {
@@ -182,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_effect_reads_back_as_it_was_written() {
+    fn effects_round_trip() {
         let (min, max) = (Duration::from_millis(5), Duration::from_millis(40));
         let shape = DelayShape::HeavyTailed;
         let probability = 0.25;
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn single_messages_and_what_is_wrong() {
+    fn single_messages_and_invalid_parameters() {
         let read = |params: Json| match params {
             Json::Object(params) => read(&params),
             other => panic!("{other}"),

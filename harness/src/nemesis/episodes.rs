@@ -1,5 +1,5 @@
-//! The fault schedule of a system with a confirmation depth: short disturbances, and quiet times
-//! between them.
+//! The fault schedule of a system with a confirmation depth: short faults, separated by quiet
+//! periods.
 
 use std::time::Duration;
 
@@ -21,7 +21,8 @@ pub fn default_pace(promised: Confirmation) -> (Duration, Duration) {
     (longest + promised.quiet() + promised.block_interval, longest / 2)
 }
 
-/// How long a fault that has had no effect may stay in force. The rest is for a late heal.
+/// The maximum duration of a fault that is extended for lack of an effect. It leaves a margin for a
+/// late heal.
 pub fn extended_max(promised: Confirmation) -> Duration {
     promised.disturbance_max() * 9 / 10
 }
@@ -41,7 +42,7 @@ pub fn draw(seed: u64, kinds: usize, pace: Pace) -> impl Iterator<Item = Due> + 
     })
 }
 
-/// Makes a drawn partition stall its connections instead of resetting them. After a reset, the
+/// Makes a drawn partition block its connections instead of resetting them. After a reset, the
 /// outage would last for the nodes' reconnect back-off, which no schedule bounds.
 pub fn keep_connections(plan: &mut Plan) {
     let FaultAction::Links(links) = &mut plan.action else { return };

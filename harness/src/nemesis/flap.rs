@@ -55,7 +55,7 @@ pub(super) fn read(params: &Map<String, Json>) -> Result<Option<[Nanos; 2]>, Str
     Ok(down?.zip(up?).map(Into::into))
 }
 
-/// Shortens drawn phases so that two outages fit into the fault's duration.
+/// Shortens drawn phases so that two `down` phases fit into the fault's duration.
 fn fit(params: &mut Map<String, Json>, lasts: Option<Nanos>) {
     if let (Ok(Some([down, up])), Some(lasts)) = (read(params), lasts) {
         let divisor = (2 * down + up).div_ceil(lasts.max(1));
@@ -76,7 +76,7 @@ pub struct Flap {
 }
 
 impl Flap {
-    /// Begins the first outage; `None` for other kinds of fault.
+    /// Begins the first `down` phase; `None` for other kinds of fault.
     pub fn begin(kind: &FaultKind, params: &Map<String, Json>, now: Nanos) -> Option<Flap> {
         let phases = (kind.name == KIND.name).then(|| read(params).ok()?)??;
         Some(Flap { phases, is_up: false, until: now.saturating_add(phases[0]), outages: 1 })

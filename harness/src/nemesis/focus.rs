@@ -1,9 +1,9 @@
-//! What a short run is about: a few kinds of faults, and a few moments.
+//! Swarm testing (Groce et al., ISSTA 2012): restricts a short run to a few fault groups and
+//! moments.
 //!
-//! Two faults that must meet to show something hardly ever do where all kinds take turns. So a run that
-//! is too short to see every kind keeps to some of them, and many of its faults wait for the same few
-//! moments; both are drawn by the seed, so that over many runs every combination comes up, and comes
-//! up again and again within its run. (Swarm testing: Groce et al., ISSTA 2012.)
+//! A bug that needs two particular faults to overlap is rarely hit when all kinds are drawn. A run
+//! that is too short to inject every kind therefore uses a subset that its seed selects. Over many
+//! seeds every combination occurs, and it occurs repeatedly within its run.
 
 use results::fault_group::Group;
 use workloads::random::Stream;
@@ -12,30 +12,29 @@ use super::FaultKind;
 use super::moments::Moment;
 use super::schedule::Pace;
 
-/// Share of runs that keep to nothing: some things need a bit of everything.
+/// Share of unrestricted runs, since some bugs need many different faults.
 const UNFOCUSED_SHARE: f64 = 0.2;
-/// Groups of faults that a run keeps to.
+/// The number of fault groups in a focused run.
 const GROUPS: std::ops::Range<u64> = 2..6;
-/// One of these groups is always among them: without any, one node leads all the time.
-const OUTAGES: &[Group] = &[Group::Kill, Group::Partition, Group::Pause, Group::Transfer];
-/// In this share of runs one of these is among them as well. Few other faults coincide with a change that
-/// the cluster makes to itself, or with a Byzantine fault.
+/// A focused run always has one of these groups. Otherwise the leader would never change.
+const LEADER_CHANGES: &[Group] = &[Group::Kill, Group::Partition, Group::Pause, Group::Transfer];
+/// [`CHANGE_SHARE`] of focused runs also have one of these. Otherwise few faults would overlap a
+/// reconfiguration, a leadership transfer or a Byzantine fault.
 const CHANGES: &[Group] = &[Group::Membership, Group::Transfer, Group::Twins, Group::Lie];
 const CHANGE_SHARE: f64 = 0.4;
-/// Each of these groups has as many turns as it has kinds, and no fewer than this.
-const TURNS_MIN: usize = 3;
-/// Moments that a run keeps to.
+/// A group's weight is its number of kinds, but at least this.
+const WEIGHT_MIN: usize = 3;
+/// The number of moments in a focused run.
 const MOMENTS: std::ops::Range<u64> = 1..7;
 
-/// What a run keeps to.
+/// The fault kinds and moments of a run.
 pub struct Focus {
-    /// Kinds of faults, each as often as it has its turn.
+    /// A kind is repeated according to its weight.
     pub kinds: Vec<&'static FaultKind>,
-    /// Moments that faults wait for.
     pub moments: Vec<&'static Moment>,
 }
 
-/// What the run with this seed keeps to, of these; everything if its pace lets it see every kind.
+/// Draws the focus of a seed. A run that is long enough to inject every kind is not restricted.
 pub fn focus(
     seed: u64,
     kinds: Vec<&'static FaultKind>,
@@ -43,14 +42,14 @@ pub fn focus(
     pace: Pace,
 ) -> Focus {
     let moments = moments.to_vec();
-    let due = pace.length.as_nanos() / pace.interval.as_nanos().max(1);
+    let fault_count = pace.length.as_nanos() / pace.interval.as_nanos().max(1);
     let mut draw = Stream::new(seed, "nemesis-focus").at(0);
-    if due >= kinds.len() as u128 || draw.chance(UNFOCUSED_SHARE) {
+    if fault_count >= kinds.len() as u128 || draw.chance(UNFOCUSED_SHARE) {
         return Focus { kinds, moments };
     }
     let (groups_kept, moments_kept) = (draw.range(GROUPS) as usize, draw.range(MOMENTS) as usize);
     let mut groups: Vec<Option<Group>> = kinds.iter().map(|kind| kind.group).collect();
-    // In the order of their names: it decides what a seed draws.
+    // The initial order affects the shuffle, so changing it would change every seed's focus.
     groups.sort_unstable_by_key(|group| group.map(Group::name));
     groups.dedup();
     draw.shuffle(&mut groups);
@@ -63,21 +62,21 @@ pub fn focus(
             groups.swap(to, to + at);
         }
     };
-    move_up(0, OUTAGES);
+    move_up(0, LEADER_CHANGES);
     if draw.chance(CHANGE_SHARE) {
         move_up(1, CHANGES);
     }
     groups.truncate(groups_kept);
-    let mut few = moments;
-    draw.shuffle(&mut few);
-    few.truncate(moments_kept);
+    let mut moments_chosen = moments;
+    draw.shuffle(&mut moments_chosen);
+    moments_chosen.truncate(moments_kept);
     let mut kept: Vec<&'static FaultKind> = Vec::new();
     for group in groups {
         let of_group = kinds.iter().copied().filter(|kind| kind.group == group);
-        let count = of_group.clone().count().max(TURNS_MIN);
+        let count = of_group.clone().count().max(WEIGHT_MIN);
         kept.extend(of_group.cycle().take(count));
     }
-    Focus { kinds: kept, moments: few }
+    Focus { kinds: kept, moments: moments_chosen }
 }
 
 #[cfg(test)]
@@ -98,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn short_runs_keep_to_a_few_and_together_they_see_every_pair() {
+    fn short_runs_have_few_groups_and_cover_every_pair() {
         let moments = moments::of_family("raft");
         let every = groups(&focus(0, all(), &moments, pace(600)));
         let mut pairs = BTreeSet::new();
@@ -106,7 +105,10 @@ mod tests {
         for seed in 0..1_000 {
             let focus = focus(seed, all(), &moments, pace(4));
             let groups = groups(&focus);
-            assert!(OUTAGES.iter().any(|group| groups.contains(group)), "seed {seed}: {groups:?}");
+            assert!(
+                LEADER_CHANGES.iter().any(|group| groups.contains(group)),
+                "seed {seed}: {groups:?}"
+            );
             assert!(!focus.moments.is_empty());
             sizes.insert(groups.len());
             if groups.len() < every.len() {
@@ -118,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_can_see_everything_does() {
+    fn a_long_run_is_not_restricted() {
         let moments = moments::of_family("raft");
         for seed in 0..20 {
             let focus = focus(seed, all(), &moments, pace(60));

@@ -26,7 +26,8 @@ const TRANSITIONS: &[&str] = &[
     "members-changed",
     "handed-over",
 ];
-/// Of those, the ones that occur about once in a run. Nearly every seed watches them, from the first on.
+/// The transitions that occur about once per run. Most seeds watch them, from their first
+/// occurrence.
 const RARE: &[&str] =
     &["truncated", "snapshot-arrives", "snapshot-installed", "members-changed", "handed-over"];
 const RARE_SHARE: f64 = 0.9;
@@ -41,24 +42,25 @@ const AIMED: &[&str] = &[
     "delay-node",
     "delay-one-way",
 ];
-/// The probabilities that a schedule watches another transition, of which a seed draws one. Faults at
-/// every election would leave the cluster no time for the rare ones.
+/// A seed draws one of these as the probability of watching each common transition. Faults at every
+/// election would leave the cluster no time to reach the rare ones.
 const WATCHED_SHARES: [f64; 3] = [0.1, 0.3, 0.7];
-/// A transition triggers at most one follow-up in so many fault intervals.
+/// A transition triggers at most one follow-up in this many fault intervals.
 const SLOT_INTERVALS: u32 = 2;
 /// Share of faults from [`AIMED`]; the others are from the run's kinds.
 const AIMED_SHARE: f64 = 0.7;
-/// Share of follow-ups that come at the event itself.
+/// Share of follow-ups without a delay after the event.
 const AT_ONCE_SHARE: f64 = 0.5;
 /// Share of follow-ups that wait for the second such event.
 const SECOND_SHARE: f64 = 0.3;
-/// Share of follow-ups that hit another node.
+/// Share of follow-ups with [`DueMoment::spares_actor`].
 const SPARED_SHARE: f64 = 0.2;
-/// Share of outages that are brief, and the least part of the mean duration that those last.
+/// Share of kills, pauses and partitions that are brief. They last at least the mean duration
+/// divided by [`BRIEFEST`].
 const BRIEF_SHARE: f64 = 0.3;
 const BRIEFEST: u32 = 100;
 
-/// The probability that a strike has one more fault, and their largest number.
+/// The probability that a strike has one more fault, and its maximum number of faults.
 const VOLLEY_SHARE: f64 = 0.5;
 const VOLLEY_MAX: usize = 3;
 
@@ -71,7 +73,7 @@ pub struct FaultPool {
 }
 
 impl FaultPool {
-    /// `allowed`: all kinds that the scenario selects. `focused`: those that the run keeps to.
+    /// `allowed`: all kinds that the scenario selects. `focused`: the run's subset of them.
     pub fn new(allowed: &[&'static FaultKind], focused: &[&'static FaultKind]) -> FaultPool {
         let find = |name: &&str| allowed.iter().copied().find(|kind| kind.name == *name);
         let mut kinds: Vec<_> = AIMED.iter().filter_map(find).collect();
@@ -85,9 +87,9 @@ impl FaultPool {
         let is_aimed = draw.chance(AIMED_SHARE) && self.aimed > 0;
         let among = if is_aimed { 0..self.aimed } else { self.aimed..self.kinds.len() };
         let kind = *draw.pick(&Vec::from_iter(among))?;
-        let is_outage =
+        let may_be_brief =
             matches!(self.kinds[kind].group, Some(Group::Kill | Group::Pause | Group::Partition));
-        let lasts = match draw.chance(BRIEF_SHARE) && is_outage {
+        let lasts = match draw.chance(BRIEF_SHARE) && may_be_brief {
             true => log_uniform(pace.duration / BRIEFEST, pace.duration / 2, draw),
             false => log_uniform(pace.duration / 2, pace.duration.saturating_mul(2), draw),
         };
@@ -138,13 +140,13 @@ pub fn volley(seed: u64, pool: &FaultPool, pace: Pace) -> Vec<Due> {
     volley
 }
 
-/// A time between a message's latency and a heartbeat interval.
+/// A delay between about one message latency and one heartbeat interval.
 pub fn shortly(draw: &mut Draw) -> Duration {
     log_uniform(Duration::from_micros(200), Duration::from_millis(50), draw)
 }
 
-/// A duration in whole microseconds, equally likely in each doubling from `least` up to `most`.
-/// It uses integers, because `powf` differs between platforms.
+/// A log-uniform duration from `least` to `most`, in whole microseconds. It uses integers, because
+/// `powf` differs between platforms.
 pub fn log_uniform(least: Duration, most: Duration, draw: &mut Draw) -> Duration {
     let micros = |it: Duration| u64::try_from(it.as_micros()).unwrap_or(u64::MAX / 2).max(1);
     let (least, most) = (micros(least), micros(most));
@@ -206,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn there_are_none_without_kinds_or_moments() {
+    fn follow_ups_need_kinds_and_moments() {
         let kinds = select(&["kill".into()]).unwrap();
         for seed in 0..10 {
             assert_eq!(draw(seed, FaultPool::new(&kinds, &kinds), &[], PACE).count(), 0);

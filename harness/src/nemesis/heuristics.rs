@@ -7,7 +7,7 @@ macro_rules! heuristics {
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Heuristic { $($variant,)* }
 
-        /// Each with its name, and whether every run has it.
+        /// Each heuristic with its name, and whether it is on by default.
         const TABLE: &[(Heuristic, &str, bool)] = &[$((Heuristic::$variant, $name, $is_default),)*];
     };
 }

@@ -20,7 +20,7 @@ pub struct Context<'a> {
     pub lasts: Option<Nanos>,
     /// The system file's `membership.max_non_voters`.
     pub max_non_voters: Option<NonZeroUsize>,
-    /// Whether drawn partitions must stall connections instead of resetting them.
+    /// Whether drawn partitions must block connections instead of resetting them.
     pub keeps_connections: bool,
     /// The nodes that an earlier `lie` fault has not released yet.
     pub lying: &'a [NodeId],

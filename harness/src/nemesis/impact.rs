@@ -40,7 +40,8 @@ impl Impact {
         Impact { down: 0, excuse: Excuse::None, reaches: vec![(1 << nodes) - 1; nodes] }
     }
 
-    /// The effect of one fault. An unknown fault takes its targets down and ends the demand.
+    /// The effect of one fault. An unknown fault counts its targets as down, and excuses the rest
+    /// of the run.
     pub fn of(
         fault: &str,
         targets: &[NodeId],
@@ -62,7 +63,7 @@ impl Impact {
         }
         (impact.down, impact.excuse) = match Group::of_fault(fault) {
             Some(Group::Kill | Group::Pause | Group::Process) => (set(targets), Excuse::None),
-            // A leader with one stalled thread may go on sending heartbeats.
+            // A leader with one stalled thread may keep sending heartbeats.
             Some(Group::Stall) => (set(targets), Excuse::WhileActive),
             // Byzantine nodes count as down throughout.
             Some(Group::Lie) => (0, Excuse::None),

@@ -1,7 +1,7 @@
 //! `kill`: SIGKILL to nodes, and a restart when the fault is healed.
 //!
-//! Where nodes offer it a kill often strikes within a step, between two of its effects, or when one of
-//! the node's syncs is done and the next is not: that is where bugs of persistence live.
+//! If the nodes support crash points, most kills land between two effects of a step or between two
+//! syncs, where durability bugs are exposed.
 
 use results::fault_group::Group;
 use serde_json::{Map, Value as Json};
@@ -10,7 +10,6 @@ use workloads::random::Draw;
 use super::targets::{choose, names};
 use super::{Assumption, FaultAction, FaultKind, HaltPoint, Hooks, Plan, Skip, View};
 
-/// One node, the largest minority, the smallest majority, all.
 pub const KINDS: &[&FaultKind] = &[
     &FaultKind {
         name: "kill-one",
@@ -50,17 +49,16 @@ pub const KINDS: &[&FaultKind] = &[
     },
 ];
 
-/// Parameters that name a point of a node's work: effects of its next step that still happen, or that
-/// one sync is done and the next is not.
+/// The parameters that select a crash point ([`HaltPoint`]).
 pub const HALT_KEYS: &[&str] = &[AFTER_EFFECTS, BETWEEN_SYNCS];
 const AFTER_EFFECTS: &str = "halt_after";
 const BETWEEN_SYNCS: &str = "between_syncs";
 
-/// Where kills strike that nothing sets off, as weights: at once, within the next step, between two
-/// syncs; and where those that an event sets off do, for which at once is at that very event.
-const POINTS: [u64; 3] = [3, 5, 2];
-const POINTS_AT_EVENT: [u64; 3] = [4, 3, 3];
-/// Effects of that step that still happen.
+/// The weights of an immediate kill, one within the next step, and one between two syncs. A
+/// triggered kill is immediate more often, because it then coincides with its event.
+const WEIGHTS: [u64; 3] = [3, 5, 2];
+const TRIGGERED_WEIGHTS: [u64; 3] = [4, 3, 3];
+/// The number of effects of the step that precede the crash.
 const HALT_AFTER: std::ops::Range<u64> = 0..12;
 
 fn plan(view: &View<'_>, draw: &mut Draw, count: usize) -> Result<Plan, Skip> {
@@ -80,7 +78,7 @@ fn plan(view: &View<'_>, draw: &mut Draw, count: usize) -> Result<Plan, Skip> {
 
 fn point(view: &View<'_>, draw: &mut Draw) -> Option<HaltPoint> {
     let [at_once, in_step, between] =
-        if view.trigger_node.is_some() { POINTS_AT_EVENT } else { POINTS };
+        if view.trigger_node.is_some() { TRIGGERED_WEIGHTS } else { WEIGHTS };
     let (drawn, after) = (draw.below(at_once + in_step + between), draw.range(HALT_AFTER) as u32);
     match drawn {
         drawn if drawn < at_once => None,
@@ -89,7 +87,6 @@ fn point(view: &View<'_>, draw: &mut Draw) -> Option<HaltPoint> {
     }
 }
 
-/// Adds the parameter that names the point.
 pub(super) fn write(point: HaltPoint, params: &mut Map<String, Json>) {
     let (key, value) = match point {
         HaltPoint::Effects(after) => (AFTER_EFFECTS, after.into()),
@@ -98,10 +95,10 @@ pub(super) fn write(point: HaltPoint, params: &mut Map<String, Json>) {
     params.insert(key.to_owned(), value);
 }
 
-/// The point that parameters name; `None`: at once.
+/// Decodes the crash point; `None` for an immediate kill.
 ///
 /// # Errors
-/// What would be right.
+/// A parameter is invalid, or both are given.
 pub(super) fn read(params: &Map<String, Json>) -> Result<Option<HaltPoint>, String> {
     match (params.get(AFTER_EFFECTS), params.get(BETWEEN_SYNCS)) {
         (None, None) => Ok(None),

@@ -44,7 +44,7 @@ fn admit(mut plan: Plan, view: &View<'_>, context: &Context<'_>) -> Result<Plan,
     Ok(plan)
 }
 
-/// The action that targets and parameters spell out; `None` if they leave it open.
+/// Decodes the action; `None` if the targets or the seed are missing.
 pub(super) fn read(
     targets: &[NodeId],
     params: &Map<String, Json>,

@@ -1,8 +1,7 @@
-//! `membership`: the cluster is asked to change its members; when the fault is healed, all
-//! nodes are to be voters again.
+//! `membership`: requests configuration changes. Healing makes all nodes voters again.
 //!
-//! A plan is a list of memberships, each asked for once the one before is in force. A node that is
-//! no member goes on running and may not know that it was removed, which is what this tests.
+//! A plan is a list of configurations, each requested once the previous one is in effect. A removed
+//! node keeps running and may not learn of its removal, which is the case under test.
 
 use std::collections::BTreeSet;
 
@@ -15,23 +14,22 @@ use workloads::random::Draw;
 use super::targets::{choose, minority, names};
 use super::{Context, FaultAction, FaultKind, Hooks, Need, Plan, Skip, View};
 
-/// The members of a cluster; both lists in order.
+/// A cluster configuration. Both lists are in node order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Members {
     pub voters: Vec<NodeId>,
-    /// Nodes that get the log and do not vote.
+    /// Non-voting members, which only replicate the log.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub learners: Vec<NodeId>,
 }
 
-/// Memberships of a churn.
-const CHURN: std::ops::Range<u64> = 3..7;
-/// Share of a churn's nodes that vote, and of the others that learn.
-const VOTES: f64 = 0.6;
-const LEARNS: f64 = 0.3;
+/// The number of configurations in `membership-churn`.
+const CHURN_STEPS: std::ops::Range<u64> = 3..7;
+/// In those, the probability that a node is a voter, and that a non-voter is a learner.
+const VOTER_SHARE: f64 = 0.6;
+const LEARNER_SHARE: f64 = 0.3;
 
-/// One goes, one takes another's place, most go, some may not vote, or everything at once.
 pub const KINDS: &[&FaultKind] = &[
     &FaultKind {
         name: "membership-remove",
@@ -65,7 +63,7 @@ pub const KINDS: &[&FaultKind] = &[
     },
 ];
 
-/// What they have in common.
+/// The fields that all membership faults share.
 const KIND: FaultKind = FaultKind {
     name: "",
     group: Some(Group::Membership),
@@ -97,18 +95,18 @@ fn limit_non_voters(plan: &mut Plan, view: &View<'_>, context: &Context<'_>) {
     };
     let limit = |step: &Members| {
         let out = all(view).into_iter().filter(|&at| !step.voters.contains(&view.nodes[at].id));
-        let (learners, gone): (Vec<usize>, Vec<usize>) =
+        let (learners, removed): (Vec<usize>, Vec<usize>) =
             out.take(max.get()).partition(|&at| step.learners.contains(&view.nodes[at].id));
-        without(view, &gone, &learners)
+        without(view, &removed, &learners)
     };
     *plan = plan_of(view, steps.iter().map(limit).collect());
 }
 
 fn plan_of(view: &View<'_>, steps: Vec<Members>) -> Plan {
-    let moved: BTreeSet<usize> = (0..view.nodes.len())
+    let non_voters: BTreeSet<usize> = (0..view.nodes.len())
         .filter(|&node| steps.iter().any(|step| !step.voters.contains(&view.nodes[node].id)))
         .collect();
-    let targets = names(view, &moved.into_iter().collect::<Vec<_>>());
+    let targets = names(view, &non_voters.into_iter().collect::<Vec<_>>());
     Plan::new(targets, FaultAction::Members(steps))
 }
 
@@ -124,10 +122,10 @@ fn replace(view: &View<'_>, draw: &mut Draw) -> Vec<Members> {
 }
 
 fn shrink(view: &View<'_>, draw: &mut Draw) -> Vec<Members> {
-    let leave = 1 + draw.below(view.nodes.len() as u64 - 1) as usize;
-    let mut gone = choose(view, draw, all(view), leave);
-    draw.shuffle(&mut gone);
-    (1..=gone.len()).map(|count| without(view, &gone[..count], &[])).collect()
+    let removals = 1 + draw.below(view.nodes.len() as u64 - 1) as usize;
+    let mut removed = choose(view, draw, all(view), removals);
+    draw.shuffle(&mut removed);
+    (1..=removed.len()).map(|count| without(view, &removed[..count], &[])).collect()
 }
 
 fn demote(view: &View<'_>, draw: &mut Draw) -> Vec<Members> {
@@ -136,46 +134,45 @@ fn demote(view: &View<'_>, draw: &mut Draw) -> Vec<Members> {
 }
 
 fn churn(view: &View<'_>, draw: &mut Draw) -> Vec<Members> {
-    (0..draw.range(CHURN)).map(|_| any(view, draw)).collect()
+    (0..draw.range(CHURN_STEPS)).map(|_| random_members(view, draw)).collect()
 }
 
 fn all(view: &View<'_>) -> Vec<usize> {
     (0..view.nodes.len()).collect()
 }
 
-/// All nodes vote but these, of which `learners` go on listening.
-fn without(view: &View<'_>, gone: &[usize], learners: &[usize]) -> Members {
-    let votes = |node: &usize| !gone.contains(node) && !learners.contains(node);
+/// The configuration in which all nodes are voters, except `removed` and `learners`.
+fn without(view: &View<'_>, removed: &[usize], learners: &[usize]) -> Members {
+    let votes = |node: &usize| !removed.contains(node) && !learners.contains(node);
     let voters: Vec<usize> = all(view).into_iter().filter(votes).collect();
     Members { voters: names(view, &voters), learners: names(view, learners) }
 }
 
-/// Any membership that leaves somebody out.
-fn any(view: &View<'_>, draw: &mut Draw) -> Members {
+/// A random configuration with at least one voter and one non-voter.
+fn random_members(view: &View<'_>, draw: &mut Draw) -> Members {
     let mut order = all(view);
     draw.shuffle(&mut order);
-    let (mut gone, mut learners) = (Vec::new(), Vec::new());
-    // The first votes, the last does not.
+    let (mut removed, mut learners) = (Vec::new(), Vec::new());
+    // The first node is always a voter, and the last never.
     for (at, node) in order.iter().copied().enumerate().skip(1) {
-        let (votes, learns) = (draw.chance(VOTES), draw.chance(LEARNS));
+        let (votes, learns) = (draw.chance(VOTER_SHARE), draw.chance(LEARNER_SHARE));
         if votes && at + 1 < order.len() {
             continue;
         }
-        if learns { &mut learners } else { &mut gone }.push(node);
+        if learns { &mut learners } else { &mut removed }.push(node);
     }
     learners.sort_unstable();
-    without(view, &gone, &learners)
+    without(view, &removed, &learners)
 }
 
-/// Adds the parameter that spells out the memberships.
 pub(super) fn write(steps: &[Members], params: &mut Map<String, Json>) {
     params.insert("members".to_owned(), json!(steps));
 }
 
-/// The memberships that parameters spell out.
+/// Decodes the configurations; `None` if `members` is missing.
 ///
 /// # Errors
-/// What would be right.
+/// `members` is malformed or empty, or a configuration has no voter.
 pub(super) fn read(params: &Map<String, Json>) -> Result<Option<Vec<Members>>, String> {
     let Some(steps) = params.get("members") else { return Ok(None) };
     let steps: Vec<Members> = serde_json::from_value(steps.clone()).map_err(|error| {

@@ -1,5 +1,4 @@
-//! `delay`, `duplicate`, `reorder`, `replay`: messages between nodes come late, twice, in another
-//! order, or again long after.
+//! `delay`, `duplicate`, `reorder`, `replay`: faults of the messages between nodes.
 
 use std::time::Duration;
 
@@ -11,17 +10,16 @@ use super::targets::{choose, is_awake, names, peer_links};
 use super::{Assumption, FaultKind, Hooks, Plan, Skip, View, link_plan};
 use crate::net::{DelayShape, Effect};
 
-/// The probabilities that are drawn from, in percent.
+/// The range of the per-message probability, in percent.
 const PERCENT: std::ops::Range<u64> = 20..70;
-/// Longest delays that are drawn from, in milliseconds: from well below a heartbeat to beyond an
-/// election timeout.
+/// The range of the maximum delay: from well below a heartbeat interval to above an election
+/// timeout.
 const DELAY_MS: std::ops::Range<u64> = 10..800;
-/// For how long a message is held back while others overtake it, at most, in milliseconds.
+/// The range of the maximum time for which later messages may overtake one.
 const REORDER_MS: std::ops::Range<u64> = 20..400;
-/// How long after a message its copy comes, at most, in milliseconds: after elections, too.
+/// The range of the maximum delay of a replayed message, which can span elections.
 const REPLAY_MS: std::ops::Range<u64> = 100..4_000;
 
-/// Each on all links between nodes; delay also on those of one node.
 pub const KINDS: &[&FaultKind] = &[
     &FaultKind {
         name: "delay-all",
@@ -38,7 +36,7 @@ pub const KINDS: &[&FaultKind] = &[
         summary: "delay messages on one node's peer links, in order",
         assumes: None,
         needs: None,
-        plan: |view, draw| delay_one(view, draw, |_| Sides { sends: true, gets: true }),
+        plan: |view, draw| delay_one(view, draw, |_| Directions { outbound: true, inbound: true }),
         hooks: Hooks::NONE,
     },
     &FaultKind {
@@ -49,8 +47,8 @@ pub const KINDS: &[&FaultKind] = &[
         needs: None,
         plan: |view, draw| {
             delay_one(view, draw, |draw| {
-                let gets = draw.chance(0.5);
-                Sides { sends: !gets, gets }
+                let inbound = draw.chance(0.5);
+                Directions { outbound: !inbound, inbound }
             })
         },
         hooks: Hooks::NONE,
@@ -102,28 +100,28 @@ fn on_all(
     effect: impl Fn(&mut Draw) -> Effect,
 ) -> Result<Plan, Skip> {
     let links = peer_links(view)?;
-    let everyone: Vec<usize> = (0..view.nodes.len()).collect();
+    let all_nodes: Vec<usize> = (0..view.nodes.len()).collect();
     let effect = effect(draw);
-    Ok(link_plan(view, names(view, &everyone), Map::new(), &links, effect))
+    Ok(link_plan(view, names(view, &all_nodes), Map::new(), &links, effect))
 }
 
-/// Which of a node's links: those on which it sends, those on which it gets.
-struct Sides {
-    sends: bool,
-    gets: bool,
+/// A selection of a node's links.
+struct Directions {
+    outbound: bool,
+    inbound: bool,
 }
 
-/// Delay on links of one node.
+/// Delays the selected links of one node.
 fn delay_one(
     view: &View<'_>,
     draw: &mut Draw,
-    sides: impl Fn(&mut Draw) -> Sides,
+    directions: impl Fn(&mut Draw) -> Directions,
 ) -> Result<Plan, Skip> {
     let mut links = peer_links(view)?;
     let awake = (0..view.nodes.len()).filter(|&node| is_awake(view, node)).collect();
     let node = choose(view, draw, awake, 1)[0];
-    let Sides { sends, gets } = sides(draw);
-    links.retain(|&(from, to)| (sends && from == node) || (gets && to == node));
+    let Directions { outbound, inbound } = directions(draw);
+    links.retain(|&(from, to)| (outbound && from == node) || (inbound && to == node));
     let effect = delay(draw);
     Ok(link_plan(view, names(view, &[node]), Map::new(), &links, effect))
 }
@@ -132,7 +130,7 @@ fn probability(draw: &mut Draw) -> f64 {
     draw.range(PERCENT) as f64 / 100.0
 }
 
-/// A delay of any of the shapes.
+/// Draws a delay distribution.
 pub fn delay(draw: &mut Draw) -> Effect {
     let shape = match draw.below(3) {
         0 => DelayShape::Uniform,
@@ -140,7 +138,8 @@ pub fn delay(draw: &mut Draw) -> Effect {
         _ => DelayShape::HeavyTailed,
     };
     let max = Duration::from_millis(draw.range(DELAY_MS));
-    // A heavy tail from nothing would hardly be felt by the few messages of a short fault.
+    // With a minimum of 0, a skewed distribution would barely delay the few messages of a short
+    // fault.
     let min = if shape == DelayShape::Uniform { Duration::ZERO } else { max / 16 };
     Effect::Delay { min, max, shape }
 }

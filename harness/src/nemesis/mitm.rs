@@ -7,7 +7,7 @@ use super::targets::{choose, is_awake, names, peer_links};
 use super::{Assumption, FaultKind, Hooks, Need, Plan, Skip, View, link_plan};
 use crate::net::Effect;
 
-/// The node option, if there is one, without which links are not encrypted.
+/// The node option that enables encryption, in systems where it is optional.
 pub const OPTION: &str = "encrypt";
 
 pub const KIND: &FaultKind = &FaultKind {

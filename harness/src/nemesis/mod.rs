@@ -1,9 +1,9 @@
-//! The nemesis: which faults there are, what each would do now, and when each is due.
+//! The nemesis: the catalogue of faults, their planning and their schedule.
 //!
-//! A fault's file says what it would do to the cluster in view, as data ([`Plan`]); the
-//! coordinator does it, the same way for all. Faults choose with the draw they are given and
-//! nothing else. When faults are due is fixed by the seed alone ([`schedule`]); which nodes they
-//! hit may depend on what the cluster does, and is recorded: [`plan_from_params`] does it again.
+//! Each fault kind maps a [`View`] of the cluster to a [`Plan`], which the coordinator executes.
+//! Its only randomness is the [`Draw`] that it is given. The seed alone determines when faults are
+//! due ([`schedule`]). Their targets may depend on the cluster's state, so they are recorded, and
+//! [`plan_from_params`] rebuilds the plan for a replay.
 
 mod action;
 pub mod adversary;
@@ -66,19 +66,19 @@ pub use restart::Restart;
 
 #[derive(Debug)]
 pub struct FaultKind {
-    /// Kebab-case name, as `--faults` and records have it.
+    /// The kebab-case name, as in `--faults` and in records.
     pub name: &'static str,
-    /// The group it belongs to, whose name `--faults` takes, too; `None`: what operators do.
+    /// Its group, whose name `--faults` also accepts. `None` for an operator action.
     pub group: Option<Group>,
-    /// What it does, in a sentence.
+    /// A one-line description.
     pub summary: &'static str,
-    /// What a system must promise for the fault to be fair.
+    /// The promise without which the fault could break a correct system.
     pub assumes: Option<Assumption>,
-    /// What must be offered by the mode and the nodes for it to be possible at all.
+    /// The capability that it requires of the backend or the nodes.
     pub needs: Option<Need>,
-    /// What it would do to this cluster, or why it can do nothing now.
+    /// Draws a plan for this cluster, or returns the reason to skip the fault.
     pub plan: fn(&View<'_>, &mut Draw) -> Result<Plan, Skip>,
-    /// Its own steps around `plan`.
+    /// Custom steps before and after `plan`.
     pub hooks: Hooks,
 }
 
@@ -89,21 +89,20 @@ pub enum Assumption {
     Durable,
     /// Single messages between peers may be lost (`peer_delivery = "lossy"`).
     LossyPeers,
-    /// Messages between peers may be lost and may arrive twice. A client's request that nodes forward to
-    /// each other must then be safe to repeat (`retry_safe`), or nodes forward none (`forwards = false`).
+    /// Messages between peers may be lost or duplicated. Forwarded client requests must then be
+    /// idempotent (`retry_safe`), unless nodes forward none (`forwards = false`).
     RepeatedPeers,
     /// A client's request may be delivered twice (`retry_safe`).
     RetrySafe,
-    /// Clocks may err as much as they do: no node relies on those of others, or not beyond what the
-    /// system declares (`clock_bound`).
+    /// Clock skew is tolerated: without limit, or up to the declared `clock_bound`.
     ClockBound,
-    /// Damaged files are not believed (`notices_damage`).
+    /// Nodes detect corrupted files (`notices_damage`).
     NoticesDamage,
     /// The system lists the fault, or its group, in `promises.faults`.
     Listed,
 }
 
-/// What a fault cannot do without. Where it is missing the fault is not offered.
+/// A capability without which a fault is unavailable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
     /// The harness routes the messages of clients one by one (stdio, lockstep).
@@ -118,34 +117,34 @@ pub enum Need {
     DiskErrors,
     /// Threads can be stopped at breakpoints (traced lockstep).
     Sites,
-    /// Nodes stop within a step when asked to (lockstep, feature `halt`).
+    /// Nodes can crash within a step on request (lockstep, feature `halt`).
     Halt,
-    /// Nodes hand the leadership over when asked to (feature `transfer`).
+    /// Nodes transfer leadership on request (feature `transfer`).
     Transfer,
-    /// Nodes change their members when asked to (feature `membership`).
+    /// Nodes change the membership on request (feature `membership`).
     Membership,
     /// Nodes encrypt their links as PROTOCOL.md specifies (feature `key-exchange`).
     KeyExchange,
-    /// Clients speak with the nodes themselves, and not by a program.
+    /// The built-in clients are used, not a client program.
     OwnClients,
-    /// Nodes take SIGTERM, and keep their state in real files.
+    /// Nodes can receive SIGTERM, and keep their state in real files.
     Restarts,
     /// The scenario names a second version.
     Upgrade,
     /// Nodes have several processes.
     Processes,
-    /// The same, and the run's traces stay valid if a process restarts within an incarnation.
+    /// As `Processes`, and the traces stay valid if a process restarts within an incarnation.
     ProcessRestarts,
     /// A second process can run with the identity of a node.
     Twins,
-    /// Nodes alter their messages when asked to (feature `lie`).
+    /// Nodes alter their messages on request (feature `lie`).
     Lie,
-    /// The system file lists it.
+    /// The system file declares the operator action.
     Action,
 }
 
 impl Need {
-    /// What it takes, in words.
+    /// The requirement, worded for messages.
     pub fn name(self) -> &'static str {
         match self {
             Need::RoutedClients => "mode stdio or protocol lockstep",
@@ -196,19 +195,19 @@ pub struct View<'a> {
     pub byzantine: &'a Byzantine,
     /// The size of a quorum, if it is a Byzantine one.
     pub quorum: Option<usize>,
-    /// All clients, by the names that their messages bear.
+    /// The ids of all clients, as in their messages.
     pub clients: &'a [NodeId],
     /// Whether nodes can be killed between two effects of a step.
     pub can_halt: bool,
-    /// The leader of the highest term that says so of itself, if it is running.
+    /// The running node that claims leadership in the highest term.
     pub leader: Option<usize>,
-    /// The leader before it, as far as is known.
+    /// The previous leader, if known.
     pub led_before: Option<usize>,
-    /// The node that caused the event which triggered the fault, or that a script asks for.
+    /// The preferred target: the node whose event triggered the fault, or a scripted one.
     pub trigger_node: Option<usize>,
-    /// How far a clock may be from the run's time, in nanoseconds; `None`: as far as it gets.
+    /// The maximum offset of a clock from the run's time; `None`: unbounded.
     pub clock_error_max: Option<Nanos>,
-    /// What an adversarial scheduler knows of the protocol.
+    /// The adversarial scheduler's knowledge of the protocol.
     pub aim: adversary::Aim,
 }
 
@@ -226,24 +225,23 @@ pub struct NodeView {
     pub processes: Vec<process::ProcessView>,
 }
 
-/// What a fault is about to do.
+/// A fault with all its choices resolved.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Plan {
-    /// The nodes that it hits, for the record.
+    /// The affected nodes, as recorded.
     pub targets: Vec<NodeId>,
-    /// Its choices, for the record: they say what the action is.
+    /// The recorded parameters. Together with the targets they determine the action.
     pub params: Map<String, Json>,
-    /// What to do.
     pub action: FaultAction,
 }
 
 impl Plan {
-    /// A plan whose parameters say what the action is.
+    /// Derives the parameters from the action.
     pub fn new(targets: Vec<NodeId>, action: FaultAction) -> Plan {
         Plan::with_notes(targets, Map::new(), action)
     }
 
-    /// The same with parameters for people, such as the sides of a partition.
+    /// Like [`Plan::new`], with descriptive parameters such as the sides of a partition.
     pub fn with_notes(targets: Vec<NodeId>, notes: Map<String, Json>, action: FaultAction) -> Plan {
         let mut params = notes;
         action.write(&mut params);
@@ -251,7 +249,7 @@ impl Plan {
     }
 }
 
-/// A plan that puts one effect on directed links, given as indexes of nodes, with `notes` for people.
+/// A plan that applies one effect to directed links, given as pairs of node indexes.
 fn link_plan(
     view: &View<'_>,
     targets: Vec<NodeId>,
@@ -264,10 +262,10 @@ fn link_plan(
     Plan::with_notes(targets, notes, FaultAction::Links(links))
 }
 
-/// The plan that targets and parameters spell out; `None` where they leave something open.
+/// Rebuilds a plan from its targets and parameters; `None` if they are incomplete.
 ///
 /// # Errors
-/// A sentence that says which parameter is wrong.
+/// A parameter is invalid.
 pub fn plan_from_params(
     kind: &FaultKind,
     targets: &[NodeId],
@@ -280,7 +278,7 @@ pub fn plan_from_params(
     Ok(action.map(|action| Plan { targets: targets.to_vec(), params: params.clone(), action }))
 }
 
-/// Why a fault can do nothing now.
+/// The reason why a fault cannot be injected now.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Skip(pub String);
 
@@ -317,7 +315,6 @@ pub fn all() -> Vec<&'static FaultKind> {
 }
 
 impl FaultKind {
-    /// The name of its group.
     pub fn group_name(&self) -> &'static str {
         self.group.map_or("action", Group::name)
     }
@@ -332,10 +329,10 @@ pub fn are_requested(scenario: &results::Settings) -> bool {
     scenario.faults.iter().any(|name| name != "none") || !scenario.fault.is_empty()
 }
 
-/// The kinds that a list of names and groups selects, each once, in catalogue order.
+/// The kinds that these fault and group names select, in catalogue order without duplicates.
 ///
 /// # Errors
-/// A sentence that names what is unknown and what there is.
+/// A name is unknown. The message lists the valid ones.
 pub fn select(names: &[String]) -> Result<Vec<&'static FaultKind>, String> {
     let all = all();
     for name in names {
@@ -398,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_unique_and_no_group_is_called_like_a_fault_of_another() {
+    fn fault_and_group_names_are_unambiguous() {
         let kinds = all();
         for (i, kind) in kinds.iter().enumerate() {
             for other in &kinds[i + 1..] {
@@ -410,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_fault_is_refused_with_what_there_is() {
+    fn an_unknown_fault_is_rejected_with_the_valid_names() {
         let error = select(&["kil".into()]).unwrap_err();
         assert!(error.contains("`kil`") && error.contains("kill-majority"), "{error}");
         assert!(select(&["none".into()]).unwrap().is_empty());
@@ -419,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn every_fault_does_something_to_every_cluster_that_is_large_enough() {
+    fn every_fault_has_a_replayable_plan_for_three_to_seven_nodes() {
         for n in 3..=7 {
             let nodes = nodes(n);
             for kind in all() {
@@ -429,9 +426,9 @@ mod tests {
                     let plan = (kind.plan)(&view, &mut Stream::new(1, kind.name).at(counter))
                         .unwrap_or_else(|skip| panic!("{} of {n}: {}", kind.name, skip.0));
                     assert!(!plan.targets.is_empty(), "{}", kind.name);
-                    // What is recorded is enough to do the same again.
-                    let again = plan_from_params(kind, &plan.targets, &plan.params);
-                    assert_eq!(again, Ok(Some(plan.clone())), "{}", kind.name);
+                    // The record suffices to rebuild the plan.
+                    let rebuilt = plan_from_params(kind, &plan.targets, &plan.params);
+                    assert_eq!(rebuilt, Ok(Some(plan.clone())), "{}", kind.name);
                     match plan.action {
                         FaultAction::Kill(nodes)
                         | FaultAction::Pause(nodes)
@@ -464,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn the_node_that_set_a_fault_off_is_hit() {
+    fn the_trigger_node_is_a_target() {
         let nodes = nodes(5);
         for name in ["kill-one", "pause-one", "partition-leader", "clock-jump"] {
             let kind = by_name(name).unwrap();
@@ -477,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_without_running_nodes_or_peers_is_skipped_not_hit() {
+    fn every_fault_is_skipped_without_running_nodes() {
         let mut nodes = nodes(1);
         nodes[0].up = false;
         let view = view(&nodes, None);

@@ -1,7 +1,8 @@
-//! Moments that faults wait for: something that a node traces, sends or executes.
+//! Fault triggers: trace events, messages and sites. A *moment* is a named trigger.
 //!
-//! Drawn schedules choose from their family's table; scripts name a row (`when = { moment = "…" }`) or
-//! spell a condition out. [`Condition`] is a trigger ready to be compared with events.
+//! Drawn schedules choose from the moments of their protocol family. Scripts name a moment
+//! (`when = { moment = "…" }`) or give a trigger in full. A [`Condition`] matches a trigger against
+//! events.
 
 use std::time::Duration;
 
@@ -16,14 +17,14 @@ use tracer::SiteWatch;
 
 pub use checker::families::Moment;
 
-/// The moments of all families, each once.
+/// The moments of all families, without duplicates.
 pub fn all() -> impl Iterator<Item = &'static Moment> {
     let mut names = std::collections::BTreeSet::new();
     families::ALL.iter().flat_map(|family| family.moments).filter(move |it| names.insert(it.name))
 }
 
-/// Moments that a fault of this group leads to in a correct cluster. A fault at such a moment interrupts
-/// what the cluster does about the first one.
+/// The moments that a fault of this group causes in a correct cluster. A second fault at one of
+/// them interrupts the recovery from the first.
 pub fn led_to_by(group: Option<Group>) -> &'static [&'static str] {
     let Some(group) = group else { return &[] };
     match group {
@@ -31,7 +32,7 @@ pub fn led_to_by(group: Option<Group>) -> &'static [&'static str] {
             &["members-changed", "members-changed", "leader-elected", "stepped-down"]
         }
         Group::Transfer => &["handed-over", "leader-elected", "stepped-down"],
-        // A node that was cut off has missed entries, and holds some that no other node has.
+        // An isolated node has missed entries, and may hold some that no other node has.
         Group::Partition | Group::Pause | Group::Drop => &[
             "catching-up",
             "snapshot-arrives",
@@ -46,14 +47,14 @@ pub fn led_to_by(group: Option<Group>) -> &'static [&'static str] {
     }
 }
 
-/// The moment for a fault that joins one of this group; `None`: at once. The fault then hits the other end of
-/// the message: a leader that is cut off just as it hands over goes on leading.
+/// The moment awaited by a fault that joins one of this group; `None`: it does not wait. It then
+/// hits the message's other end: a leader that is isolated during a transfer still acts as leader.
 pub fn joined_at(group: Option<Group>) -> Option<&'static str> {
     (group == Some(Group::Transfer)).then_some("handed-over")
 }
 
-/// Moments at which a fault of this group may end: the node that was away comes back when the others have
-/// only just gone on without it.
+/// The moments at which a fault of this group may heal early, so that its node returns just after
+/// the others have elected a leader or taken a snapshot.
 pub fn ended_by(group: Option<Group>) -> &'static [&'static str] {
     let Some(group) = group else { return &[] };
     match group {
@@ -67,7 +68,7 @@ pub fn of_family(family: &str) -> Vec<&'static Moment> {
     families::by_name(family).map_or(Vec::new(), |family| family.moments.iter().collect())
 }
 
-/// The moment as a condition of a script.
+/// The trigger that a moment stands for.
 pub fn trigger_of(moment: &Moment) -> EventTrigger {
     match moment.when {
         When::Trace(ev, field) => {
@@ -75,7 +76,8 @@ pub fn trigger_of(moment: &Moment) -> EventTrigger {
                 "" => json!({ "set": true }),
                 value => json!(value),
             };
-            let fields = field.map(|(name, wanted)| (name.to_owned(), value(wanted))).into_iter();
+            let fields =
+                field.map(|(name, expected)| (name.to_owned(), value(expected))).into_iter();
             update!(EventTrigger {
                 trace: Some(ev.into()),
                 fields: fields.collect(),
@@ -114,31 +116,26 @@ pub struct SiteVisit {
     pub watch: SiteWatch,
 }
 
-/// What a condition is compared with.
+/// An event that conditions are matched against.
 #[derive(Clone, Copy, Debug)]
 pub enum Seen<'a> {
-    /// A node traced this object.
+    /// A node emitted a trace event.
     Trace {
         node: &'a NodeId,
-        /// The event, whole.
         event: &'a Json,
     },
     /// A message was sent, or is about to arrive.
     Message {
-        /// Its sender.
         src: &'a NodeId,
-        /// Its addressee.
         dest: &'a NodeId,
-        /// Its type.
         kind: &'a str,
-        /// Which of the two.
         point: Point,
     },
     Site(&'a SiteVisit),
 }
 
 impl Seen<'_> {
-    /// For records.
+    /// The event as it appears in a fault's record.
     pub fn describe(&self) -> Json {
         match self {
             Seen::Trace { node, event } => {
@@ -152,7 +149,8 @@ impl Seen<'_> {
         }
     }
 
-    /// The node that caused the event: it traced it, sent the message, or is about to receive it.
+    /// The node at which the event happened: for a message, its sender or, on arrival, its
+    /// receiver.
     pub fn actor(&self) -> &NodeId {
         match self {
             Seen::Trace { node, .. } => node,
@@ -162,7 +160,7 @@ impl Seen<'_> {
         }
     }
 
-    /// The other end of a message, if it is one.
+    /// For a message, the endpoint that is not the actor.
     pub fn other(&self) -> Option<&NodeId> {
         match self {
             Seen::Trace { .. } | Seen::Site(_) => None,
@@ -182,30 +180,30 @@ impl Seen<'_> {
     }
 }
 
-/// A trigger, ready to be compared with events.
+/// A compiled trigger, which counts matching events.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Condition {
-    /// As it was given.
+    /// The original trigger.
     pub trigger: EventTrigger,
-    event: Wanted,
-    /// Events still to come, the one that counts included.
+    event: Pattern,
+    /// The matching events left until it fires, including the one that fires it.
     pub left: u32,
-    /// How long after the event.
+    /// The delay from that event to the injection.
     pub after: Duration,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-enum Wanted {
+enum Pattern {
     Trace { ev: String, node: Option<NodeId>, fields: Map<String, Json> },
     Message { kind: Option<String>, src: Option<String>, dest: Option<String>, point: Point },
     Site { name: String, node: Option<NodeId> },
 }
 
 impl Condition {
-    /// Makes a trigger ready.
+    /// Resolves the trigger's moment, and compiles it.
     ///
     /// # Errors
-    /// A sentence: the moment has no such name, or the trigger names nothing.
+    /// The moment is unknown, or the trigger names no event.
     pub fn new(trigger: &EventTrigger) -> Result<Condition, String> {
         let base = match &trigger.moment {
             None => trigger.clone(),
@@ -217,25 +215,25 @@ impl Condition {
                 let named = trigger_of(moment);
                 let mut fields = named.fields;
                 fields.extend(trigger.fields.clone());
-                // What the script says of the point wins over what the moment says.
+                // The script's `point` overrides the moment's.
                 let point = trigger.point.or(named.point);
                 let (trace, message) = (named.trace, named.message);
                 update!(EventTrigger { trace, message, fields, point, ..trigger.clone() })
             }
         };
         let event = match (base.trace, base.message) {
-            (Some(ev), _) => Wanted::Trace { ev, node: base.node, fields: base.fields },
+            (Some(ev), _) => Pattern::Trace { ev, node: base.node, fields: base.fields },
             (None, Some(kind)) => {
                 let end = |end: &str| (end != "*").then(|| end.to_owned());
                 let link = base.link.as_deref().and_then(Link::parse);
                 let src = link.as_ref().and_then(|link| end(link.from.as_str()));
                 let dest = link.as_ref().and_then(|link| end(link.to.as_str()));
                 let point = base.point.unwrap_or_default();
-                Wanted::Message { kind: end(&kind), src, dest, point }
+                Pattern::Message { kind: end(&kind), src, dest, point }
             }
             (None, None) => {
                 let why = "a condition names a moment, a trace event, a message or a site";
-                Wanted::Site { name: base.site.ok_or(why)?, node: base.node }
+                Pattern::Site { name: base.site.ok_or(why)?, node: base.node }
             }
         };
         Ok(Condition {
@@ -246,25 +244,25 @@ impl Condition {
         })
     }
 
-    /// Whether it looks at traces.
+    /// Whether it matches trace events.
     pub fn is_about_traces(&self) -> bool {
-        matches!(self.event, Wanted::Trace { .. })
+        matches!(self.event, Pattern::Trace { .. })
     }
 
     /// The watch that reports the awaited site. `nodes` are in the order of their hosts.
     pub fn watch(&self, nodes: &[NodeId]) -> Option<SiteWatch> {
-        let Wanted::Site { name, node } = &self.event else { return None };
+        let Pattern::Site { name, node } = &self.event else { return None };
         let host = node.as_ref().and_then(|node| nodes.iter().position(|it| it == node));
         Some(SiteWatch::Named(name.clone(), host))
     }
 
     /// The type, sender and receiver of the awaited message; `None` matches any.
     pub fn message_pattern(&self) -> Option<[Option<&str>; 3]> {
-        let Wanted::Message { kind, src, dest, .. } = &self.event else { return None };
+        let Pattern::Message { kind, src, dest, .. } = &self.event else { return None };
         Some([kind, src, dest].map(Option::as_deref))
     }
 
-    /// Counts an event if it is of the kind; says whether it is the one that was waited for.
+    /// Counts the event if it matches. Returns whether the trigger fires.
     pub fn sees(&mut self, seen: &Seen<'_>) -> bool {
         if !self.matches(seen) {
             return false;
@@ -275,15 +273,15 @@ impl Condition {
 
     fn matches(&self, seen: &Seen<'_>) -> bool {
         match (&self.event, seen) {
-            (Wanted::Trace { ev, node, fields }, Seen::Trace { node: at, event }) => {
+            (Pattern::Trace { ev, node, fields }, Seen::Trace { node: at, event }) => {
                 event.get("ev").and_then(Json::as_str) == Some(ev)
                     && node.as_ref().is_none_or(|node| node == *at)
-                    && fields
-                        .iter()
-                        .all(|(name, wanted)| holds(event.get(name).unwrap_or(&Json::Null), wanted))
+                    && fields.iter().all(|(name, expected)| {
+                        satisfies(event.get(name).unwrap_or(&Json::Null), expected)
+                    })
             }
             (
-                Wanted::Message { kind, src, dest, point },
+                Pattern::Message { kind, src, dest, point },
                 Seen::Message { src: from, dest: to, kind: given, point: at },
             ) => {
                 point == at
@@ -292,7 +290,7 @@ impl Condition {
                     && dest.as_ref().is_none_or(|dest| dest == to.as_str())
             }
             // A visit is reported once for each watch.
-            (Wanted::Site { name, node }, Seen::Site(visit)) => {
+            (Pattern::Site { name, node }, Seen::Site(visit)) => {
                 matches!(&visit.watch, SiteWatch::Named(watched, host)
                     if watched == name && host.is_some() == node.is_some())
                     && node.as_ref().is_none_or(|node| *node == visit.node)
@@ -302,10 +300,10 @@ impl Condition {
     }
 }
 
-/// Whether a field is as wanted: equal, or within `{ min, max }`, or there (`{ set = true }`), or a
-/// list of so many (`{ min_length = 3 }`), or different (`{ not = true }`).
-fn holds(value: &Json, wanted: &Json) -> bool {
-    let Json::Object(bounds) = wanted else { return value == wanted };
+/// Whether a field equals `expected`, or satisfies its predicates: `min`, `max`, `min_length`,
+/// `not` and `set` (not null).
+fn satisfies(value: &Json, expected: &Json) -> bool {
+    let Json::Object(bounds) = expected else { return value == expected };
     bounds.iter().all(|(name, bound)| match name.as_str() {
         "min" => value.as_f64() >= bound.as_f64() && value.is_number(),
         "max" => value.as_f64() <= bound.as_f64() && value.is_number(),
@@ -322,7 +320,7 @@ fn holds(value: &Json, wanted: &Json) -> bool {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn faults_lead_to_moments_that_there_are() {
+    fn related_moments_exist() {
         for kind in crate::nemesis::all() {
             let names = [super::led_to_by(kind.group), super::ended_by(kind.group)].concat();
             let names = names.into_iter().chain(super::joined_at(kind.group));
@@ -392,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn any_message_and_any_end() {
+    fn wildcards_match_any_type_and_endpoint() {
         let to = trigger(json!({ "message": "*", "link": "*->n2", "point": "arriving" }));
         assert!(sent(&mut to.clone(), "c0", "n2", "write", Point::Arriving));
         assert!(!sent(&mut to.clone(), "c0", "n1", "write", Point::Arriving));
@@ -400,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn every_moment_has_a_trigger_that_its_name_gives_back() {
+    fn a_moment_name_resolves_to_its_trigger() {
         for moment in all() {
             trigger_of(moment).validate().unwrap();
             let by_name = Condition::new(&update!(EventTrigger {
@@ -408,8 +406,8 @@ mod tests {
                 ..EventTrigger::default()
             }))
             .unwrap();
-            let spelt_out = Condition::new(&trigger_of(moment)).unwrap();
-            assert_eq!(by_name.event, spelt_out.event, "{}", moment.name);
+            let explicit = Condition::new(&trigger_of(moment)).unwrap();
+            assert_eq!(by_name.event, explicit.event, "{}", moment.name);
         }
         let unknown =
             update!(EventTrigger { moment: Some("lunch".into()), ..EventTrigger::default() });
@@ -417,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn who_did_it() {
+    fn the_actor_of_a_message_depends_on_the_point() {
         let (src, dest) = (&NodeId::new("c0"), &NodeId::new("n2"));
         let message = |point| Seen::Message { src, dest, kind: "write", point };
         assert_eq!(message(Point::Sent).actor(), src);

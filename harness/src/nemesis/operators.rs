@@ -1,5 +1,5 @@
-//! `action`: what operators do with a system, such as compacting its log. A system file lists them, and the program
-//! that speaks with the nodes for clients does them.
+//! `action`: operator actions, such as log compaction. A system file declares them, and the client
+//! program executes them.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -8,20 +8,20 @@ use workloads::random::Draw;
 use super::targets::is_awake;
 use super::{FaultAction, FaultKind, Hooks, Need, Plan, Skip, View};
 
-/// What the names of these faults begin with.
+/// The prefix of their fault names.
 const PREFIX: &str = "action-";
 
-/// Those of all systems that were loaded.
+/// The actions of all loaded systems.
 static DECLARED: Mutex<Vec<&'static FaultKind>> = Mutex::new(Vec::new());
 
-/// Makes a fault of something that operators do. The same again is the same fault.
+/// Registers an operator action as a fault kind. Repeating a declaration has no effect.
 pub fn declare(name: &str, summary: &str) {
     let mut declared = DECLARED.lock().unwrap_or_else(PoisonError::into_inner);
     let is_same = |kind: &&FaultKind| request(kind) == name && kind.summary == summary;
     if declared.iter().any(is_same) {
         return;
     }
-    // A process deals with a few systems, and each has a few of them.
+    // The leak is small: a process loads few systems, each with few actions.
     declared.retain(|kind| request(kind) != name);
     declared.push(Box::leak(Box::new(FaultKind {
         name: Box::leak(format!("{PREFIX}{name}").into()),
@@ -34,12 +34,12 @@ pub fn declare(name: &str, summary: &str) {
     })));
 }
 
-/// All that were declared.
+/// The declared actions.
 pub fn kinds() -> Vec<&'static FaultKind> {
     DECLARED.lock().unwrap_or_else(PoisonError::into_inner).clone()
 }
 
-/// What a node is asked to do.
+/// The action's name, as sent to the client program.
 pub fn request(kind: &FaultKind) -> &'static str {
     kind.name.strip_prefix(PREFIX).unwrap_or(kind.name)
 }

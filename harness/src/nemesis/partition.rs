@@ -1,9 +1,8 @@
 //! `partition`: links between nodes deliver nothing until the fault is healed.
 //!
-//! It comes in two ways: messages vanish while connections seem to live, as in a network that
-//! loses packets; or connections are reset and new ones refused, as behind a firewall that rejects.
-//! Clients keep reaching every node: a node cut off from its peers that still answers clients is
-//! what a partition test is after.
+//! A partition either drops packets silently, so that connections stay open, or resets connections
+//! and refuses new ones, like a rejecting firewall. Clients still reach every node, because the
+//! interesting case is an isolated node that keeps answering them.
 
 use results::fault_group::Group;
 use serde_json::{Map, Value as Json, json};
@@ -16,7 +15,6 @@ use crate::net::Effect;
 /// Share of two-way partitions that reset connections instead of losing messages.
 const CUT_SHARE: f64 = 0.3;
 
-/// The shapes of a partition.
 pub const KINDS: &[&FaultKind] = &[
     &FaultKind {
         name: "partition-one",
@@ -26,8 +24,8 @@ pub const KINDS: &[&FaultKind] = &[
         needs: None,
         plan: |view, draw| {
             let nodes = peers(view, 2)?;
-            let alone = choose(view, draw, nodes, 1);
-            Ok(split(view, draw, &alone))
+            let isolated = choose(view, draw, nodes, 1);
+            Ok(split(view, draw, &isolated))
         },
         hooks: Hooks::NONE,
     },
@@ -99,7 +97,7 @@ pub const KINDS: &[&FaultKind] = &[
     },
 ];
 
-/// All nodes, if there are at least `least` and two of them are awake to talk to each other.
+/// All nodes, provided that there are at least `least`, and that two are awake.
 pub(super) fn peers(view: &View<'_>, least: usize) -> Result<Vec<usize>, Skip> {
     if view.nodes.len() < least {
         return Err(Skip(format!("needs at least {least} nodes")));
@@ -110,21 +108,22 @@ pub(super) fn peers(view: &View<'_>, least: usize) -> Result<Vec<usize>, Skip> {
     Ok((0..view.nodes.len()).collect())
 }
 
-/// Separates `side` from the rest, both ways.
+/// Separates `side` from the other nodes, in both directions.
 pub(super) fn split(view: &View<'_>, draw: &mut Draw, side: &[usize]) -> Plan {
     let mut side = side.to_vec();
     side.sort_unstable();
     let other: Vec<usize> = (0..view.nodes.len()).filter(|node| !side.contains(node)).collect();
     let sides = json!([names(view, &side), names(view, &other)]);
-    let way = way(draw);
+    let effect = draw_effect(draw);
     let links = both_ways(&side, &other);
-    link_plan(view, names(view, &side), notes([("sides", sides)]), &links, way)
+    link_plan(view, names(view, &side), notes([("sides", sides)]), &links, effect)
 }
 
 fn bridge(view: &View<'_>, draw: &mut Draw) -> Result<Plan, Skip> {
     let mut nodes = peers(view, 3)?;
     draw.shuffle(&mut nodes);
-    // Not the leader: it would reach all others as before, and they need not reach each other.
+    // The bridge is not the leader: it would still reach all followers, which need no links to each
+    // other.
     if let Some(at) = nodes.iter().position(|&node| Some(node) != view.leader) {
         nodes.swap(0, at);
     }
@@ -132,23 +131,23 @@ fn bridge(view: &View<'_>, draw: &mut Draw) -> Result<Plan, Skip> {
     let mut left = nodes.split_off(nodes.len() / 2);
     nodes.sort_unstable();
     left.sort_unstable();
-    let way = way(draw);
+    let effect = draw_effect(draw);
     let sides = json!([names(view, &nodes), names(view, &left)]);
     let notes = notes([("bridge", json!(view.nodes[bridge].id)), ("sides", sides)]);
-    Ok(link_plan(view, names(view, &[bridge]), notes, &both_ways(&nodes, &left), way))
+    Ok(link_plan(view, names(view, &[bridge]), notes, &both_ways(&nodes, &left), effect))
 }
 
 fn one_way(view: &View<'_>, draw: &mut Draw) -> Result<Plan, Skip> {
     let nodes = peers(view, 2)?;
-    let deaf = draw.chance(0.5);
+    let is_inbound = draw.chance(0.5);
     let chosen = choose(view, draw, nodes, 1)[0];
     let links: Vec<(usize, usize)> = (0..view.nodes.len())
         .filter(|&other| other != chosen)
-        .map(|other| if deaf { (other, chosen) } else { (chosen, other) })
+        .map(|other| if is_inbound { (other, chosen) } else { (chosen, other) })
         .collect();
-    let blocked = if deaf { "inbound" } else { "outbound" };
+    let blocked = if is_inbound { "inbound" } else { "outbound" };
     let notes = notes([("blocked", blocked.into())]);
-    // A connection cannot be reset one way.
+    // A connection cannot be reset in only one direction.
     Ok(link_plan(view, names(view, &[chosen]), notes, &links, Effect::Block))
 }
 
@@ -160,8 +159,8 @@ fn both_ways(left: &[usize], right: &[usize]) -> Vec<(usize, usize)> {
     left.iter().flat_map(|&a| right.iter().flat_map(move |&b| [(a, b), (b, a)])).collect()
 }
 
-/// In which way links are severed.
-pub(super) fn way(draw: &mut Draw) -> Effect {
+/// Draws whether a partition resets connections or blocks them.
+pub(super) fn draw_effect(draw: &mut Draw) -> Effect {
     if draw.chance(CUT_SHARE) { Effect::Cut } else { Effect::Block }
 }
 
@@ -193,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_minority_holds_the_leader_and_is_one() {
+    fn the_isolated_minority_includes_the_leader() {
         for counter in 0..20 {
             let (plan, links) = blocked("partition-minority", counter);
             assert_eq!(plan.targets.len(), 2);
@@ -213,14 +212,14 @@ mod tests {
     }
 
     #[test]
-    fn one_way_leaves_the_other_way() {
-        let ways: HashSet<String> = (0..20)
+    fn one_way_keeps_the_reverse_links() {
+        let directions: HashSet<String> = (0..20)
             .map(|counter| {
                 let (plan, links) = blocked("partition-one-way", counter);
                 assert!(links.iter().all(|(a, b)| !links.contains(&(b.clone(), a.clone()))));
                 plan.params["blocked"].to_string()
             })
             .collect();
-        assert_eq!(ways.len(), 2);
+        assert_eq!(directions.len(), 2);
     }
 }

@@ -1,7 +1,7 @@
 //! `pause`: SIGSTOP to nodes, SIGCONT when the fault is healed.
 //!
-//! A paused node keeps its connections and its belief that it leads, which is what makes it
-//! dangerous when it wakes.
+//! A paused node keeps its connections. A paused leader resumes without knowing that it was
+//! deposed.
 
 use results::fault_group::Group;
 use workloads::random::Draw;
@@ -9,7 +9,6 @@ use workloads::random::Draw;
 use super::targets::{choose, names};
 use super::{FaultAction, FaultKind, Hooks, Plan, Skip, View};
 
-/// One node, the largest minority, the smallest majority.
 pub const KINDS: &[&FaultKind] = &[
     &FaultKind {
         name: "pause-one",

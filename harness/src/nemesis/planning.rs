@@ -64,7 +64,7 @@ impl FaultKind {
             merged.extend(described.get(key).map(|value| (key.to_owned(), value.clone())));
         }
         let targets = match links {
-            Some(links) if targets.is_empty() => ends(links, nodes).unwrap_or(drawn.targets),
+            Some(links) if targets.is_empty() => endpoints(links, nodes).unwrap_or(drawn.targets),
             None if targets.is_empty() || is_link_fault => drawn.targets,
             _ => targets.to_vec(),
         };
@@ -77,7 +77,7 @@ impl FaultKind {
 }
 
 /// The targets of scripted links: the nodes that are an endpoint of all links, or else of any.
-fn ends(links: &Json, nodes: &[NodeView]) -> Option<Vec<NodeId>> {
+fn endpoints(links: &Json, nodes: &[NodeView]) -> Option<Vec<NodeId>> {
     let links: Vec<Link> =
         links.as_array()?.iter().filter_map(|it| Link::parse(it.as_str()?)).collect();
     let degree = |id: &NodeId| links.iter().filter(|it| it.from == *id || it.to == *id).count();

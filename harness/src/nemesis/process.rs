@@ -31,7 +31,7 @@ const PAUSE: FaultKind = FaultKind {
 /// The parameter that names the process.
 pub const KEY: &str = "process";
 
-/// What a fault does to a process.
+/// The kind of a process fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hit {
     Kill,
@@ -42,15 +42,16 @@ pub enum Hit {
 #[derive(Clone, Debug)]
 pub struct ProcessView {
     pub name: String,
-    /// The fault in force on it.
+    /// Its active fault, if any.
     pub hit: Option<Hit>,
 }
 
 impl NodeView {
     /// The names of the processes that can be hit now. A paused one can still be killed.
     pub fn targets_of(&self, hit: Hit) -> Vec<&String> {
-        let is_open = |it: &&ProcessView| it.hit.is_none_or(|now| now == Hit::Pause && now != hit);
-        self.processes.iter().filter(|_| self.up).filter(is_open).map(|it| &it.name).collect()
+        let is_eligible =
+            |it: &&ProcessView| it.hit.is_none_or(|now| now == Hit::Pause && now != hit);
+        self.processes.iter().filter(|_| self.up).filter(is_eligible).map(|it| &it.name).collect()
     }
 }
 
@@ -62,18 +63,19 @@ fn narrow(node: &mut NodeView, context: &Context<'_>) {
 }
 
 fn plan(view: &View<'_>, draw: &mut Draw, hit: Hit) -> Result<Plan, Skip> {
-    let is_open = |at: &usize| is_awake(view, *at) && !view.nodes[*at].targets_of(hit).is_empty();
-    let chosen = choose(view, draw, (0..view.nodes.len()).filter(is_open).collect(), 1);
-    let open = chosen.first().map(|at| view.nodes[*at].targets_of(hit)).unwrap_or_default();
-    let process = draw.pick(&open).ok_or_else(|| Skip("no such process runs".into()))?;
+    let is_eligible =
+        |at: &usize| is_awake(view, *at) && !view.nodes[*at].targets_of(hit).is_empty();
+    let chosen = choose(view, draw, (0..view.nodes.len()).filter(is_eligible).collect(), 1);
+    let eligible = chosen.first().map(|at| view.nodes[*at].targets_of(hit)).unwrap_or_default();
+    let process = draw.pick(&eligible).ok_or_else(|| Skip("no such process runs".into()))?;
     let targets = names(view, &chosen);
     Ok(Plan::new(targets.clone(), FaultAction::Process(targets, (*process).clone(), hit)))
 }
 
-/// The process that parameters name, and what the fault of this name does to it.
+/// Decodes the process name and the kind of the named fault; `None` if `process` is missing.
 ///
 /// # Errors
-/// The parameter is no string.
+/// The parameter is not a string.
 pub fn read(fault: &str, params: &Map<String, Json>) -> Result<Option<(String, Hit)>, String> {
     let hit = if fault == KILL.name { Hit::Kill } else { Hit::Pause };
     match params.get(KEY) {

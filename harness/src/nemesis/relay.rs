@@ -1,20 +1,20 @@
-//! Crashes in a row that hand the leadership on to a node which was away itself.
+//! Rolling crashes, which pass leadership to a node that has itself just caught up.
 //!
-//! A node that was away for long gets what it missed from the leader. Systems make mistakes there when that
-//! leader was away meanwhile and had to catch up itself. It takes several crashes in the right order, and a
-//! cluster that serves between them, which hardly ever comes by chance. So the seed puts such rows into the
-//! schedule. With five nodes:
+//! A lagging follower catches up from the leader. Some bugs appear only if that leader had to catch
+//! up itself in the meantime. This takes several crashes in the right order, with progress between
+//! them, which a random schedule rarely produces. The schedule therefore includes this sequence
+//! explicitly. With five nodes (`x`: crash, `o`: restart):
 //!
 //! ```text
-//! follower ---x...........o---   returns last, and gets what it missed from one of the next two
-//! follower -----x..o----------   misses something, catches up, and may lead next
+//! follower ---x...........o---   restarts last, and catches up from one of the next two
+//! follower -----x..o----------   misses entries, catches up, and may lead next
 //! follower -------------------
 //! follower ---------------x..o
 //! leader   ---------------x..o
 //! ```
 //!
-//! A row with more followers, so that only one that was away can lead next, takes so long that nodes
-//! send each other snapshots in the end, and show nothing of how they keep their logs.
+//! Crashing more followers would force a recovered one to lead next. But that sequence takes so
+//! long that nodes catch up by snapshot, which bypasses log replication.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -24,52 +24,58 @@ use workloads::random::Stream;
 use super::FaultKind;
 use super::due::{Due, Pace, Turn};
 
-/// Share of runs that begin with such a row: nothing else is wrong then.
+/// Share of runs that begin with the sequence, while no other fault is active.
 const FIRST_SHARE: f64 = 0.5;
-/// Share of later faults before which one comes.
+/// The probability that a later slot of the schedule starts the sequence.
 const LATER_SHARE: f64 = 0.03;
 
-/// A fault of a row. Times are in percent of the mean time between two faults. All are later by what nodes
-/// take longer to return.
+/// One step of the sequence. Times are in percent of the mean fault interval. The coordinator
+/// postpones later steps if nodes recover slowly.
 struct Crash {
     kind: &'static str,
     turn: Turn,
-    /// When it comes, from the beginning of the row.
+    /// Its start, relative to the start of the sequence.
     at: u32,
-    /// How long the nodes are down. The first returns earlier: when the last crash comes.
+    /// The downtime. The first victim restarts earlier, at the last crash.
     lasts: u32,
 }
 
-const ROW: [Crash; 3] = [
-    Crash { kind: "kill-one", turn: Turn::First, at: 0, lasts: ROW_ENDS },
+const SEQUENCE: [Crash; 3] = [
+    Crash { kind: "kill-one", turn: Turn::First, at: 0, lasts: SEQUENCE_END },
     Crash { kind: "kill-one", turn: Turn::Follower, at: 10, lasts: 30 },
     Crash { kind: "kill-minority", turn: Turn::Leader, at: 150, lasts: 60 },
 ];
-/// When the next fault may be due.
-const ROW_ENDS: u32 = 250;
+/// The end of the sequence, after which the schedule continues.
+const SEQUENCE_END: u32 = 250;
 
-/// Draws the rows of a run.
+/// Draws the rolling crashes of a run.
 #[derive(Clone, Debug)]
 pub struct Relay {
     draws: Stream,
-    /// For each fault of a row its index into the kinds of the schedule.
-    kinds: [usize; ROW.len()],
+    /// For each step, its index into the schedule's kinds.
+    kinds: [usize; SEQUENCE.len()],
 }
 
 impl Relay {
-    /// `None` if these kinds lack a crash that it takes.
+    /// `None` unless `kinds` has all the kinds of the sequence.
     pub fn new(seed: u64, kinds: &[&'static FaultKind]) -> Option<Relay> {
         let index = |crash: &Crash| kinds.iter().position(|kind| kind.name == crash.kind);
-        let found: Vec<usize> = ROW.iter().filter_map(index).collect();
+        let found: Vec<usize> = SEQUENCE.iter().filter_map(index).collect();
         let kinds = found.try_into().ok()?;
         Some(Relay { draws: Stream::new(seed, "nemesis-relay"), kinds })
     }
 
-    /// The row that begins at this time in place of fault `id`, and when it is over; `None`: there is none.
-    pub fn row(&self, id: u64, begin: Duration, pace: Pace) -> Option<(VecDeque<Due>, Duration)> {
+    /// Draws whether the sequence replaces fault `id` at `begin`. If so, returns its faults and its
+    /// end.
+    pub fn sequence(
+        &self,
+        id: u64,
+        begin: Duration,
+        pace: Pace,
+    ) -> Option<(VecDeque<Due>, Duration)> {
         let share = if id == 0 { FIRST_SHARE } else { LATER_SHARE };
         let part = |percent: u32| pace.interval * percent / 100;
-        let end = begin + part(ROW_ENDS);
+        let end = begin + part(SEQUENCE_END);
         if !self.draws.at(id).chance(share) || end > pace.length {
             return None;
         }
@@ -83,7 +89,7 @@ impl Relay {
             ends_with: None,
             turn: Some(crash.turn),
         };
-        Some((ROW.iter().zip((id..).zip(self.kinds)).map(fault).collect(), end))
+        Some((SEQUENCE.iter().zip((id..).zip(self.kinds)).map(fault).collect(), end))
     }
 }
 
@@ -105,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn each_crash_of_a_row_is_over_before_the_next_but_the_first() {
+    fn only_the_first_crash_overlaps_the_others() {
         let kinds = all();
         let mut first = 0;
         for seed in 0..100 {
@@ -114,25 +120,25 @@ mod tests {
             assert!(due.windows(2).all(|pair| pair[0].at < pair[1].at), "seed {seed}");
             assert!(due.iter().all(|due| due.at + due.lasts <= PACE.length), "seed {seed}");
             first += usize::from(due[0].turn.is_some());
-            for row in due
+            for sequence in due
                 .chunk_by(|a, b| a.turn.is_some() && b.turn.is_some_and(|turn| turn != Turn::First))
             {
-                let [away, second, last] = row else {
-                    assert!(row[0].turn.is_none(), "seed {seed}: {row:?}");
+                let [longest, second, last] = sequence else {
+                    assert!(sequence[0].turn.is_none(), "seed {seed}: {sequence:?}");
                     continue;
                 };
-                assert_eq!((away.turn, last.turn), (Some(Turn::First), Some(Turn::Leader)));
-                assert!(away.at + away.lasts > last.at);
+                assert_eq!((longest.turn, last.turn), (Some(Turn::First), Some(Turn::Leader)));
+                assert!(longest.at + longest.lasts > last.at);
                 assert!(second.at + second.lasts < last.at);
                 let next = due.iter().find(|due| due.id == last.id + 1);
                 assert!(next.is_none_or(|next| next.at > last.at + last.lasts));
             }
         }
-        assert!((30..70).contains(&first), "{first} of 100 runs begin with a row");
+        assert!((30..70).contains(&first), "{first} of 100 runs begin with a rolling crash");
     }
 
     #[test]
-    fn where_nodes_are_not_to_be_killed_there_is_no_row() {
+    fn rolling_crashes_need_kill_faults() {
         let kinds = select(&["partition".into(), "pause".into()]).unwrap();
         assert!((0..100).all(|seed| drawn(seed, &kinds).iter().all(|due| due.turn.is_none())));
     }

@@ -54,8 +54,8 @@ pub enum Restart {
     Graceful {
         grace: Nanos,
     },
-    /// The next `crashes` incarnations die after `halt_after` file operations, or else `after`
-    /// their start.
+    /// Each of the next `crashes` incarnations is killed after `halt_after` file operations, or
+    /// else once it has run for `after`.
     Crash {
         crashes: u64,
         after: Nanos,
@@ -63,7 +63,7 @@ pub enum Restart {
     },
     Empty,
     Stale,
-    /// To the version of `upgrade_to`, or back.
+    /// A graceful restart into the version of `upgrade_to`, or back into the initial one.
     Switch {
         grace: Nanos,
         upgraded: bool,

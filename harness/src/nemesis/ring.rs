@@ -5,7 +5,7 @@ use results::fault_group::Group;
 use serde_json::json;
 use workloads::random::Draw;
 
-use super::partition::{notes, peers, way};
+use super::partition::{draw_effect, notes, peers};
 use super::targets::{majority, names};
 use super::{Assumption, FaultKind, Hooks, Plan, Skip, View, link_plan};
 
@@ -23,13 +23,14 @@ fn plan(view: &View<'_>, draw: &mut Draw) -> Result<Plan, Skip> {
     let all = peers(view, 3)?;
     let mut ring = all.clone();
     draw.shuffle(&mut ring);
-    // Position 0 always loses a link. A link between followers may carry no traffic.
+    // Put the leader or trigger node at position 0, which always loses a link. Links between
+    // followers may carry no traffic.
     let first = view.trigger_node.or(view.leader);
     let at = ring.iter().position(|&node| Some(node) == first).unwrap_or(0);
     ring.rotate_left(at);
     let links: Vec<_> = severed(ring.len()).into_iter().map(|(a, b)| (ring[a], ring[b])).collect();
     let notes = notes([("ring", json!(names(view, &ring)))]);
-    Ok(link_plan(view, names(view, &all), notes, &links, way(draw)))
+    Ok(link_plan(view, names(view, &all), notes, &links, draw_effect(draw)))
 }
 
 /// The directed links to sever, by position in a ring of `n`.

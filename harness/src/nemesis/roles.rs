@@ -1,9 +1,8 @@
-//! Replaying a recorded fault in real time, where nodes have other roles than in the recorded run.
+//! Retargets a recorded fault for a real-time replay, in which nodes may have other roles.
 //!
-//! A recorded fault names nodes, but often hit them for their role: it cut off the leader, or killed the
-//! node that had just voted. In the replay another node may lead. So before the fault is injected its
-//! nodes are replaced: the node that has a role now stands for the node that had it when the fault was
-//! recorded, and all others stay as they are as far as possible.
+//! A record names nodes, but the fault often chose them by role: it isolated the leader, or killed
+//! the node that had just voted. Before injection, each such node is therefore replaced by the node
+//! that has its role now. The others keep their identity where possible.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +11,13 @@ use results::link::{Link, LinkMessage};
 use results::script::Roles;
 use serde_json::{Map, Value as Json};
 
-/// For each node of the recorded run the node that stands for it now. No node stands for two.
+/// A permutation from the nodes of the recorded run to those of the replay.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RoleMap(BTreeMap<NodeId, NodeId>);
 
 impl RoleMap {
-    /// The map of these nodes by the roles that they had then and have now. The node that caused the
-    /// triggering event goes before the leader, where one node was both then and two are now.
+    /// Maps nodes by their recorded and current roles. If the two roles conflict, the trigger node
+    /// takes precedence over the leader.
     pub fn new(nodes: &[NodeId], then: &Roles, now: &Roles) -> RoleMap {
         let mut map = BTreeMap::new();
         for (then, now) in [(&then.node, &now.node), (&then.leader, &now.leader)] {
@@ -46,12 +45,12 @@ impl RoleMap {
         RoleMap(map)
     }
 
-    /// The node that stands for this one now.
+    /// The replay's counterpart of a recorded node.
     pub fn of(&self, node: &NodeId) -> NodeId {
         self.0.get(node).unwrap_or(node).clone()
     }
 
-    /// The same parameters, of other nodes: names stand alone, in links (`n1->n2`) and in messages
+    /// Maps the node ids in parameters, including those in links (`n1->n2`) and messages
     /// (`n1->n2#17`).
     pub fn of_params(&self, params: &Map<String, Json>) -> Map<String, Json> {
         params.iter().map(|(key, value)| (key.clone(), self.of_value(value))).collect()
@@ -92,16 +91,16 @@ mod tests {
     }
 
     #[test]
-    fn who_plays_a_part_now_takes_the_place_of_who_played_it() {
+    fn nodes_are_mapped_by_role() {
         for (then, now, expected) in [
             (["n1", ""], ["n3", ""], ["n3", "n2", "n1"]),
             (["n1", ""], ["n1", "n2"], ["n1", "n2", "n3"]),
             (["n1", "n2"], ["n2", "n3"], ["n2", "n3", "n1"]),
-            // One node did both, and two do now: the one that caused the event counts.
+            // One node had both roles: the trigger node takes precedence.
             (["n1", "n1"], ["n2", "n3"], ["n3", "n2", "n1"]),
             (["n1", "n2"], ["n3", "n3"], ["n1", "n3", "n2"]),
             (["n1", "n2"], ["", ""], ["n1", "n2", "n3"]),
-            // Of a larger cluster.
+            // Recorded in a larger cluster.
             (["n9", ""], ["n2", ""], ["n1", "n2", "n3"]),
         ] {
             assert_eq!(role_map(then, now), expected, "{then:?} {now:?}");
@@ -109,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_found_wherever_parameters_have_them() {
+    fn node_ids_are_mapped_in_all_parameters() {
         let nodes = ["n1", "n2"].map(NodeId::new);
         let roles = |leader: &str| Roles { leader: Some(leader.into()), node: None };
         let role_map = RoleMap::new(&nodes, &roles("n1"), &roles("n2"));

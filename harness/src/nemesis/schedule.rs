@@ -1,11 +1,10 @@
-//! When which fault is due: fixed by the seed, whatever the cluster does.
+//! The fault schedule, which depends only on the seed and not on the cluster's behaviour.
 //!
-//! Some faults wait for an event of the cluster ([`Moment`]) once their time has come. If the event does
-//! not happen soon, they are injected without it.
+//! Once due, some faults wait for a cluster event ([`Moment`]). If the wait times out, they are
+//! injected anyway.
 //!
-//! Faults begin at random intervals and last a random time, so that they overlap and the cluster
-//! also sees quiet moments. Kinds are dealt from a shuffled deck that is shuffled anew when it is
-//! empty: a run of some length sees each.
+//! Intervals and durations are random, so a run has both overlapping faults and quiet periods.
+//! Kinds are dealt from a deck that is reshuffled when empty, so a long enough run injects each.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -18,35 +17,34 @@ use super::heuristics::{Heuristic, Heuristics};
 use super::moments::{Moment, ended_by, joined_at, led_to_by};
 use super::relay::Relay;
 
-/// Intervals and durations are drawn evenly between these multiples, in percent, of their mean.
+/// Intervals and durations are uniform in this range, in percent of their mean.
 const SPREAD_PERCENT: std::ops::Range<u64> = 25..176;
-/// Share of faults that wait for a moment, where there are any.
+/// Share of faults that wait for a moment, if the run has moments.
 const MOMENT_SHARE: f64 = 0.6;
-/// Share of those that wait for the first such event; the others for a later one.
+/// Share of waiting faults that fire at the first occurrence of their event.
 const FIRST_SHARE: f64 = 0.7;
-/// Which occurrence of the event these faults wait for.
+/// The occurrence at which the others fire.
 const MOMENT_COUNT: std::ops::Range<u64> = 2..6;
-/// Share of those that come at the event itself; the others a little later.
+/// Share of triggered faults without a delay after their event.
 const AT_ONCE_SHARE: f64 = 0.6;
-/// Share of waiting faults that wait for what the fault before them leads to.
+/// Share of waiting faults whose event is a consequence of the previous fault.
 const FOLLOW_SHARE: f64 = 0.5;
-/// Share of triggered faults that hit another node than the one that caused the event: the sender of
-/// the message, or any node.
+/// Share of triggered faults with [`DueMoment::spares_actor`].
 const SPARED_SHARE: f64 = 0.3;
-/// Share of faults that join the one before them: they come with it, or a little later, and hit the same
-/// node. A leader that is both cut off and paused still believes that it leads when it continues.
+/// Share of faults that join the previous one: they hit the same node, at once or shortly after. A
+/// leader that is both isolated and paused still acts as leader when it resumes.
 const JOINED_SHARE: f64 = 0.25;
-/// Share of faults that end at a moment, if that comes before their time is up.
+/// Share of faults that heal at a moment, unless their duration expires first.
 const ENDED_SHARE: f64 = 0.4;
-/// Share of actions of operators whose node is killed soon after they began, and how soon, in microseconds.
+/// Share of operator actions that a kill interrupts, and the delay of that kill.
 const CRASH_SHARE: f64 = 0.7;
 const CRASH_AFTER_US: std::ops::Range<u64> = 100..250_000;
 /// Share of these crashes that hit all nodes.
 const CRASH_OF_ALL_SHARE: f64 = 0.4;
-/// How much later, in microseconds.
+/// The delay from an event to the injection or heal that it triggers.
 const AFTER_US: std::ops::Range<u64> = 100..30_000;
-/// A fault that would last less than this before the end of the run is left out: it could not
-/// show that it took effect.
+/// The minimum duration of a fault. One that would start later than this before the time limit is
+/// omitted, because it could not show an effect.
 pub(super) const SHORTEST: Duration = Duration::from_millis(400);
 
 /// The faults of a run, in order; none if there are no kinds.
@@ -60,13 +58,13 @@ pub fn schedule(seed: u64, kinds: usize, pace: Pace, moments: &[&'static Moment]
         moments: moments.to_vec(),
         deck: Vec::new(),
         relay: None,
-        row: VecDeque::new(),
+        rolling_crash: VecDeque::new(),
         id: 0,
         at: Duration::ZERO,
     }
 }
 
-/// A schedule, drawn as it is asked for: that of a run of days has millions of faults.
+/// A lazy schedule: a run of several days has millions of faults.
 #[derive(Clone, Debug)]
 pub struct Schedule {
     times: Stream,
@@ -75,20 +73,20 @@ pub struct Schedule {
     kinds: usize,
     pace: Pace,
     moments: Vec<&'static Moment>,
-    /// Kinds that have not had their turn.
+    /// The kinds not yet dealt since the last shuffle.
     deck: Vec<usize>,
-    /// Draws rows of crashes, if there are to be any.
+    /// Draws rolling crashes, if they are enabled.
     relay: Option<Relay>,
-    /// What is left of such a row that has begun.
-    row: VecDeque<Due>,
-    /// Number of the next fault.
+    /// The remaining faults of the current rolling crash.
+    rolling_crash: VecDeque<Due>,
+    /// The id of the next fault.
     id: u64,
-    /// When the last one was due.
+    /// The start of the previous fault, or the end of the previous rolling crash.
     at: Duration,
 }
 
 impl Schedule {
-    /// The same with rows of crashes between other faults.
+    /// Inserts rolling crashes between the other faults.
     pub fn with_relay(self, relay: Option<Relay>) -> Schedule {
         Schedule { relay, ..self }
     }
@@ -98,7 +96,7 @@ impl Iterator for Schedule {
     type Item = Due;
 
     fn next(&mut self) -> Option<Due> {
-        if let Some(due) = self.row.pop_front() {
+        if let Some(due) = self.rolling_crash.pop_front() {
             return Some(due);
         }
         let (id, pace) = (self.id, self.pace);
@@ -108,9 +106,12 @@ impl Iterator for Schedule {
         if self.kinds == 0 || at + SHORTEST > pace.length {
             return None;
         }
-        if let Some((row, end)) = self.relay.as_ref().and_then(|relay| relay.row(id, at, pace)) {
-            (self.id, self.at, self.row) = (id + row.len() as u64, end, row);
-            return self.row.pop_front();
+        if let Some((rolling_crash, end)) =
+            self.relay.as_ref().and_then(|relay| relay.sequence(id, at, pace))
+        {
+            (self.id, self.at, self.rolling_crash) =
+                (id + rolling_crash.len() as u64, end, rolling_crash);
+            return self.rolling_crash.pop_front();
         }
         (self.id, self.at) = (id + 1, at);
         if self.deck.is_empty() {
@@ -134,8 +135,8 @@ impl Iterator for Schedule {
     }
 }
 
-/// Relates faults to the one before them. Some wait for an event that the earlier fault leads to, which may
-/// happen only when that fault is healed; some join it.
+/// Correlates each fault with its predecessor. Some wait for a consequence of it, which may occur
+/// only after its heal; others join it.
 pub fn follow(
     schedule: Schedule,
     seed: u64,
@@ -146,21 +147,22 @@ pub fn follow(
     let draws = Stream::new(seed, "nemesis-follow");
     let ends = Stream::new(seed, "nemesis-ends");
     let pace = schedule.pace;
-    let mut before: Option<Due> = None;
+    let mut previous: Option<Due> = None;
     schedule.map(move |mut due| {
         if due.turn.is_some() {
-            // The next fault does not follow this one either: the cluster is to recover first.
-            before = None;
+            // The next fault is not correlated with a rolling crash either: the cluster must
+            // recover first.
+            previous = None;
             return due;
         }
         if heuristics.has(Heuristic::EarlyHeal) {
             due.ends_with = end(kinds[due.kind], &moments, &mut ends.at(due.id));
         }
-        let Some(before) = before.replace(due) else { return due };
+        let Some(previous) = previous.replace(due) else { return due };
         let mut draw = draws.at(due.id);
-        let healed_after = (before.at + before.lasts).saturating_sub(due.at);
+        let healed_after = (previous.at + previous.lasts).saturating_sub(due.at);
         let left = pace.length.saturating_sub(due.at + SHORTEST);
-        let names = led_to_by(kinds[before.kind].group);
+        let names = led_to_by(kinds[previous.kind].group);
         let named = names.iter().filter_map(|name| moments.iter().find(|it| it.name == *name));
         let led_to: Vec<&'static Moment> = named.copied().collect();
         if let Some(wait) = &mut due.moment
@@ -172,17 +174,17 @@ pub fn follow(
             wait.patience = (healed_after + pace.interval).min(left);
         }
         let (joins, after) = (draw.chance(JOINED_SHARE), after(&mut draw));
-        if kinds[before.kind].group.is_none()
+        if kinds[previous.kind].group.is_none()
             && heuristics.has(Heuristic::ActionCrash)
             && draw.chance(CRASH_SHARE)
             && let Some(crash) = crash(&kinds, &mut draw)
         {
-            // What operators do is rarely tried with a crash in the middle.
+            // Products rarely test a crash in the middle of an operator action.
             (due.kind, due.moment, due.joins_after) = (crash.0, None, Some(crash.1));
             return due;
         }
         if joins && heuristics.has(Heuristic::Joins) {
-            let at = joined_at(kinds[before.kind].group);
+            let at = joined_at(kinds[previous.kind].group);
             let moment =
                 at.and_then(|name| moments.iter().copied().find(|moment| moment.name == name));
             due.moment = moment.map(|moment| DueMoment {
@@ -192,15 +194,15 @@ pub fn follow(
                 spares_actor: true,
                 patience: pace.interval.min(left),
             });
-            // One that waits for a moment does so from the beginning of the fault that leads to it.
+            // With a moment, the wait starts at the injection of the previous fault.
             due.joins_after = Some(if due.moment.is_some() { Duration::ZERO } else { after });
         }
         due
     })
 }
 
-/// The fault that interrupts what operators do, and how long after it began: the node crashes, or a little later
-/// all of them do, as when the power fails.
+/// The kill that interrupts an operator action, and its delay. It hits the action's node, or, with
+/// ten times the delay, all nodes, like a power loss.
 fn crash(kinds: &[&'static FaultKind], draw: &mut Draw) -> Option<(usize, Duration)> {
     let of_all = draw.chance(CRASH_OF_ALL_SHARE);
     let after = Duration::from_micros(draw.range(CRASH_AFTER_US)) * if of_all { 10 } else { 1 };
@@ -208,7 +210,7 @@ fn crash(kinds: &[&'static FaultKind], draw: &mut Draw) -> Option<(usize, Durati
     kinds.iter().position(|kind| kind.name == name).map(|kind| (kind, after))
 }
 
-/// What a fault waits for, if it does.
+/// Draws a fault's trigger, if it has one.
 fn moment(moments: &[&'static Moment], patience: Duration, draw: &mut Draw) -> Option<DueMoment> {
     let waits = draw.chance(MOMENT_SHARE);
     let moment = *draw.pick(moments)?;
@@ -219,7 +221,7 @@ fn moment(moments: &[&'static Moment], patience: Duration, draw: &mut Draw) -> O
     waits.then_some(DueMoment { moment, count, after, spares_actor, patience })
 }
 
-/// The event with which a fault of this kind ends, if any, and how long after it.
+/// Draws the moment at which a fault of this kind heals early, if any, and the delay after it.
 fn end(
     kind: &FaultKind,
     moments: &[&'static Moment],
@@ -228,19 +230,20 @@ fn end(
     let is_ended = draw.chance(ENDED_SHARE);
     let name = draw.pick(ended_by(kind.group))?;
     let moment = moments.iter().find(|moment| moment.name == *name)?;
-    // Never at the event itself: it ends between two things that nodes do, and has shown itself by then.
+    // The delay is never 0: the heal falls between two steps of a node, after the fault has shown
+    // its effect.
     let after = Duration::from_millis(1) + Duration::from_micros(draw.range(AFTER_US));
     is_ended.then_some((*moment, after))
 }
 
-/// How long after an event a fault comes that it sets off.
+/// Draws the delay from an event to the fault that it triggers.
 fn after(draw: &mut Draw) -> Duration {
     let at_once = draw.chance(AT_ONCE_SHARE);
     let after = Duration::from_micros(draw.range(AFTER_US));
     if at_once { Duration::ZERO } else { after }
 }
 
-/// A time around this mean, in whole milliseconds, at least one.
+/// Draws a duration with this mean, in whole milliseconds and at least 1 ms.
 fn around(mean: Duration, draw: &mut Draw) -> Duration {
     let percent = draw.range(SPREAD_PERCENT);
     let ms = (mean.as_millis() as u64).saturating_mul(percent) / 100;
@@ -262,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn the_seed_fixes_it_and_faults_lie_within_the_run() {
+    fn schedules_are_seeded_and_end_within_the_run() {
         let one = schedule(5, 14, pace(60), &[]);
         assert_eq!(one, schedule(5, 14, pace(60), &[]));
         assert_ne!(one, schedule(6, 14, pace(60), &[]));
@@ -272,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn a_minute_sees_every_kind() {
+    fn every_kind_occurs_within_a_minute() {
         for seed in 0..20 {
             let due = schedule(seed, 16, pace(60), &[]);
             for kind in 0..16 {
@@ -306,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn some_faults_wait_for_what_the_one_before_them_leads_to() {
+    fn some_faults_wait_for_a_consequence_of_the_previous_one() {
         let moments = super::super::moments::of_family("raft");
         let kinds = super::super::select(&["membership".into()]).unwrap();
         let drawn = schedule(1, kinds.len(), pace(600), &moments);
@@ -327,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_schedule_of_years_is_drawn_as_it_is_asked_for() {
+    fn schedules_are_lazy() {
         let years = pace(100_000_000);
         assert_eq!(super::schedule(1, 3, years, &[]).take(5).count(), 5);
     }

@@ -36,7 +36,7 @@ pub const KIND: &FaultKind = &FaultKind {
 
 /// The parameter with the times, since the start of the stall, of bursts of requests to its node.
 pub const BURSTS: &str = "bursts";
-/// In the reason of `vacuity`, the text before the name of a scripted site.
+/// The text that precedes the name of an unreached scripted site in the reason of `vacuity`.
 pub const UNREACHED_SITE: &str = "no thread reached the site";
 pub const UNREACHED: &str = "no thread reached its site";
 
@@ -45,19 +45,20 @@ pub const UNREACHED: &str = "no thread reached its site";
 const RUN_SHARE: f64 = 0.7;
 /// A run samples one in 2^N of the sites that are reached for the first time.
 const NEW_SAMPLE_BITS: std::ops::Range<u64> = 4..9;
-/// The share of counted sites that are drawn among locks and channel operations.
+/// The share of stalls at counted sites that choose among locks and channel operations only.
 const SYNC_SHARE: f64 = 0.6;
 /// The timeout for a counted site, in fault intervals.
-const PATIENCE_INTERVALS: u32 = 4;
-/// A stall lasts between this part of the shorter timeout, and this multiple of the election timeout.
+const TIMEOUT_INTERVALS: u32 = 4;
+/// A stall lasts from the shorter of the operation and election timeouts divided by this, up to the
+/// election timeout times [`LENGTH_FACTOR`].
 const LENGTH_DIVISOR: u32 = 8;
 pub const LENGTH_FACTOR: u32 = 3;
 const BURST_COUNT: std::ops::Range<u64> = 0..4;
-/// The earliest rival comes after this part of the stall.
+/// A rival's minimum delay is the stall's duration divided by this.
 const DELAY_DIVISOR: u32 = 256;
 
-/// The faults that can be rivals, by the prefix of their names, and the share of stalls with one of
-/// each list. Those that end the node come last, and late in the stall.
+/// The candidate rivals by name prefix, each list with the share of stalls that get one from it.
+/// Faults that stop the node are listed last, and a kill comes late in the stall.
 const RIVALS: [(&[&str], f64); 4] = [
     (&["action-"], 0.5),
     (&["transfer-leader", "partition-leader"], 0.25),
@@ -118,10 +119,10 @@ pub struct Stalls {
 #[derive(Clone, Debug)]
 pub struct Trap {
     pub watch: SiteWatch,
-    /// Since the start of the workload: when it is armed, and when it lapses.
+    /// When it is armed and when it lapses, relative to the start of the workload.
     pub at: Duration,
     pub until: Duration,
-    /// Draws its duration and its rivals.
+    /// The seed of its duration and its rivals.
     pub seed: u64,
 }
 
@@ -141,8 +142,9 @@ impl Stalls {
         (is_used && at < self.pace.length).then(|| (run, stream.at(at.as_nanos() as u64)))
     }
 
-    /// The next stall at a site that its node has not reached before `after`. It waits until the
-    /// end. The sites of ordinary requests are left to [`Stalls::at_counted_site`], by a delay.
+    /// The next stall at a site that its node has not reached before `after`. It stays armed until
+    /// the time limit. It is armed no earlier than one fault interval, which leaves the sites of
+    /// ordinary requests to [`Stalls::at_counted_site`].
     pub fn at_new_site(&self, seed: u64, after: Duration) -> Option<Trap> {
         let at = after.max(self.pace.interval);
         let (mut run, mut draw) = self.draw(seed, "stall-new", at)?;
@@ -156,7 +158,7 @@ impl Stalls {
         let mean = self.pace.interval.min(self.pace.length / 3);
         let at = after.saturating_add(log_uniform(mean / 2, mean.saturating_mul(2), &mut draw));
         let (synchronises, seed) = (draw.chance(SYNC_SHARE), draw.below(u64::MAX));
-        let until = at.saturating_add(self.pace.interval.saturating_mul(PATIENCE_INTERVALS));
+        let until = at.saturating_add(self.pace.interval.saturating_mul(TIMEOUT_INTERVALS));
         Some(Trap { watch: SiteWatch::Counted { seed, synchronises }, at, until, seed })
     }
 
@@ -183,7 +185,7 @@ impl Stalls {
         }
         let count = draw.range(BURST_COUNT).max(rivals.is_empty().into());
         let mut bursts: Vec<Span> = (0..count).map(|_| Span(early(&mut draw))).collect();
-        // One just before the end sees the effect of the other rivals.
+        // A burst just before the end observes the effect of the other rivals.
         bursts.extend(draw.chance(0.5).then(|| Span(lasts.saturating_sub(early(&mut draw) / 8))));
         bursts.sort_unstable();
         let mut params = Map::new();

@@ -5,12 +5,12 @@ use workloads::random::Draw;
 
 use super::{Skip, View};
 
-/// How often a choice of nodes is made to include the leader where one is known: what happens to
-/// a leader shows more than what happens to a follower.
+/// The probability of forcing a known leader into the targets. Faults on the leader expose more
+/// bugs than faults on followers.
 const LEADER_BIAS: f64 = 0.5;
 
-/// `count` nodes out of `candidates` (all of them if there are fewer), in ascending order. The node
-/// that set the fault off is among them if it is a candidate.
+/// Draws up to `count` of the candidates, and returns them in ascending order. The trigger node is
+/// included if it is a candidate.
 pub fn choose(
     view: &View<'_>,
     draw: &mut Draw,
@@ -18,10 +18,10 @@ pub fn choose(
     count: usize,
 ) -> Vec<usize> {
     draw.shuffle(&mut candidates);
-    let wants_leader = draw.chance(LEADER_BIAS);
-    let wanted = view.trigger_node.or(view.leader.filter(|_| wants_leader));
-    if let Some(wanted) = wanted
-        && let Some(at) = candidates.iter().position(|&node| node == wanted)
+    let prefers_leader = draw.chance(LEADER_BIAS);
+    let preferred = view.trigger_node.or(view.leader.filter(|_| prefers_leader));
+    if let Some(preferred) = preferred
+        && let Some(at) = candidates.iter().position(|&node| node == preferred)
     {
         candidates.swap(0, at);
     }
@@ -34,7 +34,7 @@ pub fn names(view: &View<'_>, nodes: &[usize]) -> Vec<NodeId> {
     nodes.iter().map(|&node| view.nodes[node].id.clone()).collect()
 }
 
-/// All directed links between nodes, if two nodes are awake to use one.
+/// All directed links between nodes, provided that two nodes are awake.
 pub fn peer_links(view: &View<'_>) -> Result<Vec<(usize, usize)>, Skip> {
     let n = view.nodes.len();
     if (0..n).filter(|&node| is_awake(view, node)).count() < 2 {
@@ -43,7 +43,7 @@ pub fn peer_links(view: &View<'_>) -> Result<Vec<(usize, usize)>, Skip> {
     Ok((0..n).flat_map(|a| (0..n).filter(move |&b| a != b).map(move |b| (a, b))).collect())
 }
 
-/// Whether the node runs and is not stopped.
+/// Whether the node is up and not paused.
 pub fn is_awake(view: &View<'_>, node: usize) -> bool {
     view.nodes[node].up && !view.nodes[node].paused
 }
@@ -60,7 +60,7 @@ impl View<'_> {
     }
 }
 
-/// The largest number of nodes that is not a majority.
+/// The size of the largest minority: fewer than half of `n`.
 pub fn minority(n: usize) -> usize {
     n.saturating_sub(1) / 2
 }

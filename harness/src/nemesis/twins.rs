@@ -1,8 +1,8 @@
 //! `twins`: partitions that separate each Byzantine node from its twin (Bano et al., "Twins: BFT
 //! Systems Made Robust", OPODIS 2021).
 //!
-//! Both copies follow the protocol with one identity. Each hears other nodes, so together they
-//! propose and vote for conflicting values. A fault has one or more rounds, each a partition.
+//! Both copies follow the protocol under one identity. Each reaches different peers, so together
+//! they equivocate. A fault has one or more rounds, each a partition.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use serde_json::{Map, Value as Json, json};
 use workloads::random::Draw;
 
 use super::effects::LinkEffects;
-use super::partition::{notes, peers, way};
+use super::partition::{draw_effect, notes, peers};
 use super::{Assumption, FaultAction, FaultKind, Hooks, Need, Plan, Skip, View};
 use crate::host::time::Nanos;
 use crate::net::Effect;
@@ -28,8 +28,8 @@ const EVERY: &str = "every";
 
 /// Share of faults with several rounds, and their number.
 const SEVERAL_SHARE: f64 = 0.5;
-const SEVERAL: std::ops::Range<u64> = 2..6;
-/// Share of rounds in which one correct node hears neither side.
+const ROUND_COUNT: std::ops::Range<u64> = 2..6;
+/// Share of rounds in which one correct node is isolated from both sides.
 const ISOLATED_SHARE: f64 = 0.1;
 
 pub const KIND: &FaultKind = &FaultKind {
@@ -53,9 +53,9 @@ fn plan(view: &View<'_>, draw: &mut Draw) -> Result<Plan, Skip> {
     if view.byzantine.twins.is_empty() {
         return Err(Skip("no node has a twin".into()));
     }
-    let count = if draw.chance(SEVERAL_SHARE) { draw.range(SEVERAL) } else { 1 };
-    let rounds: Vec<Sides> = (0..count).map(|_| deal(view, draw)).collect();
-    let effect = way(draw);
+    let count = if draw.chance(SEVERAL_SHARE) { draw.range(ROUND_COUNT) } else { 1 };
+    let rounds: Vec<Sides> = (0..count).map(|_| draw_sides(view, draw)).collect();
+    let effect = draw_effect(draw);
     let name = if effect == Effect::Cut { "cut" } else { "block" };
     let every = json!(Span(Duration::from_secs(1)));
     Ok(Plan {
@@ -65,9 +65,9 @@ fn plan(view: &View<'_>, draw: &mut Draw) -> Result<Plan, Skip> {
     })
 }
 
-/// Two sides that each have every Byzantine identity. Usually one is exactly a quorum, or both are
-/// as large as possible.
-fn deal(view: &View<'_>, draw: &mut Draw) -> Sides {
+/// Draws two sides that each have every Byzantine identity. Usually one is exactly a quorum, or the
+/// correct nodes are split evenly.
+fn draw_sides(view: &View<'_>, draw: &mut Draw) -> Sides {
     let Byzantine { originals, twins } = view.byzantine;
     let ids = view.nodes.iter().map(|node| node.id.clone());
     let mut correct: Vec<NodeId> = ids.filter(|id| !originals.contains(id)).collect();
@@ -121,10 +121,10 @@ pub struct Rounds {
 }
 
 impl Rounds {
-    /// The rounds that parameters spell out; `None` if they leave them open.
+    /// Decodes the rounds; `None` if `rounds` is missing.
     ///
     /// # Errors
-    /// What would be right.
+    /// A parameter is unknown or invalid.
     pub fn read(params: &Map<String, Json>) -> Result<Option<Rounds>, String> {
         let known = [ROUNDS, EVERY, "effect", super::stage::STAGE];
         if let Some(key) = params.keys().find(|key| !known.contains(&key.as_str())) {
@@ -241,7 +241,7 @@ mod tests {
             let (nodes, byzantine) = (nodes(members), &byzantine(members, count));
             let view = View { byzantine, quorum: Some(quorum), ..view(&nodes, None) };
             let forks = (0..200).filter(|at| {
-                let sides = deal(&view, &mut Stream::new(1, "twins").at(*at));
+                let sides = draw_sides(&view, &mut Stream::new(1, "twins").at(*at));
                 assert_eq!(sides.iter().flatten().collect::<BTreeSet<_>>().len(), members + count);
                 for side in &sides {
                     let identities = side.iter().map(|node| byzantine.identity(node));

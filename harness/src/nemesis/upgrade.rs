@@ -35,8 +35,8 @@ pub const KINDS: &[&FaultKind] = &[
 /// Above the ids of drawn and scripted faults.
 const FIRST_ID: u32 = 1_000_000_000;
 
-/// The faults that switch all nodes, unless the scenario scripts its own. They are evenly spaced,
-/// with a double interval at the end, in which delayed ones catch up.
+/// The faults that upgrade all nodes, unless the scenario scripts its own. They are evenly spaced,
+/// and a double interval at the end leaves time for postponed ones.
 pub fn rollout(
     scenario: &Settings,
     seed: u64,
