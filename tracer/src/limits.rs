@@ -7,7 +7,7 @@ pub const SPIN_TIME: Duration = Duration::from_millis(100);
 /// Maximum number of instructions single-stepped to detect a spin loop.
 pub const STEPS_MAX: usize = 10_000;
 
-/// The same at the first interrupt, which mostly meets ordinary computation.
+/// The limit at the first interrupt, when the thread is usually just computing.
 pub(crate) const STEPS_FIRST: usize = 2_500;
 /// Watchdog interrupts after which a CPU-bound thread is preempted.
 pub const WORK_INTERRUPTS_MAX: u32 = 20;
@@ -17,6 +17,8 @@ pub const PREEMPTED_MAX: u32 = 10;
 pub const SPIN_NS: u64 = 1_000_000;
 /// Maximum backoff, and the delay of a preempted CPU-bound thread.
 pub const SPIN_NS_MAX: u64 = 100_000_000;
+/// Consecutive futile wakeups of a mutex's waiter after which the spinning owner yields to it.
+pub(crate) const STARVED_ROUNDS_MAX: u32 = 4;
 /// Consecutive polls with a zero timeout after which a thread is busy-polling.
 pub const BUSY_POLLS: u64 = 8;
 /// Real time for which a thread may block in an unintercepted syscall.
