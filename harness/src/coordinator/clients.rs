@@ -157,9 +157,17 @@ impl Clients {
 
     /// Whether a kind of operation has yet to succeed again, or a node to answer. A script's
     /// operations are not repeated.
-    pub fn await_service(&self) -> bool {
+    pub fn await_service(&self, now: Nanos) -> bool {
+        // An operation that is about to time out has not been counted as a failure yet.
+        let is_slow = |it: &PendingOp| {
+            it.invoked_at >= self.healed_at
+                && now - it.invoked_at > nanos(limits::RECOVERY_INTERVAL)
+                && self.successes.is_untried(&it.operation)
+        };
+        let mut pending = self.clients.iter().flat_map(|it| &it.current);
         !self.source.is_scripted() && self.successes.are_awaited()
             || self.missing_nodes().next().is_some()
+            || self.answers.nodes.is_some() && pending.any(is_slow)
     }
 
     /// Requires each node that answers before the last heal to answer after it.

@@ -281,7 +281,7 @@ impl Coordinator {
                     && self
                         .commands
                         .as_ref()
-                        .map_or(self.clients.await_service(), |it| it.await_service(now));
+                        .map_or(self.clients.await_service(now), |it| it.await_service(now));
                 wait.is_over(now, &self.nodes, members.clone(), answers, awaits_service).then(
                     || {
                         self.commands.iter_mut().for_each(|it| it.finish(now));

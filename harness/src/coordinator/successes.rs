@@ -48,6 +48,10 @@ pub enum Period {
     Healed,
 }
 
+fn is_register(operation: &Operation) -> bool {
+    matches!(operation.f, "read" | "write" | "cas")
+}
+
 impl Successes {
     pub fn count(
         &mut self,
@@ -64,8 +68,8 @@ impl Successes {
         let kind = operation_kind(operation.f, &operation.value);
         let counts = self.kinds.entry((workload, kind)).or_default();
         self.completions += u64::from(period == Period::Healed);
-        let is_register = period != Period::BeforeHeal && matches!(kind, "read" | "write" | "cas");
-        if let Some(key) = operation.key.as_ref().filter(|_| is_register) {
+        let is_tracked = period != Period::BeforeHeal && is_register(operation);
+        if let Some(key) = operation.key.as_ref().filter(|_| is_tracked) {
             let (key, at) = (key.to_string(), self.completions);
             let is_failing = !is_success && !matches!(self.keys.get(&key), Some(None));
             let failure =
@@ -89,6 +93,12 @@ impl Successes {
     pub fn is_failing(&self, operation: &Operation) -> bool {
         let key = operation.key.as_ref().and_then(|it| self.keys.get(&it.to_string()));
         key.is_some_and(Option::is_some)
+    }
+
+    /// Whether no operation on this one's register has completed since the last heal.
+    pub fn is_untried(&self, operation: &Operation) -> bool {
+        let key = operation.key.as_ref().filter(|_| is_register(operation));
+        key.is_some_and(|it| !self.keys.contains_key(&it.to_string()))
     }
 
     /// Whether a kind or a register has yet to succeed again.

@@ -2,18 +2,10 @@
 
 use tracer::{Packet, PacketKind};
 
-use super::machine::Traced;
+use super::machine::{CommandConnection, Traced};
 use super::segment::Hosts;
 use crate::coordinator::event::{Traffic, TrafficKind};
 use crate::programs::runner::Owner;
-
-/// A connection from the test commands' host.
-#[derive(Clone, Copy)]
-pub(super) struct CommandConnection {
-    owner: Owner,
-    /// The kind of the response in progress, which its first segment determines.
-    response: Option<TrafficKind>,
-}
 
 fn response_kind(first_segment: &[u8]) -> TrafficKind {
     match first_segment.strip_prefix(b"HTTP/1.") {

@@ -16,7 +16,6 @@ use tracer::{
 };
 
 use super::client::{Asked, ClientProgram};
-use super::command_traffic::CommandConnection;
 use super::limits;
 use super::pipes::Stdio;
 use super::segment::{Hosts, Segment, Wire};
@@ -24,6 +23,7 @@ use super::sightings::Sightings;
 use super::tap::{Frame, Tap};
 use super::{outside, power_loss};
 use crate::coordinator::end_of_log;
+use crate::coordinator::event::TrafficKind;
 use crate::coordinator::event::{BreachKind, Event, Nanos, client_name};
 use crate::driver::client_program::CLIENT_PROGRAM;
 use crate::driver::drive_error::DriveError;
@@ -49,6 +49,7 @@ use crate::net::{
 };
 use crate::net::{Protocol, netns};
 use crate::observe::{Decoded, Direction, Settings};
+use crate::programs::runner::Owner;
 
 /// The state of a traced node.
 pub(super) struct Node {
@@ -69,6 +70,14 @@ pub(super) struct Node {
     /// The incarnations that sent data. Others, such as one that rejects a corrupt file, need no
     /// trace.
     senders: BTreeSet<u32>,
+}
+
+/// A connection from the test commands' host.
+#[derive(Clone, Copy)]
+pub(super) struct CommandConnection {
+    pub(super) owner: Owner,
+    /// The kind of the response in progress, which its first segment determines.
+    pub(super) response: Option<TrafficKind>,
 }
 
 /// The scenario's use of sites.
