@@ -28,6 +28,8 @@ pub mod programs;
 pub mod run;
 pub mod search;
 mod system;
+mod time;
+mod words;
 
 #[cfg(test)]
 mod testing;

@@ -12,7 +12,6 @@ use super::terminal::Terminal;
 use super::text::{Page, plain, shortened};
 use super::{Format, help, output, runtime};
 use crate::host::machine;
-use crate::host::words::{plural, shown};
 use crate::nemesis::heuristics;
 use crate::search::executor;
 use crate::search::frontend::usage;
@@ -22,6 +21,7 @@ use crate::search::score::list::List;
 use crate::search::score::table::{Row, Total, totals};
 use crate::search::score::{Arm, Score};
 use crate::search::soak::plan::Shard;
+use crate::words::{plural, shown};
 
 /// The width of a bug's checks; JSON has them all.
 const CHECKS_COLUMNS: usize = 42;

@@ -16,11 +16,11 @@ use serde_json::Value as Json;
 use super::output::{BOLD, DIM, GREEN, PLAIN, RED, YELLOW};
 use super::text::{Page, plain};
 use crate::host::shell::quoted;
-use crate::host::words::successes;
-pub use crate::host::words::{plural, shown};
 use crate::judge::signature::{Finding, findings};
 use crate::judge::{EXCEPTIONS, OK_UNDER_FAULTS, unchecked_in, unchecked_text};
 use crate::search::cpu_meter::CPU_STAT;
+use crate::words::successes;
+pub use crate::words::{plural, shown};
 
 /// The column at which text begins beside labels such as `violation`.
 pub const TEXT_AT: usize = 11;

@@ -12,12 +12,12 @@ use serde_json::Value as Json;
 
 use crate::host::guardian::{ExitStatus, NodeSignal};
 use crate::host::supervisor::Request;
-pub use crate::host::time::{Nanos, nanos};
 pub use crate::manifest::BreachKind;
 use crate::manifest::{LivenessFailure, NodeAnswers};
 use crate::nemesis::moments::{Condition, SiteVisit};
 pub use crate::nemesis::{ClockSetting, Damage, HaltPoint};
 use crate::net::{FaultCounters, FaultId, LinkTable};
+pub use crate::time::{Nanos, nanos};
 
 /// Number of a client, from 0.
 pub type ClientIndex = usize;

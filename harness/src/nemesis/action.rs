@@ -8,7 +8,7 @@ use serde_json::{Map, Value as Json};
 use super::effects::{self, LinkEffects};
 use super::membership::{self, Members};
 use super::{Damage, FaultKind, clock, damage, disk, kill, lie, process, stall, twins};
-pub use crate::host::time::ClockSetting;
+pub use crate::time::ClockSetting;
 
 /// The effect of a fault, from injection to healing.
 #[derive(Clone, Debug, PartialEq)]

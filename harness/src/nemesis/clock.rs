@@ -12,7 +12,7 @@ use workloads::random::Draw;
 
 use super::targets::{choose, minority, names};
 use super::{Assumption, ClockSetting, FaultAction, FaultKind, Hooks, Need, Plan, Skip, View};
-use crate::host::time::{Nanos, nanos};
+use crate::time::{Nanos, nanos};
 
 /// The size of a jump: from about a heartbeat interval to several election timeouts.
 const JUMP_MS: std::ops::Range<u64> = 50..2_000;

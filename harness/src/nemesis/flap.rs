@@ -10,7 +10,7 @@ use workloads::random::Draw;
 use super::partition::{peers, split};
 use super::targets::choose;
 use super::{Assumption, FaultKind, Hooks, Plan, Skip, View};
-use crate::host::time::Nanos;
+use crate::time::Nanos;
 
 const MS: Nanos = 1_000_000;
 /// The parameters with the durations of the two phases.

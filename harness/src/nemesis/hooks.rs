@@ -6,7 +6,7 @@ use protocol::NodeId;
 use serde_json::{Map, Value as Json};
 
 use super::{NodeView, Plan, Skip, View};
-use crate::host::time::Nanos;
+use crate::time::Nanos;
 
 /// A due fault, and the state of the run beyond the [`View`].
 pub struct Context<'a> {

@@ -53,9 +53,9 @@ use results::fault_group::Group;
 use serde_json::{Map, Value as Json};
 use workloads::random::Draw;
 
-use crate::host::time::Nanos;
 use crate::net::Effect;
 use crate::system::Byzantine;
+use crate::time::Nanos;
 pub use action::{ClockSetting, FaultAction, HaltPoint};
 pub use damage::{Damage, DamageKind};
 pub use hooks::{Context, Hooks};

@@ -6,7 +6,7 @@ use workloads::random::Draw;
 
 use super::targets::{choose, is_awake, names};
 use super::{Assumption, FaultAction, FaultKind, Hooks, Need, Plan, Skip, View};
-use crate::host::time::Nanos;
+use crate::time::Nanos;
 
 pub const KINDS: &[&FaultKind] = &[&GRACEFUL, &CRASH, &EMPTY, &STALE];
 

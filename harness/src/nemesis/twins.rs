@@ -16,9 +16,9 @@ use workloads::random::Draw;
 use super::effects::LinkEffects;
 use super::partition::{draw_effect, notes, peers};
 use super::{Assumption, FaultAction, FaultKind, Hooks, Need, Plan, Skip, View};
-use crate::host::time::Nanos;
 use crate::net::Effect;
 use crate::system::Byzantine;
+use crate::time::Nanos;
 
 const MS: Nanos = 1_000_000;
 /// The parameter with the partitions, each a list of sides.

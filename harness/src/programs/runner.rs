@@ -26,10 +26,10 @@ use super::history_tally;
 use super::request_loop::{error_reply, serve_lines};
 use crate::host::guardian::ExitStatus;
 use crate::host::supervisor::container::{HEALTH_LOG, READY};
-use crate::host::time::nanos;
 use crate::host::{antithesis, supervisor};
 use crate::manifest::Outcomes;
 use crate::system::test_commands::WORKLOAD;
+use crate::time::nanos;
 
 /// The hidden subcommand. Its argument is the path of the [`Spec`].
 pub const SUBCOMMAND: &str = "__commands";

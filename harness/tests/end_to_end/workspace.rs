@@ -40,6 +40,8 @@ const REFERENCE_NODE: (&str, &str) = (concat!("whitewater", "_raft"), "harness/s
 /// The folders of `harness/src`, lowest first. A folder may import only those before it.
 const LAYERS: &[&str] = &[
     "update",
+    "time",
+    "words",
     "manifest",
     "host",
     "net",

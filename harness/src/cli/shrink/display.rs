@@ -10,8 +10,8 @@ use results::Span;
 use super::super::output;
 use super::super::text::{self, shortened};
 
-use crate::host::words::plural;
 use crate::search::shrink::Progress;
+use crate::words::plural;
 
 /// The interval between progress lines without a terminal.
 const LINE_EVERY: Duration = Duration::from_secs(5);

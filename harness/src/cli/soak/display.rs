@@ -12,7 +12,6 @@ use super::super::output::{self, BOLD, GREEN, RED, YELLOW};
 use super::super::text::{self, Page, plain, shortened};
 use super::super::verdict_text::{TEXT_AT, exercised, plural, shown};
 use crate::host::shell::quoted;
-use crate::host::words::successes;
 use crate::search::soak::junit::{errors, is_flaky};
 use crate::search::soak::markdown::{
     faults, frequency, headline, shrink_command, size, unchecked, versions,
@@ -20,6 +19,7 @@ use crate::search::soak::markdown::{
 use crate::search::soak::plan::Plan;
 use crate::search::soak::summary::{Example, GroupSummary, KnownSummary, Summary};
 use crate::search::soak::tally::Tally;
+use crate::words::successes;
 
 /// The interval between progress lines if stderr is not a terminal.
 const LINE_EVERY: Duration = Duration::from_secs(30);

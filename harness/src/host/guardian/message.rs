@@ -8,7 +8,7 @@ use std::str::FromStr;
 use protocol::NodeId;
 use serde::{Deserialize, Serialize};
 
-use crate::host::time::ClockSetting;
+use crate::time::ClockSetting;
 
 use crate::host::stop_signal::StopSignal;
 

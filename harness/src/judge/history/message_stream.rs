@@ -13,10 +13,10 @@ use super::findings::Extent;
 use super::quiescence::QuiescentReads;
 use super::revisioned::abridged;
 use super::tally::Origin;
-use crate::host::words::plural;
 use crate::judge::signature::anomaly;
 use crate::judge::watch::{Ended, Watch};
 use crate::judge::{HistoryJudged, Init, JudgeError};
+use crate::words::plural;
 
 /// Reads a history and judges it.
 ///

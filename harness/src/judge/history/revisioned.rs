@@ -18,10 +18,10 @@ use super::events::{self, EventSink};
 use super::findings::{self, Extent};
 use super::model::Model;
 use super::tally::Origin;
-use crate::host::words::truncate;
 use crate::judge::signature::anomaly;
 use crate::judge::watch::{Ended, Watch};
 use crate::judge::{CheckerChoice, HistoryJudged, HistoryRules, Init, JudgeError};
+use crate::words::truncate;
 
 /// Events examined to recognise the model.
 const EVENTS_SAMPLED: usize = 1_000;

@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::integrity::FileDamage;
-use crate::host::words::plural;
+use crate::words::plural;
 
 /// The check's name.
 pub const ASSERTIONS: &str = "assertions";

@@ -8,8 +8,8 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::integrity::FileDamage;
-use crate::host::words::plural;
 use crate::nemesis::mitm;
+use crate::words::plural;
 
 const NAME: &str = "confidentiality";
 

@@ -12,10 +12,10 @@ use serde_json::json;
 
 use super::activity::{Activity, Kind};
 use crate::host::stalls;
-use crate::host::words::plural;
 use crate::judge::compat;
 use crate::manifest::LivenessFailure::{self, ClosedPort, RefusedOperation, UnresponsiveNode};
 use crate::manifest::{Manifest, Part, Periods, Response, Responses, Service};
+use crate::words::plural;
 
 /// With a higher percentage of late probes, the host was too busy to prove a lack of progress.
 pub(super) const LATE_PERCENT_MAX: u64 = 5;

@@ -6,8 +6,8 @@ use results::{Check, CheckVerdict};
 use serde_json::{Map, Value as Json};
 
 use super::liveness::is_settled;
-use crate::host::words::{plural, truncate};
 use crate::manifest::Manifest;
+use crate::words::{plural, truncate};
 
 /// The check's name.
 pub const REPLICAS: &str = "replicas";

@@ -9,8 +9,8 @@ use results::{Check, CheckVerdict, Error, RunDir, trace_file};
 
 use super::family::of_outcome;
 use super::integrity::FileDamage;
-use crate::host::words::plural;
 use crate::manifest::Manifest;
+use crate::words::plural;
 
 /// Adds the findings of the samples to the checks of the traces.
 pub fn add(run: &RunDir, manifest: &Manifest, damage: &FileDamage, checks: &mut [Check]) {

@@ -17,10 +17,10 @@ use super::activity::{Activity, Kind, may_write};
 use super::liveness::{self, Shortfall};
 use super::{commands, fault_effects, parts, under_faults};
 use crate::coordinator::REJECTIONS;
-use crate::host::words::plural;
 use crate::judge::history::findings::Extent;
 use crate::judge::history::tally::Tally;
 use crate::manifest::{BlindSpot, Manifest, Service};
+use crate::words::plural;
 
 /// A kind that never succeeded makes a run vacuous if it failed this often.
 const FAILURES_MIN: u64 = 20;

@@ -9,9 +9,9 @@ use std::time::Duration;
 use results::script::SCRIPT_IDS;
 use results::{FaultEvent, FaultOp, Settings, Span};
 
-use crate::host::time::nanos;
 use crate::judge::history::tally::FaultTimes;
 use crate::manifest::Manifest;
+use crate::time::nanos;
 
 /// A success is required only if faults span at least this long. Drawn faults may keep even a
 /// correct system unavailable for a shorter span.

@@ -25,7 +25,7 @@ use super::guide::{self, Search};
 use super::interrupts::Interrupts;
 use super::launcher::Launcher;
 use super::soak::plan::Shard;
-use crate::host::words::{plural, shown};
+use crate::words::{plural, shown};
 
 use crate::run::Prepared;
 use list::Bug;

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use serde::Serialize;
 
-use crate::host::words::plural;
+use crate::words::plural;
 
 /// The maximum number of intervals in a plot.
 const INTERVALS_MAX: u64 = 12;

@@ -10,10 +10,10 @@ use results::{Error, Settings, write_atomically};
 
 use super::merge;
 use super::plan::Plan;
-use crate::host::words::{plural, shown};
 use crate::nemesis::heuristics::Heuristics;
 use crate::search::frontend::Frontend;
 use crate::search::guide::{Corpus, Guide, guided};
+use crate::words::{plural, shown};
 
 /// The maximum size of a corpus file. A soak never writes a larger one.
 const FILE_BYTES_MAX: u64 = 256 << 20;

@@ -20,11 +20,11 @@ use super::summary::{Problem, State, Summary};
 use super::tally::Tally;
 use crate::driver::storage;
 use crate::host::machine;
-use crate::host::words::{plural, shown};
 use crate::programs::OwnWorkload;
 use crate::run::Prepared;
 use crate::search::frontend::Frontend;
 use crate::search::interrupts::Interrupts;
+use crate::words::{plural, shown};
 
 /// A soak that is ready to start. The last six fields are the flags of the same names.
 pub struct Soak {

@@ -14,8 +14,8 @@ use super::known::{Day, utc};
 use super::log::{FaultTally, ShrinkResult};
 use super::summary::{GroupSummary, KnownSummary, State, Summary};
 use crate::host::shell::quoted;
-use crate::host::words::successes;
 use crate::judge::unchecked_text;
+use crate::words::successes;
 
 /// The maximum number of cells listed. `summary.json` has all of them.
 const CELLS_MAX: usize = 100;

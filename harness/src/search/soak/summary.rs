@@ -19,9 +19,9 @@ use super::plan::Plan;
 use super::plan::Shard;
 use super::tally::{Tally, add_faults};
 use crate::host::shell::quoted;
-use crate::host::words::shown;
 use crate::judge::signature::Signature;
 use crate::search::statistics::wilson;
+use crate::words::shown;
 
 /// Version of the `summary.json` format.
 pub const SUMMARY_FORMAT: u32 = 1;

@@ -8,7 +8,7 @@ use tracer::real_time::{ClockError, Clocks};
 
 use super::Supervisor;
 use crate::host::guardian::GuardianEvent;
-use crate::host::time::ClockSetting;
+use crate::time::ClockSetting;
 
 /// The most calls of one node that are answered in a batch, so that commands and signals are not
 /// starved.

@@ -8,8 +8,8 @@ use checker::history::{Operation, Outcome};
 use checker::value::Value;
 use checker::verdict::{Method, Violation};
 
-use crate::host::words::truncate;
 use crate::judge::signature::anomaly::OTHER;
+use crate::words::truncate;
 
 /// Larger counterexamples are not classified, because classification takes up to cubic time.
 const OPERATIONS_MAX: usize = 200;

@@ -1,7 +1,7 @@
 //! Finds the outages of one window, in one pass over its operations.
 
-use crate::host::time::Nanos;
 use crate::nemesis::impact::{NodeSet, members};
+use crate::time::Nanos;
 
 /// An outage is proven only if each node of the majority left this many operations unserved.
 const ATTEMPTS_MIN: u64 = 3;

@@ -6,9 +6,9 @@ use protocol::NodeId;
 use results::status_log::StatusRecord;
 use results::{FaultEvent, FaultOp};
 
-use crate::host::time::Nanos;
 use crate::nemesis::availability::Terms;
 use crate::nemesis::impact::{Excuse, Impact, NodeSet, members};
+use crate::time::Nanos;
 
 pub struct Window<'a> {
     pub from: Nanos,
