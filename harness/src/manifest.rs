@@ -72,7 +72,7 @@ pub struct Internal {
     pub outside_files: Vec<OutsideFile>,
     /// Absent if the harness was never suspended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub stood_still: Option<Stalls>,
+    pub stood_still: Option<Suspensions>,
     /// For each early stop of a lockstep run, the number of steps and events before it. A replay
     /// stops at the same points.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -230,7 +230,7 @@ impl HistoryModel {
 
 /// The total duration of the harness's suspensions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Stalls {
+pub struct Suspensions {
     /// In the whole run.
     pub run_ns: u64,
     /// After the last heal.
@@ -246,7 +246,8 @@ pub struct Terms {
     /// Whether the system promises progress under partial partitions.
     pub partial_partitions: bool,
     /// The outage limit: the longest time for which the majority may complete no operation.
-    pub stall_limit: Span,
+    #[serde(rename = "stall_limit")]
+    pub outage_limit: Span,
     /// The Byzantine nodes as a bit set. They count as down.
     #[serde(default)]
     pub byzantine: u64,

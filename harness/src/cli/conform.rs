@@ -113,7 +113,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         std::fs::write(path, report.junit())
             .with_context(|| format!("cannot write {}", path.display()))?;
     }
-    Ok(match interrupts.came() {
+    Ok(match interrupts.was_signalled() {
         true => exit_code::worst(report.exit_code(), exit_code::UNKNOWN),
         false => report.exit_code(),
     })

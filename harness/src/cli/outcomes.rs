@@ -282,7 +282,7 @@ fn set_cpu_time(verdict: &mut RunVerdict, time: Duration) {
 pub fn print_total_cpu_time(time: Duration) {
     let mut page = Page::new(text::columns_of_stderr());
     verdict_text::cpu_time(&mut page, time);
-    output::tell(page);
+    output::print_to_stderr(page);
 }
 
 /// The size of the seed range that is suggested after a search without a violation.

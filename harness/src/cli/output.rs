@@ -95,7 +95,7 @@ pub fn results_page() -> Page {
 }
 
 /// Prints a page to standard error.
-pub fn tell(page: Page) {
+pub fn print_to_stderr(page: Page) {
     // A write error on standard error cannot be reported.
     let text = without_commands(page.into_text());
     let _ = anstream::stderr().lock().write_all(text.as_bytes());
@@ -137,7 +137,7 @@ fn broken_up(text: &str) -> String {
 fn print_labelled(label: (Style, &str), text: &str) {
     let mut page = Page::new(text::columns_of_stderr());
     page.item(0, label, text::width(label.1) + 1, text);
-    tell(page);
+    print_to_stderr(page);
 }
 
 /// Prints an error to standard error.
@@ -149,14 +149,14 @@ pub fn print_error(error: &dyn Display) {
 pub fn print_step(step: &str) {
     let mut page = Page::new(text::columns_of_stderr());
     page.paragraph(0, &format!("{step} …"));
-    tell(page);
+    print_to_stderr(page);
 }
 
 /// Prints a progress line to standard error.
 pub fn print_progress(text: &str) {
     let mut page = Page::new(text::columns_of_stderr());
     page.hanging(0, 4, text);
-    tell(page);
+    print_to_stderr(page);
 }
 
 /// Prints a note to standard error.

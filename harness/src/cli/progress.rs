@@ -130,7 +130,7 @@ impl Watcher for Lines {
             true => page.line(text::plain(&text)),
             false => page.hanging(0, CAUSE_AT, &text),
         }
-        output::tell(page);
+        output::print_to_stderr(page);
     }
 }
 

@@ -116,7 +116,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
             "searches": totals,
         })),
     }
-    Ok(if score.interrupts.came() { exit_code::UNKNOWN } else { exit_code::VALID })
+    Ok(if score.interrupts.was_signalled() { exit_code::UNKNOWN } else { exit_code::VALID })
 }
 
 fn arms(arguments: &Arguments) -> Vec<Arm> {
@@ -207,7 +207,7 @@ fn print(score: &Score<'_>, rows: &[Row], totals: &[Total], missing: usize) {
         &format!("Per bug: medians. Each trial had {limit} of CPU time. Seed {seed}."),
     );
     if missing > 0 {
-        let whose = if score.interrupts.came() { "" } else { " in other shards" };
+        let whose = if score.interrupts.was_signalled() { "" } else { " in other shards" };
         page.paragraph(
             0,
             &format!("Incomplete: {} to go{whose}.", plural(missing as u64, "trial")),

@@ -194,7 +194,7 @@ impl Nodes {
     }
 
     /// The leader before the current or last one.
-    pub fn led_before(&self) -> Option<usize> {
+    pub fn previous_leader(&self) -> Option<usize> {
         self.leaders.1
     }
 

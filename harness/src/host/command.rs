@@ -176,7 +176,7 @@ impl CapturedOutput {
 }
 
 /// Sets the command's parent-death signal to SIGKILL, so that it cannot outlive this process.
-pub fn end_with_us(command: &mut Command) {
+pub fn kill_on_parent_death(command: &mut Command) {
     let parent = getpid();
     let prepare = move || {
         prctl::set_pdeathsig(Signal::SIGKILL)?;

@@ -49,13 +49,13 @@ pub fn into_file(path: &Path) -> io::Result<RunLog> {
 ///
 /// # Errors
 /// The file cannot be created.
-pub fn of_thread_into_file(path: &Path) -> io::Result<ThreadLog> {
+pub fn redirect_thread_to_file(path: &Path) -> io::Result<ThreadLog> {
     let file = Arc::new(File::create(path)?);
     THREAD_LOG.with(|log| *log.borrow_mut() = Some(file));
     Ok(ThreadLog(PhantomData))
 }
 
-/// The guard of [`of_thread_into_file`]. It is not `Send`, because it must be dropped on the same
+/// The guard of [`redirect_thread_to_file`]. It is not `Send`, because it must be dropped on the same
 /// thread.
 pub struct ThreadLog(PhantomData<*const ()>);
 

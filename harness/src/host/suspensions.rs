@@ -6,21 +6,25 @@ use std::time::{Duration, Instant};
 
 use crate::manifest::Manifest;
 
-pub use crate::manifest::Stalls;
+pub use crate::manifest::Suspensions;
 
 /// A longer gap between ticks is a suspension. The event loop always wakes sooner than this.
 const SUSPENSION_MIN: Duration = Duration::from_millis(250);
 
 /// Measures the gaps between iterations of the event loop.
-pub struct StallDetector {
+pub struct SuspensionDetector {
     since: Instant,
     was_healed: bool,
-    total: Stalls,
+    total: Suspensions,
 }
 
-impl StallDetector {
-    pub fn begin() -> StallDetector {
-        StallDetector { since: Instant::now(), was_healed: false, total: Stalls::default() }
+impl SuspensionDetector {
+    pub fn begin() -> SuspensionDetector {
+        SuspensionDetector {
+            since: Instant::now(),
+            was_healed: false,
+            total: Suspensions::default(),
+        }
     }
 
     /// Marks an iteration. `is_healed`: whether the next gap begins after the last heal.
@@ -41,7 +45,7 @@ impl StallDetector {
 
     /// Whether there was a suspension.
     pub fn is_any(&self) -> bool {
-        self.total != Stalls::default()
+        self.total != Suspensions::default()
     }
 
     /// Records the suspensions in the manifest.
@@ -53,7 +57,7 @@ impl StallDetector {
 }
 
 /// The suspensions of a recorded run.
-pub fn of(manifest: &Manifest) -> Stalls {
+pub fn of(manifest: &Manifest) -> Suspensions {
     manifest.internal.stood_still.unwrap_or_default()
 }
 
@@ -64,14 +68,14 @@ mod tests {
 
     #[test]
     fn a_suspension_belongs_to_the_phase_in_which_it_began() {
-        let (mut detector, mut manifest) = (StallDetector::begin(), manifest());
+        let (mut detector, mut manifest) = (SuspensionDetector::begin(), manifest());
         detector.note(&mut manifest);
-        assert_eq!(of(&manifest), Stalls::default());
+        assert_eq!(of(&manifest), Suspensions::default());
         for (gap_ms, is_healed) in [(2_000, false), (300, true), (100, true), (5_000, false)] {
             detector.add(Duration::from_millis(gap_ms), is_healed);
         }
         detector.note(&mut manifest);
         let (run_ns, healed_ns) = (7_300_000_000, 5_000_000_000);
-        assert_eq!(of(&manifest), Stalls { run_ns, healed_ns });
+        assert_eq!(of(&manifest), Suspensions { run_ns, healed_ns });
     }
 }

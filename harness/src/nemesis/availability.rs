@@ -41,7 +41,7 @@ impl Terms {
     /// The pause before each fault, and its duration. A fault outlasts the longest permitted
     /// outage, so that clients have time to try every node afterwards.
     pub(crate) fn episode(&self, interval: Duration, duration: Duration) -> (Duration, Duration) {
-        let limit = self.stall_limit.0;
+        let limit = self.outage_limit.0;
         (interval.max(limit / 4), duration.max(limit.saturating_mul(7) / 4))
     }
 
@@ -82,7 +82,7 @@ pub fn typical_impact(kind: &FaultKind, ids: &[NodeId], quorum: Option<usize>) -
         clients: &["c0".into()],
         can_halt: false,
         leader: Some(0),
-        led_before: None,
+        previous_leader: None,
         trigger_node: None,
         clock_error_max: None,
         aim: Default::default(),
@@ -117,7 +117,7 @@ mod tests {
                 let terms = Terms {
                     tolerates: 2,
                     partial_partitions,
-                    stall_limit: results::Span(SHORTEST),
+                    outage_limit: results::Span(SHORTEST),
                     byzantine: 0,
                     twins: 0,
                 };

@@ -202,7 +202,7 @@ pub struct View<'a> {
     /// The running node that claims leadership in the highest term.
     pub leader: Option<usize>,
     /// The previous leader, if known.
-    pub led_before: Option<usize>,
+    pub previous_leader: Option<usize>,
     /// The preferred target: the node whose event triggered the fault, or a scripted one.
     pub trigger_node: Option<usize>,
     /// The maximum offset of a clock from the run's time; `None`: unbounded.
@@ -387,7 +387,7 @@ mod tests {
             clients: &CLIENTS,
             can_halt: true,
             leader,
-            led_before: None,
+            previous_leader: None,
             trigger_node: None,
             clock_error_max: None,
             aim: adversary::Aim::default(),

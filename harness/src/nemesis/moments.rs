@@ -25,7 +25,7 @@ pub fn all() -> impl Iterator<Item = &'static Moment> {
 
 /// The moments that a fault of this group causes in a correct cluster. A second fault at one of
 /// them interrupts the recovery from the first.
-pub fn led_to_by(group: Option<Group>) -> &'static [&'static str] {
+pub fn consequences_of(group: Option<Group>) -> &'static [&'static str] {
     let Some(group) = group else { return &[] };
     match group {
         Group::Membership => {
@@ -245,7 +245,7 @@ impl Condition {
     }
 
     /// Whether it matches trace events.
-    pub fn is_about_traces(&self) -> bool {
+    pub fn matches_traces(&self) -> bool {
         matches!(self.event, Pattern::Trace { .. })
     }
 
@@ -322,7 +322,7 @@ mod tests {
     #[test]
     fn related_moments_exist() {
         for kind in crate::nemesis::all() {
-            let names = [super::led_to_by(kind.group), super::ended_by(kind.group)].concat();
+            let names = [super::consequences_of(kind.group), super::ended_by(kind.group)].concat();
             let names = names.into_iter().chain(super::joined_at(kind.group));
             for name in names {
                 assert!(super::all().any(|moment| moment.name == name), "{name}");

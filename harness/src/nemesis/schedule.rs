@@ -14,7 +14,7 @@ use workloads::random::{Draw, Stream};
 use super::FaultKind;
 pub use super::due::{Due, DueMoment, Pace, Turn};
 use super::heuristics::{Heuristic, Heuristics};
-use super::moments::{Moment, ended_by, joined_at, led_to_by};
+use super::moments::{Moment, consequences_of, ended_by, joined_at};
 use super::relay::Relay;
 
 /// Intervals and durations are uniform in this range, in percent of their mean.
@@ -162,7 +162,7 @@ pub fn follow(
         let mut draw = draws.at(due.id);
         let healed_after = (previous.at + previous.lasts).saturating_sub(due.at);
         let left = pace.length.saturating_sub(due.at + SHORTEST);
-        let names = led_to_by(kinds[previous.kind].group);
+        let names = consequences_of(kinds[previous.kind].group);
         let named = names.iter().filter_map(|name| moments.iter().find(|it| it.name == *name));
         let led_to: Vec<&'static Moment> = named.copied().collect();
         if let Some(wait) = &mut due.moment

@@ -29,7 +29,8 @@ fn plan(view: &View<'_>, draw: &mut Draw) -> Result<Plan, Skip> {
     let eligible: Vec<usize> = (0..view.nodes.len()).filter(is_eligible).collect();
     let wants_behind = draw.chance(BEHIND_SHARE);
     let any = draw.pick(&eligible).copied();
-    let back = view.led_before.filter(|node| draw.chance(BACK_SHARE) && eligible.contains(node));
+    let back =
+        view.previous_leader.filter(|node| draw.chance(BACK_SHARE) && eligible.contains(node));
     let behind = eligible.iter().copied().min_by_key(|&node| view.nodes[node].applied);
     let trigger_node = view.trigger_node.filter(|node| eligible.contains(node));
     let to = trigger_node.or(if wants_behind { behind } else { back.or(any) });

@@ -162,7 +162,7 @@ impl Observer {
             "traced": settings.is_traced,
             "power_loss": settings.power_loss,
         });
-        program.tell(&json!(Timed { record: &Record::Init(&init), time: 0 }))?;
+        program.send(&json!(Timed { record: &Record::Init(&init), time: 0 }))?;
         match outputs(&mut program, decoder)?.as_mut_slice() {
             [Output::Supplies { events, not_covered }] => {
                 events.keys().try_for_each(|event| check_event(event))?;

@@ -8,7 +8,7 @@ use checker::history::Operation;
 use results::evidence::Evidence;
 use results::{Check, CheckVerdict};
 
-use crate::host::command::{end_with_us, finish_group_within};
+use crate::host::command::{finish_group_within, kill_on_parent_death};
 use crate::host::environment;
 pub use crate::manifest::Answer;
 
@@ -41,7 +41,7 @@ impl Answer {
 pub fn ask(argv: &[String], history: File, limit: Duration) -> Answer {
     let mut command = environment::command(&argv[0]);
     command.args(&argv[1..]).stdin(Stdio::from(history));
-    end_with_us(&mut command);
+    kill_on_parent_death(&mut command);
     let output = match finish_group_within(command, limit) {
         Ok(output) => output,
         Err(why) => return Answer::unknown(format!("the checker could not judge it: {why}")),

@@ -15,7 +15,7 @@ use nix::time::ClockId;
 use nix::unistd::Pid;
 use serde_json::Value as Json;
 
-use crate::host::command::{CapturedOutput, end_with_us};
+use crate::host::command::{CapturedOutput, kill_on_parent_death};
 use crate::host::environment;
 use crate::host::guardian::kill_tree;
 
@@ -55,7 +55,7 @@ impl Conversation {
 
     fn spawn(argv: &[String], command: &mut Command) -> Result<Conversation, String> {
         command.args(&argv[1..]).stdin(Stdio::piped()).stdout(Stdio::piped());
-        end_with_us(command);
+        kill_on_parent_death(command);
         let child = tracer::spawn(command);
         let mut child = child.map_err(|error| format!("cannot start {}: {error}", argv[0]))?;
         let (stdin, output) = (child.stdin.take(), child.stdout.take());
@@ -94,7 +94,7 @@ impl Conversation {
     ///
     /// # Errors
     /// The program has exited.
-    pub fn tell(&mut self, what: &Json) -> Result<(), String> {
+    pub fn send(&mut self, what: &Json) -> Result<(), String> {
         self.write(format!("{what}\n").into_bytes())
     }
 
@@ -123,7 +123,7 @@ impl Conversation {
             Err(TryRecvError::Disconnected) => return Err(self.exit_reason()),
             Err(TryRecvError::Empty) => {}
         }
-        self.tell(question)?;
+        self.send(question)?;
         let line = self.read(question, ANSWER_TIMEOUT)?;
         serde_json::from_str(&line).map_err(|error| {
             format!("it answered {question} with invalid JSON ({error}): {:.200}", line.trim_end())

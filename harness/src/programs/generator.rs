@@ -227,7 +227,7 @@ impl Generator for ProgramGenerator {
             "completed": kind, "client": client, "f": f, "key": key, "value": value, "error": error,
         });
         if self.failure.borrow().is_none() {
-            let sent = self.program.borrow_mut().tell(&completion);
+            let sent = self.program.borrow_mut().send(&completion);
             if let Err(why) = sent {
                 self.fail(&why);
             }

@@ -25,7 +25,7 @@ fn terms(scenario: &Settings, system: &System, timing: Timing) -> Option<Terms> 
         partial_partitions: false,
         byzantine: 0,
         twins: 0,
-        stall_limit: Span(elections.max(scenario.op_timeout.0.saturating_mul(OP_TIMEOUTS))),
+        outage_limit: Span(elections.max(scenario.op_timeout.0.saturating_mul(OP_TIMEOUTS))),
     })
 }
 

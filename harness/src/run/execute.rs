@@ -97,7 +97,7 @@ impl Prepared {
         watcher.begin(&run_dir);
         // Lockstep runs may execute in parallel, each on its own thread.
         let (log, log_of_thread) = match self.backend().is_deterministic() {
-            true => (None, logging::of_thread_into_file(&run_dir.harness_log()).ok()),
+            true => (None, logging::redirect_thread_to_file(&run_dir.harness_log()).ok()),
             false => (logging::into_file(&run_dir.harness_log()).ok(), None),
         };
         let mut repeatable = Repeatable { transcript, ..Repeatable::default() };
@@ -141,7 +141,7 @@ impl Prepared {
     ) -> Result<Repeated, UsageError> {
         let mut transcript = (times > 1).then(Transcript::default);
         let mut runs: Vec<Finished> = Vec::new();
-        let mut parting = None;
+        let mut divergence = None;
         for _ in 0..times.max(1) {
             let interrupts = interrupts();
             if !runs.is_empty() && !interrupts.is_empty() {
@@ -150,8 +150,8 @@ impl Prepared {
             let mut finished =
                 self.run_compared(seed, out, transcript.take(), interrupts, watcher).await?;
             transcript = finished.transcript.take().map(Transcript::rewound);
-            let parted = transcript.as_ref().and_then(Transcript::parting);
-            parting = parting.or(parted.map(str::to_owned));
+            let diverged = transcript.as_ref().and_then(Transcript::divergence);
+            divergence = divergence.or(diverged.map(str::to_owned));
             let outcome = Manifest::read(&finished.run_dir.manifest()).map(|it| it.outcome.clone());
             let was_interrupted = matches!(outcome, Ok(RunOutcome::Interrupted));
             let is_over = was_interrupted || !matches!(finished.result, RunResult::Judged(_));
@@ -172,11 +172,11 @@ impl Prepared {
                 part.as_str() != "run" && run.digest.get(*part) != Some(digest)
             });
             let parts: Vec<&str> = parts.map(|(part, _)| part.as_str()).collect();
-            let parting = parting.as_ref().map_or(String::new(), |parting| {
-                format!(": {parting}; docs/internals/determinism.md#when-runs-differ lists common sources of nondeterminism")
+            let divergence = divergence.as_ref().map_or(String::new(), |divergence| {
+                format!(": {divergence}; docs/internals/determinism.md#when-runs-differ lists common sources of nondeterminism")
             });
             format!(
-                "seed {seed} is not deterministic: runs {} and {} differ in {}{parting}",
+                "seed {seed} is not deterministic: runs {} and {} differ in {}{divergence}",
                 whole[0].run_dir.id(),
                 run.run_dir.id(),
                 parts.join(", ")

@@ -57,7 +57,7 @@ impl Prepared {
     /// Makes seeds draw as they did for a recorded run: keys have its type, options that a product
     /// has gained since keep their defaults, and stalls are drawn only if they were then.
     #[must_use]
-    pub fn with_keys_of(mut self, recorded: &Manifest) -> Prepared {
+    pub fn with_draws_of(mut self, recorded: &Manifest) -> Prepared {
         self.built.system.keys = Some(recorded.internal.keys.unwrap_or(Keys::Text));
         if self.built.system.client.is_some() {
             self.built.options.draw_only(&recorded.scenario.options);

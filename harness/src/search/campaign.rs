@@ -119,7 +119,8 @@ impl<F: FnMut(u64, Result<Repeated, Failure>) -> bool> Strategy for SeedRange<'_
     fn next(&mut self) -> Option<u64> {
         let (interrupts, seed) = (self.campaign.interrupts, self.seeds.start);
         // The first seed always starts: a campaign without any result would pass.
-        let is_wanted = seed == self.first || (!interrupts.came() && interrupts.is_wanted(seed));
+        let is_wanted =
+            seed == self.first || (!interrupts.was_signalled() && interrupts.is_wanted(seed));
         if is_wanted { self.seeds.next() } else { None }
     }
 

@@ -58,7 +58,7 @@ pub struct Interrupts {
 
 #[derive(Default)]
 struct State {
-    came: bool,
+    was_signalled: bool,
     /// The seed and the interrupt channel of each run in progress.
     listeners: Vec<(u64, mpsc::Sender<()>)>,
     /// Runs with this seed or a later one are cancelled.
@@ -88,14 +88,14 @@ impl Interrupts {
 
     fn on_signal(state: &Mutex<State>, error: impl Fn(&str)) {
         let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
-        if state.came {
+        if state.was_signalled {
             if let Some(callback) = &state.before_exit {
                 callback();
             }
             error("interrupted twice: the run was not checked");
             std::process::exit(exit_code::worst(exit_code::HARNESS_FAILURE, state.code).into());
         }
-        state.came = true;
+        state.was_signalled = true;
         // A run in progress is stopped and then judged in full. Judging is interrupted only if the
         // signal arrives during it.
         let notified = state.listeners.iter().filter(|(_, run)| run.try_send(()).is_ok()).count();
@@ -109,7 +109,7 @@ impl Interrupts {
         let (sender, receiver) = mpsc::channel(1);
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         // A signal that arrived before this run began applies to it too.
-        if state.came || state.unwanted_from.is_some_and(|from| seed >= from) {
+        if state.was_signalled || state.unwanted_from.is_some_and(|from| seed >= from) {
             let _ = sender.try_send(());
         }
         state.listeners.retain(|(_, run)| !run.is_closed());
@@ -144,8 +144,8 @@ impl Interrupts {
     }
 
     /// Whether a termination signal has arrived.
-    pub fn came(&self) -> bool {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).came
+    pub fn was_signalled(&self) -> bool {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner).was_signalled
     }
 }
 

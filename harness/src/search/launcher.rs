@@ -128,7 +128,7 @@ impl<'a> Launcher<'a> {
         })?;
         if let (Some(question), RunResult::Judged(verdict)) = (question, &finished.result)
             && watcher.has_found
-            && says(verdict, question.failure).is_none()
+            && shows_failure(verdict, question.failure).is_none()
         {
             // Later records have changed the finding, so only a complete run can decide.
             let _ = std::fs::remove_dir_all(finished.run_dir.path());
@@ -169,7 +169,7 @@ pub fn caught(run: impl FnOnce() -> Result<Repeated, UsageError>) -> Result<Repe
 }
 
 /// Whether the run has this failure; `None` if it is incomplete and does not show it.
-pub fn says(verdict: &RunVerdict, failure: &Signature) -> Option<bool> {
+pub fn shows_failure(verdict: &RunVerdict, failure: &Signature) -> Option<bool> {
     if failure.find(verdict).is_some() {
         return Some(true);
     }
@@ -207,17 +207,20 @@ mod tests {
         };
         use CheckVerdict::{Unknown, Valid, Violation};
         assert_eq!(
-            says(&verdict(&[("a", Violation), ("completed", Unknown)], true), &"a".into()),
+            shows_failure(&verdict(&[("a", Violation), ("completed", Unknown)], true), &"a".into()),
             Some(true)
         );
         assert_eq!(
-            says(&verdict(&[("a", Unknown), ("completed", Valid)], false), &"a".into()),
+            shows_failure(&verdict(&[("a", Unknown), ("completed", Valid)], false), &"a".into()),
             Some(false)
         );
         assert_eq!(
-            says(&verdict(&[("a", Valid), ("completed", Unknown)], false), &"a".into()),
+            shows_failure(&verdict(&[("a", Valid), ("completed", Unknown)], false), &"a".into()),
             None
         );
-        assert_eq!(says(&verdict(&[("a", Valid), ("completed", Valid)], true), &"a".into()), None);
+        assert_eq!(
+            shows_failure(&verdict(&[("a", Valid), ("completed", Valid)], true), &"a".into()),
+            None
+        );
     }
 }

@@ -36,7 +36,7 @@ struct Writer<'a> {
 }
 
 /// Indexes new sources and removes vanished ones. Returns the errors of unreadable sources.
-pub fn take_over(
+pub fn update_sources(
     db: &Transaction<'_>,
     sources: &[Source],
     progress: &Progress,

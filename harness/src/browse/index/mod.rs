@@ -167,7 +167,7 @@ impl Index {
             changes.pragma_update(None, "application_id", APPLICATION)?;
             changes.pragma_update(None, "user_version", TABLES_VERSION)?;
         }
-        let problems = changes::take_over(&changes, &found.sources, progress)?;
+        let problems = changes::update_sources(&changes, &found.sources, progress)?;
         changes::forget_removed(&changes, &found.folder)?;
         changes.commit()?;
         db.authorizer(Some(authorize_reads))?;

@@ -48,7 +48,7 @@ pub fn attach(
     let is_silent = ran.is_some() || arguments.quiet;
     let sink: Sink = if is_silent { Arc::new(|_, _| {}) } else { Arc::new(pass_on) };
     let mut execution = setup.start(seed, Some(moment(arguments, ran)), &sink)?;
-    let end = execution.run(|| interrupts.came())?;
+    let end = execution.run(|| interrupts.was_signalled())?;
     execution.caveats().iter().filter(|_| ran.is_none()).for_each(|it| output::print_note(it));
     let has_diverged = ran.is_some_and(|it| !it.digests.starts_with(&execution.digests));
     if has_diverged {

@@ -66,7 +66,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     if count > 1 {
         output::print_progress(&format!("{passed} of {count} seeds passed, and {failed} failed"));
     }
-    let debugs = arguments.uses_gdb() && !interrupts.came() && (failed > 0 || count == 1);
+    let debugs = arguments.uses_gdb() && !interrupts.was_signalled() && (failed > 0 || count == 1);
     match chosen {
         Some((seed, ran)) if debugs => gdb::attach(arguments, &setup, seed, Some(&ran), interrupts),
         Some((seed, ran)) if failed > 0 => {
@@ -83,7 +83,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
 }
 
 fn is_wanted(interrupts: &Interrupts, seed: u64) -> bool {
-    !interrupts.came() && interrupts.is_wanted(seed) && output::lost().is_none()
+    !interrupts.was_signalled() && interrupts.is_wanted(seed) && output::lost().is_none()
 }
 
 impl Strategy for Series<'_> {

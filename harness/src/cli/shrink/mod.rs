@@ -87,7 +87,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     }
     let mut prepared = Terminal.prepare(target.scenario.clone())?;
     if let Some((_, manifest, _)) = &target.run {
-        prepared = prepared.with_keys_of(manifest);
+        prepared = prepared.with_draws_of(manifest);
         compare_programs(manifest, &prepared, &Terminal);
     }
     // Create the directory before the search, so that an error cannot lose its result.

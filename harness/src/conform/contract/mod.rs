@@ -93,7 +93,8 @@ pub fn check(request: &Request, only: Option<&str>) -> Result<Vec<Row>> {
     request.frontend.step("checking the node contract");
     let (experiments, has_failed) = (experiments(rule), AtomicBool::new(false));
     let jobs = experiments.iter().flat_map(|run| subjects.iter().map(move |it| (run, it)));
-    let jobs = jobs.take_while(|_| !request.interrupts.came() && !has_failed.load(Relaxed));
+    let jobs =
+        jobs.take_while(|_| !request.interrupts.was_signalled() && !has_failed.load(Relaxed));
     let found = executor::map(jobs, if rule.is_some() { 1 } else { WORKERS }, |(run, it)| {
         let found = run(it)?;
         has_failed.fetch_or(rule.is_some_and(|rule| found.has_failed(rule)), Relaxed);

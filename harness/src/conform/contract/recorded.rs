@@ -44,7 +44,7 @@ impl Run {
     }
 
     /// The reason of a check, if it has this verdict.
-    pub fn says(&self, name: &str, verdict: CheckVerdict) -> Option<&str> {
+    pub fn reason_if(&self, name: &str, verdict: CheckVerdict) -> Option<&str> {
         self.checks
             .iter()
             .find(|it| it.name == name && it.verdict == verdict)

@@ -95,13 +95,14 @@ pub fn under_faults(
     }
     let mut held =
         vec![Rule::Stays, Rule::Lines, Rule::InReplyTo, Rule::Idle, Rule::Wakes, Rule::ClientRuns];
-    if run.says("liveness", Valid).is_some() {
+    if run.reason_if("liveness", Valid).is_some() {
         held.push(Rule::Recovers);
         held.extend(took_effect(faults, "kill").then_some(Rule::Restarts));
-    } else if let Some(why) = run.says("liveness", Violation).filter(|_| manifest.exits.is_empty())
+    } else if let Some(why) =
+        run.reason_if("liveness", Violation).filter(|_| manifest.exits.is_empty())
     {
         found.fail(Rule::Recovers, why);
-    } else if let Some(why) = run.says("liveness", Unknown) {
+    } else if let Some(why) = run.reason_if("liveness", Unknown) {
         found.add(Rule::Recovers, Status::NotReached, why);
     }
     held.extend(subject.backend().capabilities().routes_messages.then_some(Rule::Addressing));

@@ -36,7 +36,7 @@ pub fn run(subject: &Subject) -> Result<Findings> {
             Bench::forgetful_disk,
             Bench::late_sync,
         ] {
-            if !subject.request.interrupts.came() {
+            if !subject.request.interrupts.was_signalled() {
                 experiment(&mut bench)?;
             }
         }

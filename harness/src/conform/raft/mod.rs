@@ -56,7 +56,7 @@ pub fn check(request: &Request, ids: &[String]) -> anyhow::Result<Vec<Row>> {
     }
     for case in CASES.iter().filter(|case| ids.is_empty() || ids.iter().any(|id| id == case.id)) {
         rows.push(match case.needs.iter().find_map(|need| suite.lacks(*need, &events)) {
-            Some(_) if request.interrupts.came() => {
+            Some(_) if request.interrupts.was_signalled() => {
                 row(case, Status::NotReached, "interrupted".into(), None)
             }
             Some(need) => row(case, Status::NotOffered, format!("needs {need}"), None),
@@ -176,7 +176,7 @@ impl<'a> Suite<'a> {
         };
         let (mut held, mut undecided, mut missed) = (None, None, None);
         for attempt in 0..most {
-            if self.request.interrupts.came() || (attempt >= least && held.is_some()) {
+            if self.request.interrupts.was_signalled() || (attempt >= least && held.is_some()) {
                 break;
             }
             let Attempt { dir, verdict, record } =

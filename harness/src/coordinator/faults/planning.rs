@@ -40,7 +40,7 @@ impl Faults {
                 .leader()
                 .or(nodes.presumed_leader.filter(|at| *at < members.len()))
                 .filter(is_target),
-            led_before: nodes.led_before().filter(is_target),
+            previous_leader: nodes.previous_leader().filter(is_target),
             trigger_node,
             clock_error_max: clock_error_max.copied(),
             aim: Aim { may_spare: !pending.is_scripted, ..self.aim },

@@ -94,7 +94,7 @@ mod tests {
             [("restart-empty", 0), ("restart-empty", 1), ("damage-flip", 0), ("damage-flip", 1)]
         {
             let script = serde_json::from_value(json!({ "kind": name, "at": "0s" })).unwrap();
-            let stall_limit = results::Span(day);
+            let outage_limit = results::Span(day);
             let mut faults = Faults::new(Setup {
                 stalls: None,
                 seed: 1,
@@ -110,7 +110,7 @@ mod tests {
                 availability: Some(Terms {
                     tolerates,
                     partial_partitions: false,
-                    stall_limit,
+                    outage_limit,
                     byzantine: 0,
                     twins: 0,
                 }),

@@ -36,7 +36,7 @@ use crate::coordinator::{Coordinator, Plan, Snapshot};
 use crate::host::guardian::{
     Guardian, GuardianCommand, GuardianError, GuardianEvent, NodeNetwork, StartNode,
 };
-use crate::host::stalls::StallDetector;
+use crate::host::suspensions::SuspensionDetector;
 use crate::net::{Delivery, Latency, Namespaces, NetworkConfig, Placement, RouterConfig, Subnet};
 use client_task::{Command, client_name};
 use node_pipes::NodeOutput;
@@ -141,7 +141,7 @@ impl RealTime {
         let mut flush = ticks(limits::FLUSH);
         let mut mark = ticks(limits::MARK);
         let mut show = ticks(limits::SHOW);
-        let mut stalls = StallDetector::begin();
+        let mut stalls = SuspensionDetector::begin();
         while self.ending.is_none() {
             stalls.tick(self.coordinator.is_healed());
             let wakeup = self.coordinator.next_wakeup(self.now());

@@ -17,7 +17,7 @@ pub struct Transcript {
     /// The tracer's syscall journal.
     journal: Option<Journal>,
     /// The first divergence of the syscall journal in a repetition.
-    parting: Option<String>,
+    divergence: Option<String>,
 }
 
 #[derive(Debug)]
@@ -48,14 +48,14 @@ impl Transcript {
     /// Records or compares the syscall journal.
     pub fn take_journal(&mut self, journal: Journal) {
         match (self.compared, &self.journal) {
-            (Some(_), Some(first)) => self.parting = first.first_difference(&journal),
+            (Some(_), Some(first)) => self.divergence = first.first_difference(&journal),
             _ => self.journal = Some(journal),
         }
     }
 
     /// The first divergence of the syscall journal in the latest repetition.
-    pub fn parting(&self) -> Option<&str> {
-        self.parting.as_deref()
+    pub fn divergence(&self) -> Option<&str> {
+        self.divergence.as_deref()
     }
 
     /// Records or compares a step's output.

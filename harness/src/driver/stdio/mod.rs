@@ -43,7 +43,7 @@ use crate::net::{
     Payload, Router, RouterConfig, TableError,
 };
 use crate::system::Byzantine;
-use node::{DoesNotRead, HarnessClient, PipedNode, Polling, line_of};
+use node::{HarnessClient, InputQueueFull, PipedNode, Polling, line_of};
 
 /// A message in flight.
 #[derive(Debug)]
@@ -433,7 +433,7 @@ impl StdioRouter {
                 if let Some((client, msg_id)) = message.request {
                     self.tries.reached(client, msg_id, node.incarnation);
                 }
-                if let Err(DoesNotRead) =
+                if let Err(InputQueueFull) =
                     node.hand(message.line.clone(), from as usize >= self.first_service)
                 {
                     events.push(Event::HarnessFailed(format!(

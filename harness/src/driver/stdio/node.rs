@@ -68,7 +68,7 @@ pub(super) struct Polling {
 }
 
 /// The node's input queue is full, so it is presumably not reading.
-pub(super) struct DoesNotRead;
+pub(super) struct InputQueueFull;
 
 impl PipedNode {
     pub(super) fn new(
@@ -159,13 +159,13 @@ impl PipedNode {
 
     /// Sends a line, or queues it until `init_ok`. Service replies bypass the queue, because
     /// initialisation may depend on them.
-    pub(super) fn hand(&mut self, line: Vec<u8>, by_service: bool) -> Result<(), DoesNotRead> {
+    pub(super) fn hand(&mut self, line: Vec<u8>, by_service: bool) -> Result<(), InputQueueFull> {
         if !self.has_begun && !by_service {
             self.waiting.push(line);
             return Ok(());
         }
         match self.input.as_ref().map(|input| input.try_send(line)) {
-            Some(Err(mpsc::error::TrySendError::Full(_))) => Err(DoesNotRead),
+            Some(Err(mpsc::error::TrySendError::Full(_))) => Err(InputQueueFull),
             // The writer task ends early only if its node has exited.
             _ => Ok(()),
         }

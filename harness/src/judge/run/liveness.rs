@@ -11,7 +11,7 @@ use results::{Check, CheckVerdict};
 use serde_json::json;
 
 use super::activity::{Activity, Kind};
-use crate::host::stalls;
+use crate::host::suspensions;
 use crate::judge::compat;
 use crate::manifest::LivenessFailure::{self, ClosedPort, RefusedOperation, UnresponsiveNode};
 use crate::manifest::{Manifest, Part, Periods, Response, Responses, Service};
@@ -292,7 +292,7 @@ pub fn is_settled(manifest: &Manifest) -> bool {
     };
     manifest.outcome == RunOutcome::Completed
         && manifest.recovery.as_ref().is_none_or(is_responsive)
-        && stalls::of(manifest).healed_ns <= SUSPENSION_MAX_NS
+        && suspensions::of(manifest).healed_ns <= SUSPENSION_MAX_NS
 }
 
 fn has_late_probes(recovery: &Recovery) -> bool {
@@ -328,7 +328,7 @@ fn why_undecided(manifest: &Manifest, recovery: &Recovery) -> Option<String> {
             least.as_secs_f64()
         ));
     }
-    let suspended_ns = stalls::of(manifest).healed_ns;
+    let suspended_ns = suspensions::of(manifest).healed_ns;
     if suspended_ns.saturating_mul(100) > recovery.waited_ns.saturating_mul(LATE_PERCENT_MAX) {
         let suspended_s = suspended_ns as f64 / 1e9;
         return Some(format!("the harness or the machine was suspended for {suspended_s:.1} s"));

@@ -48,7 +48,7 @@ use super::history::{durability, events, workload_checks};
 use super::signature::causes;
 use super::watch::{Ended, Watch};
 use super::{CheckerChoice, HistoryJudged, Init, JudgeError, Options, Part, add_duration};
-use crate::host::stalls;
+use crate::host::suspensions;
 use crate::manifest::Manifest;
 use crate::nemesis::episodes;
 use crate::programs;
@@ -361,7 +361,7 @@ fn judge_history_of(
         // A pause of the whole machine adds to the staleness of replicas.
         reads_within: part
             .reads_within
-            .map(|span| span.0 + Duration::from_nanos(stalls::of(manifest).run_ns)),
+            .map(|span| span.0 + Duration::from_nanos(suspensions::of(manifest).run_ns)),
     };
     let is_tried_later = has_claim && model == Model::Standard(ModelKind::CasRegister);
     let time = if is_tried_later { limits.time / 2 } else { limits.time };

@@ -16,7 +16,7 @@ use workloads::random::Stream;
 use super::early_stop::Question;
 use super::executor;
 use super::frontend::{Frontend, usage};
-use super::launcher::{Launcher, says};
+use super::launcher::{Launcher, shows_failure};
 use super::replay::Replay;
 use super::shrink::job::NotReproduced;
 use super::statistics::Rate;
@@ -57,7 +57,7 @@ pub fn explain(
     let base = &replay.scenario;
     let replayed = launcher.run_on_sound_disk(base)?.context("cannot create a run directory")?;
     let verdict = match &replayed.result {
-        RunResult::Judged(verdict) if says(verdict, check) == Some(true) => verdict,
+        RunResult::Judged(verdict) if shows_failure(verdict, check) == Some(true) => verdict,
         _ if (launcher.should_stop)() => {
             return Err(NotReproduced("stopped during the replay: raise --budget".into()).into());
         }
@@ -148,7 +148,8 @@ fn measure(
         let is_undecided = |it: &results::Check| {
             check.is_of(&it.name) && it.verdict == results::CheckVerdict::Unknown
         };
-        Ok(says(&verdict, check).filter(|fails| *fails || !verdict.checks.iter().any(is_undecided)))
+        Ok(shows_failure(&verdict, check)
+            .filter(|fails| *fails || !verdict.checks.iter().any(is_undecided)))
     };
     let numbers = numbers.take_while(|_| !(launcher.should_stop)());
     let mut rate = Rate::default();

@@ -60,7 +60,7 @@ struct Search<'a> {
 
 impl Search<'_> {
     fn should_stop(&self) -> bool {
-        self.is_done || self.interrupts.came() || self.began.elapsed() >= self.budget
+        self.is_done || self.interrupts.was_signalled() || self.began.elapsed() >= self.budget
     }
 
     fn fail(&mut self, why: String) {

@@ -238,7 +238,7 @@ impl Score<'_> {
         let jobs = if prepared.backend().is_deterministic() { self.jobs } else { 1 };
         let (scenario, is_guided) = (prepared.scenario(), arm.search == Search::Guided);
         let trial = Trial { bugs, scenario, is_guided, first_seed, limit: self.limit, jobs };
-        let should_stop = || self.interrupts.came();
+        let should_stop = || self.interrupts.was_signalled();
         let launcher = Launcher {
             should_stop: &should_stop,
             ..Launcher::new(prepared, running, self.runtime)

@@ -11,7 +11,7 @@ use results::timeline::{self, Detail};
 use super::job::Job;
 use crate::judge::signature::Signature;
 use crate::run::RunResult;
-use crate::search::launcher::{Launcher, says};
+use crate::search::launcher::{Launcher, shows_failure};
 use crate::search::statistics::Rate;
 
 /// The result of shrinking.
@@ -103,7 +103,7 @@ pub fn confirm_once(
     let mut confirmation = Confirmation::default();
     let Some(finished) = launcher.run(scenario) else { return confirmation };
     if let RunResult::Judged(verdict) = &finished.result
-        && let Some(fails) = says(verdict, check)
+        && let Some(fails) = shows_failure(verdict, check)
     {
         confirmation.rate.add(fails);
         if let Some(violation) = check.find(verdict).as_deref() {

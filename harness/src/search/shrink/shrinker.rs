@@ -10,7 +10,7 @@ use crate::judge::signature::Signature;
 use crate::run::RunResult;
 use crate::search::early_stop::Question;
 use crate::search::executor;
-use crate::search::launcher::{Launcher, says};
+use crate::search::launcher::{Launcher, shows_failure};
 use crate::search::statistics::Rate;
 
 /// Failures that the statistical oracle requires: a single one may be a fluke.
@@ -61,7 +61,7 @@ impl Runner for Launcher<'_> {
         let finished = Launcher { question: Some(question), ..*self }.run(scenario)?;
         let _ = std::fs::remove_dir_all(finished.run_dir.path());
         match &finished.result {
-            RunResult::Judged(verdict) => says(verdict, question.failure),
+            RunResult::Judged(verdict) => shows_failure(verdict, question.failure),
             RunResult::NeverServed(_) | RunResult::Unsupported(_) => None,
         }
     }

@@ -13,7 +13,7 @@ use nix::unistd::Pid;
 use results::exit_code;
 use serde_json::Value as Json;
 
-use crate::host::command::end_with_us;
+use crate::host::command::kill_on_parent_death;
 use crate::search::soak::log::ShrinkResult;
 use crate::search::soak::store::FirstFailure;
 
@@ -112,7 +112,7 @@ fn start(
     let mut command = Command::new(std::env::current_exe()?);
     // If the soak is killed, the child must exit too, or a resumed soak would shrink the same
     // failure concurrently. The child's guardian then kills its nodes.
-    end_with_us(&mut command);
+    kill_on_parent_death(&mut command);
     command
         .arg("shrink")
         .arg(&failure.record)

@@ -64,7 +64,7 @@ pub struct Setup<'a> {
 impl Setup<'_> {
     /// Whether all runs are cancelled.
     fn is_over(&self) -> bool {
-        self.interrupts.came() || !self.interrupts.is_wanted(0)
+        self.interrupts.was_signalled() || !self.interrupts.is_wanted(0)
     }
 }
 
@@ -321,7 +321,7 @@ impl<D> Scheduler<'_, D> {
     }
 
     fn conclude(self) -> Summary {
-        let was_stopped = self.problem.is_some() || self.setup.interrupts.came();
+        let was_stopped = self.problem.is_some() || self.setup.interrupts.was_signalled();
         let state = if was_stopped { State::Stopped } else { State::Ended };
         let summary = self.problem.iter().fold(self.summary(state), Summary::ended_by);
         drop(self.display);

@@ -122,7 +122,7 @@ impl Comparison<'_> {
 
     fn fill(&self, row: &mut Row) -> Result<(), (u8, String)> {
         let interrupted = || (exit_code::UNKNOWN, "interrupted".to_owned());
-        if self.interrupts.came() {
+        if self.interrupts.was_signalled() {
             return Err(interrupted());
         }
         let scenario = run::resolve(self.partition.scenario(&row.system)).map_err(usage)?;

@@ -33,7 +33,7 @@ impl NodeClock {
     }
 
     /// Reads the clock on behalf of the node.
-    pub(super) fn tell(&mut self, now: Nanos) -> Nanos {
+    pub(super) fn observe(&mut self, now: Nanos) -> Nanos {
         self.floor = self.read(now);
         self.floor
     }
@@ -53,13 +53,13 @@ mod tests {
     #[test]
     fn a_clock_that_was_never_set_shows_the_time_of_the_run() {
         let mut clock = NodeClock::default();
-        assert_eq!((clock.tell(5), clock.read(7), clock.when(9, 6)), (5, 7, 9));
+        assert_eq!((clock.observe(5), clock.read(7), clock.when(9, 6)), (5, 7, 9));
     }
 
     #[test]
     fn a_clock_that_is_set_back_stands_still_until_it_has_caught_up() {
         let mut clock = NodeClock::default();
-        assert_eq!(clock.tell(1_000), 1_000);
+        assert_eq!(clock.observe(1_000), 1_000);
         clock.set(1_000, ClockSetting { offset_ns: -400, ..ClockSetting::default() });
         assert_eq!(
             (clock.read(1_200), clock.read(1_400), clock.read(1_401)),
@@ -98,7 +98,7 @@ mod tests {
         ) {
             let mut clock = NodeClock::default();
             clock.set(now, ClockSetting { offset_ns, rate_ppb, error_max_ns });
-            let own = clock.tell(now) + wait;
+            let own = clock.observe(now) + wait;
             let at = clock.when(own, now);
             prop_assert!(at > now);
             prop_assert!(clock.read(at) >= own);

@@ -109,7 +109,7 @@ impl Lockstep {
                     self.kill(at);
                 }
             }
-            StepEnd::Halted => match self.nodes[at].goes_on(step) {
+            StepEnd::Halted => match self.nodes[at].ran_past_halt(step) {
                 Some(breach) => self.broke(at, &breach),
                 None => self.kill(at),
             },

@@ -370,7 +370,7 @@ impl Node {
     /// Sends the step for this time; `question` is a piggybacked health check.
     pub(super) fn step(&mut self, at: Nanos, question: Option<&[u8]>) {
         let is_woken = self.wake.is_some_and(|wake| wake <= at);
-        let own_now = if self.pipe.is_some() { self.clock.tell(at) } else { 0 };
+        let own_now = if self.pipe.is_some() { self.clock.observe(at) } else { 0 };
         let halt_after = self.crash_point.and_then(|crash_point| crash_point.halt_after());
         let mut step = Step {
             at,
@@ -480,7 +480,7 @@ impl Node {
     }
 
     /// Detects a node that ran past its crash point: its disk would no longer match its trace.
-    pub(super) fn goes_on(&mut self, step: &Step) -> Option<Breach> {
+    pub(super) fn ran_past_halt(&mut self, step: &Step) -> Option<Breach> {
         let pipe = self.pipe.as_mut()?;
         if !pipe.rest().contains(&b'\n') && pipe.has_output_within(limits::HALT_GRACE) {
             pipe.fill();

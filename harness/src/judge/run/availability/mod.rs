@@ -54,7 +54,7 @@ fn judge(
     faults: &[FaultEvent],
     terms: Terms,
 ) -> anyhow::Result<Check> {
-    let limit = nanos(terms.stall_limit.0);
+    let limit = nanos(terms.outage_limit.0);
     let (mut windows, ended_by) = windows::of(faults, &manifest.nodes, terms);
     narrow(&mut windows, run, manifest, limit)?;
     let outages = outages(run, manifest, &windows, limit)?;
@@ -78,7 +78,7 @@ fn judge(
     let ended = ended_by.map_or_else(String::new, |event| {
         format!("; not required after {} at {}", event.fault, seconds(event.time))
     });
-    let limit = terms.stall_limit;
+    let limit = terms.outage_limit;
     Ok(undecided.unwrap_or_else(|| {
         if passed > 0 {
             let (windows, longest) = (plural(passed, "window"), seconds(longest));
@@ -224,7 +224,7 @@ fn finding(
         seconds(outage.from),
         seconds(outage.to),
         outage.attempts,
-        terms.stall_limit,
+        terms.outage_limit,
         faults.join(" and "),
     );
     let lagging = window.lagging.map(|at| {

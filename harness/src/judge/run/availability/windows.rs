@@ -140,7 +140,7 @@ mod tests {
         let terms = Terms {
             tolerates: 1,
             partial_partitions: false,
-            stall_limit: "1s".parse().unwrap(),
+            outage_limit: "1s".parse().unwrap(),
             byzantine: 0,
             twins: 0,
         };
