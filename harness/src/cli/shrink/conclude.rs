@@ -28,7 +28,7 @@ pub fn conclude(shrunk: &Shrunk, format: Format) -> u8 {
                 "is_least": is_minimal, "failed": rate.failed, "confirmations": rate.runs, "interval_95": rate.interval(),
                 "depends_on_seed": shrunk.depends_on_seed(),
                 "other_seeds": shrunk.other_seeds.map(|it| json!({ "runs": it.runs, "failed": it.failed })),
-                "account": steps,
+                "account": Vec::from_iter(steps.iter().map(ToString::to_string)),
             }));
         }
         Format::Text => {
@@ -54,11 +54,9 @@ fn describe(page: &mut Page, shrunk: &Shrunk, size: &str, how_often: &str) {
         page.gap();
     }
     for step in &confirmation.steps {
-        match step.split_once(" ms  ") {
-            Some((time, text)) if time.trim().parse::<f64>().is_ok() => {
-                page.item(0, (DIM, &format!("{time} ms")), STEP_AT, text);
-            }
-            _ => page.hanging(2, 4, step.trim_start()),
+        match step.time_text() {
+            Some(time) => page.item(0, (DIM, &time), STEP_AT, &step.text),
+            None => page.hanging(2, 4, step.text.trim_start()),
         }
     }
     page.gap();

@@ -76,10 +76,31 @@ impl Shrunk {
         ];
         comments.extend(self.seed_dependence());
         comments.push(String::new());
-        comments.extend(self.confirmation.steps.iter().cloned());
+        comments.extend(self.confirmation.steps.iter().map(Step::to_string));
         write(&self.path, self.scenario.clone(), (self.violated(), &self.check), &comments)
             .map_err(anyhow::Error::msg)?;
         Ok(self)
+    }
+}
+
+/// A line of a failure's timeline.
+#[derive(Debug)]
+pub struct Step {
+    /// In nanoseconds; `None` for the finding and its counterexample.
+    time: Option<u64>,
+    pub text: String,
+}
+
+impl Step {
+    pub fn time_text(&self) -> Option<String> {
+        self.time.map(|time| format!("{:9.3} ms", time as f64 / 1e6))
+    }
+}
+
+impl std::fmt::Display for Step {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.time_text().map_or(Ok(()), |time| write!(out, "{time}  "))?;
+        out.write_str(&self.text)
     }
 }
 
@@ -88,7 +109,7 @@ impl Shrunk {
 pub struct Confirmation {
     pub rate: Rate,
     /// The timeline of the first run that failed.
-    pub steps: Vec<String>,
+    pub steps: Vec<Step>,
     /// The violated check of that run.
     pub violated: Option<results::Check>,
 }
@@ -108,17 +129,17 @@ pub fn confirm_once(
         confirmation.rate.add(fails);
         if let Some(violation) = check.find(verdict).as_deref() {
             confirmation.violated = Some(violation.clone());
-            let line =
-                |step: timeline::Step| format!("{:9.3} ms  {}", step.time as f64 / 1e6, step.text);
+            let line = |it: timeline::Step| Step { time: Some(it.time), text: it.text };
+            let untimed = |text| Step { time: None, text };
             let (shown, _) = results::trace_file::shown_group(&finished.run_dir, [violation]);
             confirmation.steps = timeline::of_run(&shown, detail).into_iter().map(line).collect();
-            confirmation.steps.push(format!("{}: {}", violation.name, violation.reason));
+            confirmation.steps.push(untimed(format!("{}: {}", violation.name, violation.reason)));
             if detail == Detail::Outline {
                 // An outline timeline omits the counterexample, so append it.
                 let Evidence { operations, events, .. } = Evidence::of(violation);
                 confirmation
                     .steps
-                    .extend(operations.iter().chain(&events).map(|it| format!("  {it}")));
+                    .extend(operations.iter().chain(&events).map(|it| untimed(format!("  {it}"))));
             }
         }
     }
