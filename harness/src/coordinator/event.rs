@@ -42,7 +42,7 @@ pub struct Armed {
 impl Armed {
     /// Adds the event type that a trigger waits for.
     pub(super) fn with(self, condition: &Condition) -> Armed {
-        let (traces, messages) = (condition.matches_traces(), condition.message_pattern());
+        let (traces, messages) = (condition.is_about_traces(), condition.message_pattern());
         Armed { traces: self.traces || traces, messages: self.messages || messages.is_some() }
     }
 }

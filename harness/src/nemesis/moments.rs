@@ -245,7 +245,7 @@ impl Condition {
     }
 
     /// Whether it matches trace events.
-    pub fn matches_traces(&self) -> bool {
+    pub fn is_about_traces(&self) -> bool {
         matches!(self.event, Pattern::Trace { .. })
     }
 

@@ -126,7 +126,7 @@ impl Prepared {
         // Stdio nodes may trace without declaring it; a drawn trigger that never fires expires.
         let has_traces = (self.scenario.trace && self.offers("trace"))
             || self.backend() == Backend::RealTimeStdio;
-        let is_drawn = |moment: &&Moment| match moment.matches_traces() {
+        let is_drawn = |moment: &&Moment| match moment.is_about_traces() {
             true => can.draws_trace_triggers && has_traces,
             false => can.draws_message_triggers,
         };

@@ -342,7 +342,7 @@ fn trigger_need(
 ) -> Option<&'static str> {
     let Some([kind, src, dest]) = condition.message_pattern() else {
         let has_traces = scenario.trace && system.writes_traces(describe);
-        return (condition.matches_traces() && !has_traces)
+        return (condition.is_about_traces() && !has_traces)
             .then_some("traces from the nodes (feature `trace`)");
     };
     if system.backend(scenario.mode).capabilities().routes_messages {
