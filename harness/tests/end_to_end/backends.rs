@@ -1,57 +1,83 @@
-//! Every fault and trigger on every backend: a node observes it, or the run is refused.
+//! Every fault and trigger on every backend: it takes effect, or the run is refused.
 //!
-//! `fixtures/probe.py` logs the symptoms that it sees. Durations are only lower bounds, which a
-//! slow machine also meets. A control run without faults must show no symptom.
+//! Each fault must record its own evidence in `faults.jsonl`. Independently, `fixtures/probe.py`
+//! logs the symptoms that a node sees. In real time, symptoms that depend on timing prove nothing,
+//! because machine load can cause or hide them. A control run must show no evidence and no symptom.
 
 use std::path::Path;
 use std::sync::Mutex;
 
 use results::exit_code::{USAGE, VALID};
+use results::fault_log::{FaultEvent, FaultOp, read_fault_log};
+use results::message_log::read_message_log;
 use serde_json::Value as Json;
 use whitewater::run::Backend;
 
 use crate::own_networks::allows_with;
 use crate::scene::{Scene, read_json};
 
-/// The symptom of each fault, by the first matching prefix of its name.
-const SYMPTOMS: &[(&str, &str)] = &[
-    ("kill", "restart"),
-    ("damage", "corruption"),
-    ("disk-write-error", "write-error"),
-    ("disk-sync-error", "sync-error"),
-    ("disk-short-write", "short-write"),
-    ("disk-stall", "stall"),
-    ("pause", "stall"),
-    ("partition-flap", "flapping"),
-    ("partition", "silence"),
-    ("adversary", "latency"),
-    ("drop", "gap"),
-    ("delay", "latency"),
-    ("duplicate", "duplicate"),
-    ("reorder", "reordering"),
-    ("replay", "duplicate"),
-    ("tcp-reset", "reset"),
-    ("tcp-half-open", "half-open"),
-    ("tcp-throttle", "latency"),
-    ("tcp-fragment", "fragment"),
-    ("tcp-corrupt", "garbage"),
-    ("client-links-lose-reply", "client-duplicate"),
-    ("client-links-replay", "client-duplicate"),
-    ("client-links", "client-silence"),
-    ("clock", "skew"),
-    ("transfer", "transfer_leader"),
-    ("membership", "change_members"),
-    ("restart-graceful", "clean-exit"),
-    ("restart-crash", "second-restart"),
-    ("restart-empty", "empty"),
-    ("restart-stale", "stale"),
-    ("upgrade-node", "upgrade"),
-    ("upgrade-rollback", "clean-exit"),
+/// The proof that a fault took effect.
+#[derive(Clone, Copy)]
+struct Effect {
+    /// The fault's evidence must have one of these fields, with a value other than 0.
+    evidence: &'static [&'static str],
+    /// A node must log this symptom.
+    symptom: &'static str,
+}
+
+/// Depending on the backend, a blocked link drops messages, holds them, or cuts its connections.
+const BLOCKED: &[&str] =
+    &["messages_dropped", "messages_held", "dials_held", "connections_cut", "connections_refused"];
+
+/// The prefix of a fault's name, its evidence and its symptom. The first match applies.
+const EFFECTS: &[(&str, &[&str], &str)] = &[
+    ("kill", &["exit"], "restart"),
+    ("damage", &["flipped", "truncated"], "corruption"),
+    ("disk-write-error", &["disk_of"], "write-error"),
+    ("disk-sync-error", &["disk_of"], "sync-error"),
+    ("disk-short-write", &["disk_of"], "short-write"),
+    ("disk-stall", &["disk_of"], "late-tick"),
+    ("pause", &["state"], "late-tick"),
+    ("partition-flap", BLOCKED, "flapping"),
+    ("partition", BLOCKED, "silence"),
+    ("adversary", &["messages_held"], "latency"),
+    ("drop", &["messages_dropped"], "gap"),
+    ("delay", &["messages_delayed"], "latency"),
+    ("duplicate", &["messages_duplicated"], "duplicate"),
+    ("reorder", &["messages_reordered"], "reordering"),
+    ("replay", &["messages_replayed"], "duplicate"),
+    ("tcp-reset", &["connections_cut"], "reset"),
+    ("tcp-half-open", &["connections_half_open"], "half-open"),
+    ("tcp-throttle", &["messages_delayed"], "latency"),
+    ("tcp-fragment", &["segments_split"], "fragment"),
+    ("tcp-corrupt", &["bytes_corrupted"], "garbage"),
+    ("client-links-lose-reply", BLOCKED, "client-duplicate"),
+    ("client-links-replay", &["messages_replayed"], "client-duplicate"),
+    ("client-links-delay", &["messages_delayed"], "client-silence"),
+    ("client-links", BLOCKED, "client-silence"),
+    ("clock", &["clock_of"], "skew"),
+    ("transfer", &["leads"], "transfer_leader"),
+    ("membership", &["members"], "change_members"),
+    ("restart-graceful", &["terminated"], "clean-exit"),
+    ("restart-crash", &["crashed"], "second-restart"),
+    ("restart-empty", &["data_of"], "empty"),
+    ("restart-stale", &["data_of"], "stale"),
+    ("upgrade-node", &["switched"], "upgrade"),
+    ("upgrade-rollback", &["switched"], "clean-exit"),
 ];
 
-/// Symptoms that a busy machine can cause in real time.
-const LOAD_SYMPTOMS: [&str; 7] =
-    ["flapping", "reset", "client-reset", "stall", "silence", "latency", "client-silence"];
+/// Symptoms that machine load can cause or hide in real time.
+const TIMING_SYMPTOMS: &[&str] = &[
+    "flapping",
+    "reset",
+    "client-reset",
+    "late-tick",
+    "silence",
+    "latency",
+    "client-silence",
+    "skew",
+    "fragment",
+];
 
 const TRIGGERS: [&str; 4] = [
     "when = { trace = 'tick' }",
@@ -61,15 +87,23 @@ const TRIGGERS: [&str; 4] = [
 ];
 
 /// Real-time runs mostly wait.
-const PARALLEL_RUNS: usize = 6;
+const PARALLEL_RUNS: usize = 3;
 
 struct Case {
     backend: Backend,
+    /// The name of a fault, or a description of the case.
+    name: String,
     /// The scenario's `[[fault]]` tables.
     faults: Vec<String>,
     /// `None` for the control run.
-    symptom: Option<&'static str>,
+    effect: Option<Effect>,
     is_supported: bool,
+}
+
+fn effect_of(fault: &str) -> Effect {
+    let row = EFFECTS.iter().find(|(prefix, ..)| fault.starts_with(prefix));
+    let &(_, evidence, symptom) = row.unwrap_or_else(|| panic!("EFFECTS lacks {fault}"));
+    Effect { evidence, symptom }
 }
 
 fn fault(kind: &str, more: &str) -> String {
@@ -77,8 +111,14 @@ fn fault(kind: &str, more: &str) -> String {
 }
 
 fn cases(backend: Backend, faults: &Json, moments: &Json) -> Vec<Case> {
-    let case = |faults, symptom, is_supported| Case { backend, faults, symptom, is_supported };
-    let mut cases = vec![case(vec![], None, true)];
+    let case = |name: &str, faults, effect, is_supported| Case {
+        backend,
+        name: name.to_owned(),
+        faults,
+        effect,
+        is_supported,
+    };
+    let mut cases = vec![case("control", vec![], None, true)];
     for kind in faults.as_array().unwrap() {
         let name = kind["name"].as_str().unwrap();
         // These need `[processes]`; `system_files` observes them on both backends that have them.
@@ -93,30 +133,33 @@ fn cases(backend: Backend, faults: &Json, moments: &Json) -> Vec<Case> {
         if ["twins", "lie", "mitm"].contains(&name) {
             continue;
         }
-        let (_, symptom) = SYMPTOMS.iter().find(|(it, _)| name.starts_with(it)).expect(name);
+        let mut effect = effect_of(name);
         // The traced backend's client program does not retry.
-        let is_reset = backend == Backend::TracedLockstep && name == "client-links-lose-reply";
-        let symptom = if is_reset { &"client-reset" } else { symptom };
+        if backend == Backend::TracedLockstep && name == "client-links-lose-reply" {
+            effect.symptom = "client-reset";
+        }
         let is_supported = kind["backends"].as_array().unwrap().contains(&backend.name().into());
         let more = match name {
             "client-links-block" => "targets = ['n1']",
-            // The traced backend sees no types, and holds whole links.
+            // The traced backend sees no message types, and holds whole links.
             "adversary" if backend != Backend::TracedLockstep => "params = { types = ['ping'] }",
             "tcp-throttle" => "params = { bytes_per_second = 1000 }",
             "partition-flap" => "params = { down = '250ms', up = '200ms' }",
             _ => "",
         };
-        cases.push(case(vec![fault(name, more)], Some(*symptom), is_supported));
+        cases.push(case(name, vec![fault(name, more)], Some(effect), is_supported));
     }
+    let killed = Some(effect_of("kill"));
     for point in ["halt_after = 1", "between_syncs = true"] {
         let kill = fault("kill-one", &format!("targets = ['n2']\nparams = {{ {point} }}"));
-        cases.push(case(vec![kill], Some("restart"), backend.capabilities().crash_points));
+        cases.push(case(point, vec![kill], killed, backend.capabilities().crash_points));
     }
-    cases.extend(TRIGGERS.map(|when| case(vec![fault("kill-one", when)], Some("restart"), true)));
+    cases.extend(TRIGGERS.map(|when| case(when, vec![fault("kill-one", when)], killed, true)));
     let jump = |it: &Json| {
         fault("clock-jump", &format!("when = {{ moment = {} }}\ntargets = ['n2']", it["name"]))
     };
-    cases.push(case(moments.as_array().unwrap().iter().map(jump).collect(), Some("skew"), true));
+    let jumps = moments.as_array().unwrap().iter().map(jump).collect();
+    cases.push(case("every moment", jumps, Some(effect_of("clock")), true));
     cases
 }
 
@@ -155,6 +198,11 @@ fn system_file(backend: Backend) -> String {
     )
 }
 
+fn has_evidence(event: &FaultEvent, effect: Effect) -> bool {
+    let is_set = |field: &&str| !event.evidence[field].is_null() && event.evidence[field] != 0;
+    event.shows_effect() && effect.evidence.iter().any(is_set)
+}
+
 fn check(case: &Case, moments: &Json) -> Result<(), String> {
     let scene = Scene::new("backends");
     let env = if case.faults.len() > 1 {
@@ -170,7 +218,11 @@ fn check(case: &Case, moments: &Json) -> Result<(), String> {
     let faults = case.faults.concat();
     let target = if faults.contains("'upgrade-") { "upgrade_to = '2'\n" } else { "" };
     let scenario = scene.file("scenario.toml", format!("{target}{faults}"));
-    let done = scene.whitewater(&format!("run {scenario} --system {system} --seed 1 --out out"));
+    let is_real_time = !case.backend.is_deterministic();
+    // On a busy machine, nodes need longer to restart and to reach their triggers.
+    let limits = if is_real_time { "--time-limit 2s --recovery-limit 1m" } else { "" };
+    let done =
+        scene.whitewater(&format!("run {scenario} --system {system} {limits} --seed 1 --out out"));
     let is_refused = done.code == Some(USAGE.into());
     if is_refused || !case.is_supported {
         let is_expected = is_refused && !case.is_supported && done.stderr.contains("needs");
@@ -178,50 +230,93 @@ fn check(case: &Case, moments: &Json) -> Result<(), String> {
     }
     let run = scene.only_run("out");
     assert_eq!(read_json(&run.join("run.json"))["backend"], case.backend.name());
-    let read = |file: &str| std::fs::read_to_string(run.join(file)).unwrap();
-    let injected = read("faults.jsonl").matches("\"inject\"").count();
-    let log = results::message_log::read_message_log(&run.join("messages.jsonl.zst")).unwrap();
-    let has_pings = log.records.iter().any(|message| message.kind == "ping");
-    let logs = ["n1", "n2", "n3"].map(|node| read(&format!("nodes/{node}/log"))).concat();
-    let mut seen = logs.lines().filter_map(|line| line.strip_prefix("SAW "));
-    let is_expected = match case.symptom {
-        Some(symptom) => seen.any(|it| it == symptom),
-        None => seen.all(|it| !case.backend.is_deterministic() && LOAD_SYMPTOMS.contains(&it)),
+    let events = read_fault_log(&run.join("faults.jsonl")).unwrap().records;
+    let messages = read_message_log(&run.join("messages.jsonl.zst")).unwrap().records;
+    let log = |node| std::fs::read_to_string(run.join(format!("nodes/{node}/log"))).unwrap();
+    let logs = ["n1", "n2", "n3"].map(log).concat();
+    let mut symptoms = logs.lines().filter_map(|line| line.strip_prefix("SAW "));
+    let is_reliable = |symptom: &str| !is_real_time || !TIMING_SYMPTOMS.contains(&symptom);
+    let require = |holds: bool, otherwise: &str| {
+        let events = serde_json::to_string(&events).unwrap();
+        holds.then_some(()).ok_or_else(|| format!("{otherwise}: {events}, node logs: {logs:?}"))
     };
-    (is_expected && has_pings && injected == case.faults.len()).then_some(()).ok_or_else(|| {
-        format!("{injected} injected, pings logged: {has_pings}, node logs: {logs:?}")
-    })
+
+    require(messages.iter().any(|it| it.kind == "ping"), "no ping was logged")?;
+    let injected = Vec::from_iter(events.iter().filter(|it| it.op == FaultOp::Inject));
+    require(injected.len() == case.faults.len(), "not every fault was injected once")?;
+    let Some(effect) = case.effect else {
+        let is_untouched = events.is_empty() && messages.iter().all(|it| it.fault.is_none());
+        require(is_untouched, "the control has evidence of a fault")?;
+        return require(!symptoms.any(is_reliable), "the control has a symptom");
+    };
+    for fault in injected {
+        let is_proven = events.iter().any(|it| it.id == fault.id && has_evidence(it, effect));
+        require(is_proven, &format!("fault {} lacks {:?}", fault.id, effect.evidence))?;
+    }
+    let is_seen = !is_reliable(effect.symptom) || symptoms.any(|it| it == effect.symptom);
+    require(is_seen, &format!("no node saw `{}`", effect.symptom))
 }
 
-#[test]
-fn every_fault_and_trigger_is_observed_by_a_node_or_refused() {
+/// Checks each selected case once.
+fn check_cases(backends: &[Backend], is_selected: impl Fn(&Case) -> bool) {
     let scene = Scene::new("backends");
     if !allows_with(&scene, "traced-programs", Some("python3")) {
         return;
     }
     let list = |what| scene.whitewater(&format!("list {what} --format json")).expect(VALID).json();
     let (faults, moments) = (list("faults"), list("moments"));
-    let queue = Mutex::new(Backend::ALL.into_iter().flat_map(|it| cases(it, &faults, &moments)));
-    let failures = Mutex::new(Vec::new());
+    let all = backends.iter().flat_map(|&backend| cases(backend, &faults, &moments));
+    let selected = Vec::from_iter(all.filter(is_selected));
+    assert!(selected.iter().any(|case| case.effect.is_some()), "no fault is selected");
+    let (queue, failures) = (Mutex::new(selected.iter()), Mutex::new(Vec::new()));
     let work = || {
         for case in std::iter::from_fn(|| queue.lock().unwrap().next()) {
-            if let Err(why) = check(&case, &moments) {
-                failures.lock().unwrap().push((case, why));
+            if let Err(why) = check(case, &moments) {
+                failures.lock().unwrap().push(format!("{:?}, {}: {why}", case.backend, case.name));
             }
         }
     };
     std::thread::scope(|scope| (0..PARALLEL_RUNS).for_each(|_| drop(scope.spawn(work))));
-    // A busy machine can hide a symptom in real time, so such cases are repeated one at a time. Other
-    // tests may still be running.
-    let confirmed = |(case, mut why): (Case, String)| {
-        for _ in 0..if case.backend.is_deterministic() { 0 } else { 3 } {
-            why = check(&case, &moments).err()?;
-        }
-        Some(format!("{:?}, {:?}: {why}", case.backend, case.faults.first()))
-    };
-    let failures: Vec<String> =
-        failures.into_inner().unwrap().into_iter().filter_map(confirmed).collect();
+    let failures = failures.into_inner().unwrap();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn a_kill_and_a_partition_take_effect_on_every_backend() {
+    check_cases(&Backend::ALL, |it| ["control", "kill-one", "partition-one"].contains(&&*it.name));
+}
+
+// A new backend needs a test below.
+const _: () = assert!(Backend::ALL.len() == 5);
+
+#[test]
+#[ignore = "second tier"]
+fn every_fault_and_trigger_takes_effect_or_is_refused_in_real_time_tcp() {
+    check_cases(&[Backend::RealTimeTcp], |_| true);
+}
+
+#[test]
+#[ignore = "second tier"]
+fn every_fault_and_trigger_takes_effect_or_is_refused_in_real_time_stdio() {
+    check_cases(&[Backend::RealTimeStdio], |_| true);
+}
+
+#[test]
+#[ignore = "second tier"]
+fn every_fault_and_trigger_takes_effect_or_is_refused_in_protocol_lockstep() {
+    check_cases(&[Backend::ProtocolLockstep], |_| true);
+}
+
+#[test]
+#[ignore = "second tier"]
+fn every_fault_and_trigger_takes_effect_or_is_refused_in_traced_lockstep() {
+    check_cases(&[Backend::TracedLockstep], |_| true);
+}
+
+#[test]
+#[ignore = "second tier"]
+fn every_fault_and_trigger_takes_effect_or_is_refused_in_traced_stdio() {
+    check_cases(&[Backend::TracedStdio], |_| true);
 }
 
 #[test]
