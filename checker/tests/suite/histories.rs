@@ -1,6 +1,7 @@
 //! Histories with known verdicts: our own small ones, and public ones if they are available on
 //! disk.
 
+use std::io::Write as _;
 use std::path::Path;
 
 use crate::support::jsonl;
@@ -42,8 +43,6 @@ fn judge_index(folder: &Path) -> usize {
                 "valid"
             }
             Verdict::Violation(violation) => {
-                // `TooWide` is accepted: some counterexamples have too many orders for the
-                // verifier.
                 if let Err(error) = verify_violation(&history, &spec, &violation) {
                     wrong.push(format!("{file}: {error}"));
                 }
@@ -69,7 +68,9 @@ fn our_own_histories() {
 fn public_histories() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/histories");
     if !folder.exists() {
-        eprintln!("SKIPPED: there is no {}, so no public history was judged", folder.display());
+        // libtest captures only the print macros, and may have left its own line unfinished.
+        let line = "SKIPPED histories::public_histories: ../shared/histories is absent";
+        let _ = writeln!(std::io::stderr(), "\n{line}");
         return;
     }
     assert!(judge_index(&folder) > 0);

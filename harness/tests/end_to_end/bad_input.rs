@@ -1,12 +1,11 @@
 //! What is wrong with the input is said in one clear sentence, with file and line where there is
 //! one, and exit code 2.
 
-use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt;
 
 use results::exit_code::{UNKNOWN, USAGE, VALID, VIOLATION};
 
-use crate::scene::Scene;
+use crate::scene::{Scene, report_skip};
 
 const WRITE: &str = r#"{"process":0,"type":"invoke","f":"write","value":1}
 {"process":0,"type":"ok","f":"write","value":1}
@@ -152,11 +151,7 @@ fn a_directory_that_may_not_be_read_is_named() {
     std::fs::create_dir(&path).unwrap();
     std::fs::set_permissions(&path, PermissionsExt::from_mode(0o000)).unwrap();
     if std::fs::read_dir(&path).is_ok() {
-        // Not a print macro: those are swallowed when a test passes.
-        let _ = writeln!(
-            std::io::stderr(),
-            "SKIPPED unreadable directory: this user may read every directory"
-        );
+        report_skip("this user may read every directory");
         return;
     }
     for args in ["check locked", "run --system well.toml --nodes 1 --out locked"] {

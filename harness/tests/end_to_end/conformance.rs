@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::own_networks::allows_with;
-use crate::scene::Scene;
+use crate::scene::{Scene, report_skip};
 
 /// Defects with their rules. The first `QUICK` are in the default test run.
 const LOCKSTEP: &str = "definite-timeout E5, local-20 E6, copies-hash T9, forgets L7, random S3, \
@@ -59,7 +59,7 @@ fn assert_named<'a>(scene: &Scene, mode: &str, more: &str, defects: impl Iterato
 #[test]
 fn each_defect_fails_its_rule() {
     if std::process::Command::new("python3").arg("--version").output().is_err() {
-        return eprintln!("SKIPPED: there is no python3");
+        return report_skip("there is no python3");
     }
     assert_named(&Scene::new("conform"), "lockstep", FEATURES, LOCKSTEP.split(", ").take(QUICK));
 }
@@ -67,9 +67,7 @@ fn each_defect_fails_its_rule() {
 #[test]
 fn each_further_defect_fails_its_rule() {
     if std::env::var_os("WHITEWATER_ALL_DEFECTS").is_none() {
-        return eprintln!(
-            "SKIPPED further defects of nodes: they take minutes; set WHITEWATER_ALL_DEFECTS=1"
-        );
+        return report_skip("it takes minutes; set WHITEWATER_ALL_DEFECTS=1");
     }
     let scene = Scene::new("conform-all");
     assert_named(&scene, "lockstep", FEATURES, LOCKSTEP.split(", ").skip(QUICK));

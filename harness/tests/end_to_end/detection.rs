@@ -17,7 +17,12 @@ fn is_found(scene: &Scene, bug: &str, flags: &str, check: &str) -> bool {
              --format json"
         );
         let done = scene.whitewater(&args);
-        done.is_violation() && judged(&done.json()).contains(&format!("{check} violation"))
+        let is_found =
+            done.is_violation() && judged(&done.json()).contains(&format!("{check} violation"));
+        if !is_found && seed < SEEDS_MAX {
+            done.report_retry(&format!("this seed did not violate {check}"));
+        }
+        is_found
     })
 }
 

@@ -1,13 +1,14 @@
 //! Runs that do not reach their end: whatever stops the harness, nothing outlives it, and what was
 //! recorded can be judged.
 
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use nix::sys::signal::{Signal, kill};
 use results::exit_code::{HARNESS_FAILURE, UNKNOWN};
 
-use crate::scene::{GUARDIAN_MODES, Outcome, Running, Scene, check, judged, read_json};
+use crate::scene::{
+    GUARDIAN_MODES, Outcome, Running, Scene, check, judged, read_json, report_skip,
+};
 use crate::support::wait_until;
 
 /// Pauses come at once and are never healed.
@@ -34,11 +35,7 @@ fn is_refused(done: &Outcome, mode: &str, what: &str) -> bool {
         && done.code == Some(HARNESS_FAILURE.into())
         && done.words().contains("in namespace mode");
     if refused {
-        // Not a print macro: those are swallowed when a test passes.
-        let _ = writeln!(
-            std::io::stderr(),
-            "SKIPPED {what} in namespace mode, which this machine does not allow"
-        );
+        report_skip(&format!("{what}: this machine does not allow namespace mode"));
     }
     refused
 }
@@ -58,7 +55,7 @@ fn judge_cut_short(scene: &Scene, run: &Path) {
 #[test]
 fn nothing_outlives_a_harness_killed_while_nodes_are_stopped() {
     for mode in GUARDIAN_MODES {
-        let scene = Scene::new(&format!("killed-{mode}"));
+        let scene = Scene::new(&format!("killed-{mode}")).allowing_harness_failure();
         let mut running = scene.start_with(PAUSED, &[("WHITEWATER_GUARDIAN", mode)]);
         let Some(run) = wait_for_fault(&scene, &mut running, "evidence") else {
             let done = running.finish();
@@ -78,7 +75,8 @@ fn nothing_outlives_a_harness_killed_while_nodes_are_stopped() {
 fn nothing_outlives_a_killed_harness_whatever_its_nodes_started() {
     for mode in GUARDIAN_MODES {
         for behaviour in ["forks", "hides"] {
-            let scene = Scene::new(&format!("killed-{behaviour}-{mode}"));
+            let scene =
+                Scene::new(&format!("killed-{behaviour}-{mode}")).allowing_harness_failure();
             let system = scene.misbehaving(behaviour);
             let args = format!(
                 "run --system {system} --nodes 1 --seed 1 --faults pause --fault-interval 100ms \

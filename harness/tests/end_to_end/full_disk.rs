@@ -1,11 +1,10 @@
 //! A disk that fills up while a run is recorded.
 
-use std::io::Write as _;
 use std::process::Command;
 
 use results::exit_code::{HARNESS_FAILURE, VIOLATION};
 
-use crate::scene::Scene;
+use crate::scene::{Scene, report_skip};
 use crate::support::whitewater;
 
 /// Small enough to fill up in seconds, large enough for a run to begin.
@@ -25,18 +24,14 @@ pub fn can_mount(scene: &Scene) -> bool {
     let probe = with_a_tiny_disk("disk", DISK_BYTES, "exit 0").current_dir(scene.path("")).output();
     let can_mount = probe.is_ok_and(|done| done.status.success());
     if !can_mount {
-        // Not a print macro: those are swallowed when a test passes.
-        let _ = writeln!(
-            std::io::stderr(),
-            "SKIPPED full disk: this machine does not allow a tmpfs in a mount namespace"
-        );
+        report_skip("this machine does not allow a tmpfs in a mount namespace");
     }
     can_mount
 }
 
 #[test]
 fn nodes_in_lockstep_are_not_accused_when_their_memory_is_full() {
-    let scene = Scene::new("full-memory");
+    let scene = Scene::new("full-memory").allowing_harness_failure();
     if !can_mount(&scene) {
         return;
     }
@@ -55,7 +50,7 @@ fn nodes_in_lockstep_are_not_accused_when_their_memory_is_full() {
 
 #[test]
 fn a_size_limit_of_files_ends_the_run_and_the_range() {
-    let scene = Scene::new("size-limit");
+    let scene = Scene::new("size-limit").allowing_harness_failure();
     let system = scene.misbehaving("well");
     let program = whitewater().display();
     let mut command = Command::new("sh");
@@ -74,7 +69,7 @@ fn a_size_limit_of_files_ends_the_run_and_the_range() {
 
 #[test]
 fn a_full_disk_is_the_harnesss_failure_and_what_was_recorded_is_readable() {
-    let scene = Scene::new("full-disk");
+    let scene = Scene::new("full-disk").allowing_harness_failure();
     if !can_mount(&scene) {
         return;
     }
@@ -100,7 +95,7 @@ fn a_full_disk_is_the_harnesss_failure_and_what_was_recorded_is_readable() {
 
 #[test]
 fn commands_that_make_runs_name_a_full_disk() {
-    let scene = Scene::new("full-disk-commands");
+    let scene = Scene::new("full-disk-commands").allowing_harness_failure();
     if !can_mount(&scene) {
         return;
     }

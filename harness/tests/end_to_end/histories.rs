@@ -1,10 +1,9 @@
 //! Histories of real systems, with known verdicts, where they lie beside the repository.
 
 use std::collections::BTreeMap;
-use std::io::Write as _;
 use std::path::Path;
 
-use crate::scene::Scene;
+use crate::scene::{Scene, report_skip};
 
 /// The initial state as `--init` takes it; `None`: the model's natural one.
 fn init_flag(init: &str) -> Option<&'static str> {
@@ -19,11 +18,7 @@ fn init_flag(init: &str) -> Option<&'static str> {
 fn known_histories_are_judged_as_known() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/histories");
     let Ok(index) = std::fs::read_to_string(dir.join("INDEX.tsv")) else {
-        // Not a print macro: those are swallowed when a test passes.
-        let _ = writeln!(
-            std::io::stderr(),
-            "SKIPPED known histories: there are none at ../shared/histories"
-        );
+        report_skip("../shared/histories is absent");
         return;
     };
     let scene = Scene::new("histories");

@@ -1,13 +1,13 @@
 //! Nodes are asked for other leaders and members, and are set to what a run wants: over real
 //! connections and in lockstep.
 
-use results::exit_code::{USAGE, VALID, VIOLATION};
+use results::exit_code::{USAGE, VALID};
 use serde_json::{Value as Json, json};
 
 use crate::scene::{Scene, check, read_json};
 
-/// Seeds tried until every fault asked for has taken effect; a busy machine needs more than one.
-const SEEDS_MAX: u32 = 20;
+/// On a busy machine, a short run may end before faults of both groups take effect.
+const SEEDS_MAX: u32 = 5;
 
 /// Whether faults of each of these groups took effect.
 fn took_effect(verdict: &Json, groups: &[&str]) -> bool {
@@ -24,17 +24,19 @@ fn took_effect(verdict: &Json, groups: &[&str]) -> bool {
 #[test]
 fn leaders_and_members_change_over_real_connections_and_nobody_is_accused() {
     let scene = Scene::new("members-tcp");
-    let done = (1..=SEEDS_MAX).any(|seed| {
+    for seed in 1..=SEEDS_MAX {
         let args = format!(
             "run --nodes 3 --seed {seed} --time-limit 4s --faults transfer,membership --min-ok 10 \
              --fault-interval 400ms --fault-duration 500ms --recovery-limit 10m --start-limit 10m \
              --budget 10m --out out --format json"
         );
-        let done = scene.whitewater(&args);
-        assert_ne!(done.code, Some(VIOLATION.into()), "{done}");
-        done.code == Some(VALID.into()) && took_effect(&done.json(), &["transfer", "membership"])
-    });
-    assert!(done, "in {SEEDS_MAX} runs neither leader nor members ever changed");
+        let done = scene.decided(&args).expect(VALID);
+        if took_effect(&done.json(), &["transfer", "membership"]) {
+            break;
+        }
+        assert!(seed < SEEDS_MAX, "no run changed both the leader and the members: {done}");
+        done.report_retry("the run did not change both the leader and the members");
+    }
     scene.wait_nothing_left();
 }
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use results::exit_code::{USAGE, VALID, VIOLATION};
 use serde_json::{Value as Json, json};
 
-use crate::scene::{Scene, check};
+use crate::scene::{Scene, check, report_skip};
 use crate::support::MARK;
 
 /// Whether this machine lets nodes have networks, and has this program.
@@ -26,7 +26,7 @@ pub fn allows_with(scene: &Scene, capability: &str, program: Option<&str>) -> bo
         Some(program) if !has(program) => format!("there is no {program}"),
         _ => return true,
     };
-    eprintln!("SKIPPED: {missing}");
+    report_skip(&missing);
     false
 }
 

@@ -5,7 +5,7 @@ use std::process::Command;
 use results::exit_code::USAGE;
 
 use crate::own_networks::raft;
-use crate::scene::Scene;
+use crate::scene::{Scene, report_skip};
 use crate::support::whitewater;
 
 const CLIENT: &str = "[client]\ncommand = [\"cat\"]";
@@ -30,7 +30,7 @@ fn a_missing_capability_is_a_configuration_error_with_a_remedy() {
     };
     let tried = without_net_admin().args(["unshare", "--net", "true"]).output();
     if !tried.is_ok_and(|output| output.status.success()) {
-        eprintln!("SKIPPED missing capability: it needs setpriv and CAP_SYS_ADMIN");
+        report_skip("it needs setpriv and CAP_SYS_ADMIN");
         return;
     }
     let scene = Scene::new("no-net-admin");

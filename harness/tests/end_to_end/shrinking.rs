@@ -30,9 +30,17 @@ fn a_run_without_lockstep_is_cut_to_its_finding_and_shrunk() {
     assert_eq!((&found["violated"], &found["fault_events"]), (&"linearizable".into(), &0.into()));
     assert!(found["failed"].as_u64().unwrap() > 0, "{done}");
     let least = Path::new(&run).join("shrunk.toml");
-    // It fails often, not always.
+    // In real time, the shrunk scenario does not fail in every run.
     let again = format!("run {} --out again", least.display());
-    assert!((0..20).any(|_| scene.whitewater(&again).is_violation()));
+    let mut done = scene.whitewater(&again);
+    for _ in 1..20 {
+        if done.is_violation() {
+            break;
+        }
+        done.report_retry("the shrunk scenario did not fail");
+        done = scene.whitewater(&again);
+    }
+    done.expect(VIOLATION);
     scene.wait_nothing_left();
 }
 

@@ -157,7 +157,7 @@ fn ctrl_c_and_the_end_of_the_time_end_a_soak_in_order() {
 
 #[test]
 fn a_full_disk_ends_a_soak_and_accuses_nobody() {
-    let scene = Scene::new("soak-full-disk");
+    let scene = Scene::new("soak-full-disk").allowing_harness_failure();
     if !can_mount(&scene) {
         return;
     }

@@ -1,21 +1,19 @@
 //! Nodes that speak Maelstrom over standard input and output, unmodified, in real time.
 
-use std::io::Write as _;
 use std::path::Path;
 use std::process::Command;
 
 use nix::sys::signal::{Signal, kill};
 use results::exit_code::{UNKNOWN, VALID};
 
-use crate::scene::{Scene, check, judged};
+use crate::scene::{Scene, check, judged, report_skip};
 use crate::support::{MARK, example, wait_until};
 
 /// Whether there is a Python; if not, what is left out without it is said.
 pub fn has_python(left_out: &str) -> bool {
     let is_there = Command::new("python3").arg("--version").output().is_ok();
     if !is_there {
-        // Not a print macro: those are swallowed when a test passes.
-        let _ = writeln!(std::io::stderr(), "SKIPPED {left_out}: no python3");
+        report_skip(&format!("{left_out}: there is no python3"));
     }
     is_there
 }

@@ -6,7 +6,7 @@ use results::exit_code::{HARNESS_FAILURE, USAGE, VALID, VIOLATION};
 use serde_json::Value as Json;
 
 use crate::own_networks::{allows_with, raft};
-use crate::scene::{Scene, check, read_json};
+use crate::scene::{Scene, check, read_json, report_skip};
 
 const SHORT: &str = "--nodes 3 --rate 30 --min-ok 5 --seed 1";
 
@@ -150,7 +150,7 @@ fn a_node_is_started_again_after_a_transient_error() {
 
 #[test]
 fn an_init_that_the_host_stops_is_no_configuration_error() {
-    let scene = Scene::new("system-files-limit");
+    let scene = Scene::new("system-files-limit").allowing_harness_failure();
     let system = raft(&scene, r#"init = ["sh", "-c", "ulimit -f 1; exec seq 9999 > data/x"]"#);
     for mode in modes(&scene) {
         let done = scene.whitewater(&format!("run --system {system} {SHORT} --mode {mode}"));
@@ -216,7 +216,7 @@ fn the_example_draws_faults_on_its_processes() {
     let done = scene
         .whitewater(&format!("run --system {} {SHORT} {args} --format json", system.display()));
     if done.words().contains("requires `valkey-server`") {
-        return eprintln!("SKIPPED: there is no valkey-server");
+        return report_skip("there is no valkey-server");
     }
     // A failover may lose writes, so the history can be invalid.
     let verdict = done.json();

@@ -154,7 +154,7 @@ fn kill_in_the_middle(scene: &Scene, running: &mut Running, arg: &str) {
 
 #[test]
 fn a_sigkill_from_elsewhere_accuses_nobody() {
-    let scene = Scene::new("foreign-kill");
+    let scene = Scene::new("foreign-kill").allowing_harness_failure();
     let system = scene.misbehaving("well");
     let args = short_run(&system, "--rate 500 --faults none --time-limit 10m");
     let mut running = scene.start_with(&args, &[]);
@@ -175,7 +175,7 @@ fn a_sigkill_from_elsewhere_accuses_nobody() {
 
 #[test]
 fn a_killed_guardian_is_a_failure_of_the_harness() {
-    let scene = Scene::new("guardian-kill");
+    let scene = Scene::new("guardian-kill").allowing_harness_failure();
     let system = scene.misbehaving("well");
     let args = short_run(&system, "--rate 500 --faults none --time-limit 10m");
     let mut running = scene.start_with(&args, &[]);

@@ -114,7 +114,7 @@ fn a_workload_can_be_two_programs() {
     if !has_python("workloads of users' own") {
         return;
     }
-    let scene = Scene::new("own-workload");
+    let scene = Scene::new("own-workload").allowing_harness_failure();
     let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/examples/tickets");
     let run = |file: &str, out: &str| {
         scene.whitewater(&format!(

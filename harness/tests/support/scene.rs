@@ -2,11 +2,12 @@
 //! what is left of it.
 
 use std::fs::File;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use results::exit_code::{UNKNOWN, VALID, VIOLATION};
+use results::exit_code::{HARNESS_FAILURE, UNKNOWN, VALID, VIOLATION};
 use serde_json::Value as Json;
 use whitewater::host::guardian::{NODE_VARIABLE, Process, process_table};
 
@@ -15,14 +16,15 @@ use crate::support::{MARK, example, marked, wait_until, whitewater};
 /// How a guardian can hold its processes.
 pub const GUARDIAN_MODES: [&str; 2] = ["subreaper", "namespace"];
 
-/// How often a run in real time is made again while the machine is too busy for a verdict.
-const TRIES_MORE: u32 = 3;
+/// Retries of a real-time run that machine load left undecided.
+const RETRIES_MAX: u32 = 3;
 
 /// A directory for runs, and the processes that were started for it.
 pub struct Scene {
     dir: tempfile::TempDir,
     mark: String,
     started: AtomicU32,
+    allows_harness_failure: bool,
 }
 
 /// The program under way.
@@ -31,6 +33,7 @@ pub struct Running {
     stdout: PathBuf,
     stderr: PathBuf,
     args: String,
+    allows_harness_failure: bool,
 }
 
 /// What came of the program.
@@ -57,7 +60,14 @@ impl Scene {
             dir: tempfile::Builder::new().prefix("whitewater-e2e-").tempdir().unwrap(),
             mark: format!("{name}-{}-{number}", std::process::id()),
             started: AtomicU32::new(0),
+            allows_harness_failure: false,
         }
+    }
+
+    /// For tests that provoke a harness failure. In any other scene, one fails the test.
+    pub fn allowing_harness_failure(mut self) -> Scene {
+        self.allows_harness_failure = true;
+        self
     }
 
     /// What marks this scene's processes in their environment.
@@ -118,7 +128,8 @@ impl Scene {
             .stderr(File::create(&stderr).unwrap())
             .spawn()
             .unwrap();
-        Running { child, stdout, stderr, args: args.to_owned() }
+        let allows_harness_failure = self.allows_harness_failure;
+        Running { child, stdout, stderr, args: args.to_owned(), allows_harness_failure }
     }
 
     /// Runs the program to its end.
@@ -126,24 +137,26 @@ impl Scene {
         self.start_with(args, &[]).finish()
     }
 
-    /// Runs a test in real time. It is retried only if every undecided check is one that a busy
-    /// machine causes; the undecided run is then removed.
+    /// Runs a test in real time. If machine load explains every undecided check, removes the run,
+    /// reports a retry and runs it again.
     pub fn decided(&self, args: &str) -> Outcome {
         let out = args.split_whitespace().skip_while(|word| *word != "--out").nth(1);
-        let is_busy = |check: &results::Check| {
+        let is_load = |check: &results::Check| {
             matches!(&*check.name, "liveness" | "vacuity") || check.reason.contains("busy")
         };
         let mut done = self.whitewater(args);
-        for _ in 0..TRIES_MORE {
+        for _ in 0..RETRIES_MAX {
             if done.code != Some(UNKNOWN.into()) {
                 break;
             }
             let run = self.runs(out.unwrap_or("results/runs")).pop().expect("an undecided run");
-            let checks = results::RunVerdict::read(&run.join("verdict.json")).unwrap().checks;
-            if !checks.iter().filter(|it| it.verdict == results::CheckVerdict::Unknown).all(is_busy)
-            {
+            let mut checks = results::RunVerdict::read(&run.join("verdict.json")).unwrap().checks;
+            checks.retain(|it| it.verdict == results::CheckVerdict::Unknown);
+            if checks.is_empty() || !checks.iter().all(is_load) {
                 break;
             }
+            let reasons = checks.iter().map(|it| format!("{} is unknown: {}", it.name, it.reason));
+            done.report_retry(&Vec::from_iter(reasons).join("; "));
             std::fs::remove_dir_all(run).unwrap();
             done = self.whitewater(args);
         }
@@ -222,7 +235,7 @@ impl Running {
         self.child.try_wait().unwrap().is_some()
     }
 
-    /// Waits until it has ended.
+    /// Waits for the exit. Panics on a harness failure, unless the scene allows it.
     pub fn finish(mut self) -> Outcome {
         wait_until(&format!("`whitewater {}` ended", self.args), || self.has_ended());
         let status = self.child.wait().unwrap();
@@ -230,16 +243,38 @@ impl Running {
             let bytes = std::fs::read(path).unwrap();
             String::from_utf8_lossy(&bytes).into_owned()
         };
-        Outcome {
+        let outcome = Outcome {
             code: status.code(),
             stdout: read(&self.stdout),
             stderr: read(&self.stderr),
             args: self.args,
-        }
+        };
+        assert!(
+            self.allows_harness_failure || !outcome.has_harness_failure(),
+            "the harness failed: {outcome}"
+        );
+        outcome
     }
 }
 
 impl Outcome {
+    /// Also reads the verdicts, because one run's violation determines the exit code of a series.
+    fn has_harness_failure(&self) -> bool {
+        let is_verdict = |line: &str| {
+            line.starts_with("harness-failure ") || line.contains(r#""verdict": "harness-failure""#)
+        };
+        self.code == Some(HARNESS_FAILURE.into()) || self.stdout.lines().any(is_verdict)
+    }
+
+    /// Prints the line by which CI's summary lists a retry of this command.
+    pub fn report_retry(&self, reason: &str) {
+        let thread = std::thread::current();
+        let test = thread.name().unwrap_or("a test");
+        let line = format!("RETRIED {test}: `whitewater {}`: {reason}", self.args);
+        // libtest captures only the print macros, and may have left its own line unfinished.
+        let _ = writeln!(std::io::stdout(), "\n{}", line.replace('\n', " "));
+    }
+
     /// Whether one attempt of a search found a violation. Panics if it gave no verdict.
     pub fn is_violation(&self) -> bool {
         let is = |code: u8| self.code == Some(code.into());
@@ -313,4 +348,12 @@ pub fn judged(verdict: &Json) -> Vec<String> {
     let checks = verdict["checks"].as_array().expect("a verdict has checks");
     let text = |value: &Json| value.as_str().expect("a name").to_owned();
     checks.iter().map(|c| format!("{} {}", text(&c["name"]), text(&c["verdict"]))).collect()
+}
+
+/// Prints the line by which CI's summary lists a check that this machine cannot run.
+pub fn report_skip(reason: &str) {
+    let thread = std::thread::current();
+    // libtest captures only the print macros, and may have left its own line unfinished.
+    let _ =
+        writeln!(std::io::stderr(), "\nSKIPPED {}: {reason}", thread.name().unwrap_or("a test"));
 }
