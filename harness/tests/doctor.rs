@@ -1,4 +1,4 @@
-//! The doctor's answers against what this process can see for itself.
+//! Compares the results of `doctor` with this process's own observations.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ fn find<'a>(found: &'a [Capability], name: &str) -> &'a Capability {
 }
 
 #[test]
-fn what_tests_need_is_there_and_everything_is_explained() {
+fn required_capabilities_are_available_and_all_are_explained() {
     let found = examine_with(env!("CARGO_BIN_EXE_whitewater"));
     let names: BTreeSet<&str> = found.iter().map(|capability| capability.name).collect();
     assert_eq!(names.len(), found.len(), "names are unique");
@@ -35,18 +35,18 @@ fn what_tests_need_is_there_and_everything_is_explained() {
 }
 
 #[test]
-fn a_probe_that_fails_is_no_capability() {
-    // Exits with 1 and says nothing, so every probe run with it has failed.
+fn a_failed_probe_marks_its_capability_unavailable() {
+    // Every probe that runs `/bin/false` fails with exit status 1.
     let found = examine_with("/bin/false");
     let signals = find(&found, "signals");
     assert!(!signals.available && signals.detail.contains("exit status: 1"), "{signals:?}");
     let found = examine_with("/absent/whitewater");
     assert!(find(&found, "subreaper").detail.contains("/absent/whitewater"));
-    assert!(find(&found, "proc").available, "probes without a child go on");
+    assert!(find(&found, "proc").available, "probes without a child process still run");
 }
 
 #[test]
-fn no_group_is_left_behind() {
+fn no_cgroup_is_left_behind() {
     let found = examine_with(env!("CARGO_BIN_EXE_whitewater"));
     if !find(&found, "cgroup2-freeze").available {
         return;

@@ -1,4 +1,4 @@
-//! The guardian with real processes: evidence for every signal, and nothing that outlives anything.
+//! The guardian with real processes: every signal is confirmed by an event, and no process leaks.
 
 #[path = "support/mod.rs"]
 mod support;
@@ -22,7 +22,7 @@ use whitewater::host::guardian::{
     Options, StartNode, process_table,
 };
 
-use support::{MARK, PATIENCE, example, marked, wait_until, whitewater};
+use support::{MARK, WAIT_TIMEOUT, example, marked, wait_until, whitewater};
 
 const MODES: [Mode; 2] = [Mode::Subreaper, Mode::Namespace];
 
@@ -30,21 +30,21 @@ const MODES: [Mode; 2] = [Mode::Subreaper, Mode::Namespace];
 struct Scene {
     guardian: Guardian,
     events: Receiver<GuardianEvent>,
-    place: Place,
+    sandbox: Sandbox,
 }
 
-/// Where a test's nodes live, and how to find them.
-struct Place {
+/// The directory, process mark and client address of a test's nodes.
+struct Sandbox {
     dir: tempfile::TempDir,
     mark: String,
     client_addr: String,
 }
 
-impl Place {
+impl Sandbox {
     fn new(name: &str, mode: Mode) -> Self {
-        // The port is free again at once; a test starts one node that listens.
+        // Picks a free port, which is released on return.
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        Place {
+        Sandbox {
             dir: tempfile::tempdir().unwrap(),
             mark: format!("{name}-{mode}-{}", std::process::id()),
             client_addr: listener.local_addr().unwrap().to_string(),
@@ -101,12 +101,12 @@ impl Place {
         self.start("n1", incarnation, &example("misbehaving-node"), &[behaviour, "node.json"])
     }
 
-    /// Waits until the log says so often that the node listens.
+    /// Waits until the node has logged its listening address `times` times.
     fn wait_listening(&self, times: usize) {
         wait_until("the node listens", || self.log().matches("listens on").count() >= times);
     }
 
-    /// Whether the sleeper that `hides` starts runs; it carries no mark.
+    /// Whether the unmarked sleeper process of the behaviour `hides` is alive.
     fn hidden_runs(&self) -> bool {
         let name = self.dir.path().display().to_string();
         process_table().iter().filter(|process| process.is_alive()).any(|process| {
@@ -123,14 +123,14 @@ impl Place {
 }
 
 impl Scene {
-    /// `None`: this machine does not allow the mode, which is said aloud.
+    /// Reports a skip and returns `None` if this machine does not allow the mode.
     async fn new(name: &str, mode: Mode) -> Option<Scene> {
         let options = Options { mode: Some(mode), program: Some(whitewater().into()) };
         match Guardian::spawn(options).await {
             Ok((guardian, mut events)) => {
                 let ready = next(&mut events).await;
                 assert!(matches!(ready, GuardianEvent::Ready { mode: is, .. } if is == mode));
-                Some(Scene { guardian, events, place: Place::new(name, mode) })
+                Some(Scene { guardian, events, sandbox: Sandbox::new(name, mode) })
             }
             Err(GuardianError::Refused { mode: Mode::Namespace, why }) => {
                 // Not a print macro: those are swallowed when a test passes.
@@ -148,7 +148,7 @@ impl Scene {
         next(&mut self.events).await
     }
 
-    /// Starts a node; its pid as we see it.
+    /// Starts a node, and returns its pid in the host's PID namespace.
     async fn start(&mut self, start: StartNode) -> i32 {
         self.guardian.send(GuardianCommand::Start(start)).unwrap();
         match self.next().await {
@@ -170,10 +170,10 @@ impl Scene {
     }
 
     fn states(&self) -> Vec<char> {
-        marked(&self.place.mark).iter().map(|process| process.state).collect()
+        marked(&self.sandbox.mark).iter().map(|process| process.state).collect()
     }
 
-    /// Shuts down, and looks that nothing is left.
+    /// Shuts the guardian down, and asserts that no process is left.
     async fn finish(mut self) -> Vec<GuardianEvent> {
         self.guardian.send(GuardianCommand::Shutdown).unwrap();
         let mut last = Vec::new();
@@ -181,7 +181,7 @@ impl Scene {
             last.push(event);
         }
         assert!(matches!(last.last(), Some(GuardianEvent::Finished { .. })), "{last:?}");
-        assert!(marked(&self.place.mark).is_empty(), "the guardian left something behind");
+        assert!(marked(&self.sandbox.mark).is_empty(), "the guardian left something behind");
         last
     }
 }
@@ -191,7 +191,7 @@ async fn next(events: &mut Receiver<GuardianEvent>) -> GuardianEvent {
 }
 
 async fn until_closed(events: &mut Receiver<GuardianEvent>) -> Option<GuardianEvent> {
-    tokio::time::timeout(PATIENCE, events.recv()).await.expect("the guardian answers")
+    tokio::time::timeout(WAIT_TIMEOUT, events.recv()).await.expect("the guardian answers")
 }
 
 const KILLED: ExitStatus = ExitStatus::Signal { signal: 9, core: false };
@@ -200,8 +200,8 @@ const KILLED: ExitStatus = ExitStatus::Signal { signal: 9, core: false };
 async fn every_signal_has_its_evidence() {
     for mode in MODES {
         let Some(mut scene) = Scene::new("evidence", mode).await else { continue };
-        scene.start(scene.place.misbehaving(0, "forks")).await;
-        scene.place.wait_listening(1);
+        scene.start(scene.sandbox.misbehaving(0, "forks")).await;
+        scene.sandbox.wait_listening(1);
         wait_until("node and grandchild run", || scene.states().len() == 2);
 
         // Twice: overlapping pauses must both get their evidence.
@@ -235,10 +235,10 @@ async fn every_signal_has_its_evidence() {
         let exited = scene.exited().await;
         assert_eq!((exited.status, exited.by_us), (KILLED, true), "{mode}");
         assert_eq!((exited.descendants_killed, exited.descendants_lingering), (1, 0), "{mode}");
-        assert!(marked(&scene.place.mark).is_empty(), "{mode}: an exit means that all are gone");
+        assert!(marked(&scene.sandbox.mark).is_empty(), "{mode}: an exit means that all are gone");
 
-        scene.start(scene.place.misbehaving(1, "well")).await;
-        scene.place.wait_listening(2);
+        scene.start(scene.sandbox.misbehaving(1, "well")).await;
+        scene.sandbox.wait_listening(2);
         scene.signal(1, NodeSignal::Terminate);
         let exited = scene.exited().await;
         assert_eq!(exited.status, ExitStatus::Signal { signal: 15, core: false }, "{mode}");
@@ -252,8 +252,8 @@ async fn a_kill_reaches_a_child_with_its_own_session_and_environment() {
     for mode in MODES {
         let Some(mut scene) = Scene::new("detached", mode).await else { continue };
         let script = "setsid env -i sh -c 'echo detached; exec sleep 1000' & wait";
-        scene.start(scene.place.start("n1", 0, Path::new("/bin/sh"), &["-c", script])).await;
-        wait_until("the child runs", || scene.place.log().contains("detached"));
+        scene.start(scene.sandbox.start("n1", 0, Path::new("/bin/sh"), &["-c", script])).await;
+        wait_until("the child runs", || scene.sandbox.log().contains("detached"));
         scene.signal(0, NodeSignal::Kill);
         let exited = scene.exited().await;
         assert_eq!((exited.descendants_killed, exited.descendants_lingering), (1, 0), "{mode}");
@@ -262,29 +262,29 @@ async fn a_kill_reaches_a_child_with_its_own_session_and_environment() {
 }
 
 #[tokio::test]
-async fn an_exit_that_nobody_asked_for_is_not_ours() {
+async fn external_exits_and_signals_are_not_attributed_to_the_guardian() {
     for mode in MODES {
         let Some(mut scene) = Scene::new("unprompted", mode).await else { continue };
-        scene.start(scene.place.misbehaving(0, "exits-at-once")).await;
+        scene.start(scene.sandbox.misbehaving(0, "exits-at-once")).await;
         let exited = scene.exited().await;
         assert_eq!((exited.status, exited.by_us), (ExitStatus::Code { code: 7 }, false));
-        assert!(scene.place.log().contains("exiting at once"), "{}", scene.place.log());
+        assert!(scene.sandbox.log().contains("exiting at once"), "{}", scene.sandbox.log());
 
-        let pid = scene.start(scene.place.misbehaving(1, "forks")).await;
-        scene.place.wait_listening(1);
-        // As the kernel's out-of-memory killer would.
+        let pid = scene.start(scene.sandbox.misbehaving(1, "forks")).await;
+        scene.sandbox.wait_listening(1);
+        // Simulates the OOM killer.
         kill(Pid::from_raw(pid), Signal::SIGKILL).unwrap();
         let exited = scene.exited().await;
         assert_eq!((exited.status, exited.by_us), (KILLED, false), "{mode}");
         assert_eq!(exited.descendants_killed, 1, "{mode}: its grandchild is left over");
 
-        let pid = scene.start(scene.place.misbehaving(2, "well")).await;
+        let pid = scene.start(scene.sandbox.misbehaving(2, "well")).await;
         kill(Pid::from_raw(pid), Signal::SIGSTOP).unwrap();
         assert!(matches!(scene.next().await, GuardianEvent::Stopped { by_us: false, .. }));
         kill(Pid::from_raw(pid), Signal::SIGCONT).unwrap();
         assert!(matches!(scene.next().await, GuardianEvent::Continued { by_us: false, .. }));
 
-        // A signal that has no name ends it.
+        // A real-time signal, which has no name, kills the node.
         assert_eq!(unsafe { nix::libc::kill(pid, nix::libc::SIGRTMIN()) }, 0);
         let exited = scene.exited().await;
         let expected = ExitStatus::Signal { signal: nix::libc::SIGRTMIN(), core: false };
@@ -297,12 +297,12 @@ async fn an_exit_that_nobody_asked_for_is_not_ours() {
 async fn a_daemon_of_a_node_dies_with_it() {
     for mode in MODES {
         let Some(mut scene) = Scene::new("daemon", mode).await else { continue };
-        scene.start(scene.place.misbehaving(0, "daemonizes")).await;
-        scene.place.wait_listening(1);
+        scene.start(scene.sandbox.misbehaving(0, "daemonizes")).await;
+        scene.sandbox.wait_listening(1);
         wait_until("node and daemon run", || scene.states().len() == 2);
         scene.signal(0, NodeSignal::Kill);
         assert_eq!(scene.exited().await.descendants_killed, 1, "{mode}");
-        assert!(marked(&scene.place.mark).is_empty(), "{mode}");
+        assert!(marked(&scene.sandbox.mark).is_empty(), "{mode}");
         scene.finish().await;
     }
 }
@@ -311,16 +311,16 @@ async fn a_daemon_of_a_node_dies_with_it() {
 async fn a_process_that_hides_its_origin_is_killed_at_the_end() {
     for mode in MODES {
         let Some(mut scene) = Scene::new("hides", mode).await else { continue };
-        scene.start(scene.place.misbehaving(0, "hides")).await;
-        scene.place.wait_listening(1);
-        wait_until("the hidden process runs", || scene.place.hidden_runs());
+        scene.start(scene.sandbox.misbehaving(0, "hides")).await;
+        scene.sandbox.wait_listening(1);
+        wait_until("the hidden process runs", || scene.sandbox.hidden_runs());
         scene.signal(0, NodeSignal::Kill);
         assert!(scene.exited().await.by_us);
-        let Scene { guardian, mut events, place } = scene;
+        let Scene { guardian, mut events, sandbox } = scene;
         guardian.send(GuardianCommand::Shutdown).unwrap();
         let event = next(&mut events).await;
         assert_eq!(event, GuardianEvent::Finished { orphans_killed: 1 }, "{mode}");
-        assert!(!place.hidden_runs(), "{mode}");
+        assert!(!sandbox.hidden_runs(), "{mode}");
     }
 }
 
@@ -328,25 +328,25 @@ async fn a_process_that_hides_its_origin_is_killed_at_the_end() {
 async fn a_start_that_fails_says_why() {
     for mode in MODES {
         let Some(mut scene) = Scene::new("failures", mode).await else { continue };
-        let place = |name: &str| scene.place.path(name);
+        let path = |name: &str| scene.sandbox.path(name);
         let write = |name: &str, content: &str, bits: u32| {
-            std::fs::write(place(name), content).unwrap();
-            std::fs::set_permissions(place(name), PermissionsExt::from_mode(bits)).unwrap();
-            place(name)
+            std::fs::write(path(name), content).unwrap();
+            std::fs::set_permissions(path(name), PermissionsExt::from_mode(bits)).unwrap();
+            path(name)
         };
-        let start = |program: &Path| scene.place.start("n1", 0, program, &[]);
+        let start = |program: &Path| scene.sandbox.start("n1", 0, program, &[]);
         let mut cases = vec![
-            (start(&place("absent")), "no such file"),
+            (start(&path("absent")), "no such file"),
             (start(Path::new("no-such-program-in-path")), "in PATH"),
             (start(&write("plain", "#!/bin/sh\n", 0o644)), "not executable"),
-            (start(scene.place.dir.path()), "is a directory"),
+            (start(scene.sandbox.dir.path()), "is a directory"),
             (start(&write("script", "#!/absent/sh\n", 0o755)), "interpreter"),
         ];
         let mut start = start(Path::new("/bin/true"));
-        start.cwd = place("absent");
+        start.cwd = path("absent");
         cases.push((start.clone(), "working directory"));
-        start.cwd = scene.place.dir.path().into();
-        start.log_path = place("absent/log");
+        start.cwd = scene.sandbox.dir.path().into();
+        start.log_path = path("absent/log");
         cases.push((start, "log"));
         for (start, expected) in cases {
             scene.guardian.send(GuardianCommand::Start(start)).unwrap();
@@ -360,10 +360,10 @@ async fn a_start_that_fails_says_why() {
 
         scene.signal(0, NodeSignal::Kill);
         assert!(matches!(scene.next().await, GuardianEvent::SignalFailed { .. }));
-        scene.start(scene.place.misbehaving(3, "never-listens")).await;
+        scene.start(scene.sandbox.misbehaving(3, "never-listens")).await;
         scene.signal(2, NodeSignal::Kill);
         assert!(matches!(scene.next().await, GuardianEvent::SignalFailed { incarnation: 2, .. }));
-        scene.guardian.send(GuardianCommand::Start(scene.place.misbehaving(4, "well"))).unwrap();
+        scene.guardian.send(GuardianCommand::Start(scene.sandbox.misbehaving(4, "well"))).unwrap();
         match scene.next().await {
             GuardianEvent::StartFailed { why, .. } => assert!(why.contains("still runs"), "{why}"),
             other => panic!("{other:?}"),
@@ -376,7 +376,7 @@ async fn a_start_that_fails_says_why() {
     }
 }
 
-/// SIGHUP, SIGINT, SIGQUIT, SIGTERM and SIGCHLD, as `/proc/<pid>/status` shows sets of signals.
+/// SIGHUP, SIGINT, SIGQUIT, SIGTERM and SIGCHLD, as a signal mask of `/proc/<pid>/status`.
 const BLOCKED_BITS: u64 = 0b1 | 0b10 | 0b100 | 1 << 14 | 1 << 16;
 const SIGPIPE_BIT: u64 = 1 << 12;
 
@@ -387,9 +387,9 @@ async fn a_node_inherits_no_descriptor_and_no_blocked_signal() {
     for mode in MODES {
         let Some(mut scene) = Scene::new("inherits", mode).await else { continue };
         let script = "grep -E 'Sig(Blk|Ign)' /proc/self/status; echo /proc/self/fd/*; cat";
-        scene.start(scene.place.start("n1", 0, Path::new("sh"), &["-c", script])).await;
+        scene.start(scene.sandbox.start("n1", 0, Path::new("sh"), &["-c", script])).await;
         assert_eq!(scene.exited().await.status, ExitStatus::Code { code: 0 });
-        let log = scene.place.log();
+        let log = scene.sandbox.log();
         for (set, signals) in [("SigBlk", BLOCKED_BITS), ("SigIgn", BLOCKED_BITS | SIGPIPE_BIT)] {
             let line = log.lines().find_map(|line| line.strip_prefix(set)).unwrap();
             let bits = u64::from_str_radix(line.trim_start_matches([':', '\t']), 16).unwrap();
@@ -408,10 +408,10 @@ async fn guardians_do_not_touch_each_others_nodes() {
     for mode in MODES {
         let Some(mut one) = Scene::new("one", mode).await else { continue };
         let Some(mut two) = Scene::new("two", mode).await else { continue };
-        one.start(one.place.misbehaving(0, "daemonizes")).await;
-        two.start(two.place.misbehaving(0, "daemonizes")).await;
-        one.place.wait_listening(1);
-        two.place.wait_listening(1);
+        one.start(one.sandbox.misbehaving(0, "daemonizes")).await;
+        two.start(two.sandbox.misbehaving(0, "daemonizes")).await;
+        one.sandbox.wait_listening(1);
+        two.sandbox.wait_listening(1);
         wait_until("all run", || one.states().len() == 2 && two.states().len() == 2);
         one.finish().await;
         assert_eq!(two.states().len(), 2, "{mode}");
@@ -420,20 +420,20 @@ async fn guardians_do_not_touch_each_others_nodes() {
 }
 
 #[tokio::test]
-async fn dropping_the_handle_ends_everything() {
+async fn dropping_the_handle_kills_every_node() {
     for mode in MODES {
         let Some(mut scene) = Scene::new("drop", mode).await else { continue };
-        scene.start(scene.place.misbehaving(0, "forks")).await;
-        scene.place.wait_listening(1);
-        let Scene { guardian, mut events, place } = scene;
+        scene.start(scene.sandbox.misbehaving(0, "forks")).await;
+        scene.sandbox.wait_listening(1);
+        let Scene { guardian, mut events, sandbox } = scene;
         drop(guardian);
         while until_closed(&mut events).await.is_some() {}
-        assert!(marked(&place.mark).is_empty(), "{mode}");
+        assert!(marked(&sandbox.mark).is_empty(), "{mode}");
     }
 }
 
 #[tokio::test]
-async fn a_guardian_that_is_no_whitewater_is_refused() {
+async fn another_program_is_refused_as_the_guardian() {
     for program in ["/bin/true", "/bin/echo", "/absent/whitewater"] {
         let options = Options { mode: None, program: Some(program.into()) };
         let error = Guardian::spawn(options).await.unwrap_err().to_string();
@@ -441,7 +441,7 @@ async fn a_guardian_that_is_no_whitewater_is_refused() {
     }
 }
 
-/// A process of its own that holds a guardian, to be killed.
+/// A separate process that owns a guardian, so that a test can kill the owner.
 struct Host {
     child: Child,
     commands: UnixStream,
@@ -475,7 +475,7 @@ impl Host {
     fn line(&mut self) -> String {
         if self.events.buffer().is_empty() {
             let mut fds = [PollFd::new(self.events.get_ref().as_fd(), PollFlags::POLLIN)];
-            let limit = PollTimeout::try_from(PATIENCE).unwrap();
+            let limit = PollTimeout::try_from(WAIT_TIMEOUT).unwrap();
             assert_eq!(poll(&mut fds, limit), Ok(1), "the host answers");
         }
         let mut line = String::new();
@@ -494,31 +494,31 @@ impl Host {
         serde_json::from_str(&line).unwrap_or_else(|error| panic!("{line}: {error}"))
     }
 
-    /// A running node with a grandchild that called setsid and ignores signals, and a daemon;
-    /// then all of it stopped.
-    fn start_stopped(&mut self, place: &Place) {
-        self.send(&GuardianCommand::Start(place.misbehaving(0, "forks")));
+    /// Starts and stops n1, whose grandchild calls setsid and ignores signals. Then starts n2,
+    /// which spawns an unmarked daemon.
+    fn start_stopped(&mut self, sandbox: &Sandbox) {
+        self.send(&GuardianCommand::Start(sandbox.misbehaving(0, "forks")));
         assert!(matches!(self.event(), GuardianEvent::Started { .. }));
-        place.wait_listening(1);
-        wait_until("node and grandchild run", || marked(&place.mark).len() == 2);
+        sandbox.wait_listening(1);
+        wait_until("node and grandchild run", || marked(&sandbox.mark).len() == 2);
         let (node, signal) = ("n1".into(), NodeSignal::Stop);
         self.send(&GuardianCommand::Signal { node, incarnation: 0, signal });
         assert!(matches!(self.event(), GuardianEvent::Stopped { .. }));
-        std::fs::write(place.path("log"), "").unwrap();
+        std::fs::write(sandbox.path("log"), "").unwrap();
         let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let mut other = place.misbehaving_at(0, "hides", &free.to_string());
+        let mut other = sandbox.misbehaving_at(0, "hides", &free.to_string());
         other.node = "n2".into();
         self.send(&GuardianCommand::Start(other));
         assert!(matches!(self.event(), GuardianEvent::Started { .. }));
-        place.wait_listening(1);
-        wait_until("three run", || marked(&place.mark).len() == 3);
-        wait_until("the hidden process runs", || place.hidden_runs());
+        sandbox.wait_listening(1);
+        wait_until("three run", || marked(&sandbox.mark).len() == 3);
+        wait_until("the hidden process runs", || sandbox.hidden_runs());
     }
 }
 
 impl Drop for Host {
     fn drop(&mut self) {
-        // Also on panic; a host that has ended already is no error.
+        // The host may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -528,22 +528,22 @@ impl Drop for Host {
 fn nothing_outlives_a_killed_harness() {
     for mode in MODES {
         let Some((mut host, guardian_pid)) = Host::new(mode) else { continue };
-        let place = Place::new("harness-killed", mode);
-        host.start_stopped(&place);
+        let sandbox = Sandbox::new("harness-killed", mode);
+        host.start_stopped(&sandbox);
         host.child.kill().unwrap();
         host.child.wait().unwrap();
-        place.wait_nothing_left();
+        sandbox.wait_nothing_left();
         wait_until("the guardian has gone", || {
             !process_table().iter().any(|process| process.pid == guardian_pid && process.is_alive())
         });
     }
 }
 
-/// Kills the guardian's process, or in namespace mode the one that waits outside for it.
+/// Kills the guardian or, with `outer`, its parent outside the PID namespace.
 fn kill_the_guardian(name: &str, mode: Mode, outer: bool) {
     let Some((mut host, guardian_pid)) = Host::new(mode) else { return };
-    let place = Place::new(name, mode);
-    host.start_stopped(&place);
+    let sandbox = Sandbox::new(name, mode);
+    host.start_stopped(&sandbox);
     let victim = if outer {
         let table = process_table();
         table.iter().find(|process| process.pid == guardian_pid).unwrap().parent
@@ -555,7 +555,7 @@ fn kill_the_guardian(name: &str, mode: Mode, outer: bool) {
         GuardianEvent::Died { lingering: 0, .. } => {}
         other => panic!("{other:?}"),
     }
-    let is_clean = marked(&place.mark).is_empty() && !place.hidden_runs();
+    let is_clean = marked(&sandbox.mark).is_empty() && !sandbox.hidden_runs();
     assert!(is_clean, "{mode}: it was swept before it was reported");
     assert!(host.child.wait().unwrap().success());
 }
@@ -569,19 +569,19 @@ fn nothing_outlives_a_killed_guardian() {
 }
 
 #[test]
-fn a_guardian_does_not_die_of_what_is_meant_for_the_harness() {
+fn a_guardian_survives_terminal_signals() {
     for mode in MODES {
         let Some((mut host, guardian_pid)) = Host::new(mode) else { continue };
-        let place = Place::new("terminal", mode);
+        let sandbox = Sandbox::new("terminal", mode);
         for signal in [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGQUIT] {
             kill(Pid::from_raw(guardian_pid), signal).unwrap();
         }
-        host.send(&GuardianCommand::Start(place.misbehaving(0, "well")));
+        host.send(&GuardianCommand::Start(sandbox.misbehaving(0, "well")));
         assert!(matches!(host.event(), GuardianEvent::Started { .. }));
         host.send(&GuardianCommand::Shutdown);
         assert!(matches!(host.event(), GuardianEvent::Exited(exited) if exited.by_us));
         assert!(matches!(host.event(), GuardianEvent::Finished { .. }));
-        place.wait_nothing_left();
+        sandbox.wait_nothing_left();
     }
 }
 
@@ -596,7 +596,7 @@ async fn each_start_has_an_empty_shm_and_a_host_name_that_resolves() {
          touch /dev/shm/{segment} new; mv new $(pwd)/$name"
     );
     for (node, incarnation) in [("n1", 0), ("n1", 1), ("n2", 0)] {
-        let start = scene.place.start(node, incarnation, Path::new("sh"), &["-ec", &script]);
+        let start = scene.sandbox.start(node, incarnation, Path::new("sh"), &["-ec", &script]);
         let start = StartNode { cwd: kept.path().into(), ..start };
         scene.guardian.send(GuardianCommand::Start(start)).unwrap();
         assert!(matches!(scene.next().await, GuardianEvent::Started { .. }));
@@ -604,7 +604,7 @@ async fn each_start_has_an_empty_shm_and_a_host_name_that_resolves() {
         assert!(kept.path().join(node).exists());
     }
     let kept = kept.path().file_name().unwrap().display();
-    assert_eq!(scene.place.log(), format!("n1 {kept}\nn1 {kept}\nn2 {kept}\n"));
+    assert_eq!(scene.sandbox.log(), format!("n1 {kept}\nn1 {kept}\nn2 {kept}\n"));
     assert!(!Path::new("/dev/shm").join(segment).exists());
     scene.finish().await;
 }

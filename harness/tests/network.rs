@@ -218,7 +218,7 @@ async fn a_two_way_block_loses_both_directions() {
 }
 
 #[tokio::test]
-async fn an_opaque_stream_stalls_and_resumes_without_loss() {
+async fn a_blocked_opaque_stream_resumes_without_loss() {
     let fixture = fixture(Framing::Opaque, true).await;
     let (mut near, mut far) = fixture.connected().await;
     send(&mut near, "one").await;
@@ -235,7 +235,7 @@ async fn an_opaque_stream_stalls_and_resumes_without_loss() {
     assert_eq!(far.try_read(&mut nothing).unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
     fixture.publish(&[]);
     expect(&mut far, "twothree").await;
-    fixture.until("the stall's length", |counters| counters.stall_ns > 0).await;
+    fixture.until("the blocked time", |counters| counters.stall_ns > 0).await;
 }
 
 #[tokio::test]
@@ -458,7 +458,7 @@ async fn a_healed_half_open_connection_is_reset_by_a_write_or_a_keepalive_probe(
 }
 
 #[tokio::test]
-async fn a_cut_resets_a_stalled_flow() {
+async fn a_cut_resets_a_blocked_flow() {
     let fixture = fixture(Framing::Opaque, false).await;
     let (mut near, mut far) = fixture.connected().await;
     fixture.publish(&[("n1", "n2", F1, Effect::Block)]);

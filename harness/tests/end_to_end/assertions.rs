@@ -1,4 +1,4 @@
-//! Assertions, coverage, `--binary` and `--env`, with a wrapper around the reference node.
+//! SDK assertions, `--binary` and `--env`, with a wrapper around the reference node.
 
 use std::os::unix::fs::PermissionsExt as _;
 
@@ -65,7 +65,7 @@ fn a_failed_assertion_of_an_own_binary_is_replayed_and_shrunk() {
 }
 
 #[test]
-fn merged_shards_list_only_what_happened_in_neither() {
+fn merged_shards_list_only_assertions_that_neither_exercised() {
     let scene = scene("assertions-soak", "lockstep");
     for (shard, lacks_rare) in [(1, true), (2, false)] {
         let soak = format!(

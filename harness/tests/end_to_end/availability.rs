@@ -6,7 +6,7 @@ use crate::scene::{Scene, check};
 
 const RUN: &str = "run --mode lockstep --nodes 3 --rate 10 --seed 1 --out out --format json";
 
-/// A node that commits as a leader is paused.
+/// Pauses the leader when it commits an entry.
 const PAUSE_LEADER: &str = "faults = []\ntime_limit = '12s'\nmin_ok = 1\n[[fault]]\n\
     kind = 'pause-one'\nat = '1s'\nfor = '10s'\ntargets = ['@node']\n\
     when = { trace = 'commit', where = { match = { set = true } } }\n";
@@ -19,8 +19,8 @@ fn a_missing_failover_violates_availability_but_not_liveness() {
     let correct = run("--availability").expect(VALID).json();
     assert_eq!(check(&correct, "availability")["verdict"], "valid");
     run("--bug lease-never-ends").expect(VALID);
-    let stalled = run("--bug lease-never-ends --availability").expect(VIOLATION).json();
-    let finding = check(&stalled, "availability");
+    let outage = run("--bug lease-never-ends --availability").expect(VIOLATION).json();
+    let finding = check(&outage, "availability");
     assert_eq!(finding["verdict"], "violation");
     assert_eq!(finding["evidence"]["majority"].as_array().unwrap().len(), 2);
     assert!(finding["reason"].as_str().unwrap().contains("during pause-one"), "{finding}");

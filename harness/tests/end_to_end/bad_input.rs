@@ -1,5 +1,4 @@
-//! What is wrong with the input is said in one clear sentence, with file and line where there is
-//! one, and exit code 2.
+//! Invalid input gives exit code 2 and a one-sentence error, with file and line where possible.
 
 use std::os::unix::fs::PermissionsExt;
 
@@ -11,7 +10,7 @@ const WRITE: &str = r#"{"process":0,"type":"invoke","f":"write","value":1}
 {"process":0,"type":"ok","f":"write","value":1}
 "#;
 
-/// Every line: arguments, and the beginning of the one error line.
+/// Arguments, and a part of the only error that they cause.
 const REFUSED: &[(&str, &str)] = &[
     ("run unknown-key.toml", "unknown-key.toml:3:1: unknown field `node`, expected one of"),
     ("run broken.toml", "broken.toml:1:9: "),
@@ -98,11 +97,11 @@ fn prepared() -> Scene {
 }
 
 #[test]
-fn each_mistake_is_named_in_a_sentence() {
+fn each_mistake_gives_one_error() {
     let scene = prepared();
     for (args, expected) in REFUSED {
         let mut done = scene.whitewater(args).expect(USAGE);
-        // Some errors name files by their whole path.
+        // Some errors contain absolute paths.
         done.stderr = done.stderr.replace(&scene.path("").display().to_string(), "");
         let errors = done.errors();
         assert!(matches!(errors.as_slice(), [only] if only.contains(expected)), "{done}");
@@ -113,7 +112,7 @@ fn each_mistake_is_named_in_a_sentence() {
 }
 
 #[test]
-fn a_torn_last_line_did_not_happen_and_one_bad_file_does_not_hide_another() {
+fn a_torn_last_line_is_ignored_and_one_bad_file_does_not_hide_another() {
     let scene = prepared();
     scene.file("torn.jsonl", format!("{WRITE}{{\"process\":1,\"type\":\"inv"));
     let done = scene.whitewater("check --format json torn.jsonl").expect(VALID).json();
@@ -134,9 +133,9 @@ fn a_torn_last_line_did_not_happen_and_one_bad_file_does_not_hide_another() {
 }
 
 #[test]
-fn a_history_in_which_nobody_is_judged_is_not_called_valid() {
+fn a_history_whose_operations_are_all_ignored_is_unknown() {
     let scene = prepared();
-    // Unless no client did anything: all that a nemesis says is `info`.
+    // A history with only nemesis events is valid, because it has no client operation to ignore.
     let kill = "{\"process\":\"nemesis\",\"type\":\"info\",\"f\":\"kill\",\"value\":null}\n";
     scene.file("faults-only.jsonl", kill);
     scene.whitewater("check faults-only.jsonl").expect(VALID);
@@ -145,7 +144,7 @@ fn a_history_in_which_nobody_is_judged_is_not_called_valid() {
 }
 
 #[test]
-fn a_directory_that_may_not_be_read_is_named() {
+fn an_unreadable_directory_is_named() {
     let scene = prepared();
     let path = scene.path("locked");
     std::fs::create_dir(&path).unwrap();

@@ -66,7 +66,7 @@ fn variations_fail_with_the_bug_and_pass_without_it() {
     let kept = tally["examples"]["linearizable"].as_str().unwrap();
     scene.whitewater(&format!("replay {kept} --out again")).expect(VIOLATION);
 
-    // This branch stands for a change that hides the failure without fixing it.
+    // This branch simulates a change that hides the failure without fixing it.
     let hidden = "[[branch]]\nat = \"950ms\"\nseed = 1\nkeep_faults = true\n";
     std::fs::create_dir(scene.path("corpus")).unwrap();
     for (keys, variants, code) in [(BUG, 0, VALID), (BUG, 16, VIOLATION), ("", 4, VALID)] {

@@ -1,4 +1,4 @@
-//! `whitewater check` on files, directories of them, and what is no history at all.
+//! `whitewater check` on files, directories and malformed input.
 
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -18,7 +18,7 @@ const MISSED: &str = r#"{"process":1,"type":"invoke","f":"read","value":null}
 {"process":1,"type":"ok","f":"read","value":null}
 "#;
 
-/// Every number of seconds in a table as `S`.
+/// Replaces each duration in a table with `S`.
 fn without_seconds(table: &str) -> String {
     let is_seconds = |word: &str| {
         word.split_once('.').is_some_and(|(whole, part)| {
@@ -78,7 +78,7 @@ refused - - - all/mixed.jsonl
                 all/pipe.jsonl (not a regular file)";
     assert!(done.words().contains(note), "{done}");
 
-    // The same for scripts: those that were judged, in order.
+    // JSON output lists only the judged histories, in order.
     let done = scene.whitewater("check all --format json").expect(VIOLATION).json();
     let verdicts: Vec<_> = done.as_array().expect("an array").iter().collect();
     assert_eq!(verdicts.len(), 4, "{done}");
@@ -88,7 +88,7 @@ refused - - - all/mixed.jsonl
     assert_eq!(verdicts[3]["stats"]["keys"], 1);
     assert!(verdicts[3]["stats"]["methods"]["unique-values"] == 1, "{done}");
 
-    // A directory with one history is a table of one row, and one that has none is refused.
+    // A refused file has its own count in the summary, and does not stop the others.
     let done = scene.whitewater("check all/deeper --model cas-register").expect(VIOLATION);
     assert!(
         done.stdout.ends_with("1 violation, 0 unknown, 0 harness-failure; 1 refused\n"),
@@ -121,7 +121,7 @@ fn the_worst_verdict_gives_the_exit_code() {
     }
 }
 
-/// File, its content, the exit code, and what is said of it.
+/// File name, content, exit code and expected message.
 const HOSTILE: &[(&str, &[u8], u8, &str)] = &[
     ("empty.jsonl", b"", VALID, "this shows nothing"),
     ("blank.jsonl", b"\n \n\t\r\n", VALID, "this shows nothing"),
@@ -161,7 +161,7 @@ const HOSTILE: &[(&str, &[u8], u8, &str)] = &[
 ];
 
 #[test]
-fn hostile_files_are_refused_in_a_sentence() {
+fn malformed_files_give_one_error() {
     let scene = Scene::new("check-hostile");
     let deep = format!("{WRITE}{{\"process\":0,\"value\":{}\n", "[".repeat(1_000_000));
     let deep_edn = format!("{{:process 0, :value {}", "[".repeat(1_000_000));
@@ -180,7 +180,7 @@ fn hostile_files_are_refused_in_a_sentence() {
         assert_eq!(done.errors().len(), usize::from(*code != VALID), "{done}");
         assert!(!done.stderr.contains("panicked"), "{done}");
     }
-    // A name that is no text.
+    // A file name that is not UTF-8.
     let path = scene.path("").join(std::ffi::OsStr::from_bytes(b"odd-\xff.jsonl"));
     std::fs::write(path, WRITE).unwrap();
     let done = scene.whitewater("check .").expect(USAGE);
@@ -188,7 +188,7 @@ fn hostile_files_are_refused_in_a_sentence() {
     scene.wait_nothing_left();
 }
 
-/// Reads and writes of one client after the other, each value new.
+/// A sequential history in which each write of a new value is followed by its read.
 fn long_history(operations: u64) -> String {
     let mut text = String::new();
     for number in 0..operations {
@@ -205,7 +205,7 @@ fn long_history(operations: u64) -> String {
 }
 
 #[test]
-fn a_budget_that_ends_says_which_and_what_was_decided() {
+fn an_exhausted_budget_is_named() {
     let scene = Scene::new("check-budget");
     scene.file("long.jsonl", long_history(20_000));
     for (budget, reason) in
@@ -221,7 +221,7 @@ fn a_budget_that_ends_says_which_and_what_was_decided() {
 }
 
 #[test]
-fn a_violation_behind_much_that_was_forgotten_is_told_in_full() {
+fn streaming_keeps_the_full_evidence_of_a_late_stale_read() {
     let scene = Scene::new("check-forgotten");
     // A value that was overwritten long ago is read again.
     let stale = r#"{"process":9,"type":"invoke","f":"read","value":null}
@@ -233,12 +233,12 @@ fn a_violation_behind_much_that_was_forgotten_is_told_in_full() {
     let operations: Vec<&str> =
         evidence["operations"].as_array().unwrap().iter().filter_map(|op| op.as_str()).collect();
     assert!((2..=6).contains(&operations.len()), "{done}");
-    // The write that was long done, by its line, and the read that it contradicts.
+    // The evidence has the old write and the stale read, with their line numbers.
     let shows = |what: &str| operations.iter().any(|operation| operation.contains(what));
     assert!(shows("line 9-10: process 4 write 4"), "{done}");
     assert!(shows("line 20001-20002: process 9 read -> 4"), "{done}");
     assert!(!evidence["implies"].as_str().unwrap().contains("while streaming"), "{done}");
-    // Held as a whole it is the same, and the verifier agrees.
+    // `--verify` loads the whole history instead of streaming it, and gives the same evidence.
     let whole =
         scene.whitewater("check stale.jsonl --verify --format json").expect(VIOLATION).json();
     assert_eq!(check(&whole, "linearizable")["evidence"], *evidence);
@@ -246,12 +246,12 @@ fn a_violation_behind_much_that_was_forgotten_is_told_in_full() {
 }
 
 #[test]
-fn a_pipe_is_read_like_a_file_and_an_interrupt_ends_the_check_in_order() {
+fn a_fifo_is_read_like_a_file_and_sigint_stops_the_check_cleanly() {
     let scene = Scene::new("check-pipe");
     let path = scene.path("pipe.jsonl");
     nix::unistd::mkfifo(&path, Mode::S_IRWXU).unwrap();
     let running = scene.start_with("check pipe.jsonl", &[]);
-    // Opening it waits for the reader.
+    // Opening a FIFO blocks until it has a reader.
     std::fs::OpenOptions::new()
         .write(true)
         .open(&path)
@@ -265,7 +265,7 @@ fn a_pipe_is_read_like_a_file_and_an_interrupt_ends_the_check_in_order() {
     let mut pipe = std::fs::OpenOptions::new().write(true).open(&path).unwrap();
     pipe.write_all(WRITE.as_bytes()).unwrap();
     kill(running.pid(), Signal::SIGINT).unwrap();
-    // It stops reading, whatever still comes.
+    // The checker must close the pipe although input keeps arriving.
     let line = WRITE.repeat(100);
     while pipe.write_all(line.as_bytes()).is_ok() {}
     let done = running.finish().expect(UNKNOWN);

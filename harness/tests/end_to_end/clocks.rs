@@ -1,10 +1,10 @@
-//! Clocks of nodes that run in real time.
+//! Clock faults in real time.
 
 use results::exit_code::{VALID, VIOLATION};
 
 use crate::scene::Scene;
 
-/// A second after its election a leader is cut off, and its clock nearly stands.
+/// One second after its election, a leader is partitioned and its clock slows to 1%.
 const SLOW_LEADER: &str = r#"
 nodes = 3
 time_limit = "5s"
@@ -30,7 +30,7 @@ targets = ["@node"]
 "#;
 
 #[test]
-fn a_leader_with_a_slow_clock_reads_old_values_only_by_its_lease() {
+fn a_slow_leader_clock_causes_stale_reads_only_with_leases() {
     let scene = Scene::new("clocks");
     scene.file("slow-leader.toml", SLOW_LEADER);
     let leases = "--option lease_drift_permille=10 --until violation";
@@ -40,7 +40,7 @@ fn a_leader_with_a_slow_clock_reads_old_values_only_by_its_lease() {
 }
 
 #[test]
-fn nodes_that_trust_no_clock_bear_any() {
+fn nodes_without_leases_tolerate_clock_faults() {
     let scene = Scene::new("clocks-drawn");
     let run = "run --faults clock --fault-interval 500ms --time-limit 5s --seed 1 --out runs";
     scene.decided(run).expect(VALID);

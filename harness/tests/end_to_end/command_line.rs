@@ -20,7 +20,7 @@ fn every_list_is_an_array_of_named_objects() {
         let names: Vec<&str> = rows.iter().filter_map(|row| row["name"].as_str()).collect();
         assert_eq!(names.len(), rows.len(), "{what}: {list}");
         let text = scene.whitewater(&format!("list {what}")).expect(VALID).stdout;
-        // A summary may go on in lines below its row.
+        // A summary may continue on indented lines.
         let lines = text.lines().filter(|line| !line.starts_with(' '));
         for (name, line) in names.iter().zip(lines) {
             assert!(line.starts_with(name), "{what}: `{line}` is no row of {name}");
@@ -29,7 +29,7 @@ fn every_list_is_an_array_of_named_objects() {
 }
 
 #[test]
-fn the_doctor_speaks_json() {
+fn doctor_prints_json() {
     let scene = Scene::new("doctor");
     let found = scene.whitewater("doctor --format json").expect(VALID).json();
     let found = found.as_array().expect("an array");
@@ -37,7 +37,7 @@ fn the_doctor_speaks_json() {
         assert!(capability["name"].is_string(), "{capability}");
         assert!(capability["available"].is_boolean(), "{capability}");
     }
-    // Both need the same of the kernel.
+    // Both need the same kernel features.
     let named = |name: &str| found.iter().find(|one| one["name"] == name).expect(name);
     if named("traced-programs")["available"] == true {
         assert_eq!(named("clocks")["available"], true, "{}", named("clocks"));
@@ -80,7 +80,7 @@ fn one_run_prints_a_verdict_and_several_an_array() {
 }
 
 #[test]
-fn an_interrupted_range_is_an_array_all_the_same() {
+fn an_interrupted_range_still_prints_an_array() {
     let scene = Scene::new("json-interrupted");
     let system = scene.misbehaving("well");
     let args = format!(
@@ -89,7 +89,7 @@ fn an_interrupted_range_is_an_array_all_the_same() {
     );
     let mut running = scene.start_with(&args, &[]);
     let has_judged = || scene.runs("out").iter().any(|run| run.join("verdict.json").exists());
-    wait_until("a run was judged", || has_judged() || running.has_ended());
+    wait_until("a run was judged", || has_judged() || running.has_exited());
     kill(running.pid(), Signal::SIGINT).unwrap();
     let done = running.finish();
     let verdicts = done.json();
@@ -168,8 +168,8 @@ pub fn printed_cpu_time(done: &Outcome) -> f64 {
 #[test]
 fn the_cpu_time_of_a_run_or_series_includes_its_nodes() {
     let scene = Scene::new("cpu-time");
-    // Each node first spins in a child until RLIMIT_CPU kills that, after one second. The limit
-    // counts timer ticks, so under load it can strike early.
+    // Each node first spins in a child process, until RLIMIT_CPU kills the child after one second.
+    // The limit counts timer ticks, so under load it can fire early.
     let node = format!(
         "sh -c 'ulimit -t 1; while :; do :; done'; \
          exec {} reference-node --mode \"$0\" --config \"$1\"",
@@ -204,7 +204,7 @@ fn jobs_sets_the_number_of_parallel_real_time_runs() {
          --faults none --out out"
     );
     let mut running = scene.start_with(&args, &[]);
-    wait_until("three runs are under way", || scene.runs("out").len() >= 3 || running.has_ended());
+    wait_until("three runs are under way", || scene.runs("out").len() >= 3 || running.has_exited());
     kill(running.pid(), Signal::SIGINT).unwrap();
     let done = running.finish();
     assert_eq!(scene.runs("out").len(), 3, "{done}");

@@ -22,7 +22,7 @@ const FEATURES: &str = "features = ['hello', 'status', 'trace', 'halt', 'forgetf
 
 fn command(arguments: &str) -> String {
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/broken.py");
-    // A version manager's shim would cost more than the node.
+    // A version manager's shim would take longer to start than the node.
     let python = Some("/usr/bin/python3").filter(|it| Path::new(it).exists()).unwrap_or("python3");
     format!("command = ['{python}', '-BS', {fixture:?}, {arguments}]")
 }

@@ -50,7 +50,7 @@ fn follow_the_page(scene: &Scene) {
     }
 }
 
-/// The node is stopped, and neither it nor the command's children survive the harness.
+/// Asserts that the node is stopped, and that SIGKILL to the harness leaks no process.
 fn kill_while_frozen(scene: &Scene) {
     let running =
         start(scene, &format!("{DEBUG} --at 1s --exec 'sleep 600 & echo $NODE_PID; wait'"));

@@ -1,14 +1,14 @@
-//! The alarm works: a planted bug is found, and the node without it is not accused. Also that two
-//! runs side by side do not disturb each other, and that files alone give the same verdict.
+//! Real-time runs of the reference node: seeded bugs are found, concurrent runs of the correct node
+//! are valid, and `check` repeats their verdicts.
 
 use results::exit_code::VALID;
 
 use crate::scene::{Scene, judged, read_json};
 
-/// Seeds tried until a planted bug is found; nearly always the first few do.
+/// One of the first few seeds nearly always finds the bug.
 const SEEDS_MAX: u32 = 20;
 
-/// Runs with a planted bug until one of these seeds shows a violation of `check`.
+/// Whether any of the seeds violates `check` with this seeded bug.
 fn is_found(scene: &Scene, bug: &str, flags: &str, check: &str) -> bool {
     (1..=SEEDS_MAX).any(|seed| {
         let args = format!(
@@ -27,21 +27,21 @@ fn is_found(scene: &Scene, bug: &str, flags: &str, check: &str) -> bool {
 }
 
 #[test]
-fn a_planted_bug_is_found_by_what_clients_saw() {
+fn a_seeded_bug_is_found_in_the_history() {
     let scene = Scene::new("canary");
     assert!(is_found(&scene, "ack-before-write", "--faults kill --no-trace", "linearizable"));
     scene.wait_nothing_left();
 }
 
 #[test]
-fn a_planted_bug_is_found_by_what_nodes_traced() {
+fn a_seeded_bug_is_found_in_the_traces() {
     let scene = Scene::new("traced-canary");
     assert!(is_found(&scene, "read-without-quorum", "--faults pause-one", "read-safety"));
     scene.wait_nothing_left();
 }
 
 #[test]
-fn two_runs_side_by_side_are_valid_and_are_judged_the_same_again() {
+fn concurrent_runs_are_valid_and_check_repeats_their_verdicts() {
     let scene = Scene::new("two");
     let start = |seed: u32| {
         let args = format!(

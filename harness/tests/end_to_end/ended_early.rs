@@ -1,5 +1,4 @@
-//! Runs that do not reach their end: whatever stops the harness, nothing outlives it, and what was
-//! recorded can be judged.
+//! A killed or interrupted harness leaks no process, and its partial run can be judged.
 
 use std::path::{Path, PathBuf};
 
@@ -11,11 +10,11 @@ use crate::scene::{
 };
 use crate::support::wait_until;
 
-/// Pauses come at once and are never healed.
+/// A run whose pauses begin early and are never healed.
 const PAUSED: &str = "run --nodes 3 --seed 3 --faults pause --fault-interval 200ms \
                       --fault-duration 1h --time-limit 1h --start-limit 10m --out out";
 
-/// Waits until a fault log says that this happened.
+/// Waits for a fault event with this `op`, and returns its run. `None` if the harness exits first.
 fn wait_for_fault(scene: &Scene, running: &mut Running, op: &str) -> Option<PathBuf> {
     let wanted = format!("\"op\":\"{op}\"");
     let mut found = None;
@@ -24,12 +23,12 @@ fn wait_for_fault(scene: &Scene, running: &mut Running, op: &str) -> Option<Path
             let log = std::fs::read_to_string(run.join("faults.jsonl"));
             log.is_ok_and(|log| log.contains(&wanted))
         });
-        found.is_some() || running.has_ended()
+        found.is_some() || running.has_exited()
     });
     found
 }
 
-/// True, and said aloud, where the machine does not allow this kind of guardian.
+/// Whether this machine refused the guardian mode. If so, reports the skip.
 fn is_refused(done: &Outcome, mode: &str, what: &str) -> bool {
     let refused = mode == "namespace"
         && done.code == Some(HARNESS_FAILURE.into())
@@ -40,7 +39,7 @@ fn is_refused(done: &Outcome, mode: &str, what: &str) -> bool {
     refused
 }
 
-fn judge_cut_short(scene: &Scene, run: &Path) {
+fn assert_judged_incomplete(scene: &Scene, run: &Path) {
     let done = scene.whitewater(&format!("check --format json {}", run.display())).expect(UNKNOWN);
     let verdict = done.json();
     let completed = check(&verdict, "completed");
@@ -65,14 +64,14 @@ fn nothing_outlives_a_harness_killed_while_nodes_are_stopped() {
         let living = scene.living();
         assert!(living.iter().any(|process| process.state == 'T'), "{living:?}");
         kill(running.pid(), Signal::SIGKILL).unwrap();
-        assert_eq!(running.finish().code, None, "a signal ended it");
+        assert_eq!(running.finish().code, None, "a signal killed it");
         scene.wait_nothing_left();
-        judge_cut_short(&scene, &run);
+        assert_judged_incomplete(&scene, &run);
     }
 }
 
 #[test]
-fn nothing_outlives_a_killed_harness_whatever_its_nodes_started() {
+fn no_descendant_of_a_node_outlives_a_killed_harness() {
     for mode in GUARDIAN_MODES {
         for behaviour in ["forks", "hides"] {
             let scene =
@@ -95,19 +94,20 @@ fn nothing_outlives_a_killed_harness_whatever_its_nodes_started() {
             let living = scene.living();
             assert!(living.iter().any(|process| is_sleeper(process.pid)), "{living:?}");
             kill(running.pid(), Signal::SIGKILL).unwrap();
-            assert_eq!(running.finish().code, None, "a signal ended it");
+            assert_eq!(running.finish().code, None, "a signal killed it");
             scene.wait_nothing_left();
-            judge_cut_short(&scene, &run);
+            assert_judged_incomplete(&scene, &run);
         }
     }
 }
 
 #[test]
-fn an_interrupted_run_is_stopped_in_order_and_judged() {
+fn an_interrupted_run_shuts_down_cleanly_and_is_judged() {
     for signal in [Signal::SIGINT, Signal::SIGTERM] {
         let scene = Scene::new(&format!("interrupted-{signal}"));
         let mut running = scene.start_with(PAUSED, &[]);
-        let run = wait_for_fault(&scene, &mut running, "evidence").expect("the run goes on");
+        let run =
+            wait_for_fault(&scene, &mut running, "evidence").expect("the run is still active");
         kill(running.pid(), signal).unwrap();
         let done = running.finish().expect(UNKNOWN);
         scene.wait_nothing_left();

@@ -1,4 +1,4 @@
-//! `whitewater exec`. These tests need the tracer; without it they say so and pass.
+//! `whitewater exec`. These tests are skipped without the tracer.
 
 use std::process::Command;
 
@@ -16,7 +16,7 @@ fn scene(program: Option<&str>) -> Option<Scene> {
     Some(Scene::new("exec")).filter(|scene| allows_with(scene, "traced-programs", program))
 }
 
-/// Starts a command line, with the program in `PATH`.
+/// Starts a shell command, with `whitewater` in `PATH`.
 fn shell(scene: &Scene, line: &str) -> Running {
     let folder = whitewater().parent().unwrap().display();
     let path = format!("{folder}:{}", std::env::var("PATH").unwrap());
@@ -41,7 +41,7 @@ fn a_command_keeps_its_streams_environment_directory_and_exit_code() {
     );
     let merged = shell(&scene, &format!("{line} 2>&1")).finish();
     assert!(merged.stdout.starts_with("out\nerr\n50000\n"), "{merged}");
-    // This stdin never ends.
+    // This stdin never reaches EOF.
     shell(&scene, "mkfifo fifo; whitewater exec --seed 1 true <>fifo").finish().expect(VALID);
     shell(&scene, "whitewater exec --seed 1 sh -c 'kill $$'").finish().expect(143);
     scene.whitewater("exec --seed 1 --time-limit 1s sleep 2").expect(HUNG);

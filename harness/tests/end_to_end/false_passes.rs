@@ -1,4 +1,4 @@
-//! Runs, soaks and regression tests that test nothing do not pass, and known failures hide no others.
+//! Vacuous runs, soaks and regression tests do not pass, and a known failure hides no other.
 
 use results::exit_code::{UNKNOWN, VALID, VIOLATION};
 
@@ -10,7 +10,8 @@ fn latest(scene: &Scene, file: &str) -> String {
     std::fs::read_to_string(scene.path("out/latest").join(file)).unwrap()
 }
 
-/// The reference Raft, whose nodes first log `$WHY` with their process id. `tail` ends the file.
+/// Writes a system file for the reference Raft, whose nodes first log a panic line with `$WHY` and
+/// their pid. `tail` is appended to the file.
 fn write_system(scene: &Scene, tail: &str) {
     let wrapper = r#"command = ["sh", "-c", "echo panic: $WHY at $$ >&2; exec \"$@\"", "sh", "#;
     let raft = include_str!("../../systems/raft.toml").replace("command = [", wrapper);

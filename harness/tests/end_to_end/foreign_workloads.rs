@@ -88,7 +88,7 @@ fn no_observation_is_ignored_silently() {
 }
 
 #[test]
-fn a_queue_says_empty_in_many_ways() {
+fn every_form_of_an_empty_dequeue_is_recognised() {
     let table = "
         1 dequeue nil -> ok 2; 1 dequeue nil -> ok :empty | --model total-queue | valid |
         1 dequeue nil -> ok :empty | --model total-queue | violation | lost elements: 2

@@ -1,4 +1,4 @@
-//! Histories as other tools and people write them: each is read as what it says, or refused.
+//! History conventions of other tools: each is interpreted correctly or refused.
 
 use std::io::Write as _;
 
@@ -6,7 +6,7 @@ use results::exit_code::{UNKNOWN, USAGE, VALID, VIOLATION};
 
 use crate::scene::Scene;
 
-/// Operations of one process after the other, in EDN: `f`, what it is given, how it ends.
+/// A sequential history in EDN. Each operation is `f`, its argument and its completion.
 fn edn(operations: &[(&str, &str, &str)]) -> String {
     let mut text = String::new();
     for (process, (f, given, end)) in operations.iter().enumerate() {
@@ -16,11 +16,11 @@ fn edn(operations: &[(&str, &str, &str)]) -> String {
     text
 }
 
-/// Operations, flags, exit code and what is said.
+/// Operations, flags, exit code and expected output.
 type Case = (&'static [(&'static str, &'static str, &'static str)], &'static str, u8, &'static str);
 
 const CASES: &[Case] = &[
-    // What the server answers is what was written.
+    // The completion of a write carries the stored value.
     (
         &[("write", "nil", ":type :ok :value 7"), ("read", "nil", ":type :ok :value 7")],
         "",
@@ -40,7 +40,7 @@ const CASES: &[Case] = &[
         "",
     ),
     (
-        // A write of unknown outcome brought the value that nothing else explains.
+        // Only the indeterminate write explains the value that was read.
         &[
             ("write", "3", ":type :ok :value [6 3]"),
             ("write", "4", ":type :info :value :timeout"),
@@ -61,7 +61,7 @@ const CASES: &[Case] = &[
         "",
     ),
     (
-        // Versions before what was written, as etcd's register has them.
+        // Values are `[version value]` pairs, as in Jepsen's etcd register test.
         &[
             ("write", "[nil 3]", ":type :ok :value [1 3]"),
             ("cas", "[nil [3 4]]", ":type :ok :value [2 [3 4]]"),
@@ -94,7 +94,7 @@ const CASES: &[Case] = &[
         VIOLATION,
         "",
     ),
-    // Documents that have such fields, where reads name no key.
+    // If reads name no key, `:key` and `:value` are ordinary fields of a document.
     (
         &[
             ("write", "{:key 1 :value 5}", ":type :ok"),
@@ -117,7 +117,7 @@ const CASES: &[Case] = &[
         VIOLATION,
         "",
     ),
-    // Words for nothing, unless they were put there.
+    // `:empty` and `:not-found` mean absence, unless they were written as values.
     (
         &[
             ("enqueue", "1", ":type :ok"),
@@ -174,7 +174,7 @@ const CASES: &[Case] = &[
         "",
     ),
     (
-        // It says that it wrote nothing.
+        // A result of `false` means that the write had no effect.
         &[
             ("write", "1", ":type :ok"),
             ("write", "2", ":type :ok :value false"),
@@ -184,7 +184,7 @@ const CASES: &[Case] = &[
         VALID,
         "",
     ),
-    // A try-lock that is refused found the lock held.
+    // A failed try-lock implies that the lock was held.
     (
         &[("acquire", "nil", ":type :ok"), ("acquire", "nil", ":type :ok :value false")],
         "",
@@ -192,7 +192,7 @@ const CASES: &[Case] = &[
         "",
     ),
     (&[("acquire", "nil", ":type :ok :value false")], "", VIOLATION, ""),
-    // An absent key is an observation, in whatever form.
+    // Error 20 (key does not exist) counts as a read of nil, as a number or in a map.
     (&[("write", "1", ":type :ok"), ("read", "nil", ":type :fail :error 20")], "", VIOLATION, ""),
     (
         &[
@@ -204,7 +204,7 @@ const CASES: &[Case] = &[
         "",
     ),
     (&[("write", "1", ":type :ok"), ("read", "nil", ":type :fail :error :timeout")], "", VALID, ""),
-    // No register, and no model at all.
+    // Histories that are not of a register; some match no model.
     (
         &[
             ("write", "1", ":type :ok"),
@@ -318,7 +318,7 @@ const CASES: &[Case] = &[
         VALID,
         "",
     ),
-    // Appends answer an index from 0 or 1, or repeat what was appended.
+    // An append returns a 0-based index, a 1-based index, or the appended value.
     (
         &[
             ("append", "7", ":type :ok :value 7"),
@@ -358,7 +358,7 @@ const CASES: &[Case] = &[
         "a violation if they return 0-based indexes",
     ),
     (
-        // An entry that was there may be lost.
+        // Ambiguous: the indexes are 1-based, or the indeterminate append was applied and lost.
         &[
             ("append", "7", ":type :info"),
             ("append", "8", ":type :ok :value 1"),
@@ -370,7 +370,7 @@ const CASES: &[Case] = &[
         "a violation if they return 0-based indexes",
     ),
     (&[("append", "7", ":type :ok :value true")], "--model log", VALID, ""),
-    // Beginnings.
+    // Initial states.
     (
         &[("read", "[:a nil]", ":type :ok :value [:a 5]")],
         "--model cas-register --init {\"a\":5}",
@@ -397,13 +397,13 @@ const CASES: &[Case] = &[
         USAGE,
         "give the initial state of the set",
     ),
-    // Little or nothing.
+    // Few or no successful operations.
     (&[("write", "1", ":type :info")], "", VALID, "nothing succeeded"),
     (&[("write", "1", ":type :ok")], "--min-ok 2", UNKNOWN, "1 operations succeeded"),
 ];
 
 #[test]
-fn operations_are_judged_by_what_they_say() {
+fn operation_conventions_are_interpreted_or_refused() {
     let scene = Scene::new("formats-operations");
     for (operations, flags, code, said) in CASES {
         scene.file("h.edn", edn(operations));
@@ -413,7 +413,7 @@ fn operations_are_judged_by_what_they_say() {
 }
 
 #[test]
-fn the_first_operation_that_cannot_be_ordered_is_told() {
+fn the_first_non_linearizable_operation_is_reported() {
     let scene = Scene::new("formats-first");
     // Writes count up, and after the first hundred every read is stale.
     let mut text = String::new();
@@ -438,7 +438,7 @@ fn the_first_operation_that_cannot_be_ordered_is_told() {
 #[test]
 fn operations_with_times_and_reports_of_etcd_are_read() {
     let scene = Scene::new("formats-times");
-    // What one client reads another one wrote, earlier but further down.
+    // The write precedes the read in time, but follows it in the file.
     let put = r#"{"client":1,"op":"put","key":"x","value":7,"start":1.5,"end":2.5}"#;
     let get = r#"{"client":0,"op":"get","key":"x","value":7,"start":3.0,"end":4.0}"#;
     scene.file("ops.jsonl", format!("{get}\n{put}\n"));

@@ -10,11 +10,11 @@ use crate::support::whitewater;
 /// Small enough to fill up in seconds, large enough for a run to begin.
 const DISK_BYTES: u64 = 768 << 10;
 
-/// Runs `body` with a private mount of a tiny disk at `place`, which no other process sees.
-pub fn with_a_tiny_disk(place: &str, bytes: u64, body: &str) -> Command {
+/// A command that runs `body` in a new mount namespace, with a small tmpfs at `mount_point`.
+pub fn with_a_tiny_disk(mount_point: &str, bytes: u64, body: &str) -> Command {
     let mut command = Command::new("unshare");
     let script = format!(
-        "mkdir -p {place} && mount -t tmpfs -o size={bytes} none {place} || exit 99\n{body}"
+        "mkdir -p {mount_point} && mount -t tmpfs -o size={bytes} none {mount_point} || exit 99\n{body}"
     );
     command.args(["--mount", "--propagation", "private", "sh", "-c", &script]);
     command
@@ -30,7 +30,7 @@ pub fn can_mount(scene: &Scene) -> bool {
 }
 
 #[test]
-fn nodes_in_lockstep_are_not_accused_when_their_memory_is_full() {
+fn a_full_dev_shm_in_lockstep_is_a_harness_failure() {
     let scene = Scene::new("full-memory").allowing_harness_failure();
     if !can_mount(&scene) {
         return;
@@ -39,7 +39,7 @@ fn nodes_in_lockstep_are_not_accused_when_their_memory_is_full() {
     let body = format!(
         "'{program}' run --mode lockstep --seed 1 --time-limit 1h --rate 1000 --out out; echo run $?"
     );
-    // The harness keeps away from a disk with less than 1 MiB.
+    // The harness does not use a file system with less than 1 MiB free.
     let command = with_a_tiny_disk("/dev/shm", (1 << 20) + (16 << 10), &body);
     let done = scene.spawn(command, "run, with a tiny /dev/shm", &[]).finish();
     assert!(done.stdout.contains(&format!("run {HARNESS_FAILURE}\n")), "{done}");
@@ -49,12 +49,12 @@ fn nodes_in_lockstep_are_not_accused_when_their_memory_is_full() {
 }
 
 #[test]
-fn a_size_limit_of_files_ends_the_run_and_the_range() {
+fn rlimit_fsize_aborts_the_run_and_the_range() {
     let scene = Scene::new("size-limit").allowing_harness_failure();
     let system = scene.misbehaving("well");
     let program = whitewater().display();
     let mut command = Command::new("sh");
-    // In blocks of 512 bytes, in some shells of 1024.
+    // The unit of `ulimit -f` is 512 bytes, or 1024 in some shells.
     let script = format!(
         "ulimit -f 512; '{program}' run --system '{system}' --nodes 1 --seed 1..4 --faults none \
          --time-limit 1h --start-limit 10m --out out"
@@ -68,7 +68,7 @@ fn a_size_limit_of_files_ends_the_run_and_the_range() {
 }
 
 #[test]
-fn a_full_disk_is_the_harnesss_failure_and_what_was_recorded_is_readable() {
+fn a_full_disk_is_a_harness_failure_and_the_run_stays_readable() {
     let scene = Scene::new("full-disk").allowing_harness_failure();
     if !can_mount(&scene) {
         return;
@@ -102,16 +102,16 @@ fn commands_that_make_runs_name_a_full_disk() {
     let run = "run --mode lockstep --nodes 3 --bug ack-before-write --faults kill --time-limit 2s";
     scene.whitewater(&format!("{run} --seed 1..9 --until violation --out out")).expect(VIOLATION);
     let program = whitewater().display();
-    // One disk is full from the start, the other fills up during the replay.
-    for (place, bytes, command) in [
+    // The disks of a few KiB are too small from the start; the others fill up during the replay.
+    for (mount_point, bytes, command) in [
         ("/dev/shm", 8 << 10, "explain out/latest"),
         ("/dev/shm", (1 << 20) + (16 << 10), "explain out/latest"),
         ("/dev/shm", (1 << 20) + (16 << 10), "shrink out/latest"),
         ("disk", 8 << 10, "replay out/latest --out disk/again"),
         ("disk", 4 << 10, "conform raft --mode tcp --rule E5"),
     ] {
-        let body = format!("TMPDIR={place} exec '{program}' {command}");
-        let done = scene.spawn(with_a_tiny_disk(place, bytes, &body), command, &[]).finish();
+        let body = format!("TMPDIR={mount_point} exec '{program}' {command}");
+        let done = scene.spawn(with_a_tiny_disk(mount_point, bytes, &body), command, &[]).finish();
         let done = done.expect(HARNESS_FAILURE);
         assert!(done.words().contains("the disk under"), "{done}");
     }

@@ -1,11 +1,11 @@
-//! Histories of real systems, with known verdicts, where they lie beside the repository.
+//! Histories of real systems with known verdicts, from `../shared/histories` if it exists.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use crate::scene::{Scene, report_skip};
 
-/// The initial state as `--init` takes it; `None`: the model's natural one.
+/// The value of `--init`; `None` for the model's default.
 fn init_flag(init: &str) -> Option<&'static str> {
     match init {
         "nil" | "empty" | "free" => None,

@@ -1,4 +1,4 @@
-//! Runs whose harness is killed at any moment. `bench/interrupt-runs` does the same to hundreds.
+//! Runs whose harness gets SIGKILL at various points. `bench/interrupt-runs` tests hundreds more.
 
 use std::path::PathBuf;
 
@@ -8,8 +8,8 @@ use results::exit_code::{UNKNOWN, VIOLATION};
 use crate::scene::{Outcome, Scene};
 use crate::support::wait_until;
 
-/// Kills a run of the reference node once its history is so long, and judges it at once: nodes may
-/// still be ending.
+/// Kills the harness once the history reaches `history_bytes`, and judges the run at once, while
+/// nodes may still be exiting.
 fn killed_and_judged(scene: &Scene, flags: &str, history_bytes: u64) -> Outcome {
     let out = format!("out-{history_bytes}");
     let args = format!("run {flags} --time-limit 1h --start-limit 10m --out {out}");
@@ -17,16 +17,16 @@ fn killed_and_judged(scene: &Scene, flags: &str, history_bytes: u64) -> Outcome 
     let history = || scene.runs(&out).pop().map(|run| run.join("history.jsonl"));
     let length = |path: PathBuf| std::fs::metadata(path).map_or(0, |file| file.len());
     wait_until("the history is long enough", || {
-        running.has_ended() || history().map_or(0, length) >= history_bytes
+        running.has_exited() || history().map_or(0, length) >= history_bytes
     });
     kill(running.pid(), Signal::SIGKILL).unwrap();
-    assert_eq!(running.finish().code, None, "a signal ended it");
+    assert_eq!(running.finish().code, None, "a signal killed it");
     let run = scene.only_run(&out).display().to_string();
     scene.whitewater(&format!("check --budget 10m {run}"))
 }
 
 #[test]
-fn a_correct_node_is_not_accused_wherever_its_run_was_cut() {
+fn a_killed_run_of_a_correct_node_has_no_violation() {
     for mode in ["tcp", "stdio", "lockstep"] {
         let scene = Scene::new(&format!("cut-{mode}"));
         for history_bytes in [1, 20_000, 70_000, 150_000] {

@@ -23,7 +23,7 @@ fn completions(short: &str) -> String {
     short.split("; ").map(event).collect::<Vec<_>>().join("\n") + "\n"
 }
 
-/// The same transactions, one after the other in real time.
+/// Like [`completions`], with invocations that make the transactions sequential in real time.
 fn serial(short: &str) -> String {
     let pair = |line: &str| line.replace(":ok", ":invoke") + line;
     completions(short).split_inclusive('\n').map(pair).collect()

@@ -1,5 +1,5 @@
-//! Lockstep from the command line: the same seed is the same run, and every way in which a node
-//! can break the conversation has a name and an end.
+//! Protocol lockstep: a seed determines its run, and each breach of the step protocol is named and
+//! ends the run.
 
 use nix::sys::signal::{Signal, kill};
 use results::exit_code::{UNKNOWN, USAGE, VALID, VIOLATION};
@@ -8,12 +8,12 @@ use serde_json::Value as Json;
 use crate::scene::{Outcome, Scene, check, judged, read_json};
 use crate::support::{MARK, example, wait_until};
 
-/// Three nodes for a few virtual seconds under every fault that they bear.
+/// Three nodes for a few virtual seconds, under every fault of their model.
 const SHORT: &str = "--mode lockstep --nodes 3 --clients 3 --rate 60 --time-limit 6s --min-ok 20 \
                      --op-timeout 200ms --fault-interval 400ms --fault-duration 300ms \
                      --recovery-limit 20s --start-limit 10s --out out";
 
-/// Writes the system file of the lockstep fixture in one of its modes; `describe` may be none.
+/// Writes a system file for one mode of `lockstep-node`. An empty `describe` omits that key.
 fn fixture(scene: &Scene, mode: &str, describe: &str) -> String {
     let program = example("lockstep-node").display().to_string();
     let describe = match describe {
@@ -39,12 +39,12 @@ fn digest(verdict: &Json) -> &str {
 }
 
 #[test]
-fn the_same_seed_is_the_same_run_and_another_seed_is_another() {
+fn the_seed_determines_the_digest() {
     let scene = Scene::new("lockstep-same");
     let one = run(&scene, "well", "--seed 1 --repeat 2").expect(VALID).json();
     assert_eq!(digest(&one[0]), digest(&one[1]));
     let several = run(&scene, "well", "--seed 1..4").expect(VALID).json();
-    assert_eq!(digest(&several[0]), digest(&one[0]), "runs side by side do not touch each other");
+    assert_eq!(digest(&several[0]), digest(&one[0]), "parallel runs are independent");
     assert_ne!(digest(&several[0]), digest(&several[1]));
     let of_run = |run: &std::path::PathBuf| read_json(&run.join("run.json"));
     for run in scene.runs("out") {
@@ -66,7 +66,7 @@ fn nodes_that_do_not_offer_to_halt_are_killed_between_steps() {
 }
 
 #[test]
-fn a_node_that_answers_otherwise_when_asked_again_is_found_out() {
+fn a_nondeterministic_node_is_detected() {
     let scene = Scene::new("lockstep-random");
     let done = run(&scene, "random", "--seed 1 --repeat 2 --faults none").expect(UNKNOWN);
     let verdicts = done.json();
@@ -78,7 +78,7 @@ fn a_node_that_answers_otherwise_when_asked_again_is_found_out() {
 }
 
 #[test]
-fn every_breach_of_the_conversation_has_its_own_name_and_ends_the_run() {
+fn each_breach_of_the_step_protocol_is_named_and_ends_the_run() {
     let scene = Scene::new("lockstep-breaches");
     for (mode, says) in [
         ("babbles:30", "output after the idle of step 30"),
@@ -104,7 +104,7 @@ fn every_breach_of_the_conversation_has_its_own_name_and_ends_the_run() {
 }
 
 #[test]
-fn a_node_that_closes_its_output_and_lives_on_breaks_the_contract() {
+fn a_node_that_closes_stdout_without_exiting_breaks_the_contract() {
     let scene = Scene::new("lockstep-closes");
     let verdict = run(&scene, "closes:30", "--seed 1 --faults none").expect(UNKNOWN).json();
     let reason = check(&verdict, "node-contract")["reason"].to_string();
@@ -113,7 +113,7 @@ fn a_node_that_closes_its_output_and_lives_on_breaks_the_contract() {
 }
 
 #[test]
-fn a_node_that_never_answers_is_no_hang() {
+fn a_silent_node_times_out() {
     let scene = Scene::new("lockstep-silent");
     let verdict = run(&scene, "silent:30", "--seed 1 --faults none").expect(UNKNOWN).json();
     let reason = check(&verdict, "node-contract")["reason"].to_string();
@@ -122,18 +122,18 @@ fn a_node_that_never_answers_is_no_hang() {
 }
 
 #[test]
-fn a_node_that_answers_for_ever_is_no_hang_either() {
+fn endless_output_does_not_hang_the_run() {
     let scene = Scene::new("lockstep-floods");
     let verdict = run(&scene, "floods:30", "--seed 1 --faults none").expect(UNKNOWN).json();
     let reason = check(&verdict, "node-contract")["reason"].to_string();
-    // What comes first is a matter of how busy the machine is.
+    // Machine load decides whether the size limit or the timeout is hit first.
     let names = ["an answer of more than 268435456 bytes to step 30", "did not answer step 30"];
     assert!(names.iter().any(|name| reason.contains(name)), "{reason}");
     scene.wait_nothing_left();
 }
 
 #[test]
-fn a_node_that_goes_on_where_it_said_it_would_halt_breaks_the_contract() {
+fn a_node_that_ignores_halt_after_breaks_the_contract() {
     let scene = Scene::new("lockstep-deaf");
     let verdicts = run(&scene, "deaf", "--seed 1..9 --faults kill").expect(UNKNOWN).json();
     let reasons = verdicts.as_array().unwrap().iter();
@@ -143,7 +143,7 @@ fn a_node_that_goes_on_where_it_said_it_would_halt_breaks_the_contract() {
 }
 
 #[test]
-fn nodes_that_trace_nothing_are_judged_by_what_clients_saw() {
+fn nodes_without_traces_are_judged_by_the_history() {
     let scene = Scene::new("lockstep-untraced");
     let system = fixture(&scene, "untraced", "");
     let args = format!("run --system {system} {SHORT} --format json --seed 1");
@@ -160,7 +160,7 @@ fn a_node_that_does_not_answer_init_never_serves() {
 }
 
 #[test]
-fn an_unprompted_exit_and_a_lie_are_violations() {
+fn an_unexpected_exit_and_a_wrong_read_are_violations() {
     let scene = Scene::new("lockstep-violations");
     let verdict = run(&scene, "exits:30", "--seed 1 --faults none").expect(VIOLATION).json();
     let exit = check(&verdict, "unexpected-exit")["reason"].to_string();
@@ -171,11 +171,11 @@ fn an_unprompted_exit_and_a_lie_are_violations() {
 }
 
 #[test]
-fn the_reference_node_is_not_accused_does_the_same_again_and_its_planted_bugs_are_found() {
+fn the_reference_node_is_correct_and_deterministic_and_its_seeded_bugs_are_found() {
     let scene = Scene::new("lockstep-raft");
     let long = "--mode lockstep --rate 50 --time-limit 8s --format json --out out";
     let done = scene.whitewater(&format!("run {long} --seed 1..4 --repeat 2"));
-    // A kind of fault may happen to find nothing to do in so short a run.
+    // In so short a run, a kind of fault may have no effect, which makes the run vacuous.
     assert!([VALID, UNKNOWN].map(i32::from).contains(&done.code.unwrap()), "{done}");
     assert!(!done.words().contains("is not deterministic: runs"), "{done}");
     let verdicts = done.json();
@@ -186,7 +186,7 @@ fn the_reference_node_is_not_accused_does_the_same_again_and_its_planted_bugs_ar
             assert!(names.contains(&format!("{name} valid")), "{done}");
         }
     }
-    // The last shows only where a sync takes time.
+    // `ack-before-sync` is visible only if an fsync takes virtual time.
     for bug in ["quorum-one-short", "vote-without-log-check", "ack-before-sync"] {
         let many = "run --mode lockstep --seed 1..101 --until violation --format json --out out";
         scene.whitewater(&format!("{many} --bug {bug}")).expect(VIOLATION);
@@ -249,13 +249,13 @@ fn latest_is_the_run_that_failed() {
 }
 
 #[test]
-fn a_killed_search_leaves_the_best_so_far() {
+fn a_killed_shrink_leaves_its_best_scenario() {
     let scene = Scene::new("lockstep-shrink-killed");
     run(&scene, "lies", "--seed 1 --keys 1").expect(VIOLATION);
     let (run, best) = (scene.only_run("out"), scene.path("best.toml"));
     let args = format!("shrink {} --out {}", run.display(), best.display());
     let mut running = scene.start_with(&args, &[]);
-    wait_until("there is something to keep", || best.exists() || running.has_ended());
+    wait_until("a scenario is saved", || best.exists() || running.has_exited());
     kill(running.pid(), Signal::SIGKILL).unwrap();
     assert_eq!(running.finish().code, None, "it was killed before it ended");
     let text = std::fs::read_to_string(&best).unwrap();
@@ -264,15 +264,15 @@ fn a_killed_search_leaves_the_best_so_far() {
 }
 
 #[test]
-fn a_run_is_spelt_out_as_it_went() {
+fn shrinking_scripts_the_operations_and_faults_of_a_run() {
     let scene = Scene::new("lockstep-spelt-out");
-    // Its second fault joins the first, long before its own time.
+    // With this seed, the second fault joins the first, long before its scheduled time.
     let bug = "--mode lockstep --bug lease-outlives-leadership --seed 18 --out out";
     scene.whitewater(&format!("run {bug}")).expect(VIOLATION);
     let (run, best) = (scene.only_run("out"), scene.path("best.toml"));
     let args = format!("shrink {} --out {} --budget 10m", run.display(), best.display());
     let mut running = scene.start_with(&args, &[]);
-    wait_until("a scenario fails", || best.exists() || running.has_ended());
+    wait_until("a scenario fails", || best.exists() || running.has_exited());
     kill(running.pid(), Signal::SIGKILL).unwrap();
     running.finish();
     let text = std::fs::read_to_string(&best).unwrap();
@@ -280,9 +280,9 @@ fn a_run_is_spelt_out_as_it_went() {
 }
 
 #[test]
-fn a_cluster_that_never_recovers_is_told() {
+fn a_cluster_that_never_recovers_violates_liveness() {
     let scene = Scene::new("lockstep-liveness");
-    // A node that commits as a leader is killed, once.
+    // Kills the leader once, when it commits an entry.
     let scenario = scene.file(
         "liveness.toml",
         "mode = \"lockstep\"\nrate = 50.0\ntime_limit = \"3s\"\nrecovery_limit = \"15s\"\n\
@@ -293,7 +293,7 @@ fn a_cluster_that_never_recovers_is_told() {
         |more: &str| scene.whitewater(&format!("run {scenario} --format json --out out {more}"));
     let correct = run("").expect(VALID).json();
     assert_eq!(check(&correct, "liveness")["verdict"], "valid");
-    // Nodes that have had a leader never let another be elected.
+    // With this bug, a node that has had a leader never votes for another.
     let stuck = run("--bug lease-never-ends").expect(VIOLATION).json();
     assert_eq!(check(&stuck, "liveness")["verdict"], "violation");
     let reason = check(&stuck, "liveness")["reason"].as_str().unwrap();
@@ -301,14 +301,14 @@ fn a_cluster_that_never_recovers_is_told() {
 }
 
 #[test]
-fn a_run_that_the_user_ends_is_not_said_to_differ() {
+fn an_interrupted_run_is_not_reported_as_nondeterministic() {
     let scene = Scene::new("lockstep-interrupted");
     let system = fixture(&scene, "well", "describe");
     let args = format!(
         "run --system {system} --mode lockstep --nodes 3 --time-limit 10h --repeat 2 --out out"
     );
     let mut running = scene.start_with(&args, &[]);
-    wait_until("nodes run", || scene.living().len() >= 3 || running.has_ended());
+    wait_until("nodes run", || scene.living().len() >= 3 || running.has_exited());
     kill(running.pid(), Signal::SIGINT).unwrap();
     let done = running.finish();
     assert_eq!(done.code, Some(UNKNOWN.into()), "{done}");
@@ -316,11 +316,11 @@ fn a_run_that_the_user_ends_is_not_said_to_differ() {
     assert_eq!(scene.runs("out").len(), 1, "it is not repeated");
     let run = scene.runs("out")[0].display().to_string();
     let again = scene.whitewater(&format!("replay {run} --out again --format json"));
-    assert_eq!(again.json()["same"], true, "it ends where the user ended it: {again}");
+    assert_eq!(again.json()["same"], true, "the replay stops at the interruption: {again}");
 }
 
 #[test]
-fn nothing_outlives_a_killed_harness_in_lockstep_and_nothing_stays_in_memory() {
+fn a_killed_harness_in_lockstep_leaks_no_process_or_scratch_directory() {
     let scene = Scene::new("lockstep-killed");
     let system = fixture(&scene, "well", "describe");
     let args =
@@ -331,10 +331,10 @@ fn nothing_outlives_a_killed_harness_in_lockstep_and_nothing_stays_in_memory() {
         let run = scene.runs("out").into_iter().next();
         let config = run.map(|run| run.join("nodes/n1/node.json")).filter(|path| path.exists());
         data_dir = config.map(|path| read_json(&path)["data_dir"].as_str().unwrap().to_owned());
-        (data_dir.is_some() && scene.living().len() >= 3) || running.has_ended()
+        (data_dir.is_some() && scene.living().len() >= 3) || running.has_exited()
     });
     kill(running.pid(), Signal::SIGKILL).unwrap();
-    assert_eq!(running.finish().code, None, "a signal ended it");
+    assert_eq!(running.finish().code, None, "a signal killed it");
     scene.wait_nothing_left();
     let data_dir = std::path::PathBuf::from(data_dir.expect("the run has begun"));
     let scratch = data_dir.parent().expect("it lies in the run's own directory");

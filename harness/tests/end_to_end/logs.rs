@@ -1,4 +1,4 @@
-//! `whitewater logs`, and the run times that it shares with reports and timelines.
+//! `whitewater logs`, and the timestamps that it shares with reports and timelines.
 
 use std::collections::BTreeSet;
 
@@ -31,7 +31,7 @@ fn kills<'a>(steps: impl Iterator<Item = (&'a str, &'a str)>) -> usize {
     count
 }
 
-/// Checks both views of every run of the scene.
+/// Checks the event order of `logs` and of the timeline, for every run of the scene.
 fn assert_ordered(scene: &Scene) {
     let mut count = 0;
     for path in scene.runs("runs") {

@@ -1,22 +1,22 @@
-//! Plain Maelstrom nodes, with the habits of real ones: each gets the verdict that it deserves.
+//! Verdicts for plain Maelstrom nodes that have the quirks of real ones.
 
 use results::exit_code::{UNKNOWN, USAGE, VALID, VIOLATION};
 
 use crate::scene::{Outcome, Scene, check, read_json};
 use crate::support::{MARK, example};
 
-/// Runs three nodes with this habit.
-fn run(scene: &Scene, habit: &str, mode: &str, flags: &str) -> Outcome {
+/// Runs three nodes with this quirk.
+fn run(scene: &Scene, quirk: &str, mode: &str, flags: &str) -> Outcome {
     let program = example("maelstrom-node").display().to_string();
     let text = format!(
-        "name = \"{habit}\"\ncommand = [{program:?}, {habit:?}, {mode:?}]\nmodes = [{mode:?}]\n\
+        "name = \"{quirk}\"\ncommand = [{program:?}, {quirk:?}, {mode:?}]\nmodes = [{mode:?}]\n\
          features = []\n[env]\n{MARK} = {:?}\n[model]\nfamily = \"raft\"\ndurable = false\n\
          retry_safe = false\npeer_delivery = \"lossy\"\n",
         scene.mark()
     );
-    // Standard output is all that such a node declares; in lockstep it has to say that it is plain.
+    // A stdio node is plain by default; in lockstep, `features = []` must declare it.
     let text = if mode == "stdio" { text.replace("features = []\n", "") } else { text };
-    let system = scene.file(&format!("{habit}.toml"), text);
+    let system = scene.file(&format!("{quirk}.toml"), text);
     scene.whitewater(&format!(
         "run --system {system} --nodes 3 --clients 4 --seed 7 --faults none --min-ok 5 --out out {flags}"
     ))
@@ -25,23 +25,23 @@ fn run(scene: &Scene, habit: &str, mode: &str, flags: &str) -> Outcome {
 const SHORT: &str = "--time-limit 1s --rate 100 --start-limit 10m --recovery-limit 10m";
 
 #[test]
-fn real_habits_are_no_fault() {
-    for habit in ["none", "chatty", "odd-codes", "to-itself", "lin-kv"] {
-        let scene = Scene::new(&format!("maelstrom-{habit}"));
-        let done = run(&scene, habit, "stdio", &format!("{SHORT} --format json")).expect(VALID);
+fn harmless_quirks_are_valid() {
+    for quirk in ["none", "chatty", "odd-codes", "to-itself", "lin-kv"] {
+        let scene = Scene::new(&format!("maelstrom-{quirk}"));
+        let done = run(&scene, quirk, "stdio", &format!("{SHORT} --format json")).expect(VALID);
         let verdict = done.json();
         for name in ["linearizable", "liveness", "node-contract", "unexpected-exit"] {
-            assert_eq!(check(&verdict, name)["verdict"], "valid", "{habit}: {done}");
+            assert_eq!(check(&verdict, name)["verdict"], "valid", "{quirk}: {done}");
         }
         scene.wait_nothing_left();
     }
 }
 
 #[test]
-fn a_service_that_gives_old_values_is_found_out_and_repeats_in_lockstep() {
-    for (habit, code) in [("lin-kv", VALID), ("seq-kv", VIOLATION), ("lww-kv", VIOLATION)] {
-        let scene = Scene::new(&format!("maelstrom-lockstep-{habit}"));
-        let done = run(&scene, habit, "lockstep", "--time-limit 2s --repeat 2").expect(code);
+fn stale_reads_from_a_weak_service_are_found_and_repeat_in_lockstep() {
+    for (quirk, code) in [("lin-kv", VALID), ("seq-kv", VIOLATION), ("lww-kv", VIOLATION)] {
+        let scene = Scene::new(&format!("maelstrom-lockstep-{quirk}"));
+        let done = run(&scene, quirk, "lockstep", "--time-limit 2s --repeat 2").expect(code);
         assert!(!done.stderr.contains("is not deterministic: runs"), "{done}");
         let verdict = read_json(&scene.runs("out")[0].join("verdict.json"));
         assert_eq!(check(&verdict, "node-contract")["verdict"], "valid", "{done}");
@@ -49,7 +49,7 @@ fn a_service_that_gives_old_values_is_found_out_and_repeats_in_lockstep() {
 }
 
 #[test]
-fn what_breaks_the_contract_is_shown_and_the_rest_judged() {
+fn a_breach_of_the_contract_is_quoted() {
     let scene = Scene::new("maelstrom-banner");
     let done = run(&scene, "banner", "stdio", SHORT).expect(UNKNOWN);
     let words = done.words();
@@ -62,7 +62,7 @@ fn what_breaks_the_contract_is_shown_and_the_rest_judged() {
 }
 
 #[test]
-fn a_cluster_that_never_serves_is_told_what_its_nodes_answer() {
+fn a_cluster_that_never_serves_is_reported_with_its_replies() {
     let scene = Scene::new("maelstrom-refuses");
     let done = run(&scene, "refuses", "stdio", "--start-limit 1s").expect(USAGE);
     let why = "no node has served a read: n1 answers `read` with error 12 (malformed-request)";

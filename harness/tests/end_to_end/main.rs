@@ -1,5 +1,5 @@
-//! The whole program, from its command line to what it leaves behind: real processes, real faults,
-//! real files. One binary, because each links the whole harness.
+//! End-to-end tests of the `whitewater` binary, with real processes, faults and files. They form
+//! one test binary, because each test binary links the whole harness.
 
 #[path = "../support/scene.rs"]
 mod scene;

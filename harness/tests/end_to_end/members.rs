@@ -1,5 +1,4 @@
-//! Nodes are asked for other leaders and members, and are set to what a run wants: over real
-//! connections and in lockstep.
+//! Leadership transfers, membership changes and node options, over TCP and in lockstep.
 
 use results::exit_code::{USAGE, VALID};
 use serde_json::{Value as Json, json};
@@ -22,7 +21,7 @@ fn took_effect(verdict: &Json, groups: &[&str]) -> bool {
 }
 
 #[test]
-fn leaders_and_members_change_over_real_connections_and_nobody_is_accused() {
+fn transfers_and_membership_changes_over_tcp_are_valid() {
     let scene = Scene::new("members-tcp");
     for seed in 1..=SEEDS_MAX {
         let args = format!(
@@ -61,13 +60,13 @@ fn a_script_changes_members_and_options_and_the_record_names_them() {
     let run = scene.runs("out").remove(0);
     let options = &read_json(&run.join("run.json"))["scenario"]["options"];
     assert_eq!(options["snapshot_entries"], json!(10));
-    assert!(options["snapshot_keep"].is_u64(), "what was drawn is recorded, too: {options}");
+    assert!(options["snapshot_keep"].is_u64(), "drawn options are recorded: {options}");
     let node = read_json(&run.join("nodes/n1/node.json"));
     assert_eq!(&node["options"], options);
 }
 
 #[test]
-fn an_option_that_does_not_exist_is_refused_with_those_that_do() {
+fn an_invalid_option_is_refused_with_the_valid_ones() {
     let scene = Scene::new("members-options");
     for (option, says) in [("snapshots=3", "snapshot_entries"), ("snapshot_keep=x", "cannot be")] {
         let done = scene.whitewater(&format!("run --option {option}")).expect(USAGE);

@@ -1,6 +1,6 @@
-//! Nodes that have networks of their own, and programs that speak with them for the clients.
+//! Nodes in their own network namespaces, and client programs.
 //!
-//! These tests need network namespaces, and some of them Python; without them they say so and pass.
+//! These tests are skipped without network namespaces, and some without Python.
 
 use std::path::Path;
 
@@ -10,12 +10,12 @@ use serde_json::{Value as Json, json};
 use crate::scene::{Scene, check, report_skip};
 use crate::support::MARK;
 
-/// Whether this machine lets nodes have networks, and has this program.
+/// [`allows_with`] for network namespaces.
 fn allows(scene: &Scene, program: Option<&str>) -> bool {
     allows_with(scene, "network-namespace", program)
 }
 
-/// The same for another capability of the machine.
+/// Whether this machine has a capability of `doctor`, and `program`. If not, reports the skip.
 pub fn allows_with(scene: &Scene, capability: &str, program: Option<&str>) -> bool {
     let found = scene.whitewater("doctor --format json").json();
     let all = found.as_array().or(found["capabilities"].as_array()).expect("a list").clone();
@@ -30,7 +30,7 @@ pub fn allows_with(scene: &Scene, capability: &str, program: Option<&str>) -> bo
     false
 }
 
-/// The reference Raft at fixed ports.
+/// Writes a system file for the reference Raft on fixed ports.
 pub fn raft(scene: &Scene, more: &str) -> String {
     let text = format!(
         "name = \"own\"\ncommand = [\"{{whitewater}}\", \"reference-node\", \"--mode\", \"{{mode}}\", \"--config\", \"{{config}}\"]\n\
@@ -46,7 +46,7 @@ fn faults(run: &Path) -> Vec<Json> {
     log.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
-/// Groups of faults that are known to have done something.
+/// The fault groups that have evidence of an effect.
 fn effective(run: &Path) -> Vec<String> {
     let of = |event: &Json| {
         let group = event["fault"].as_str().unwrap().split('-').next().unwrap().to_owned();
@@ -85,12 +85,12 @@ fn nodes_at_the_same_ports_are_reached_through_proxies_alone() {
     let manifest: Json =
         serde_json::from_slice(&std::fs::read(run.join("run.json")).unwrap()).unwrap();
     assert_eq!(manifest["incarnations"].as_object().unwrap().len(), 3);
-    // Nothing is left of the processes that held the networks.
+    // The processes that held the namespaces have exited.
     assert!(scene.living().is_empty());
 }
 
 #[test]
-fn a_program_speaks_for_the_clients_and_tells_what_nodes_hold() {
+fn a_client_program_forwards_operations_and_reads_replicas() {
     let scene = Scene::new("client-program");
     if !allows(&scene, Some("python3")) {
         return;
@@ -171,7 +171,7 @@ fn a_port_that_the_system_file_omits_is_reached() {
     if !allows(&scene, Some("python3")) {
         return;
     }
-    // No node starts before it has reached the other's port 81, and has been reached there.
+    // Each node's `init` connects to the other's port 81, and accepts a connection on its own.
     let meet = scene.file(
         "meet.py",
         "import socket, sys, time\n\

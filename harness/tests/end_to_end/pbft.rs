@@ -11,7 +11,7 @@ const CACHE: (&str, &str) = ("WHITEWATER_CACHE", concat!(env!("CARGO_TARGET_TMPD
 
 #[test]
 fn pbft_is_valid_replays_and_shows_seeded_bugs() {
-    // The first build may take longer than a scene waits.
+    // The first build may exceed the timeout of a scene.
     let mut list = Command::new(whitewater());
     let listed = list.args(["list", "bugs", "--system", "pbft"]).envs([CACHE]).output().unwrap();
     assert!(listed.status.success(), "{}", String::from_utf8_lossy(&listed.stderr));

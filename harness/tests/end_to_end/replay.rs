@@ -1,5 +1,5 @@
-//! Doing runs again: replay proves that it is the same or says where not, and the corpus of saved
-//! failures still fails as it should.
+//! `replay` confirms that a run is identical or reports the divergence, and the saved regression
+//! tests behave as marked.
 
 use std::path::Path;
 
@@ -25,7 +25,7 @@ const SHORT: &str = "--mode lockstep --nodes 3 --clients 3 --rate 60 --time-limi
                      --recovery-limit 20s --start-limit 10s --out out";
 
 #[test]
-fn a_replay_in_lockstep_proves_that_it_is_the_same() {
+fn a_lockstep_replay_is_identical() {
     let scene = Scene::new("replay-same");
     let system = system(&scene, "well");
     scene.whitewater(&format!("run --system {system} {SHORT}")).expect(VALID);
@@ -34,16 +34,16 @@ fn a_replay_in_lockstep_proves_that_it_is_the_same() {
     let again = again.expect(VALID).json();
     assert_eq!(again["same"], true, "{again}");
     assert_eq!(again["digest"], again["recorded_digest"]);
-    // A record that was edited since is reported, though the digest in `run.json` still holds.
+    // An edited history is reported, although the digest in `run.json` still matches.
     let history = Path::new(&run).join("history.jsonl");
     let written = std::fs::read_to_string(&history).unwrap();
     let edited = written.replacen("\"type\":\"ok\"", "\"type\":\"info\"", 1);
     assert_ne!(edited, written);
     std::fs::write(&history, edited).unwrap();
-    let told = scene.whitewater(&format!("replay {run} --out again --format json"));
-    let told = told.expect(UNKNOWN).json();
-    assert_eq!(told["same"], false, "{told}");
-    assert_eq!(told["difference"]["of"], "history", "{told}");
+    let replayed = scene.whitewater(&format!("replay {run} --out again --format json"));
+    let replayed = replayed.expect(UNKNOWN).json();
+    assert_eq!(replayed["same"], false, "{replayed}");
+    assert_eq!(replayed["difference"]["of"], "history", "{replayed}");
     std::fs::write(&history, written).unwrap();
     // Without a digest the records themselves are compared.
     let manifest = Path::new(&run).join("run.json");
@@ -57,7 +57,7 @@ fn a_replay_in_lockstep_proves_that_it_is_the_same() {
 }
 
 #[test]
-fn a_run_from_before_keys_could_be_chosen_keeps_its_own() {
+fn a_run_without_a_recorded_key_type_replays_with_text_keys() {
     let scene = Scene::new("replay-keys");
     let today = system(&scene, "well");
     let text = std::fs::read_to_string(&today).unwrap();
@@ -74,7 +74,7 @@ fn a_run_from_before_keys_could_be_chosen_keeps_its_own() {
 }
 
 #[test]
-fn a_replay_that_parts_says_where() {
+fn a_diverging_replay_is_reported() {
     let scene = Scene::new("replay-parts");
     let system = system(&scene, "random");
     scene.whitewater(&format!("run --system {system} {SHORT}"));
@@ -87,10 +87,10 @@ fn a_replay_that_parts_says_where() {
 }
 
 #[test]
-fn the_corpus_still_fails_and_without_its_bugs_nothing_does() {
-    let scene = Scene::new("corpus");
-    let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../results/corpus");
-    let args = format!("run --corpus --corpus-dir {} --format json", corpus.display());
+fn the_regression_tests_fail_only_with_their_bugs() {
+    let scene = Scene::new("regression-tests");
+    let saved = Path::new(env!("CARGO_MANIFEST_DIR")).join("../results/corpus");
+    let args = format!("run --corpus --corpus-dir {} --format json", saved.display());
     let rows = scene.whitewater(&args).expect(VALID).json();
     let rows = rows.as_array().unwrap();
     assert!(rows.len() >= 6, "{rows:?}");

@@ -1,4 +1,4 @@
-//! Looking at runs: the page, the server, and exports for other tools.
+//! HTML reports, `serve`, and exports for other tools.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -15,14 +15,14 @@ const FAILING: &str =
     "--mode lockstep --nodes 3 --time-limit 1s --min-ok 1 --bug ack-before-write --seed 1";
 
 #[test]
-fn a_run_leaves_a_page_and_a_range_only_pages_of_what_did_not_pass() {
+fn a_run_writes_a_report_but_the_valid_runs_of_a_range_do_not() {
     let scene = Scene::new("pages");
     let found = scene.whitewater(&format!("run {FAILING} --out one")).expect(VIOLATION);
     let run = scene.only_run("one");
     let page = std::fs::read_to_string(run.join("report.html")).unwrap();
     assert!(page.contains("Violation: ") && page.contains("whitewater replay one/"), "{page}");
     assert!(found.stdout.contains("report.html"), "{found}");
-    // The same can be had again, elsewhere.
+    // `report` regenerates the page at another path.
     scene.whitewater(&format!("report {} --out again.html", run.display())).expect(VALID);
     let again = std::fs::read_to_string(scene.path("again.html")).unwrap();
     assert!(again.contains("Violation: "), "{again}");
@@ -43,7 +43,7 @@ fn any_history_can_be_drawn() {
     );
     let checked =
         scene.whitewater(&format!("check {history} --report page.html")).expect(VIOLATION);
-    // The terminal shows the same in small.
+    // The terminal shows a small version of the diagram.
     assert!(checked.stdout.contains("process 0  |write 1|"), "{checked}");
     assert!(checked.stdout.contains(">read -> null<"), "{checked}");
     let page = std::fs::read_to_string(scene.path("page.html")).unwrap();
@@ -53,12 +53,12 @@ fn any_history_can_be_drawn() {
 }
 
 #[test]
-fn other_tools_read_what_is_exported() {
+fn edn_and_perfetto_exports_are_well_formed() {
     let scene = Scene::new("exports");
     scene.whitewater(&format!("run {FAILING} --out runs")).expect(VIOLATION);
     let run = scene.only_run("runs").display().to_string();
     scene.whitewater(&format!("export {run} --format edn --out history.edn")).expect(VALID);
-    // It is the same history to the checker.
+    // The export gets the same verdict and counts as the original.
     let judge =
         |path: &str| scene.whitewater(&format!("check {path} --model cas-register --format json"));
     let (ours, theirs) =
@@ -83,7 +83,7 @@ fn other_tools_read_what_is_exported() {
     assert!(names("n3") && names("clients") && names("faults"));
 }
 
-/// The status and the text of an answer.
+/// Sends an HTTP GET, and returns the status code and the whole response.
 fn get(address: &str, path: &str, host: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(address).unwrap();
     write!(stream, "GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").unwrap();
@@ -114,7 +114,7 @@ fn the_server_shows_the_folder_and_nothing_else() {
     let run = format!("/run/runs/{name}");
     assert!(list.contains(&format!("href=\"{run}\"")), "{list}");
     assert!(list.contains("<p class=\"hint\">1 run</p>"), "{list}");
-    // Runs that come and go while it listens.
+    // The list follows a run that is moved while the server runs.
     let (here, other) = (scene.path(&format!("results/runs/{name}")), scene.path("results/other"));
     std::fs::rename(&here, &other).unwrap();
     wait_until("the list has the run's new place", || {
@@ -130,7 +130,7 @@ fn the_server_shows_the_folder_and_nothing_else() {
     for path in ["/run/link", "/run/..%2felsewhere", "/run/", "/run/%00", "/other", "/run/runs"] {
         assert_eq!(page(path).0, 404, "{path}");
     }
-    // Another website whose name leads here.
+    // A foreign `Host` header, as in DNS rebinding, is refused.
     assert_eq!(get(&address, "/", "example.com").0, 403);
     kill(server.pid(), Signal::SIGTERM).unwrap();
     server.finish().expect(VALID);

@@ -1,4 +1,4 @@
-//! Asking for runs, and comparing two of them.
+//! `whitewater runs` and `whitewater diff`.
 
 use std::process::Command;
 
@@ -10,7 +10,7 @@ use crate::support::whitewater;
 
 const SHORT: &str = "--mode lockstep --nodes 3 --time-limit 1s --min-ok 1";
 
-/// Runs the program with arguments that hold blanks.
+/// Runs `whitewater` with arguments that contain spaces.
 fn with(scene: &Scene, args: &[&str]) -> Outcome {
     let mut command = Command::new(whitewater());
     command.args(args);
@@ -41,7 +41,7 @@ fn runs_and_soaks_are_found_in_sql() {
 }
 
 #[test]
-fn two_runs_in_lockstep_part_where_they_differ() {
+fn diff_finds_where_two_lockstep_runs_diverge() {
     let scene = Scene::new("runs-compared");
     let same = scene.whitewater(&format!("run {SHORT} --seed 7 --repeat 2 --out same"));
     assert!(same.expect(VALID).words().contains("was deterministic"));

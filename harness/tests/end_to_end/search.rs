@@ -130,7 +130,7 @@ fn score_compares_searches_resumes_and_merges_shards() {
     };
     let seen = "--bug seen --tries 2 --cpu 5m --jobs 1 --out out";
     assert_eq!(score(&format!("{seen} --shard 1/2"))["missing"], 2);
-    // A line that a kill has cut is a trial to repeat.
+    // A trial whose line was torn by a kill is repeated.
     let log = scene.path("out/trials.1-of-2.jsonl");
     let text = std::fs::read(&log).unwrap();
     std::fs::write(&log, &text[..text.len() - 5]).unwrap();
@@ -143,7 +143,7 @@ fn score_compares_searches_resumes_and_merges_shards() {
         assert_eq!(row["checks"], json!(["durable-before-sent"]));
     }
     scene.whitewater("check out/found/seen").expect(VIOLATION);
-    // A violation of another check is no find, and a miss costs the whole limit.
+    // A violation of another check is a miss, which is charged the whole CPU limit.
     let missed = score("--bug other --tries 1 --cpu 1s --search random --out other");
     assert_eq!(
         (&missed["bugs"][0]["found"], &missed["bugs"][0]["cpu_s"]),
@@ -172,7 +172,7 @@ fn bugs_of_one_scenario_share_their_trials() {
         format!("score {list} {SHORT} --search random --tries 1 --cpu 5m --seed 1 --out out");
     scene.whitewater(&score).expect(VALID);
     let trials = lines(&scene.path("out/trials.1-of-1.jsonl"));
-    // One of them alone has the same trial, so nothing runs again.
+    // Scoring only one of the bugs reuses the shared trial.
     scene.whitewater(&format!("{score} --bug b")).expect(VALID);
     assert_eq!(lines(&scene.path("out/trials.1-of-1.jsonl")), trials);
     assert_eq!((&trials[0]["origin"], &trials[1]["bug"]), (&trials[1]["origin"], &json!("b")));

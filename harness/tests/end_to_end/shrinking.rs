@@ -1,4 +1,4 @@
-//! Shrinking where there is no lockstep: in real time, whatever ends it.
+//! Shrinking in real time, and its interruption.
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use results::exit_code::{UNKNOWN, VALID, VIOLATION};
 use crate::scene::Scene;
 use crate::support::wait_until;
 
-/// A run of a node that lies now and then, and its directory.
+/// Records a run of a node that sometimes returns wrong values, and returns its directory.
 fn lying_run(scene: &Scene) -> String {
     let system = scene.misbehaving("lies:5");
     let flags = "--nodes 1 --seed 7 --time-limit 4s --min-ok 5 --keys 1 --clients 2 --out out \
@@ -19,7 +19,7 @@ fn lying_run(scene: &Scene) -> String {
 }
 
 #[test]
-fn a_run_without_lockstep_is_cut_to_its_finding_and_shrunk() {
+fn a_real_time_run_is_truncated_at_its_finding_and_shrunk() {
     let scene = Scene::new("shrink-real-time");
     let run = lying_run(&scene);
     let done = scene.whitewater(&format!("shrink {run} --format json")).expect(VALID);
@@ -45,14 +45,14 @@ fn a_run_without_lockstep_is_cut_to_its_finding_and_shrunk() {
 }
 
 #[test]
-fn what_ends_a_search_in_real_time_leaves_the_best_so_far() {
+fn an_interrupted_real_time_shrink_leaves_its_best_scenario() {
     let scene = Scene::new("shrink-ended");
     let run = lying_run(&scene);
     for (signal, code) in [(Signal::SIGKILL, None), (Signal::SIGINT, Some(VALID.into()))] {
         // Its directory does not exist yet.
         let best = scene.path(&format!("{signal}/best.toml"));
         let mut running = scene.start_with(&format!("shrink {run} --out {}", best.display()), &[]);
-        wait_until("there is something to keep", || best.exists() || running.has_ended());
+        wait_until("a scenario is saved", || best.exists() || running.has_exited());
         kill(running.pid(), signal).unwrap();
         let done = running.finish();
         assert_eq!(done.code, code, "{done}");
@@ -63,10 +63,10 @@ fn what_ends_a_search_in_real_time_leaves_the_best_so_far() {
 }
 
 #[test]
-fn what_does_not_fail_again_is_said_and_nothing_is_written() {
+fn a_failure_that_does_not_reproduce_is_reported_and_not_shrunk() {
     let scene = Scene::new("shrink-in-vain");
     let run = lying_run(&scene);
-    // The same name: only the node behind it is another.
+    // The system keeps its name, but its node is now correct.
     let system = scene.misbehaving("well");
     let done =
         scene.whitewater(&format!("shrink {run} --system {system} --budget 6s")).expect(UNKNOWN);

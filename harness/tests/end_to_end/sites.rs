@@ -1,9 +1,8 @@
 //! Stalls, site triggers and coverage, on the servers in `fixtures/races`. Each has one race whose
 //! window has no syscall, and an option `fixed` that removes it.
 //!
-//! These tests need the tracer and a compiler; without them they say so and pass.
-//! `WHITEWATER_RACE_SEEDS=100` tries that many seeds where nothing may be found, and shrinks the
-//! failure of every server.
+//! These tests are skipped without the tracer and a compiler. `WHITEWATER_RACE_SEEDS=100` runs that
+//! many seeds in the tests that expect no violation, and shrinks the failure of every server.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -287,7 +286,8 @@ fn stall_with_rival(server: &Server, site: &str) -> String {
     )
 }
 
-/// Checks that a stall with a rival exposes the race at each site, and nothing once it is fixed.
+/// Checks that a write during a stall at each site exposes the race, and that the fixed server
+/// passes.
 fn scripts_reproduce_the_race(server: &'static Server, sites: &[&str]) {
     let Some(bench) = Bench::new(server) else { return };
     for (seed, site) in sites.iter().enumerate() {
@@ -397,7 +397,8 @@ fn a_site_trigger_is_refused_without_the_tracer() {
     }
 }
 
-/// A held thread would keep its P, and so block every stop-the-world, and with one P everything.
+/// Holding the thread would pin its P, which blocks every stop-the-world pause, and with a single P
+/// all goroutines.
 #[test]
 fn go_serves_and_collects_garbage_while_a_goroutine_is_stalled() {
     let Some(bench) = Bench::new(&GO) else { return };

@@ -1,4 +1,4 @@
-//! Soaks: interrupted, shared by several machines, ended early, with failures that are known.
+//! Soaks: resumption, shards, early termination and known failures.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -11,11 +11,11 @@ use crate::full_disk::{can_mount, with_a_tiny_disk};
 use crate::scene::{Scene, read_json};
 use crate::support::{wait_until, whitewater};
 
-/// Runs of the reference node that take little time. Few operations are no reason to fail here.
+/// Short runs of the reference node. Undecided runs do not fail the soak.
 const SHORT: &str = "--mode lockstep --nodes 3 --time-limit 1s --min-ok 1 --max-undecided 100";
 
-/// The runs that a soak has noted, in the order of their ends.
-fn noted(soak: &Path) -> Vec<Json> {
+/// The run records of `runs.jsonl`, in order of completion.
+fn run_records(soak: &Path) -> Vec<Json> {
     let text = std::fs::read_to_string(soak.join("runs.jsonl")).unwrap_or_default();
     let lines = text.lines().filter_map(|line| serde_json::from_str::<Json>(line).ok());
     lines.filter(|line| line["about"] == "run").collect()
@@ -28,35 +28,36 @@ fn soaks(scene: &Scene, out: &str) -> Vec<PathBuf> {
 }
 
 #[test]
-fn a_soak_that_is_killed_goes_on_and_counts_each_run_once() {
+fn a_killed_soak_resumes_and_counts_each_run_once() {
     let scene = Scene::new("soak-killed");
     let args = format!("soak {SHORT} --runs 12 --seed 1 --vary nodes=3,5 --out out");
     for runs in [1, 4, 7] {
         let mut running = scene.start_with(&args, &[]);
         wait_until("enough runs have ended", || {
-            running.has_ended() || soaks(&scene, "out").iter().any(|it| noted(it).len() >= runs)
+            running.has_exited()
+                || soaks(&scene, "out").iter().any(|it| run_records(it).len() >= runs)
         });
         kill(running.pid(), Signal::SIGKILL).unwrap();
-        assert_eq!(running.finish().code, None, "a signal ended it");
+        assert_eq!(running.finish().code, None, "a signal killed it");
     }
     let done = scene.whitewater(&args).expect(VALID);
     assert!(done.words().contains("which was interrupted after"), "{done}");
     let soaks = soaks(&scene, "out");
     assert_eq!(soaks.len(), 1, "{soaks:?}");
     let numbers: Vec<u64> =
-        noted(&soaks[0]).iter().map(|run| run["run"].as_u64().unwrap()).collect();
+        run_records(&soaks[0]).iter().map(|run| run["run"].as_u64().unwrap()).collect();
     assert_eq!(numbers.len(), 12, "{numbers:?}");
     assert_eq!(BTreeSet::from_iter(numbers), BTreeSet::from_iter(0..12));
     let summary = read_json(&scene.path("out/latest/summary.json"));
     assert_eq!((&summary["runs"], &summary["state"]), (&12.into(), &"ended".into()));
     assert_eq!(summary["cells"][1]["runs"], 6, "{summary}");
-    // What has ended is not gone on with.
+    // A completed soak is not resumed.
     scene.whitewater(&args.replace("12", "1")).expect(VALID);
     scene.wait_nothing_left();
 }
 
 #[test]
-fn shrinking_ends_with_the_soak_even_if_that_is_killed() {
+fn a_shrink_does_not_outlive_a_killed_soak() {
     let scene = Scene::new("soak-shrinking");
     let args = format!("soak {SHORT} --bug ack-before-write --seed 1 --shrink 1h --out out");
     let mut running = scene.start_with(&args, &[]);
@@ -65,16 +66,16 @@ fn shrinking_ends_with_the_soak_even_if_that_is_killed() {
         let mut files = failures.map(|entry| entry.unwrap().path().join("shrunk.json"));
         files.find(|path| path.exists())
     };
-    wait_until("a failure is being shrunk", || running.has_ended() || account().is_some());
+    wait_until("a failure is being shrunk", || running.has_exited() || account().is_some());
     kill(running.pid(), Signal::SIGKILL).unwrap();
-    assert_eq!(running.finish().code, None, "a signal ended it");
+    assert_eq!(running.finish().code, None, "a signal killed it");
     scene.wait_nothing_left();
     let account = std::fs::read_to_string(account().unwrap()).unwrap();
-    assert_eq!(account, "", "it went on to its end");
+    assert_eq!(account, "", "the shrink ran to completion");
 }
 
 #[test]
-fn a_failure_is_made_small_and_can_be_known_until_a_day() {
+fn a_failure_is_shrunk_and_its_known_entry_expires() {
     let scene = Scene::new("soak-failures");
     let bug = "--bug ack-before-write";
     let args = format!("soak {SHORT} {bug} --runs 3 --seed 1 --shrink 10s --out out");
@@ -86,15 +87,16 @@ fn a_failure_is_made_small_and_can_be_known_until_a_day() {
     let shrunk = groups.iter().find_map(|group| group["shrunk"]["shrunk"].as_str());
     let shrunk = soak.join(shrunk.unwrap_or_else(|| panic!("nothing was shrunk: {summary}")));
     scene.whitewater(&format!("run {} --out again", shrunk.display())).expect(VIOLATION);
-    // The scenario of the cell and the seed repeat a run.
+    // The cell's scenario and the seed reproduce the run.
     let seed = &groups[0]["first"]["seed"];
     let scenario = soak.join(summary["cells"][0]["scenario"].as_str().unwrap());
     let again = format!("run {} --seed {seed} --format json --out again", scenario.display());
     let verdict = scene.whitewater(&again).expect(VIOLATION).json();
     let first = groups[0]["first"]["reason"].as_str().unwrap();
     assert!(verdict.to_string().contains(&Json::from(first).to_string()), "{first}: {verdict}");
-    // Its record is judged and replayed like any other, though its traces are compressed.
-    let kept = noted(&soak).iter().find_map(|run| run["kept"].as_str().map(|it| soak.join(it)));
+    // A kept run can be checked and replayed, although its traces are compressed.
+    let kept =
+        run_records(&soak).iter().find_map(|run| run["kept"].as_str().map(|it| soak.join(it)));
     let kept = kept.unwrap();
     assert!(!kept.join("nodes/n1/trace.0.jsonl").exists());
     assert!(kept.join("nodes/n1/trace.0.jsonl.zst").exists());
@@ -119,7 +121,7 @@ fn a_failure_is_made_small_and_can_be_known_until_a_day() {
 }
 
 #[test]
-fn shares_of_a_plan_come_to_the_whole() {
+fn the_shards_of_a_plan_merge_into_the_whole() {
     let scene = Scene::new("soak-shares");
     let plan = format!("soak {SHORT} --runs 7 --seed 5 --shrink 0s");
     for shard in ["2/2", "1/2"] {
@@ -128,18 +130,18 @@ fn shares_of_a_plan_come_to_the_whole() {
     let merged = scene.whitewater("soak merge shards --max-undecided 100 --format json --out all");
     let merged = merged.expect(VALID).json();
     assert_eq!((&merged["runs"], &merged["planned"]), (&7.into(), &7.into()), "{merged}");
-    // Another plan is not mixed with this one.
+    // Shards of different plans do not merge.
     scene.whitewater(&format!("{plan} --workload register --keys 3 --out shards/3")).expect(VALID);
     let refused = scene.whitewater("soak merge shards");
     assert!(refused.words().contains("not shards of one plan"), "{refused}");
 }
 
 #[test]
-fn ctrl_c_and_the_end_of_the_time_end_a_soak_in_order() {
+fn sigint_and_the_deadline_stop_a_soak_cleanly() {
     let scene = Scene::new("soak-ended");
     let mut running = scene.start_with(&format!("soak {SHORT} --out out"), &[]);
     wait_until("a run has ended", || {
-        running.has_ended() || soaks(&scene, "out").iter().any(|it| !noted(it).is_empty())
+        running.has_exited() || soaks(&scene, "out").iter().any(|it| !run_records(it).is_empty())
     });
     kill(running.pid(), Signal::SIGINT).unwrap();
     let done = running.finish().expect(VALID);
@@ -148,7 +150,7 @@ fn ctrl_c_and_the_end_of_the_time_end_a_soak_in_order() {
     assert!(!soak.join("running").exists(), "runs under way are gone");
     assert_eq!(read_json(&soak.join("summary.json"))["state"], "stopped");
 
-    // A run that could not end in time counts for nothing.
+    // A run that the deadline cuts short is not counted.
     let args = "soak --for 3s --time-limit 1h --out late --format json";
     let summary = scene.whitewater(args).expect(UNKNOWN).json();
     assert_eq!((&summary["runs"], &summary["state"]), (&0.into(), &"ended".into()), "{summary}");
@@ -156,13 +158,13 @@ fn ctrl_c_and_the_end_of_the_time_end_a_soak_in_order() {
 }
 
 #[test]
-fn a_full_disk_ends_a_soak_and_accuses_nobody() {
+fn a_full_disk_ends_a_soak_as_a_harness_failure() {
     let scene = Scene::new("soak-full-disk").allowing_harness_failure();
     if !can_mount(&scene) {
         return;
     }
     let program = whitewater().display();
-    // A run needs more than what is left beside the 1 MiB that the harness keeps free.
+    // A run needs more than the 2 MiB that remain beside the harness's reserve of 1 MiB.
     let body = format!(
         "'{program}' soak --mode lockstep --time-limit 1m --seed 1 --out disk; echo soak $?"
     );
@@ -179,7 +181,8 @@ fn latest(scene: &Scene, file: &str) -> String {
     std::fs::read_to_string(scene.path("out/latest").join(file)).unwrap()
 }
 
-/// Writes the reference Raft as a system file that begins with `head`. Its nodes log a line that `alarms` can match.
+/// Writes a system file for the reference Raft that begins with `head`. Its nodes log a line that
+/// `alarms` can match.
 fn write_system(scene: &Scene, head: &str) {
     let wrapper = r#"command = ["sh", "-c", "echo boom >&2; exec \"$@\"", "sh", "#;
     let raft = include_str!("../../systems/raft.toml").replace("command = [", wrapper);
@@ -200,11 +203,11 @@ fn a_resumed_soak_passes_only_after_its_failed_seeds_do() {
         write_system(&scene, head);
         let done = scene.whitewater(&args).expect(code);
         assert_eq!(latest(&scene, "runs.jsonl").matches("\"rerun\"").count(), reruns, "{done}");
-        // As if it had been killed before it reported.
+        // Simulates a kill before the summary was written.
         std::fs::remove_file(scene.path("out/latest/summary.json")).unwrap();
     }
     assert_eq!(soaks(&scene, "out").len(), 1);
-    // With other settings it is another soak, which inherits the unreported failure.
+    // Different settings start a new soak, which inherits the unreported failure.
     write_system(&scene, "");
     scene.whitewater(&format!("{args} --keys 1")).expect(VIOLATION);
 }
@@ -230,7 +233,7 @@ fn an_expired_threshold_failure_is_kept_with_a_page_that_shows_it() {
         format!("soak {SHORT} --runs 1 --seed 1 --min-throughput 99999 --known {known} --out out");
     let done = scene.whitewater(&args).expect(VIOLATION);
     assert!(!done.stdout.contains("whitewater shrink"), "{done}");
-    let runs = noted(&scene.path("out/latest"));
+    let runs = run_records(&scene.path("out/latest"));
     let kept = runs[0]["kept"].as_str().unwrap();
     assert!(kept.starts_with("failures/"), "{kept}");
     assert!(latest(&scene, &format!("{kept}/report.html")).contains("fewer than 99999"));
@@ -243,7 +246,7 @@ fn a_soak_that_stops_early_says_so_and_misses_its_minimum() {
     let args = format!("soak {SHORT} {vary} --runs 100000 --min-runs 90000 --seed 1 --out out");
     let mut running = scene.start_with(&args, &[]);
     wait_until("a run has ended", || {
-        running.has_ended() || !noted(&scene.path("out/latest")).is_empty()
+        running.has_exited() || !run_records(&scene.path("out/latest")).is_empty()
     });
     kill(running.pid(), Signal::SIGTERM).unwrap();
     let done = running.finish().expect(UNKNOWN);

@@ -1,4 +1,4 @@
-//! Nodes that speak Maelstrom over standard input and output, unmodified, in real time.
+//! Unmodified Maelstrom nodes on stdin and stdout, in real time.
 
 use std::path::Path;
 use std::process::Command;
@@ -9,7 +9,7 @@ use results::exit_code::{UNKNOWN, VALID};
 use crate::scene::{Scene, check, judged, report_skip};
 use crate::support::{MARK, example, wait_until};
 
-/// Whether there is a Python; if not, what is left out without it is said.
+/// Whether `python3` exists. If not, reports that `left_out` is skipped.
 pub fn has_python(left_out: &str) -> bool {
     let is_there = Command::new("python3").arg("--version").output().is_ok();
     if !is_there {
@@ -18,8 +18,7 @@ pub fn has_python(left_out: &str) -> bool {
     is_there
 }
 
-/// Writes the system file of a Maelstrom lin-kv node in Python that knows nothing of this project;
-/// nothing, said aloud, where there is no Python.
+/// Writes a system file for an unmodified Maelstrom lin-kv node. `None` without Python.
 fn lin_kv(scene: &Scene) -> Option<String> {
     if !has_python("a Maelstrom node over stdio") {
         return None;
@@ -43,7 +42,7 @@ const SHORT: &str = "--mode stdio --nodes 3 --clients 4 --rate 80 --time-limit 2
 fn a_maelstrom_node_runs_unmodified_under_message_faults_and_pauses() {
     let scene = Scene::new("stdio-lin-kv");
     let Some(system) = lin_kv(&scene) else { return };
-    // What must take effect in so short a run depends on the machine.
+    // The run may be vacuous: in so short a run, machine load decides which faults take effect.
     let done = scene.whitewater(&format!("run --system {system} {SHORT} --seed 4"));
     let verdict = done.json();
     let names = judged(&verdict);
@@ -97,7 +96,7 @@ fn the_reference_node_speaks_stdio() {
 }
 
 #[test]
-fn lines_that_are_no_messages_are_breaches_and_no_hang() {
+fn a_node_that_prints_garbage_and_exits_does_not_hang_the_run() {
     let scene = Scene::new("stdio-garbage");
     let program = example("lockstep-node").display().to_string();
     let text = format!(
@@ -107,7 +106,7 @@ fn lines_that_are_no_messages_are_breaches_and_no_hang() {
         scene.mark()
     );
     let system = scene.file("wrong.toml", text);
-    // It waits for steps, so it fails on `init`: what it said before that is reported all the same.
+    // The node expects lockstep steps, so it panics on `init`. The run must report the exit.
     let done = scene.whitewater(&format!("run --system {system} --mode stdio --nodes 1 --out out"));
     assert!(done.words().contains("ended (exit code 101)"), "{done}");
     scene.wait_nothing_left();
@@ -119,8 +118,8 @@ fn nothing_outlives_a_killed_harness_on_stdio() {
     let Some(system) = lin_kv(&scene) else { return };
     let args = format!("run --system {system} --mode stdio --nodes 3 --time-limit 1h --out out");
     let mut running = scene.start_with(&args, &[]);
-    wait_until("all nodes run", || scene.living().len() >= 4 || running.has_ended());
+    wait_until("all nodes run", || scene.living().len() >= 4 || running.has_exited());
     kill(running.pid(), Signal::SIGKILL).unwrap();
-    assert_eq!(running.finish().code, None, "a signal ended it");
+    assert_eq!(running.finish().code, None, "a signal killed it");
     scene.wait_nothing_left();
 }

@@ -1,5 +1,4 @@
-//! `whitewater check` on what tests leave: stores of Jepsen, reports of etcd's robustness suite, and
-//! archives of them.
+//! `whitewater check` on Jepsen stores, etcd robustness reports, and archives of them.
 
 use std::io::{Cursor, Write as _};
 use std::os::unix::fs::symlink;
@@ -19,8 +18,8 @@ const LOG: &str =
 2024-05-06 07:08:09,125{GMT}\tINFO\t[jepsen worker 0] jepsen.util: 0\t:ok\t:write\t1
 ";
 
-/// Files of a Jepsen store: one test ended well, of one there is the history as text, and one was
-/// killed.
+/// A Jepsen store with three tests: a complete one, one without `history.edn`, and a killed one
+/// that has only its log.
 fn store() -> Vec<(&'static str, String)> {
     vec![
         ("etcd/20240506T070809/history.edn", EDN.to_owned()),
@@ -42,7 +41,7 @@ const STORED: [&str; 3] = [
     "valid zk/20240506T070809/jepsen.log",
 ];
 
-/// Verdicts and paths behind `root`.
+/// Each verdict with its path, relative to `root`.
 fn rows(done: &Outcome, root: &str) -> Vec<String> {
     let rows = done.json();
     let rows = rows.as_array().expect("an array").iter().map(|row| {
@@ -88,7 +87,7 @@ fn each_test_of_a_jepsen_store_is_judged_once() {
     let done = scene.whitewater("check store.tar.zst --format json").expect(VIOLATION);
     assert_eq!(rows(&done, "store.tar.zst/"), STORED, "{done}");
 
-    // Some programs put copies in the place of links.
+    // Some archivers replace symlinks with copies.
     let mut files: Vec<(String, String)> =
         store().into_iter().map(|(name, content)| (name.to_owned(), content)).collect();
     for (name, content) in store() {
@@ -101,7 +100,7 @@ fn each_test_of_a_jepsen_store_is_judged_once() {
     scene.file("store.zip", zip(&files));
     let done = scene.whitewater("check store.zip --format json").expect(VIOLATION);
     assert_eq!(rows(&done, "store.zip/"), STORED, "{done}");
-    // Of a copy alone nothing is dropped.
+    // If the archive has only the copies, one of them is judged.
     files.retain(|(name, _)| name.starts_with("latest/") || name.starts_with("current/"));
     scene.file("latest.zip", zip(&files));
     let done = scene.whitewater("check latest.zip --format json").expect(VIOLATION);
@@ -115,7 +114,7 @@ fn a_history_in_an_archive_has_a_name() {
     let done = scene.whitewater("check store.zip").expect(VIOLATION);
     let path = "store.zip/etcd/20240507T070809/history.txt";
     assert!(done.stdout.contains(path), "{done}");
-    // By which it is found again.
+    // `check` accepts the printed path.
     let done = scene.whitewater(&format!("check {path}")).expect(VIOLATION);
     assert!(done.stdout.starts_with("violation"), "{done}");
     assert!(done.stdout.contains("line 3-4: process 1 read -> null"), "{done}");
@@ -143,7 +142,7 @@ fn archives_that_cannot_be_judged_say_why() {
         ("run.zip", USAGE, "run.zip/r: a run directory"),
         ("mac.zip", VALID, "1 judged: 1 valid"),
         (".", VALID, "./cut.zip (an archive, to be checked by itself)"),
-        // What cannot be judged does not keep the rest from being judged.
+        // A refused archive does not stop the others from being judged.
         ("cut.zip mac.zip", USAGE, "1 judged: 1 valid"),
     ] {
         let done = scene.whitewater(&format!("check {args}")).expect(code);
@@ -151,7 +150,7 @@ fn archives_that_cannot_be_judged_say_why() {
     }
 }
 
-/// What clients of etcd's robustness suite did: the first wrote 1, which the second read.
+/// Two clients of an etcd robustness report: client 2 writes 1, and then client 1 reads it.
 fn clients() -> [(&'static str, String); 2] {
     let operation = |kind: &str, times: &str| format!("{{\"ClientId\":1,{kind},{times}}}\n");
     let put = r#""Input":{"Type":"txn","Txn":{"OperationsOnSuccess":[{"Type":"put-operation","Put":{"Key":"k","Value":{"Value":"1"}}}]}},"Output":{"Txn":{"Results":[{}]},"Revision":2}"#;
@@ -193,7 +192,7 @@ fn the_clients_of_a_report_are_one_history() {
     // A value that no client wrote.
     scene.file(read.0, read.1.replace(r#""Value":"1""#, r#""Value":"2""#));
     scene.whitewater("check report").expect(VIOLATION);
-    // It may have been written by what is cut off.
+    // The truncated part of the file may contain the write.
     let whole = zstd::encode_all(write.1.as_bytes(), 1).unwrap();
     scene.file(write.0, [&whole, &whole[..whole.len() - 3]].concat());
     let done = scene.whitewater("check report").expect(results::exit_code::UNKNOWN);

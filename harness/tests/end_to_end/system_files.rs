@@ -62,7 +62,7 @@ fn roles_run_init_once_as_their_user_and_keep_rewritten_files() {
 #[test]
 fn an_interrupted_init_starts_again_and_a_complete_one_survives_power_loss() {
     let scene = Scene::new("system-files-interrupted");
-    // The second `init` of a node never ends. `mkdir` would fail on its remains.
+    // A node's second `init` hangs. If its files were kept, the next `mkdir` would fail.
     let init = "mkdir data/store && echo >> runs && sync runs && \
                 seq 16 | split -l 1 - data/store/ && \
                 { [ $(wc -l < runs) != 2 ] || sleep 1000; } && echo panic";
@@ -120,7 +120,7 @@ fn mistakes_are_configuration_errors() {
 #[test]
 fn the_exit_of_any_process_is_a_finding_that_names_it() {
     let scene = Scene::new("system-files-exit");
-    // It crashes at its second start.
+    // The side process aborts at its second start.
     let side = "[ -e started ] && kill -ABRT $$; touch started; exec sleep 1000";
     let system = raft(&scene, &format!("processes.side.command = [\"sh\", \"-c\", {side:?}]"));
     let fault = r#"{ kind = "kill-one", targets = ["n2"], at = "500ms", for = "10ms" }"#;
@@ -257,7 +257,7 @@ fn a_cached_build_is_renewed_when_its_inputs_change() {
         scene.file("cached.toml", text);
     };
     let cache = scene.path("cache").display().to_string();
-    // The unknown bug ends each command after its build.
+    // The unknown bug makes each command exit right after its build.
     let run = |flags: &str, builds: usize, says: &str| {
         let args = format!("{flags} --system cached.toml --bug none-such");
         let done = scene.start_with(&args, &[("WHITEWATER_CACHE", &cache)]).finish().expect(USAGE);

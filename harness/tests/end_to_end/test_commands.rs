@@ -43,7 +43,7 @@ fn reason<'a>(verdict: &'a Json, name: &str) -> &'a str {
 #[test]
 fn a_template_runs_by_the_rules_of_its_prefixes() {
     let Some(scene) = scene("template", "") else { return };
-    // Each script fails if it runs out of turn.
+    // Each script fails if it runs out of order.
     script(&scene, "t/main/first_a", "mkdir busy");
     script(&scene, "t/main/first_b", "mkdir busy");
     let work = format!("{ASK}\n: >busy/$$; sleep 0.3; rm busy/$$");

@@ -5,7 +5,7 @@ use results::exit_code::{USAGE, VALID};
 use crate::scene::Scene;
 
 #[test]
-fn a_raft_majority_goes_on_and_the_old_leaders_entries_are_discarded() {
+fn a_raft_majority_stays_available_and_the_old_leaders_entries_are_discarded() {
     let scene = Scene::new("tradeoff-raft");
     let rows = scene.whitewater("tradeoff raft --duration 2s --out out --format json");
     let row = &rows.expect(VALID).json()[0];

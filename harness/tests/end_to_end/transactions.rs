@@ -1,4 +1,4 @@
-//! Histories of transactions and questions to histories, from the command line.
+//! `whitewater check` on transactional histories and on workload-specific models.
 
 use results::exit_code::{UNKNOWN, USAGE, VALID, VIOLATION};
 use serde_json::{Value as Json, json};
@@ -49,13 +49,13 @@ fn transactions_are_judged_by_the_level_that_is_asked_for() {
     scene
         .whitewater(&format!("check {file} --model cas-register --consistency PL-3"))
         .expect(USAGE);
-    // Without the end of its file a history shows no less than with it.
+    // The violation is still found if the last line is torn.
     let cut = scene.file("cut.jsonl", &WRITE_SKEW[..WRITE_SKEW.len() - 20]);
     scene.whitewater(&format!("check {cut}")).expect(VIOLATION);
 }
 
 #[test]
-fn what_nobody_can_tell_apart_is_not_judged() {
+fn duplicate_appends_are_unknown_and_register_writes_are_refused() {
     let scene = Scene::new("twice");
     let event = |kind: &str, value: Json| {
         json!({"type": kind, "process": 0, "f": "txn", "value": value}).to_string()
@@ -78,7 +78,7 @@ fn what_nobody_can_tell_apart_is_not_judged() {
 }
 
 #[test]
-fn a_question_is_answered_by_its_name() {
+fn a_workload_model_is_selected_by_name() {
     let scene = Scene::new("questions");
     let read = |total: u64| {
         let value = json!({"0": total, "1": 0});
@@ -137,7 +137,7 @@ fn a_completion_that_differs_from_its_invocation_is_never_valid() {
 }
 
 #[test]
-fn a_completion_may_fill_in_what_its_invocation_leaves_open() {
+fn a_completion_may_fill_in_the_nulls_of_its_invocation() {
     let scene = Scene::new("filled-in");
     let read = one_transaction(r#"[["r",1,null]]"#, r#"[["read",1,5]]"#);
     let history = one_transaction(r#"[["w",1,null]]"#, r#"[["write",1,5]]"#) + &read;

@@ -1,6 +1,6 @@
-//! Lockstep for programs that know nothing of it: the reference Raft as any other server, with a client in Python.
+//! Traced lockstep, with the reference Raft as an unmodified server and a client in Python.
 //!
-//! These tests need ptrace, namespaces and Python; without them they say so and pass.
+//! These tests are skipped without ptrace, namespaces and Python.
 
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -191,7 +191,7 @@ fn nothing_outlives_a_harness_that_is_killed() {
     let Some(system) = system(&scene) else { return };
     let running =
         scene.start_with(&format!("run --system {system} {SHORT} --time-limit 1h --out out"), &[]);
-    // Three nodes, the client program, and what each of them lives in.
+    // Three nodes and the client program, beside the harness's own processes.
     wait_until("the nodes run", || scene.living().len() > 4);
     kill(running.pid(), Signal::SIGKILL).unwrap();
     running.finish();
@@ -199,26 +199,26 @@ fn nothing_outlives_a_harness_that_is_killed() {
 }
 
 #[test]
-fn a_signal_to_the_whole_group_ends_runs_side_by_side_in_order() {
+fn sigint_to_the_process_group_stops_parallel_runs_cleanly() {
     let scene = Scene::new("unmodified-interrupted");
     let Some(system) = system(&scene) else { return };
     let arguments = format!("run --system {system} {SHORT} --time-limit 1h --seed 1..5 --out out");
     let mut command = Command::new(whitewater());
-    // As a terminal does for each command: Ctrl-C then reaches all of its processes.
+    // A shell gives each job a process group, and Ctrl-C signals the whole group.
     command.args(arguments.split_whitespace()).process_group(0);
     let mut running = scene.spawn(command, &arguments, &[]);
     wait_until("both runs have their nodes", || scene.living().len() > 9);
     killpg(running.pid(), Signal::SIGINT).unwrap();
-    wait_until("the program ended", || running.has_ended());
+    wait_until("the program ended", || running.has_exited());
     let done = running.finish();
     assert!(done.code.is_some() && !done.words().contains("harness-failure"), "{done}");
     scene.wait_nothing_left();
 }
 
 #[test]
-fn a_process_whose_tracer_has_ended_does_not_wait_for_it() {
+fn a_process_whose_tracer_has_exited_does_not_wait_for_it() {
     let scene = Scene::new("unmodified-orphan");
-    // No test is started by the first process of the machine.
+    // The tracer's pid is given as 1, which is never the parent here.
     let orphan = scene.whitewater("__traced 1 1000 - 10.77.0.1 n1 /dev/null /dev/null / -- true");
     assert_eq!(orphan.code, Some(126), "{orphan}");
 }

@@ -1,4 +1,4 @@
-//! One table: what the misbehaving node does, and what a user must read.
+//! The verdict and the message for each behaviour of `misbehaving-node`.
 
 use nix::sys::signal::{Signal, kill};
 use results::exit_code::{HARNESS_FAILURE, UNKNOWN, USAGE, VALID, VIOLATION};
@@ -8,8 +8,8 @@ use whitewater::host::guardian::SUBCOMMAND;
 use crate::scene::{Running, Scene, check, read_json};
 use crate::support::wait_until;
 
-/// Short, and decided by what happens instead of by how fast it happens. One key and two clients
-/// make a lie about that key sure to be seen.
+/// A short run whose verdict does not depend on machine speed. With one key and two clients, a
+/// wrong value is certain to be observed.
 const SHORT: [(&str, &str); 9] = [
     ("--nodes", "1"),
     ("--seed", "7"),
@@ -22,7 +22,7 @@ const SHORT: [(&str, &str); 9] = [
     ("--out", "out"),
 ];
 
-/// Arguments of a run with these flags, and [`SHORT`] where they say nothing.
+/// The arguments of a run: `flags`, with [`SHORT`] as defaults.
 fn short_run(system: &str, flags: &str) -> String {
     let mut args = format!("run --system {system} {flags}");
     for (flag, value) in SHORT {
@@ -35,13 +35,13 @@ fn short_run(system: &str, flags: &str) -> String {
 
 struct Row {
     behaviour: &'static str,
-    /// Flags over [`SHORT`].
+    /// Flags that override [`SHORT`].
     flags: &'static str,
-    /// Exit codes that are right; a second one where it depends on the machine's fitness.
+    /// Accepted exit codes; two if the result depends on machine load.
     codes: &'static [u8],
-    /// What must stand in the verdict, `name verdict`; for a run that never began nothing.
+    /// Expected checks and their verdicts; empty if the run never starts.
     checks: &'static [(&'static str, &'static str)],
-    /// What must be said somewhere on the terminal.
+    /// Expected substrings of the output.
     says: &'static [&'static str],
 }
 
@@ -55,11 +55,11 @@ const fn row(
     Row { behaviour, flags, codes, checks, says }
 }
 
-const PATIENT: &str = "--recovery-limit 10m";
+const LONG_RECOVERY: &str = "--recovery-limit 10m";
 
 #[rustfmt::skip]
 const TABLE: &[Row] = &[
-    row("well", PATIENT, &[VALID],
+    row("well", LONG_RECOVERY, &[VALID],
         &[("linearizable", "valid"), ("liveness", "valid"), ("node-contract", "valid"),
           ("unexpected-exit", "valid"), ("completed", "valid"), ("vacuity", "valid"),
           ("election-safety", "skipped")],
@@ -67,11 +67,11 @@ const TABLE: &[Row] = &[
     // Faults that need other nodes are skipped, and then nothing has been tested.
     row("well", "--recovery-limit 10m --faults partition --fault-interval 100ms --verbose", &[UNKNOWN],
         &[("vacuity", "unknown")], &["faults skipped as not applicable: partition-bridge"]),
-    row("forks", PATIENT, &[VALID], &[("unexpected-exit", "valid")], &[]),
-    row("daemonizes", PATIENT, &[VALID], &[("unexpected-exit", "valid")], &[]),
-    row("hides", PATIENT, &[VALID], &[("unexpected-exit", "valid")], &[]),
-    // Not to end when asked breaks no promise.
-    row("ignores-sigterm", PATIENT, &[VALID], &[("unexpected-exit", "valid")], &[]),
+    row("forks", LONG_RECOVERY, &[VALID], &[("unexpected-exit", "valid")], &[]),
+    row("daemonizes", LONG_RECOVERY, &[VALID], &[("unexpected-exit", "valid")], &[]),
+    row("hides", LONG_RECOVERY, &[VALID], &[("unexpected-exit", "valid")], &[]),
+    // Ignoring SIGTERM is not a violation.
+    row("ignores-sigterm", LONG_RECOVERY, &[VALID], &[("unexpected-exit", "valid")], &[]),
     row("exits-at-once", "", &[USAGE], &[],
         &["node n1 ended (exit code 7) before it ever served", "exiting at once, as asked"]),
     row("never-listens", "--start-limit 1s", &[USAGE], &[],
@@ -79,8 +79,8 @@ const TABLE: &[Row] = &[
           "Connection refused", "n1 must listen on 127.", "it printed nothing"]),
     row("hangs", "--start-limit 4s", &[USAGE], &[],
         &["did not serve within 4s", "n1 takes connections and does not answer"]),
-    // It forgets everything when it ends, as its system file says: it must not be started again
-    // and accused of that.
+    // The node is declared not durable, so it must not be restarted and then reported for losing
+    // its state.
     row("exits-later:6", "", &[VIOLATION],
         &[("unexpected-exit", "violation"), ("linearizable", "valid")],
         &["node n1 (incarnation 0) exited unexpectedly", "exit code 3",
@@ -92,7 +92,7 @@ const TABLE: &[Row] = &[
         &[("linearizable", "violation"), ("unexpected-exit", "valid")], &["violation linearizable "]),
     row("forgets:2", "--recovery-limit 10m --time-limit 2s", &[VIOLATION],
         &[("linearizable", "violation"), ("unexpected-exit", "valid")], &["violation linearizable "]),
-    // Its answers say nothing, so the run ends long before its time.
+    // Its replies are malformed, so the run aborts long before its time limit.
     row("garbles", "--time-limit 1h", &[UNKNOWN],
         &[("node-contract", "unknown"), ("linearizable", "valid"), ("liveness", "skipped"),
           ("completed", "unknown"), ("vacuity", "unknown")],
@@ -106,12 +106,12 @@ const TABLE: &[Row] = &[
 ];
 
 #[test]
-fn each_misbehaviour_is_told_for_what_it_is() {
+fn each_misbehaviour_gets_its_verdict_and_message() {
     for (number, row) in TABLE.iter().enumerate() {
         let scene = Scene::new(&format!("table{number}"));
         let system = scene.misbehaving(row.behaviour);
         let done = scene.whitewater(&short_run(&system, row.flags));
-        let code = done.code.expect("it ends by itself");
+        let code = done.code.expect("no signal killed it");
         assert!(
             row.codes.iter().any(|&right| i32::from(right) == code),
             "{}: {done}",
@@ -119,7 +119,7 @@ fn each_misbehaviour_is_told_for_what_it_is() {
         );
         for words in row.says {
             let said = done.words().contains(words);
-            assert!(said, "{}: nobody says `{words}`: {done}", row.behaviour);
+            assert!(said, "{}: the output lacks `{words}`: {done}", row.behaviour);
         }
         let run = scene.only_run("out");
         for (name, expected) in row.checks {
@@ -134,10 +134,11 @@ fn each_misbehaviour_is_told_for_what_it_is() {
     }
 }
 
-/// Waits until the run is under way and kills the process among whose arguments this one is.
+/// Waits until operations are recorded, and sends SIGKILL to the process that has the argument
+/// `arg`.
 fn kill_in_the_middle(scene: &Scene, running: &mut Running, arg: &str) {
     wait_until("operations are recorded", || {
-        assert!(!running.has_ended(), "the run ended before anything was recorded");
+        assert!(!running.has_exited(), "the run ended before anything was recorded");
         scene.runs("out").first().is_some_and(|run| {
             let size = std::fs::metadata(run.join("history.jsonl")).map(|file| file.len());
             size.is_ok_and(|bytes| bytes > 10_000)
@@ -153,13 +154,13 @@ fn kill_in_the_middle(scene: &Scene, running: &mut Running, arg: &str) {
 }
 
 #[test]
-fn a_sigkill_from_elsewhere_accuses_nobody() {
+fn an_external_sigkill_is_a_harness_failure() {
     let scene = Scene::new("foreign-kill").allowing_harness_failure();
     let system = scene.misbehaving("well");
     let args = short_run(&system, "--rate 500 --faults none --time-limit 10m");
     let mut running = scene.start_with(&args, &[]);
     kill_in_the_middle(&scene, &mut running, "well");
-    wait_until("the exit is noted", || {
+    wait_until("the exit is run_records", || {
         let manifest = read_json(&scene.only_run("out").join("run.json"));
         manifest["exits"].as_array().is_some_and(|exits| !exits.is_empty())
     });

@@ -1,4 +1,4 @@
-//! What clients can do beside reading and writing registers.
+//! Workloads other than the register.
 
 use results::exit_code::{HARNESS_FAILURE, USAGE, VALID, VIOLATION};
 
@@ -8,7 +8,7 @@ use crate::stdio::has_python;
 /// All workloads that need a shared state.
 const ALL: &str = "register,list-append,rw-register,bank,set,log,counter,queue,lock,watch";
 
-/// Seeds tried until a seeded bug is found; nearly always the first few do.
+/// One of the first few seeds nearly always finds a seeded bug.
 const SEEDS: &str = "1..21";
 
 #[test]
@@ -24,7 +24,7 @@ fn the_reference_node_serves_all_workloads_at_once() {
     }
     let reason = check(&verdict, "linearizable")["reason"].to_string();
     assert!(reason.contains("queue: ") && reason.contains("set: "), "{reason}");
-    // The files alone say the same.
+    // `check` reaches the same result from the stored run.
     let again = scene.whitewater(&format!("check --format json {}", run.display())).expect(VALID);
     assert_eq!(
         check(&again.json(), "linearizable")["reason"],
@@ -54,7 +54,7 @@ fn bugs_that_only_a_workload_shows_are_found_by_it() {
 }
 
 #[test]
-fn old_reads_are_held_against_those_who_promise_new_ones() {
+fn stale_reads_violate_only_a_promise_of_linearizable_reads() {
     let scene = Scene::new("promises");
     let raft =
         std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/systems/raft.toml")).unwrap();
@@ -77,7 +77,7 @@ fn old_reads_are_held_against_those_who_promise_new_ones() {
     assert!(refused.expect(USAGE).words().contains("needs linearizable reads"));
 }
 
-/// The node for Maelstrom's workloads under another name, which decides its habits.
+/// Installs `fixtures/copies.py` under `name`, which selects its behaviour.
 fn copies(scene: &Scene, name: &str) -> String {
     use std::os::unix::fs::PermissionsExt as _;
     let path = scene.file(name, include_str!("../fixtures/copies.py"));
@@ -122,7 +122,7 @@ fn a_workload_can_be_two_programs() {
         ))
     };
     run(&format!("{example}/tickets.toml"), "valid").expect(VALID);
-    // Alone it is judged, too.
+    // The custom workload also runs without a built-in one.
     let alone =
         format!("run --mode lockstep --workload {example}/tickets.toml --seed 4 --out alone");
     scene.whitewater(&alone).expect(VALID);
@@ -137,18 +137,18 @@ fn a_workload_can_be_two_programs() {
     let accuses =
         r#"["sh", "-c", "echo '{\"verdict\":\"violation\",\"reason\":\"no\",\"lines\":[[1]]}'"]"#;
     let done = run(&file(&generator, accuses), "accused").expect(VIOLATION);
-    // What the checker said stays with the run.
+    // The custom checker's verdict is stored with the run.
     let again = scene.whitewater(&format!("check {}", scene.runs("accused")[0].display()));
     assert!(again.expect(VIOLATION).words().contains("own"), "{done}");
     let done = run(&file("[\"sh\", \"-c\", \"echo '{}'; echo too late >&2\"]", accuses), "dead");
     assert!(done.expect(HARNESS_FAILURE).words().contains("too late"));
 }
 
-/// The flags for a run of `fixtures/lists.py` with this habit.
-fn lists(scene: &Scene, habit: &str) -> String {
+/// The flags for a run of `fixtures/lists.py` with this quirk.
+fn lists(scene: &Scene, quirk: &str) -> String {
     let program = scene.file("lists.py", include_str!("../fixtures/lists.py"));
     let text = format!(
-        "name = \"lists\"\ncommand = [\"python3\", {program:?}, {habit:?}]\nmodes = [\"stdio\"]\n\
+        "name = \"lists\"\ncommand = [\"python3\", {program:?}, {quirk:?}]\nmodes = [\"stdio\"]\n\
          [promises]\ntransactions = \"serializable\"\n[model]\nfamily = \"none\"\ndurable = true\n\
          retry_safe = false\npeer_delivery = \"lossy\"\n"
     );
@@ -160,17 +160,17 @@ fn lists(scene: &Scene, habit: &str) -> String {
 }
 
 #[test]
-fn an_append_that_nobody_read_is_lost_only_if_final_reads_keep_lacking_it() {
+fn an_unread_append_is_lost_only_if_final_reads_keep_missing_it() {
     if !has_python("durability") {
         return;
     }
-    for (habit, limit, code, expected) in
+    for (quirk, limit, code, expected) in
         [("lags", "10m", VALID, "valid"), ("loses", "1s", VIOLATION, "violation")]
     {
-        let scene = Scene::new(&format!("durability-{habit}"));
-        // The key of the lost append has retired by the end.
+        let scene = Scene::new(&format!("durability-{quirk}"));
+        // The key of the lost append is retired before the workload ends.
         let flags = format!("--workload list-append --ops-per-key 3 --recovery-limit {limit}");
-        let args = format!("run {} {flags} --out out", lists(&scene, habit));
+        let args = format!("run {} {flags} --out out", lists(&scene, quirk));
         let verdict = scene.decided(&args).expect(code).json();
         assert_eq!(check(&verdict, "serializable")["verdict"], "valid", "{verdict}");
         assert_eq!(check(&verdict, "durability")["verdict"], expected, "{verdict}");
@@ -181,7 +181,7 @@ fn an_append_that_nobody_read_is_lost_only_if_final_reads_keep_lacking_it() {
 }
 
 #[test]
-fn a_run_is_judged_from_its_initial_state_also_later() {
+fn run_and_check_use_the_initial_state() {
     if !has_python("run --init") {
         return;
     }

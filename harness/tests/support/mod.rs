@@ -1,4 +1,4 @@
-//! What the process tests share: where the fixtures are, and what is left of a test's processes.
+//! Helpers for tests that start processes: binary paths, process lookup and polling.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use whitewater::host::guardian::{Process, process_table};
 
-/// Longest wait for anything; generous, because it only matters when a test fails.
-pub const PATIENCE: Duration = Duration::from_secs(600);
+/// The timeout of every wait. It is generous, because it only matters when a test fails.
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Environment variable that marks the processes of one test.
 pub const MARK: &str = "WHITEWATER_TEST_MARK";
@@ -18,7 +18,7 @@ pub fn whitewater() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_whitewater"))
 }
 
-/// An example of this package, built if need be: `cargo test --test NAME` does not build them.
+/// The path of an example, built on first use: `cargo test --test NAME` does not build examples.
 pub fn example(name: &str) -> PathBuf {
     static BUILT: OnceLock<PathBuf> = OnceLock::new();
     let dir = BUILT.get_or_init(|| {
@@ -42,7 +42,7 @@ pub fn example(name: &str) -> PathBuf {
     dir.join(name)
 }
 
-/// The living processes that carry a test's mark in their environment.
+/// The live processes that have a test's mark in their environment.
 pub fn marked(mark: &str) -> Vec<Process> {
     process_table()
         .into_iter()
@@ -54,9 +54,9 @@ pub fn marked(mark: &str) -> Vec<Process> {
 
 /// Waits until `condition` holds.
 pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     while !condition() {
-        assert!(Instant::now() < deadline, "waited in vain until {what}");
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }

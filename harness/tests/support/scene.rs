@@ -1,5 +1,4 @@
-//! Runs the `whitewater` program as its users do, in a directory of the test's own, and looks for
-//! what is left of it.
+//! Runs the `whitewater` binary in a temporary directory, and finds the processes that it leaks.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -13,13 +12,13 @@ use whitewater::host::guardian::{NODE_VARIABLE, Process, process_table};
 
 use crate::support::{MARK, example, marked, wait_until, whitewater};
 
-/// How a guardian can hold its processes.
+/// The values of `WHITEWATER_GUARDIAN`.
 pub const GUARDIAN_MODES: [&str; 2] = ["subreaper", "namespace"];
 
 /// Retries of a real-time run that machine load left undecided.
 const RETRIES_MAX: u32 = 3;
 
-/// A directory for runs, and the processes that were started for it.
+/// A test's temporary directory, and the processes started in it.
 pub struct Scene {
     dir: tempfile::TempDir,
     mark: String,
@@ -27,7 +26,7 @@ pub struct Scene {
     allows_harness_failure: bool,
 }
 
-/// The program under way.
+/// A running command.
 pub struct Running {
     child: Child,
     stdout: PathBuf,
@@ -36,24 +35,20 @@ pub struct Running {
     allows_harness_failure: bool,
 }
 
-/// What came of the program.
+/// The result of a command.
 #[derive(Debug)]
 pub struct Outcome {
-    /// Its exit code; `None`: a signal ended it.
+    /// `None` if a signal killed the process.
     pub code: Option<i32>,
-    /// What it printed as results.
     pub stdout: String,
-    /// What it printed beside them.
     pub stderr: String,
-    /// What it was asked, to be found in a test's failure.
+    /// The arguments, for failure messages.
     pub args: String,
 }
 
 impl Scene {
-    /// An empty directory.
     pub fn new(name: &str) -> Scene {
-        // Scenes of one name may be played at the same time and must not end each other's
-        // processes.
+        // Concurrent scenes may share a name, and must not kill each other's processes.
         static SCENES: AtomicU32 = AtomicU32::new(0);
         let number = SCENES.fetch_add(1, Ordering::Relaxed);
         Scene {
@@ -70,7 +65,7 @@ impl Scene {
         self
     }
 
-    /// What marks this scene's processes in their environment.
+    /// The value of [`MARK`] in the environment of this scene's processes.
     pub fn mark(&self) -> &str {
         &self.mark
     }
@@ -80,7 +75,7 @@ impl Scene {
         self.dir.path().join(name)
     }
 
-    /// Writes a file and gives its path as text.
+    /// Writes a file and returns its path.
     pub fn file(&self, name: &str, content: impl AsRef<[u8]>) -> String {
         let path = self.path(name);
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -88,8 +83,8 @@ impl Scene {
         path.display().to_string()
     }
 
-    /// Writes the system file of the misbehaving node in one of its modes. It promises nothing,
-    /// because it keeps everything in memory.
+    /// Writes a system file for one behaviour of `misbehaving-node`. That node keeps its state in
+    /// memory, so the file declares no durability.
     pub fn misbehaving(&self, behaviour: &str) -> String {
         let program = example("misbehaving-node").display().to_string();
         self.system("misbehaving", &program, &[behaviour, "{config}"])
@@ -106,14 +101,14 @@ impl Scene {
         self.file(&format!("{name}.toml"), text)
     }
 
-    /// Starts the program with these arguments (words separated by blanks) and environment.
+    /// Starts `whitewater`. `args` is split at whitespace.
     pub fn start_with(&self, args: &str, env: &[(&str, &str)]) -> Running {
         let mut command = Command::new(whitewater());
         command.args(args.split_whitespace());
         self.spawn(command, args, env)
     }
 
-    /// Starts another program that runs ours.
+    /// Starts any command, such as a wrapper around `whitewater`. `args` is only for messages.
     pub fn spawn(&self, mut command: Command, args: &str, env: &[(&str, &str)]) -> Running {
         let number = self.started.fetch_add(1, Ordering::Relaxed);
         let stdout = self.path(&format!("stdout.{number}"));
@@ -132,7 +127,7 @@ impl Scene {
         Running { child, stdout, stderr, args: args.to_owned(), allows_harness_failure }
     }
 
-    /// Runs the program to its end.
+    /// Runs `whitewater` and waits for its exit.
     pub fn whitewater(&self, args: &str) -> Outcome {
         self.start_with(args, &[]).finish()
     }
@@ -183,8 +178,8 @@ impl Scene {
         runs[0].clone()
     }
 
-    /// Living processes that belong to this scene: by their mark, their variable, or a path of
-    /// ours among their arguments.
+    /// The live processes of this scene, identified by their mark, by a run id in their node
+    /// variable, or by the scene's directory in their arguments.
     pub fn living(&self) -> Vec<Process> {
         let ours = self.dir.path().display().to_string();
         let run_ids: Vec<String> = std::fs::read_dir(self.path("out"))
@@ -211,7 +206,7 @@ impl Scene {
 }
 
 impl Drop for Scene {
-    /// A test that failed half-way leaves no process behind.
+    /// Kills the processes that a failed test would leak.
     fn drop(&mut self) {
         for process in self.living() {
             let _ = process.signal(rustix::process::Signal::KILL);
@@ -220,24 +215,22 @@ impl Drop for Scene {
 }
 
 impl Running {
-    /// Its process.
     pub fn pid(&self) -> nix::unistd::Pid {
         nix::unistd::Pid::from_raw(self.child.id().cast_signed())
     }
 
-    /// What it has printed so far.
+    /// Its stdout so far.
     pub fn printed(&self) -> String {
         std::fs::read_to_string(&self.stdout).unwrap()
     }
 
-    /// Whether it has ended.
-    pub fn has_ended(&mut self) -> bool {
+    pub fn has_exited(&mut self) -> bool {
         self.child.try_wait().unwrap().is_some()
     }
 
     /// Waits for the exit. Panics on a harness failure, unless the scene allows it.
     pub fn finish(mut self) -> Outcome {
-        wait_until(&format!("`whitewater {}` ended", self.args), || self.has_ended());
+        wait_until(&format!("`whitewater {}` exits", self.args), || self.has_exited());
         let status = self.child.wait().unwrap();
         let read = |path: &Path| {
             let bytes = std::fs::read(path).unwrap();
@@ -282,20 +275,20 @@ impl Outcome {
         is(VIOLATION)
     }
 
-    /// The same, if the exit code is this one.
+    /// Asserts the exit code.
     #[track_caller]
     pub fn expect(self, code: u8) -> Outcome {
         assert_eq!(self.code, Some(code.into()), "{self}");
         self
     }
 
-    /// Results and messages as they were before they were wrapped: words with one blank between them.
+    /// Stdout and stderr with whitespace collapsed, which undoes line wrapping.
     pub fn words(&self) -> String {
         let words = self.stdout.split_whitespace().chain(self.stderr.split_whitespace());
         words.collect::<Vec<_>>().join(" ")
     }
 
-    /// Every error that was printed, each in a line.
+    /// The `error:` messages on stderr, each unwrapped into one line.
     pub fn errors(&self) -> Vec<String> {
         let mut errors: Vec<String> = Vec::new();
         let mut is_error = false;
@@ -323,12 +316,11 @@ impl Outcome {
 
 impl std::fmt::Display for Outcome {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        writeln!(f, "`whitewater {}` ended with {:?}", self.args, self.code)?;
+        writeln!(f, "`whitewater {}` exited with {:?}", self.args, self.code)?;
         writeln!(f, "--- stdout\n{}--- stderr\n{}", self.stdout, self.stderr)
     }
 }
 
-/// A JSON file.
 pub fn read_json(path: &Path) -> Json {
     let text = std::fs::read(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     serde_json::from_slice(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
@@ -343,7 +335,7 @@ pub fn check<'a>(verdict: &'a Json, name: &str) -> &'a Json {
         .unwrap_or_else(|| panic!("no check {name} in {verdict}"))
 }
 
-/// The checks of a verdict with their own verdicts, as `name verdict`.
+/// Each check of a verdict, as `name verdict`.
 pub fn judged(verdict: &Json) -> Vec<String> {
     let checks = verdict["checks"].as_array().expect("a verdict has checks");
     let text = |value: &Json| value.as_str().expect("a name").to_owned();
