@@ -140,7 +140,9 @@ fn a_workload_can_be_two_programs() {
     // The custom checker's verdict is stored with the run.
     let again = scene.whitewater(&format!("check {}", scene.runs("accused")[0].display()));
     assert!(again.expect(VIOLATION).words().contains("own"), "{done}");
-    let done = run(&file("[\"sh\", \"-c\", \"echo '{}'; echo too late >&2\"]", accuses), "dead");
+    // This generator answers `begin` and exits. An unsolicited answer would be a usage error.
+    let exits = r#"["sh", "-c", "read -r begin; echo '{}'; echo too late >&2"]"#;
+    let done = run(&file(exits, accuses), "dead");
     assert!(done.expect(HARNESS_FAILURE).words().contains("too late"));
 }
 
