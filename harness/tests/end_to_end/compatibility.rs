@@ -1,11 +1,19 @@
-//! Runs and a soak that earlier releases stored in format 1. The archive must never be regenerated.
+//! Files, flags and names of earlier releases keep their meaning.
+//!
+//! Never regenerate the fixtures: add new ones for a new format. `format-1.tar.gz` has runs and a
+//! sharded soak of the first releases. `released/` has later ones, without their machine paths and
+//! without the files that these tests do not read.
 
+use std::collections::BTreeSet;
+use std::path::Path;
 use std::process::Command;
 
 use results::exit_code::{VALID, VIOLATION};
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
-use crate::scene::{Scene, judged};
+use crate::scene::{Scene, check, judged, read_json};
+
+const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/released");
 
 fn unpacked(name: &str) -> Scene {
     let scene = Scene::new(name);
@@ -13,6 +21,46 @@ fn unpacked(name: &str) -> Scene {
     let tar = Command::new("tar").args(["xzf", archive]).current_dir(scene.path("")).status();
     assert!(tar.unwrap().success());
     scene
+}
+
+/// A scene with a copy of `fixtures/released`, because some commands write beside their input.
+fn released(name: &str) -> Scene {
+    let scene = Scene::new(name);
+    let copy =
+        Command::new("cp").arg("-R").arg(format!("{RELEASED}/.")).arg(scene.path("")).status();
+    assert!(copy.unwrap().success());
+    scene
+}
+
+fn read(path: &Path) -> String {
+    std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}
+
+/// The lines of a fixture that have the form `KEY: WORD...`.
+fn word_lists(file: &str) -> Vec<(String, Vec<String>)> {
+    let row = |line: &str| {
+        let (key, words) = line.split_once(':').unwrap();
+        (key.to_owned(), words.split_whitespace().map(str::to_owned).collect())
+    };
+    read(&Path::new(RELEASED).join(file)).lines().map(row).collect()
+}
+
+/// The names that `whitewater list` prints.
+fn listed(scene: &Scene, args: &str) -> Vec<String> {
+    let rows = scene.whitewater(&format!("list {args} --format json")).expect(VALID).json();
+    rows.as_array().unwrap().iter().map(|row| row["name"].as_str().unwrap().to_owned()).collect()
+}
+
+/// Asserts that each saved check keeps its verdict and that the report renders. Returns the verdict.
+fn assert_judged_as_saved(scene: &Scene, run: &str, code: u8) -> Json {
+    let saved = read_json(&scene.path(&format!("runs/{run}/verdict.json")));
+    let verdict = scene.whitewater(&format!("check runs/{run} --format json")).expect(code).json();
+    let now = judged(&verdict);
+    for check in judged(&saved) {
+        assert!(now.contains(&check), "{run}: {check} is not in {now:?}");
+    }
+    scene.whitewater(&format!("report runs/{run} --out {run}.html")).expect(VALID);
+    verdict
 }
 
 #[test]
@@ -24,14 +72,38 @@ fn saved_runs_keep_the_verdict_of_every_check() {
         ("list-append-violation", VIOLATION),
         ("product-alarm-violation", VIOLATION),
     ] {
-        let saved = std::fs::read(scene.path(&format!("runs/{run}/verdict.json"))).unwrap();
-        let saved: Json = serde_json::from_slice(&saved).unwrap();
-        let done = scene.whitewater(&format!("check runs/{run} --format json")).expect(code);
-        let now = judged(&done.json());
-        for check in judged(&saved) {
-            assert!(now.contains(&check), "{run}: {check} is not in {now:?}");
-        }
-        scene.whitewater(&format!("report runs/{run} --out {run}.html")).expect(VALID);
+        assert_judged_as_saved(&scene, run, code);
+    }
+}
+
+#[test]
+fn saved_runs_with_observers_assertions_and_test_commands_keep_their_findings() {
+    let scene = released("saved-observers");
+    let valid = assert_judged_as_saved(&scene, "observed-valid", VALID);
+    for name in ["observers", "election-safety", "assertions"] {
+        assert_eq!(check(&valid, name)["verdict"], "valid", "{name}");
+    }
+    let template = ["assertions: the queue is fair", "commands: finally_end, exit code 4"];
+    for (run, signatures) in [
+        ("two-leaders-violation", json!(["election-safety: two-leaders"])),
+        ("stall-violation", json!(["unique-ids"])),
+        ("template-violation", json!(template)),
+    ] {
+        let verdict = assert_judged_as_saved(&scene, run, VIOLATION);
+        assert_eq!(verdict["stats"]["signatures"], signatures, "{run}");
+    }
+}
+
+#[test]
+fn saved_histories_keep_their_verdicts() {
+    let scene = released("saved-histories");
+    for (args, code, expected) in [
+        ("stale.jsonl", VIOLATION, "linearizable"),
+        ("stream-valid.jsonl --model stream --min-ok 1", VALID, "stream"),
+        ("stream-lost.jsonl --model stream", VIOLATION, "lost-message"),
+    ] {
+        let done = scene.whitewater(&format!("check histories/{args} --format json")).expect(code);
+        assert!(done.json()["checks"].to_string().contains(expected), "{done}");
     }
 }
 
@@ -41,4 +113,146 @@ fn a_saved_soak_merges() {
     let merged = scene.whitewater("soak merge soak --out merged --format json").expect(VIOLATION);
     let merged = merged.json();
     assert_eq!((&merged["runs"], &merged["violations"]), (&4.into(), &2.into()));
+}
+
+#[test]
+fn saved_code_coverage_is_exported_and_merged() {
+    let scene = released("saved-coverage");
+    let lcov = scene.whitewater("export runs/stall-violation --format lcov").expect(VALID).stdout;
+    assert!(lcov.contains("FNDA:1,next_ticket\nFNDA:1,answer\nFNDA:0,stop\n"), "{lcov}");
+
+    let merged = scene.whitewater("soak merge soaks/coverage --out merged --format json");
+    let merged = merged.expect(VIOLATION).json();
+    let saved = read_json(&scene.path("soaks/coverage/summary.json"));
+    for field in ["name", "runs", "functions", "reached"] {
+        let [now, then] = [&merged, &saved].map(|it| &it["code_coverage"]["binaries"][0][field]);
+        assert!(now == then && !now.is_null(), "{field} is {now}, and was {then}");
+    }
+    let lcov = |soak: &str| read(&scene.path(soak).join("coverage.lcov"));
+    assert_eq!(lcov("merged"), lcov("soaks/coverage"));
+}
+
+#[test]
+fn saved_known_failures_accept_the_same_findings() {
+    let scene = released("saved-known");
+    let known = |flags: &str, code| {
+        let merge = format!("soak merge soaks/coverage {flags} --out merged --format json");
+        let merged = scene.whitewater(&merge).expect(code).json();
+        let groups = merged["groups"].as_array().unwrap().iter();
+        let known = groups.filter(|it| it["is_known"] == true);
+        BTreeSet::from_iter(known.map(|it| it["signature"].as_str().unwrap().to_owned()))
+    };
+    // The soak's plan has a `[[known_bug]]` for the crash.
+    let crash = "crash: ticket # is out of range";
+    assert_eq!(Vec::from_iter(known("", VIOLATION)), [crash]);
+    let by_signature = known("--no-known-bugs --known known/by-signature.toml", VALID);
+    assert_eq!(Vec::from_iter(by_signature), [crash, "unique-ids"]);
+
+    let by_check = format!("{RELEASED}/known/by-check.toml");
+    let scene = unpacked("saved-known-checks");
+    std::fs::copy(by_check, scene.path("known.toml")).unwrap();
+    scene.whitewater("soak merge soak --known known.toml --out merged").expect(VALID);
+}
+
+#[test]
+fn a_guided_soak_merges_and_its_corpus_is_resumed() {
+    let scene = released("saved-corpus");
+    let merged = scene.whitewater("soak merge soaks/guided --out merged --format json");
+    let merged = merged.expect(VIOLATION).json();
+    let counts = json!([merged["runs"], merged["violations"], merged["discovery"]["branches"]]);
+    assert_eq!(counts, json!([24, 3, 5]));
+
+    let flags = "--seed 2 --runs 1 --jobs 1 --shrink 0s --search guided --corpus soaks/guided";
+    let done = scene.whitewater(&format!("soak scenarios/guided.toml {flags} --out next"));
+    assert!(done.words().contains("continuing from a corpus of"), "{done}");
+    let states = |soak: &str| {
+        let corpus = read_json(&crate::search::corpus(&scene.path(soak)));
+        let states = corpus["corpus"]["states"]["protocol"].as_object().unwrap();
+        BTreeSet::from_iter(states.keys().cloned())
+    };
+    let saved = states("soaks/guided");
+    assert!(saved.len() > 20 && saved.is_subset(&states("next/latest")), "{saved:?}");
+}
+
+#[test]
+fn a_score_directory_keeps_its_seed_and_its_trials() {
+    let scene = released("saved-score");
+    let log = scene.path("score/trials.1-of-1.jsonl");
+    let saved = read(&log);
+    let score = "score score/bugs.toml --search random --tries 1 --cpu 5m --jobs 1 --out score";
+    let done = scene.whitewater(&format!("{score} --format json")).expect(VALID);
+    // The saved trials are parsed, but they are of another bug and build.
+    assert!(done.words().contains("ignoring 2 trials"), "{done}");
+    assert_eq!(done.json()["seed"].to_string(), read(&scene.path("score/seed")).trim());
+    assert_eq!(done.json()["searches"][0]["found"], 1, "{done}");
+    assert!(read(&log).starts_with(&saved));
+}
+
+#[test]
+fn runs_replay_to_their_digests_in_both_formats() {
+    let first = "soak/1/20261225T001141.265Z-c2b67cfd/samples/valid/20261225T001141.348Z-1c2cdac0";
+    for (scene, run, format) in
+        [(unpacked("digest-1"), first, Json::Null), (released("digest-2"), "digest-2", json!(2))]
+    {
+        let manifest = read_json(&scene.path(run).join("run.json"));
+        assert_eq!(manifest["digest_format"], format);
+        let replay = scene.whitewater(&format!("replay {run} --out again --format json"));
+        assert_eq!(replay.expect(VALID).json()["same"], true, "{run}");
+        let again = read_json(&scene.only_run("again").join("run.json"));
+        assert_eq!(again["digest"], manifest["digest"], "{run}");
+    }
+}
+
+#[test]
+fn saved_scenarios_give_the_same_runs() {
+    let scene = released("saved-scenarios");
+    let run = |args: &str, code| {
+        scene.whitewater(&format!("run {args} --out out --format json")).expect(code).json()
+    };
+    let digest = "c0c497fbab379586441e101b5d7c323524b0246221c627ea8a1a34ee0e3052ab";
+    assert_eq!(run("scenarios/scripted.toml", VALID)["stats"]["digest"], digest);
+    run("scenarios/branched.toml --seed 2", VALID);
+    let scenario = &read_json(&scene.path("out/latest/run.json"))["scenario"];
+    assert_eq!(scenario["options"]["@branch"][0]["seed"], 7, "{scenario}");
+}
+
+#[test]
+fn saved_system_files_load() {
+    let scene = released("saved-systems");
+    for (system, options) in [
+        ("kv", &["snapshot_count"][..]),
+        ("shelf", &["flaw"]),
+        ("depot", &["flaw", "sync"]),
+        ("tickets", &["flaw"]),
+    ] {
+        assert_eq!(listed(&scene, &format!("options --system systems/{system}.toml")), options);
+    }
+}
+
+#[test]
+fn released_names_are_still_listed() {
+    let scene = Scene::new("released-names");
+    for (list, mut names) in word_lists("names") {
+        let now = listed(&scene, &list);
+        names.retain(|name| !now.contains(name));
+        assert!(names.is_empty(), "`list {list}` lacks {names:?}");
+    }
+}
+
+#[test]
+fn released_flags_are_still_accepted() {
+    let scene = Scene::new("released-flags");
+    for (command, mut flags) in word_lists("flags") {
+        let help = scene.whitewater(&format!("{command} --help")).expect(VALID).stdout;
+        let is_shown =
+            |flag: &str| help.lines().any(|line| line.split_whitespace().next() == Some(flag));
+        // For hidden flags and for values. The parser rejects either before it prints the help.
+        let is_accepted = |flag: &str| {
+            let done = scene.whitewater(&format!("{command} {flag} --help"));
+            let lacks_value = !flag.contains('=') && done.words().contains("a value is required");
+            done.code == Some(VALID.into()) || lacks_value
+        };
+        flags.retain(|flag| !is_shown(flag) && !is_accepted(flag));
+        assert!(flags.is_empty(), "`whitewater {command}` rejects {flags:?}");
+    }
 }

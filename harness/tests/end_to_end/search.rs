@@ -18,7 +18,7 @@ fn runs(soak: &Path) -> Vec<Json> {
     lines(&soak.join("runs.jsonl")).into_iter().filter(|it| it["about"] == "run").collect()
 }
 
-fn corpus(soak: &Path) -> PathBuf {
+pub fn corpus(soak: &Path) -> PathBuf {
     std::fs::read_dir(soak.join("corpus")).unwrap().next().unwrap().unwrap().path()
 }
 
