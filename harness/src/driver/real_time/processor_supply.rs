@@ -73,11 +73,15 @@ mod tests {
     }
 
     #[test]
-    fn the_kernel_tells_how_long_this_program_ran() {
-        let before = Supply::now();
-        let mut sum = 0_u64;
-        while Supply::now().ran <= before.ran {
-            sum = std::hint::black_box(sum + 1);
+    fn schedstat_counts_the_cpu_time_of_this_process() {
+        let deadline = std::time::Instant::now() + Duration::from_secs(30);
+        // Sampling itself uses CPU time. Each pair is sampled anew, because the sum drops whenever
+        // the thread of another test exits.
+        let mut has_grown = false;
+        while !has_grown && std::time::Instant::now() < deadline {
+            let before = Supply::now();
+            has_grown = Supply::now().ran > before.ran;
         }
+        assert!(has_grown, "the CPU time never grew: {:?}", Supply::now());
     }
 }
