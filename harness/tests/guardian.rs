@@ -133,7 +133,7 @@ impl Scene {
                 Some(Scene { guardian, events, sandbox: Sandbox::new(name, mode) })
             }
             Err(GuardianError::Refused { mode: Mode::Namespace, why }) => {
-                // Not a print macro: those are swallowed when a test passes.
+                // libtest would capture a print macro, and hide its output for a passing test.
                 let _ = writeln!(
                     std::io::stderr(),
                     "SKIPPED {name} in namespace mode, which this machine does not allow: {why}"

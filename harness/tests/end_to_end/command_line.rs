@@ -131,7 +131,7 @@ fn old_forms_are_hidden_from_help() {
     assert!(has_flag("run", "--regressions") && !has_flag("run", "--corpus"));
 }
 
-/// Asserts that each default that `run --help` gives after `label` is the value in a run's manifest.
+/// Asserts that the defaults that `run --help` lists after `label` match a run's manifest.
 pub fn assert_defaults_in_help(scene: &Scene, run: &Path, label: &str, keys: &[&str]) {
     let help = scene.whitewater("run --help").expect(VALID).words();
     let scenario = &read_json(&run.join("run.json"))["scenario"];

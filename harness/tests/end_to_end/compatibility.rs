@@ -51,7 +51,7 @@ fn listed(scene: &Scene, args: &str) -> Vec<String> {
     rows.as_array().unwrap().iter().map(|row| row["name"].as_str().unwrap().to_owned()).collect()
 }
 
-/// Asserts that each saved check keeps its verdict and that the report renders. Returns the verdict.
+/// Asserts that each saved check keeps its verdict, and that the report renders.
 fn assert_judged_as_saved(scene: &Scene, run: &str, code: u8) -> Json {
     let saved = read_json(&scene.path(&format!("runs/{run}/verdict.json")));
     let verdict = scene.whitewater(&format!("check runs/{run} --format json")).expect(code).json();

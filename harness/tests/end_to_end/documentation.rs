@@ -1,4 +1,4 @@
-//! Checks the documentation: its links, its table of contents, its examples and its format versions.
+//! Checks the links, table of contents, examples and format versions of the documentation.
 
 use std::path::{Path, PathBuf};
 
