@@ -1,13 +1,12 @@
-//! Nodes are asked for other leaders and members, and are set to what a run wants: over real
-//! connections and in lockstep.
+//! Leadership transfers, membership changes and node options, over TCP and in lockstep.
 
-use results::exit_code::{USAGE, VALID, VIOLATION};
+use results::exit_code::{USAGE, VALID};
 use serde_json::{Value as Json, json};
 
 use crate::scene::{Scene, check, read_json};
 
-/// Seeds tried until every fault asked for has taken effect; a busy machine needs more than one.
-const SEEDS_MAX: u32 = 20;
+/// On a busy machine, a short run may end before faults of both groups take effect.
+const SEEDS_MAX: u32 = 5;
 
 /// Whether faults of each of these groups took effect.
 fn took_effect(verdict: &Json, groups: &[&str]) -> bool {
@@ -22,19 +21,21 @@ fn took_effect(verdict: &Json, groups: &[&str]) -> bool {
 }
 
 #[test]
-fn leaders_and_members_change_over_real_connections_and_nobody_is_accused() {
+fn transfers_and_membership_changes_over_tcp_are_valid() {
     let scene = Scene::new("members-tcp");
-    let done = (1..=SEEDS_MAX).any(|seed| {
+    for seed in 1..=SEEDS_MAX {
         let args = format!(
             "run --nodes 3 --seed {seed} --time-limit 4s --faults transfer,membership --min-ok 10 \
              --fault-interval 400ms --fault-duration 500ms --recovery-limit 10m --start-limit 10m \
              --budget 10m --out out --format json"
         );
-        let done = scene.whitewater(&args);
-        assert_ne!(done.code, Some(VIOLATION.into()), "{done}");
-        done.code == Some(VALID.into()) && took_effect(&done.json(), &["transfer", "membership"])
-    });
-    assert!(done, "in {SEEDS_MAX} runs neither leader nor members ever changed");
+        let done = scene.decided(&args).expect(VALID);
+        if took_effect(&done.json(), &["transfer", "membership"]) {
+            break;
+        }
+        assert!(seed < SEEDS_MAX, "no run changed both the leader and the members: {done}");
+        done.report_retry("the run did not change both the leader and the members");
+    }
     scene.wait_nothing_left();
 }
 
@@ -59,13 +60,13 @@ fn a_script_changes_members_and_options_and_the_record_names_them() {
     let run = scene.runs("out").remove(0);
     let options = &read_json(&run.join("run.json"))["scenario"]["options"];
     assert_eq!(options["snapshot_entries"], json!(10));
-    assert!(options["snapshot_keep"].is_u64(), "what was drawn is recorded, too: {options}");
+    assert!(options["snapshot_keep"].is_u64(), "drawn options are recorded: {options}");
     let node = read_json(&run.join("nodes/n1/node.json"));
     assert_eq!(&node["options"], options);
 }
 
 #[test]
-fn an_option_that_does_not_exist_is_refused_with_those_that_do() {
+fn an_invalid_option_is_refused_with_the_valid_ones() {
     let scene = Scene::new("members-options");
     for (option, says) in [("snapshots=3", "snapshot_entries"), ("snapshot_keep=x", "cannot be")] {
         let done = scene.whitewater(&format!("run --option {option}")).expect(USAGE);

@@ -1,66 +1,71 @@
-//! Runs the `whitewater` program as its users do, in a directory of the test's own, and looks for
-//! what is left of it.
+//! Runs the `whitewater` binary in a temporary directory, and finds the processes that it leaks.
 
 use std::fs::File;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use results::exit_code::{UNKNOWN, VALID, VIOLATION};
+use results::exit_code::{HARNESS_FAILURE, UNKNOWN, VALID, VIOLATION};
 use serde_json::Value as Json;
 use whitewater::host::guardian::{NODE_VARIABLE, Process, process_table};
 
 use crate::support::{MARK, example, marked, wait_until, whitewater};
 
-/// How a guardian can hold its processes.
+/// The values of `WHITEWATER_GUARDIAN`.
 pub const GUARDIAN_MODES: [&str; 2] = ["subreaper", "namespace"];
 
-/// How often a run in real time is made again while the machine is too busy for a verdict.
-const TRIES_MORE: u32 = 3;
+/// Retries of a real-time run that machine load left undecided.
+const RETRIES_MAX: u32 = 3;
 
-/// A directory for runs, and the processes that were started for it.
+/// A test's temporary directory, and the processes started in it.
 pub struct Scene {
     dir: tempfile::TempDir,
     mark: String,
     started: AtomicU32,
+    allows_harness_failure: bool,
 }
 
-/// The program under way.
+/// A running command.
 pub struct Running {
     child: Child,
     stdout: PathBuf,
     stderr: PathBuf,
     args: String,
+    allows_harness_failure: bool,
 }
 
-/// What came of the program.
+/// The result of a command.
 #[derive(Debug)]
 pub struct Outcome {
-    /// Its exit code; `None`: a signal ended it.
+    /// `None` if a signal killed the process.
     pub code: Option<i32>,
-    /// What it printed as results.
     pub stdout: String,
-    /// What it printed beside them.
     pub stderr: String,
-    /// What it was asked, to be found in a test's failure.
+    /// The arguments, for failure messages.
     pub args: String,
 }
 
 impl Scene {
-    /// An empty directory.
     pub fn new(name: &str) -> Scene {
-        // Scenes of one name may be played at the same time and must not end each other's
-        // processes.
+        // Concurrent scenes may share a name, and must not kill each other's processes.
         static SCENES: AtomicU32 = AtomicU32::new(0);
         let number = SCENES.fetch_add(1, Ordering::Relaxed);
         Scene {
             dir: tempfile::Builder::new().prefix("whitewater-e2e-").tempdir().unwrap(),
             mark: format!("{name}-{}-{number}", std::process::id()),
             started: AtomicU32::new(0),
+            allows_harness_failure: false,
         }
     }
 
-    /// What marks this scene's processes in their environment.
+    /// For tests that provoke a harness failure. In any other scene, one fails the test.
+    pub fn allowing_harness_failure(mut self) -> Scene {
+        self.allows_harness_failure = true;
+        self
+    }
+
+    /// The value of [`MARK`] in the environment of this scene's processes.
     pub fn mark(&self) -> &str {
         &self.mark
     }
@@ -70,7 +75,7 @@ impl Scene {
         self.dir.path().join(name)
     }
 
-    /// Writes a file and gives its path as text.
+    /// Writes a file and returns its path.
     pub fn file(&self, name: &str, content: impl AsRef<[u8]>) -> String {
         let path = self.path(name);
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -78,8 +83,8 @@ impl Scene {
         path.display().to_string()
     }
 
-    /// Writes the system file of the misbehaving node in one of its modes. It promises nothing,
-    /// because it keeps everything in memory.
+    /// Writes a system file for one behaviour of `misbehaving-node`. That node keeps its state in
+    /// memory, so the file declares no durability.
     pub fn misbehaving(&self, behaviour: &str) -> String {
         let program = example("misbehaving-node").display().to_string();
         self.system("misbehaving", &program, &[behaviour, "{config}"])
@@ -96,14 +101,14 @@ impl Scene {
         self.file(&format!("{name}.toml"), text)
     }
 
-    /// Starts the program with these arguments (words separated by blanks) and environment.
+    /// Starts `whitewater`. `args` is split at whitespace.
     pub fn start_with(&self, args: &str, env: &[(&str, &str)]) -> Running {
         let mut command = Command::new(whitewater());
         command.args(args.split_whitespace());
         self.spawn(command, args, env)
     }
 
-    /// Starts another program that runs ours.
+    /// Starts any command, such as a wrapper around `whitewater`. `args` is only for messages.
     pub fn spawn(&self, mut command: Command, args: &str, env: &[(&str, &str)]) -> Running {
         let number = self.started.fetch_add(1, Ordering::Relaxed);
         let stdout = self.path(&format!("stdout.{number}"));
@@ -118,32 +123,35 @@ impl Scene {
             .stderr(File::create(&stderr).unwrap())
             .spawn()
             .unwrap();
-        Running { child, stdout, stderr, args: args.to_owned() }
+        let allows_harness_failure = self.allows_harness_failure;
+        Running { child, stdout, stderr, args: args.to_owned(), allows_harness_failure }
     }
 
-    /// Runs the program to its end.
+    /// Runs `whitewater` and waits for its exit.
     pub fn whitewater(&self, args: &str) -> Outcome {
         self.start_with(args, &[]).finish()
     }
 
-    /// Runs a test in real time. It is retried only if every undecided check is one that a busy
-    /// machine causes; the undecided run is then removed.
+    /// Runs a test in real time. If machine load explains every undecided check, removes the run,
+    /// reports a retry and runs it again.
     pub fn decided(&self, args: &str) -> Outcome {
         let out = args.split_whitespace().skip_while(|word| *word != "--out").nth(1);
-        let is_busy = |check: &results::Check| {
+        let is_load = |check: &results::Check| {
             matches!(&*check.name, "liveness" | "vacuity") || check.reason.contains("busy")
         };
         let mut done = self.whitewater(args);
-        for _ in 0..TRIES_MORE {
+        for _ in 0..RETRIES_MAX {
             if done.code != Some(UNKNOWN.into()) {
                 break;
             }
             let run = self.runs(out.unwrap_or("results/runs")).pop().expect("an undecided run");
-            let checks = results::RunVerdict::read(&run.join("verdict.json")).unwrap().checks;
-            if !checks.iter().filter(|it| it.verdict == results::CheckVerdict::Unknown).all(is_busy)
-            {
+            let mut checks = results::RunVerdict::read(&run.join("verdict.json")).unwrap().checks;
+            checks.retain(|it| it.verdict == results::CheckVerdict::Unknown);
+            if checks.is_empty() || !checks.iter().all(is_load) {
                 break;
             }
+            let reasons = checks.iter().map(|it| format!("{} is unknown: {}", it.name, it.reason));
+            done.report_retry(&Vec::from_iter(reasons).join("; "));
             std::fs::remove_dir_all(run).unwrap();
             done = self.whitewater(args);
         }
@@ -170,8 +178,8 @@ impl Scene {
         runs[0].clone()
     }
 
-    /// Living processes that belong to this scene: by their mark, their variable, or a path of
-    /// ours among their arguments.
+    /// The live processes of this scene, identified by their mark, by a run id in their node
+    /// variable, or by the scene's directory in their arguments.
     pub fn living(&self) -> Vec<Process> {
         let ours = self.dir.path().display().to_string();
         let run_ids: Vec<String> = std::fs::read_dir(self.path("out"))
@@ -198,7 +206,7 @@ impl Scene {
 }
 
 impl Drop for Scene {
-    /// A test that failed half-way leaves no process behind.
+    /// Kills the processes that a failed test would leak.
     fn drop(&mut self) {
         for process in self.living() {
             let _ = process.signal(rustix::process::Signal::KILL);
@@ -207,39 +215,59 @@ impl Drop for Scene {
 }
 
 impl Running {
-    /// Its process.
     pub fn pid(&self) -> nix::unistd::Pid {
         nix::unistd::Pid::from_raw(self.child.id().cast_signed())
     }
 
-    /// What it has printed so far.
+    /// Its stdout so far.
     pub fn printed(&self) -> String {
         std::fs::read_to_string(&self.stdout).unwrap()
     }
 
-    /// Whether it has ended.
-    pub fn has_ended(&mut self) -> bool {
+    pub fn has_exited(&mut self) -> bool {
         self.child.try_wait().unwrap().is_some()
     }
 
-    /// Waits until it has ended.
+    /// Waits for the exit. Panics on a harness failure, unless the scene allows it.
     pub fn finish(mut self) -> Outcome {
-        wait_until(&format!("`whitewater {}` ended", self.args), || self.has_ended());
+        wait_until(&format!("`whitewater {}` exits", self.args), || self.has_exited());
         let status = self.child.wait().unwrap();
         let read = |path: &Path| {
             let bytes = std::fs::read(path).unwrap();
             String::from_utf8_lossy(&bytes).into_owned()
         };
-        Outcome {
+        let outcome = Outcome {
             code: status.code(),
             stdout: read(&self.stdout),
             stderr: read(&self.stderr),
             args: self.args,
-        }
+        };
+        assert!(
+            self.allows_harness_failure || !outcome.has_harness_failure(),
+            "the harness failed: {outcome}"
+        );
+        outcome
     }
 }
 
 impl Outcome {
+    /// Also reads the verdicts, because one run's violation determines the exit code of a series.
+    fn has_harness_failure(&self) -> bool {
+        let is_verdict = |line: &str| {
+            line.starts_with("harness-failure ") || line.contains(r#""verdict": "harness-failure""#)
+        };
+        self.code == Some(HARNESS_FAILURE.into()) || self.stdout.lines().any(is_verdict)
+    }
+
+    /// Prints the line by which CI's summary lists a retry of this command.
+    pub fn report_retry(&self, reason: &str) {
+        let thread = std::thread::current();
+        let test = thread.name().unwrap_or("a test");
+        let line = format!("RETRIED {test}: `whitewater {}`: {reason}", self.args);
+        // libtest captures only the print macros, and may have left its own line unfinished.
+        let _ = writeln!(std::io::stdout(), "\n{}", line.replace('\n', " "));
+    }
+
     /// Whether one attempt of a search found a violation. Panics if it gave no verdict.
     pub fn is_violation(&self) -> bool {
         let is = |code: u8| self.code == Some(code.into());
@@ -247,20 +275,20 @@ impl Outcome {
         is(VIOLATION)
     }
 
-    /// The same, if the exit code is this one.
+    /// Asserts the exit code.
     #[track_caller]
     pub fn expect(self, code: u8) -> Outcome {
         assert_eq!(self.code, Some(code.into()), "{self}");
         self
     }
 
-    /// Results and messages as they were before they were wrapped: words with one blank between them.
+    /// Stdout and stderr with whitespace collapsed, which undoes line wrapping.
     pub fn words(&self) -> String {
         let words = self.stdout.split_whitespace().chain(self.stderr.split_whitespace());
         words.collect::<Vec<_>>().join(" ")
     }
 
-    /// Every error that was printed, each in a line.
+    /// The `error:` messages on stderr, each unwrapped into one line.
     pub fn errors(&self) -> Vec<String> {
         let mut errors: Vec<String> = Vec::new();
         let mut is_error = false;
@@ -288,12 +316,11 @@ impl Outcome {
 
 impl std::fmt::Display for Outcome {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        writeln!(f, "`whitewater {}` ended with {:?}", self.args, self.code)?;
+        writeln!(f, "`whitewater {}` exited with {:?}", self.args, self.code)?;
         writeln!(f, "--- stdout\n{}--- stderr\n{}", self.stdout, self.stderr)
     }
 }
 
-/// A JSON file.
 pub fn read_json(path: &Path) -> Json {
     let text = std::fs::read(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     serde_json::from_slice(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
@@ -308,9 +335,17 @@ pub fn check<'a>(verdict: &'a Json, name: &str) -> &'a Json {
         .unwrap_or_else(|| panic!("no check {name} in {verdict}"))
 }
 
-/// The checks of a verdict with their own verdicts, as `name verdict`.
+/// Each check of a verdict, as `name verdict`.
 pub fn judged(verdict: &Json) -> Vec<String> {
     let checks = verdict["checks"].as_array().expect("a verdict has checks");
     let text = |value: &Json| value.as_str().expect("a name").to_owned();
     checks.iter().map(|c| format!("{} {}", text(&c["name"]), text(&c["verdict"]))).collect()
+}
+
+/// Prints the line by which CI's summary lists a check that this machine cannot run.
+pub fn report_skip(reason: &str) {
+    let thread = std::thread::current();
+    // libtest captures only the print macros, and may have left its own line unfinished.
+    let _ =
+        writeln!(std::io::stderr(), "\nSKIPPED {}: {reason}", thread.name().unwrap_or("a test"));
 }
