@@ -35,7 +35,8 @@ type Classes<Op> = fn(&[Call<Op>], &[u32]) -> Vec<Vec<u32>>;
 /// The model-specific reductions, which drop all calls on some values.
 pub(crate) struct Reduction<Op> {
     /// Takes all calls, the retained calls, and a suffix of the retained calls. Returns the
-    /// retained calls on the suffix's values, and on the values from which they derive.
+    /// retained calls that involve the suffix's values, or the values from which a cas derived
+    /// them.
     around: Around<Op>,
     /// For each value, the calls that are dropped with it.
     classes: Classes<Op>,

@@ -162,8 +162,8 @@ impl CodeCoverage {
         self.combine(other, u64::saturating_add);
     }
 
-    /// Adds the coverage of runs that may be repetitions of ours. The higher count of each function
-    /// is kept, so no run counts twice. Commutative and associative.
+    /// Adds the coverage of runs that may already be counted in `self`. The higher count of each
+    /// function is kept, so no run counts twice. Commutative and associative.
     pub fn merge_overlapping(&mut self, other: CodeCoverage) {
         self.combine(other, u64::max);
     }

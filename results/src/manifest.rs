@@ -294,7 +294,7 @@ pub struct RunManifest {
     pub traces: bool,
     /// The nodes.
     pub nodes: Vec<NodeId>,
-    /// Every incarnation of each node by its number; filled in as the run goes on.
+    /// Every incarnation of each node by its number; filled in during the run.
     #[serde(default)]
     pub incarnations: BTreeMap<NodeId, Vec<Incarnation>>,
     /// The loopback network that the run holds, such as `127.14.3.0/24`; null without one.

@@ -30,7 +30,7 @@ pub(crate) enum Stop {
     Breakpoint(Visit, u8),
     /// The thread stays at a breakpoint.
     Held,
-    /// Also a syscall-entry-stop, while syscalls are logged.
+    /// A syscall-exit-stop or, while syscalls are logged, a syscall-entry-stop.
     SyscallExit,
     /// It created this thread or process.
     Clone(Pid, CloneKind),

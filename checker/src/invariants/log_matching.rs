@@ -31,7 +31,8 @@ use super::rule::{AllTraces, ObservedFact, Rule, Traced};
 #[derive(Debug, Default)]
 pub(super) struct LogMatching {
     violations: Violations,
-    /// By entry, slot of an earlier entry with the same index and term, and holder of the former.
+    /// Keyed by the conflicting entry, the slot of the earlier entry with the same index and term,
+    /// and the node that holds the conflicting entry.
     conflicts: BTreeMap<(EntryRef, u16, NodeIndex), Conflict>,
     sightings: sightings::Sightings,
     gaps: Gaps,

@@ -39,7 +39,7 @@ pub struct LogSamples {
     results: [SampledResult; 2],
 }
 
-/// What samples show about one invariant.
+/// The result of checking one invariant against the samples.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct SampledResult {
@@ -116,7 +116,7 @@ impl SampledResult {
 }
 
 impl Sample {
-    /// Whether it is no repetition of `previous`, and so was read after it.
+    /// Whether this sample differs from `previous`, which proves that it was read later.
     fn follows(&self, previous: &Sample) -> bool {
         let state = |it: RaftStatus| (it.term, it.commit, it.last, it.last_term);
         state(self.status) != state(previous.status)

@@ -107,8 +107,8 @@ impl<'a> Retention<'a> {
         later.map_or(i64::MAX, |it| it.1 - 1)
     }
 
-    /// Whether a message may be gone by `time`, from a stream that ends at `last`, if that is
-    /// known.
+    /// Whether a message may have been removed by `time`. `last` is the stream's last sequence
+    /// number, if known.
     pub fn may_remove(&self, message: &Message<'a>, time: Time, last: Option<i64>) -> bool {
         let last = last.unwrap_or(i64::MAX).min(self.highest_possible(time));
         self.may_discard(message, time) || self.may_evict(message, last)
@@ -141,8 +141,8 @@ impl<'a> Retention<'a> {
             }
     }
 
-    /// The acknowledged removal of a message that a replica has applied if it ends at `last`: one
-    /// that completed before a message up to `last` was sent.
+    /// An acknowledged removal of `message` that completed before some message up to `last` was
+    /// sent. A replica whose stream ends at `last` must have applied that removal.
     pub fn removal(&self, message: &Message<'a>, last: i64) -> Option<&'a Call<'a>> {
         let sent = self.sent[..self.sent.partition_point(|it| it.1 <= last)].last()?;
         self.certain.of(message, sent.0)

@@ -30,7 +30,7 @@ pub(super) struct Call {
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) enum Request {
-    /// Also a single put, delete or range.
+    /// A transaction, or a single put, delete or range request.
     Txn(Txn),
     Compact(i64),
     Grant(i64),

@@ -99,7 +99,7 @@ impl Checker for SetFull {
             return CheckOutcome::Unknown("the set was never read".to_owned());
         };
         let mut lost = self.missing(last);
-        // An element that was never added is unexpected, and its absence is no loss.
+        // An element that was never added is unexpected, and does not count as lost.
         lost.retain(|(value, (since, _))| {
             *since < last.invoked.position && self.attempts.has(value)
         });

@@ -1,4 +1,5 @@
-//! A correct claimed order decides a key, and a wrong one does not change the verdict.
+//! Claimed linearization orders: a correct claim proves a key linearizable, and a wrong claim does
+//! not change the verdict.
 
 use crate::support::generate::{Shape, initial, linearizable, mutate};
 use crate::support::random::Random;

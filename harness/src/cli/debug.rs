@@ -185,7 +185,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     Ok(exit_code::UNKNOWN)
 }
 
-/// Rejects what would otherwise fail only after the replay.
+/// Rejects invalid arguments early, before the replay runs.
 fn check(arguments: &Arguments) -> Result<(), UsageError> {
     if arguments.format == Format::Json && arguments.gdb && arguments.ex.is_empty() {
         return Err(usage("an interactive gdb has no JSON output: pass its commands with --ex"));

@@ -79,8 +79,8 @@ impl CommandService {
         self.stage >= Stage::Recovering
     }
 
-    /// Credits a running command with a reply if its traffic cannot be told apart, so that its exit
-    /// code alone decides.
+    /// Assumes that a running command got a reply if traffic cannot be attributed to it. Its exit
+    /// code alone then decides the result.
     pub fn assume_reply(&mut self, now: Nanos, replies: &mut Replies) {
         if self.evidence.blind_spots.contains(&BlindSpot::SharedLinks) {
             let traffic = Traffic { kind: TrafficKind::Reply, node: None, invocation: None };

@@ -558,7 +558,7 @@ fn field<T: DeserializeOwned>(reply: &AnyReply, name: &str) -> Result<T, String>
     value.ok_or_else(|| "the runner's reply is invalid".to_owned())
 }
 
-/// What an unsuccessful command says about the system; `Valid` if the failure is tolerated.
+/// The verdict for an unsuccessful command; `Valid` if the failure is tolerated.
 fn verdict(violations: &[Violation], status: ExitStatus, has_hung: bool) -> CheckVerdict {
     let is_listed = |violation| violations.contains(&violation);
     let code = match status {

@@ -36,7 +36,7 @@ pub const JOIN_RETRY: Duration = Duration::from_secs(1);
 /// While lagging nodes catch up, the recovery limit is extended up to this factor.
 pub const CATCH_UP_FACTOR: u64 = 4;
 
-/// Only a shorter recovery limit is extended for a system that serves nobody.
+/// A recovery limit below this is extended if the system is down or has served no client.
 pub const EXTENDED_RECOVERY_BELOW: Duration = Duration::from_secs(120);
 
 /// The maximum time between invocations during recovery, over all clients.

@@ -370,7 +370,7 @@ impl Coordinator {
         out
     }
 
-    /// Tells the driver which sites the triggers wait for, if that has changed.
+    /// Sends the driver the sites that the triggers wait for, whenever they change.
     fn publish_watches(&mut self, out: &mut Vec<Action>) {
         let of_clients = self.clients.conditions().filter_map(|it| it.watch(&self.hosts));
         let watches = self.faults.watches(&self.hosts).chain(of_clients);
@@ -583,7 +583,7 @@ impl Coordinator {
                 self.nodes.start_if_free(&node, out);
             }
             if is_memory_fault {
-                // An ENOSPC in its log is no excuse, because it may be the injected one.
+                // An ENOSPC in the node's log does not excuse the exit: it may be injected.
                 let (status, excuse) = (status.to_string(), None);
                 let exit = Note::UnexpectedExit { node, incarnation, status, excuse, log_tail };
                 out.push(Action::Note(exit));

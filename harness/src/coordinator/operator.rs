@@ -219,7 +219,7 @@ impl Operator {
         let members_first = self.rejoin.is_some()
             && !self.sent.is_multiple_of(2)
             && self.membership_request(now).is_some();
-        // Nor may an action that keeps failing starve a transfer.
+        // A transfer goes first on every fourth turn, so that a failing action cannot starve it.
         let transfer_first = self.sent % 4 == 2 && self.transfer_request().is_some();
         if !members_first
             && !transfer_first
@@ -350,7 +350,8 @@ impl Operator {
             }
         }
         if self.is_recovery(request.kind()) {
-            // Whatever the outcome, `change_members` must follow: it tells the client program.
+            // Whatever the outcome, `change_members` must follow, to send the client program the
+            // members.
             self.members = None;
         }
         let (msg_id, client) = (self.next_msg_id, self.client);

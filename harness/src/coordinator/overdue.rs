@@ -1,7 +1,7 @@
 //! Operations that completed as indeterminate, and may still get a reply.
 //!
-//! A late reply is as much a claim of the system as a timely one. The client has moved on, so the
-//! reply only tells the checker the operation's real outcome.
+//! A late reply must be as correct as a timely one. The client has moved on, so the reply is only
+//! used to give the checker the operation's real outcome.
 
 use std::collections::VecDeque;
 

@@ -1,9 +1,9 @@
 //! Paces the final operations.
 //!
 //! A client that makes progress, such as one that drains a queue or reads key after key, continues
-//! at once. One that waits for a replica to catch up, or gets no answer, pauses. The number of
-//! operations that count as progress is bounded by the size of the workload, so replies that keep
-//! changing cannot make a client spin.
+//! at once. A client pauses if it is waiting for a replica to catch up, or gets no reply. The
+//! number of operations that count as progress is bounded by the size of the workload, so replies
+//! that keep changing cannot make a client spin.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};

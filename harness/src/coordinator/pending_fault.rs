@@ -106,7 +106,7 @@ impl PendingFault {
             (Condition::new(trigger).expect("the scenario's conditions were checked"), patience)
         });
         if stall::is_stall(kind) {
-            // It holds the thread of its event, whatever the roles are.
+            // A stall holds the thread that fired its trigger, so roles do not apply.
             (script.targets, script.roles) = (vec!["@node".into()], Roles::default());
         }
         let ends_with = stage::end(&script).and_then(|trigger| Condition::new(&trigger).ok());

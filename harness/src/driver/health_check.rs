@@ -41,7 +41,8 @@ pub struct HealthCheck {
     greeted: Option<u32>,
     /// Whether it has ever answered `status`.
     has_status: bool,
-    /// Whether its status includes `raft`, which products serve from costly diagnostics.
+    /// Whether its status includes `raft`. Real systems derive that field from costly diagnostics,
+    /// so such a node is polled less often.
     has_raft: bool,
     /// Whether `status` failed, so that the probe comes next.
     reads_next: bool,
@@ -98,7 +99,7 @@ impl HealthCheck {
         HealthCheck { has_clients: false, is_set_up: true, ..self }
     }
 
-    /// For a node that is no server, and is never restarted.
+    /// The health check of a job: a node that serves no clients and is never restarted.
     #[must_use]
     pub fn for_job(self) -> HealthCheck {
         HealthCheck { extensions: Extensions::NONE, started: Some(0), ..self.without_clients() }
@@ -144,7 +145,7 @@ impl HealthCheck {
         })
     }
 
-    /// Handles a reply. Without events, another request follows immediately.
+    /// Handles a reply. If no events are returned, the next request follows immediately.
     pub fn answered(&mut self, incarnation: u32, line: &[u8]) -> Vec<Event> {
         let expected = match self.asked {
             Asked::Probe => Expected::of(&self.probe),
@@ -196,8 +197,8 @@ impl HealthCheck {
         }
     }
 
-    /// Handles a timeout; `problem` is a clause without subject. Without [`Event::Polled`], another
-    /// request follows immediately.
+    /// Handles a timeout. `problem` completes a sentence whose subject is the node. Unless the
+    /// result includes [`Event::Polled`], the next request follows immediately.
     pub fn unanswered(&mut self, incarnation: u32, problem: &str) -> Vec<Event> {
         // A node may ignore unknown requests.
         match self.asked {

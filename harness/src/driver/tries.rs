@@ -1,8 +1,8 @@
 //! Tracks client requests where the harness routes every message: stdio and protocol lockstep.
 //!
-//! A request definitely failed only if it never reached a process. One that was delivered or is in
-//! flight is indeterminate. So is a duplicated one that was rejected, because the rejection covers
-//! only one copy.
+//! A request definitely failed only if it never reached a process. A request that was delivered or
+//! is in flight is indeterminate. A duplicated request is indeterminate even if it was rejected,
+//! because the rejection covers only one copy.
 
 use std::collections::VecDeque;
 

@@ -23,7 +23,7 @@ pub(super) fn environment() -> impl Iterator<Item = (String, String)> {
     inherited.chain(own.map(|(name, value)| (name.to_owned(), value.to_owned())))
 }
 
-/// All of the harness's stdin, unless that is a terminal. Errors stay in [`STDIN`].
+/// The harness's entire stdin; empty for a terminal. A read error is stored in [`STDIN`].
 pub(super) fn stdin() -> Vec<u8> {
     let read = || {
         let (stdin, mut data, most) = (std::io::stdin(), Vec::new(), STDIN_MIB_MAX << 20);

@@ -18,7 +18,7 @@ pub struct Service {
     pub repeatable: BTreeSet<String>,
     /// The commands that succeeded, and to which a node sent data after the last heal.
     pub served_again: BTreeSet<String>,
-    /// The commands that were served before the last heal, and waited in vain for a reply after it.
+    /// The commands that were served before the last heal, but got no reply after it.
     pub stuck: BTreeSet<String>,
     /// The repeatable commands that failed in every invocation.
     pub always_failed: BTreeSet<String>,
@@ -32,7 +32,8 @@ pub struct Service {
     pub is_late: bool,
     /// Every node was running at the end of the recovery.
     pub were_all_running: bool,
-    /// The answers of each correct node. Empty if the nodes offer `status`, which tells more.
+    /// The answers of each correct node. Empty if the nodes offer `status`, which is more
+    /// informative.
     #[serde(skip_serializing_if = "NodeAnswers::is_empty")]
     pub nodes: NodeAnswers,
     /// The reasons why a successful command may not have been served by a node.
@@ -159,8 +160,9 @@ impl NodeAnswers {
         self.0.values().filter(|it| it.after_heal >= response).count() > 1
     }
 
-    /// The nodes that answered before the last heal, and not since. A refusal is an answer, unless
-    /// the node has clients of its own, and several other nodes serve theirs.
+    /// The nodes that responded before the last heal, but not after it. A refusal counts as a
+    /// response, unless the node has clients bound to it and served them before the heal, and
+    /// several other nodes serve clients after it.
     pub fn missing(&self) -> impl Iterator<Item = (&NodeId, &Responses)> {
         self.0.iter().filter(|(_, it)| match it.after_heal {
             Response::NotAsked | Response::Silent => it.before_heal >= Response::Refused,

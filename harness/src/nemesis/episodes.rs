@@ -52,7 +52,8 @@ pub fn keep_connections(plan: &mut Plan) {
     }
 }
 
-/// Whether the recorded faults stayed within the promises. One without a heal lasted until `end_ns`.
+/// Whether the recorded faults stayed within the promises. A fault that was never healed lasted
+/// until `end_ns`.
 pub fn are_tolerated(promised: Confirmation, faults: &[FaultEvent], end_ns: u64) -> bool {
     let delays_blocks = |it: &&FaultEvent| {
         !matches!(Group::of_fault(&it.fault), Some(Group::Clock | Group::ClientLinks))

@@ -14,7 +14,8 @@ use super::due::{Due, DueMoment, Pace};
 use super::moments::Moment;
 use super::schedule::SHORTEST;
 
-/// The moments at which a Raft node's state is in transition. Other families use all of theirs.
+/// The moments at which a Raft node's state is in transition. For other protocol families, every
+/// moment counts as a transition.
 const TRANSITIONS: &[&str] = &[
     "candidate",
     "vote-durable",

@@ -43,8 +43,8 @@ const CRASH_AFTER_US: std::ops::Range<u64> = 100..250_000;
 const CRASH_OF_ALL_SHARE: f64 = 0.4;
 /// The delay from an event to the injection or heal that it triggers.
 const AFTER_US: std::ops::Range<u64> = 100..30_000;
-/// The minimum duration of a fault. One that would start later than this before the time limit is
-/// omitted, because it could not show an effect.
+/// The minimum duration of a fault. A fault is omitted if less than this remains until the time
+/// limit, because it could not show an effect.
 pub(super) const SHORTEST: Duration = Duration::from_millis(400);
 
 /// The faults of a run, in order; none if there are no kinds.

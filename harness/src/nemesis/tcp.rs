@@ -55,7 +55,7 @@ fn plan(view: &View<'_>, draw: &mut Draw, effect: TcpEffect) -> Result<Plan, Ski
     let node = choose(view, draw, awake, 1)[0];
     links.retain(|&(from, to)| from == node || to == node);
     if effect == TcpEffect::HalfOpen {
-        // Either the node loses its ends, or its peers lose theirs.
+        // Drop the connection state on one side only: either at the node or at its peers.
         let is_outbound = draw.chance(0.5);
         links.retain(|&(from, _)| (from == node) == is_outbound);
     }

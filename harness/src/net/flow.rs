@@ -2,8 +2,8 @@
 //! them.
 //!
 //! Without TCP faults, a message is forwarded whole or not at all, and in order unless a rule lets
-//! it be overtaken. A new table applies to every later decision, and wakes waiting messages. Data
-//! that was written before a block began is in flight, and still arrives.
+//! it be overtaken. A new rule table applies to every later decision, and wakes waiting messages.
+//! Data that was written before a block began is in flight, and still arrives.
 
 use std::collections::VecDeque;
 use std::io;
@@ -113,7 +113,7 @@ enum Wait {
     Empty,
     /// A run time, in nanoseconds.
     Until(u64),
-    /// The end of a block.
+    /// The link being unblocked.
     Block,
 }
 

@@ -150,8 +150,8 @@ fn is_listed(kind: &FaultKind, system: &System) -> bool {
     system.promises.faults.iter().any(|name| name == kind.name || name == kind.group_name())
 }
 
-/// Whether neither the system nor the user opted in to this opt-in fault. The user does so by its
-/// name, or by a group that has only opt-in faults.
+/// Whether this is an opt-in fault that neither the system nor the user enabled. The user enables
+/// it by naming the fault, or a group that has only opt-in faults.
 pub fn is_unrequested(kind: &FaultKind, scenario: &Settings, system: &System) -> bool {
     let is_opt_in = |kind: &FaultKind| kind.assumes == Some(Assumption::Listed);
     let is_opt_in_group =

@@ -16,8 +16,8 @@ use super::{Options, System};
 /// The bounds of `confirmations` and `block_interval`.
 const CONFIRMATIONS: std::ops::RangeInclusive<u32> = 2..=10_000;
 const BLOCK_INTERVAL_MAX: Duration = Duration::from_hours(1);
-/// Random faults last about this long or more, so a lower tolerance would void the guarantees in
-/// every run.
+/// The lower bound of [`Confirmation::disturbance_max`]. Random faults last about this long or
+/// more, so below it every run would exceed the system's tolerance.
 const DISTURBANCE_MIN: Duration = Duration::from_millis(500);
 
 /// The table `[promises]` of a system file.

@@ -304,7 +304,7 @@ impl<'a> Parser<'a, '_> {
             b"key" => Some(Field::Key),
             b"value" => Some(Field::Value),
             b"error" => Some(Field::Error),
-            // This cannot be a known name spelt with escapes, because `string` rejects escapes.
+            // This cannot be a known name written with escapes, because `string` rejects escapes.
             _ => None,
         })
     }

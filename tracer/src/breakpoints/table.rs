@@ -208,7 +208,8 @@ impl Table {
         self.counted[from..].iter().map(|(host, site)| (*host, self.site(*site)))
     }
 
-    /// Replaces the watches. One that stays keeps its sites. Returns whether a site was added.
+    /// Replaces the watches. An unchanged watch keeps its resolved sites. Returns whether a site
+    /// was added.
     pub(crate) fn watch(&mut self, watches: &[SiteWatch]) -> bool {
         self.watches.retain(|(watch, _)| watches.contains(watch));
         self.has_sampled |= watches.iter().any(|it| matches!(it, SiteWatch::New { .. }));
@@ -309,13 +310,13 @@ impl Table {
         self.holds.retain(|it| it.visit.process != process);
     }
 
-    /// Holds the thread of the latest hit, if it is on this host. Returns whether it is there.
+    /// Holds the thread of the latest hit, if it is on this host. Returns whether it was held.
     pub(crate) fn stall(&mut self, id: u32, host: usize) -> bool {
         let hold = self.holds.iter_mut().find(|it| Some((it.visit, host)) == self.reported);
         hold.map(|it| it.stalls.push(id)).is_some()
     }
 
-    /// Ends a stall. Returns the number of its thread, unless another stall still holds that.
+    /// Ends a stall. Returns its thread's number, unless another stall still holds the thread.
     pub(crate) fn release(&mut self, id: u32) -> Option<u32> {
         let hold = self.holds.iter_mut().find(|it| it.stalls.contains(&id))?;
         hold.stalls.retain(|it| *it != id);

@@ -28,7 +28,7 @@ pub(super) struct Journal {
     committed: Seq,
     /// Directory operations that can be lost, oldest first.
     records: VecDeque<Record>,
-    /// The latest uncommitted change of an inode, and of what `fdatasync` needs of it.
+    /// Per inode: its latest uncommitted change, and the latest one that `fdatasync` must commit.
     dirty: BTreeMap<Inode, (Seq, Option<Seq>)>,
 }
 

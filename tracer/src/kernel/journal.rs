@@ -22,7 +22,7 @@ pub(crate) enum Step {
     Block,
     /// The value is a hash of the data.
     Write,
-    /// The same, for data that left a host. It includes writes that made no ptrace stop.
+    /// Like `Write`, for data that left a host. Includes writes that made no ptrace stop.
     Send,
     /// The value is the signal.
     Signal,

@@ -264,7 +264,7 @@ fn exec_in_namespaces(
     }
     on_child_exit(SigHandler::SigDfl)?;
     // Rust's runtime ignores SIGPIPE, and execve would pass that on.
-    // SAFETY: the action is no handler.
+    // SAFETY: the action is not a handler.
     unsafe { signal(Signal::SIGPIPE, SigHandler::SigDfl) }.map_err(failed("reset SIGPIPE"))?;
     // SAFETY: the call only makes rdtsc raise SIGSEGV in this thread.
     let done = unsafe { libc::prctl(libc::PR_SET_TSC, libc::PR_TSC_SIGSEGV) };

@@ -11,7 +11,7 @@ use nix::unistd::Pid;
 
 /// Between fork and exec a child holds copies of all descriptors, including those of other
 /// machines. A socket closed in that window stays open, so tracees would see EOF late and in a
-/// nondeterministic order. Spawning therefore excludes running.
+/// nondeterministic order. No machine may therefore run during a spawn.
 static SPAWN_LOCK: RwLock<()> = RwLock::new(());
 
 /// Blocks spawns while the guard lives. Not reentrant.

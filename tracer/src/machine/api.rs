@@ -489,7 +489,8 @@ impl Machine {
         self.run_by_host(until, &mut |since, now, _| ran(since, now))
     }
 
-    /// Like [`Machine::run_with`], and tells `ran` for each host whether one of its threads ran.
+    /// Like [`Machine::run_with`], but also passes `ran` a flag per host: whether any of its
+    /// threads ran.
     ///
     /// # Errors
     /// As for [`Machine::run`].

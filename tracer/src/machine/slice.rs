@@ -56,11 +56,11 @@ pub(crate) fn run_thread(kernel: &mut Kernel, at: usize) -> Result<(), TraceErro
 fn handle_stop(kernel: &mut Kernel, at: usize, stop: Stop) -> Result<bool, TraceError> {
     match stop {
         Stop::Seccomp => {
-            // Retries do not stop here, so this is a new syscall.
+            // The retry of a blocked syscall bypasses this arm, so this is a new syscall.
             kernel.scheduler[at].end_syscall();
             kernel.scheduler[at].at_syscall_entry = true;
             let r = kernel.scheduler[at].registers()?;
-            // The watchdog's signal came too late, and would interrupt the syscall.
+            // A pending watchdog signal would interrupt the syscall, so consume it and re-enter.
             if kernel.scheduler[at].has_interrupt {
                 let is_back = kernel.reenter(at, &r)?;
                 kernel.scheduler[at].has_interrupt = false;
@@ -134,13 +134,14 @@ fn pass_breakpoint(
         Verdict::StepOver => {
             tracee::poke(id, r.ip(), original)?;
             let step = match single_step(kernel, at)? {
-                // An emulator must read the original byte.
+                // Emulate before the INT3 is restored: emulation decodes the original instruction.
                 Err(Stop::Signal(signal)) if emulate(kernel, at, signal)? => {
                     Ok(kernel.scheduler[at].registers()?.snapshot())
                 }
                 step => step,
             };
-            // After a signal handler or one iteration of `rep`, the next hit is no new visit.
+            // If a signal intervened or `rep` ran only one iteration, the thread will hit this
+            // breakpoint again, as part of the same visit.
             if !matches!(step, Err(Stop::Signal(_))) && !step.is_ok_and(|it| it[0] == r.ip()) {
                 kernel.breakpoints.table.leave(visit);
             }
@@ -226,8 +227,9 @@ fn check_spinning(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
     if kernel.scheduler[at].spin_state().preempt() > limits::PREEMPTED_MAX {
         return Err(kernel.stuck(at, "computing".to_owned()));
     }
-    // A wait loop that counts its iterations has no cycle of states, but one of addresses. At its
-    // head only the counts differ between runs, which is often harmless.
+    // A spin loop with a counter never repeats its registers, so look for a cycle of instruction
+    // addresses. If the thread is preempted at the head of that loop, only the counter differs
+    // between runs, which is often harmless.
     match find_loop(kernel, at, limits::STEPS_MAX, control_flow)? {
         StepOutcome::Loop(found) => kernel.scheduler[at].starvation.park(found.first),
         StepOutcome::Stopped(stop) => return handle_stop(kernel, at, stop),
@@ -274,7 +276,8 @@ fn leaves_loop(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
     Ok(true)
 }
 
-/// Single-steps until the `view` of the registers has a cycle, and then to its head.
+/// Single-steps until the registers, as projected by `view`, repeat, and then on to the loop's
+/// head.
 fn find_loop(
     kernel: &mut Kernel,
     at: usize,

@@ -15,9 +15,9 @@ const NAME_BYTES: usize = 16;
 #[derive(Clone, Copy)]
 enum Kind {
     Flag(bool),
-    /// With its default.
+    /// An integer option, with its default value.
     Integer(i32),
-    /// Linux doubles the value. With its default and minimum.
+    /// A buffer size, with its default and minimum. Linux doubles the value that is set.
     Buffer(u32, u32),
     /// A string, with its default.
     Name(&'static str),
@@ -25,11 +25,12 @@ enum Kind {
 
 fn kind(option: (i32, i32)) -> Result<Kind, Errno> {
     Ok(match option {
-        // These would promise completions, encryption or a mapping that never come.
+        // Rejected, because the program would rely on zero-copy completions, kernel TLS or a
+        // receive mapping, none of which is simulated.
         (SOL_SOCKET, libc::SO_ZEROCOPY) | (SOL_TCP, libc::TCP_ULP | libc::TCP_ZEROCOPY_RECEIVE) => {
             return Err(Errno::ENOPROTOOPT);
         }
-        // As once connected. Some libraries size their writes by it.
+        // The default of a connected socket. Some libraries size their writes by it.
         (SOL_SOCKET, libc::SO_SNDBUF) => Kind::Buffer(87_040, 4_608),
         (SOL_SOCKET, libc::SO_RCVBUF) => Kind::Buffer(131_072, 2_304),
         (SOL_SOCKET, libc::SO_BINDTODEVICE) => Kind::Name(""),

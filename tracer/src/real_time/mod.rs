@@ -345,7 +345,7 @@ mod tests {
                     for clock in [libc::CLOCK_MONOTONIC, libc::CLOCK_REALTIME] {
                         let until = read(clock) + SECOND / 20;
                         assert_eq!(wait_until(clock, until), libc::ETIMEDOUT);
-                        // A drift meanwhile is no more than a fifth of it.
+                        // Clock drift during the wait is at most a fifth of its duration.
                         let late = read(clock) - until;
                         eprintln!("waited: {}", late > -SECOND / 50 && late < TOLERANCE);
                     }

@@ -182,7 +182,7 @@ impl Scheduler {
         true
     }
 
-    /// Exempts a syscall that is no preemption point, up to a limit per slice.
+    /// Exempts a syscall that is not a preemption point, up to a limit per slice.
     pub(crate) fn exempts_call(&mut self, is_close: bool) -> bool {
         let share = if is_close { 1 } else { limits::TURN_CHANGES_MAX / limits::TURN_CALLS_MAX };
         self.slice_other_calls += share;

@@ -147,7 +147,7 @@ struct Candidate {
     point: Point,
 }
 
-/// Tells a reader what to analyse.
+/// Selects the functions and lines that a symbol reader analyses.
 struct Filter<'a> {
     scope: &'a Scope,
     /// The functions that [`Scope::named`] may refer to.
@@ -246,7 +246,7 @@ impl Image {
     /// # Errors
     /// It has none.
     pub fn read(file: &File, path: &Path, scope: &Scope) -> Result<Image, NoSites> {
-        // The ELF parser does not tell I/O errors from damage.
+        // The ELF parser does not distinguish I/O errors from corruption, so try a read first.
         file.read_at(&mut [0], 0)?;
         let cache = ReadCache::new(file);
         let elf = Elf::parse(&cache).map_err(|_| NoSites::Format)?;
@@ -265,8 +265,8 @@ impl Image {
         Ok(Image { path: path.to_owned(), sites: merge(candidates), go })
     }
 
-    /// The indices of the sites that `name` selects: those whose name is `name`, or else ends with
-    /// it after a `/` or `::`.
+    /// The indices of the sites that `name` selects: the exact matches or, failing that, the sites
+    /// whose name ends with `name` after a `/` or `::`.
     pub fn find(&self, name: &str) -> Vec<usize> {
         match self.sites.binary_search_by(|it| it.name.as_str().cmp(name)) {
             Ok(index) => vec![index],

@@ -294,7 +294,7 @@ fn an_anomaly_of_a_stream_hides_no_other_kind() {
         ("scan", json!({ "node": "n1" }), ""),
         ("scan", json!({ "node": "n2" }), ""),
     ]);
-    // The consumer skips the lost message, which is no anomaly of its own.
+    // The consumer skips the lost message, which is not a separate anomaly.
     assert_eq!(found, ["ignored-condition", "lost-message", "redelivery-after-ack"]);
 }
 

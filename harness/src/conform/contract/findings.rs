@@ -1,4 +1,4 @@
-//! What experiments observed, and its merge into one row per rule.
+//! The findings of the experiments, merged into one row per rule.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

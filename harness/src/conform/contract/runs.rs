@@ -49,7 +49,8 @@ pub fn until_stopped(
     Run::read(finished?)
 }
 
-/// Runs a scenario, and checks what holds in every run. One per lockstep backend runs twice.
+/// Runs a scenario, and checks the rules that apply to every run. The scenario runs twice if it has
+/// random faults or uses the tracer.
 fn repeated(subject: &Subject, mut scenario: Settings, hooks: Hooks) -> Result<(Run, Findings)> {
     let (request, seed) = (subject.request, scenario.seed.unwrap_or_default());
     let is_random = !scenario.faults.is_empty();

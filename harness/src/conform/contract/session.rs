@@ -25,7 +25,7 @@ const START_LIMIT: Duration = Duration::from_secs(10);
 const REPLY_LIMIT: Duration = Duration::from_secs(3);
 const EXIT_LIMIT: Duration = Duration::from_secs(5);
 pub const POLL: Duration = Duration::from_millis(50);
-/// Bounds what is read from a node.
+/// The maximum output that is read from a node.
 const OUTPUT_BYTES_MAX: u64 = 16 << 20;
 /// Steps within which a lockstep node must reply.
 const STEPS_MAX: usize = 100;

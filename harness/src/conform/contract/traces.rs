@@ -62,7 +62,7 @@ pub fn check(subject: &Subject, run: &Run, found: &mut Findings) {
     if !subject.system.is_observed() && !files(subject, run, found) {
         return;
     }
-    // A defective file explains whatever the judge makes of it.
+    // The verdict on a malformed trace is meaningless, and the defect is already reported.
     if TRACE_RULES.iter().any(|rule| found.has_failed(*rule)) {
         return;
     }

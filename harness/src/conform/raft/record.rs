@@ -1,4 +1,4 @@
-//! What a run recorded, and the logs, votes and elections that follow from its traces.
+//! A run's records, and the logs, votes and elections reconstructed from its traces.
 
 use std::collections::BTreeMap;
 

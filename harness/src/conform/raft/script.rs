@@ -20,7 +20,7 @@ pub const ALL: [Node; 5] = [1, 2, 3, 4, 5];
 pub const LATENCY: Duration = Duration::from_millis(5);
 /// Each operation of a burst has its own client.
 const CLIENTS: usize = 32;
-/// How often voters are paused to let a candidate's term overtake theirs.
+/// The number of times that the voters are paused so that a candidate gets the highest term.
 const ROUNDS: usize = 4;
 
 /// The nodes that run, and the pairs that are connected. All other nodes are paused, so that their

@@ -15,7 +15,7 @@ use super::script::LATENCY;
 const LOOP_INSTALLS: usize = 20;
 const LOOP_NS: u64 = 1_000_000_000;
 
-/// The situation, or what was missing.
+/// The situation that a run reached, or the unmet precondition.
 pub type Reached = Result<Situation, &'static str>;
 
 /// A situation that a run reached.

@@ -1,7 +1,8 @@
 //! Arms drawn stalls, and turns their hits into faults.
 //!
-//! Each is recorded with the trigger of its site, and so is each rival. The records therefore convert
-//! to a script in which the rivals stay inside the stall when other faults are removed.
+//! A stall and its rivals (the events injected during it) are recorded with the trigger of the
+//! stall's site. In a script made from the records, the rivals therefore stay inside the stall when
+//! other faults are removed.
 
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ use crate::net::FaultId;
 /// A stall that would last less than this before the time limit is not injected.
 const SHORTEST: Duration = Duration::from_millis(10);
 
-/// Makes the run `unknown`, if a scripted fault has waited for a site in vain.
+/// Makes the run `unknown`, if a scripted fault waited for a site that was never reached.
 pub(super) fn unreached(kind: &FaultKind, site: Option<&str>) -> Option<Action> {
     let why = format!("{} `{}` while fault {} waited", stall::UNREACHED_SITE, site?, kind.name);
     Some(Action::Note(Note::Unfired(why)))

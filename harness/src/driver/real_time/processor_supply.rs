@@ -35,8 +35,9 @@ impl Supply {
         all
     }
 
-    /// Whether threads mostly waited since then, for a good part of that time. Nodes that compete with each other alone do not
-    /// come to this: a few threads a processor wait no longer than they run.
+    /// Whether threads were starved of CPU since `before`: their run-queue wait exceeds both three
+    /// times their CPU time and a quarter of `passed`. Contention among the nodes alone stays below
+    /// this, because with a few threads per CPU they wait no longer than they run.
     pub(super) fn is_short(self, before: Supply, passed: Duration) -> bool {
         let ran = self.ran.saturating_sub(before.ran);
         let waited = self.waited.saturating_sub(before.waited);

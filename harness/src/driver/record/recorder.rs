@@ -430,7 +430,7 @@ impl Recorder {
         let mut lengths = own.into_iter().map(length).collect::<Result<Vec<_>, Error>>()?;
         for path in self.traces.keys().cloned().chain(client_sdk_files(run)) {
             let name = name_within(run, &path);
-            // One that is not there has no events yet.
+            // A missing file has no events yet.
             let (name, bytes) = length(path.clone()).unwrap_or((name, 0));
             if storage::is_at_size_limit(bytes) {
                 return Err(Error::Io { doing: "write", path, source: Errno::EFBIG.into() });
@@ -501,8 +501,8 @@ fn write_messages(
                 None => break,
             },
             Err(TryRecvError::Empty) => {
-                // To wake this thread for each of them would cost the senders more than all else that
-                // they do for it.
+                // Sleep to batch the records: waking this thread for each one would dominate the
+                // senders' cost of logging.
                 std::thread::sleep(limits::MESSAGES_GATHER);
                 None
             }

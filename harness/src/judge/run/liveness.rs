@@ -52,9 +52,9 @@ const QUOTED_MAX: usize = 3;
 pub struct Shortfall {
     /// The conditions for which the system is to blame.
     pub blamed: Vec<(LivenessFailure, String)>,
-    /// The conditions that may also be its design, or a mistake of the test.
+    /// The conditions that may also be due to the system's design or to a mistake in the test.
     pub doubts: Vec<String>,
-    /// The kinds that were tried too rarely to tell.
+    /// The operation kinds with too few attempts for a verdict.
     pub untried: Vec<String>,
 }
 

@@ -88,8 +88,8 @@ pub struct Signature {
 #[derive(Clone, Debug)]
 pub struct Finding<'a> {
     pub signature: Signature,
-    /// The check itself for its first failure. For any other, a copy whose reason and evidence are
-    /// those of that failure.
+    /// The violated check. For each failure after its first, this is a copy with that failure's
+    /// reason and evidence.
     pub check: Cow<'a, Check>,
 }
 
@@ -110,8 +110,9 @@ pub fn findings(verdict: &RunVerdict) -> Vec<Finding<'_>> {
     all
 }
 
-/// The distinct failures of a verdict, the most specific first. Consequences are omitted: implied
-/// checks, and a lack of progress in a run with a crash, unless every node was running again.
+/// The distinct failures of a verdict, the most specific first. Two kinds of consequence are
+/// omitted: violations that another check implies, and a lack of progress after a crash if some
+/// node was still down.
 pub fn causes(verdict: &RunVerdict) -> Vec<Finding<'_>> {
     let mut all = findings(verdict);
     let has_exited = all.iter().any(|it| it.check.name == UNEXPECTED_EXIT);
@@ -178,7 +179,7 @@ fn parts(check: &Check) -> Vec<(Signature, Check)> {
         ASSERTIONS => (Evidence::of(check).failures.iter())
             .map(|failure| (Signature::new(name, text::of(&failure.message)), check.clone()))
             .collect(),
-        // A bare check name is a pattern for all parts, so an unnamed part needs a name.
+        // An empty cause would match every part, so an unnamed part gets the cause `OTHER`.
         REPLICAS => (replicas::parts(check).into_iter())
             .map(|(part, own)| (Signature::new(name, part.unwrap_or(anomaly::OTHER)), own))
             .collect(),

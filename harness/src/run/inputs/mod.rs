@@ -34,7 +34,8 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// Adds a file, those that it names after `prefix`, and their imports.
+    /// Adds a file, the files that it references by paths starting with `prefix`, and their
+    /// imports.
     pub fn add_bundle(&mut self, name: &str, prefix: &str) {
         self.add_translated(name, prefix, None);
     }

@@ -72,9 +72,10 @@ impl<M: FnMut(u64, Range<u32>) -> Option<Rate>> Sampler<M> {
     }
 }
 
-/// Probes 0 and `end`, then bisects for the rate halfway between theirs, until `measure` gives up.
-/// `measure` runs a range of a time's `samples` branches, at most `workers` per call. If the rate
-/// is not monotonic, one of its crossings is found. Returns the probes in order of time.
+/// Measures the failure rate at times 0 and `end`, then bisects for the time at which it is halfway
+/// between the two, until `measure` gives up. Each probe has `samples` branches, and each call of
+/// `measure` runs at most `workers` of them. If the rate is not monotonic, one of its crossings is
+/// found. Returns the probes in order of time.
 pub fn bisect(
     end: u64,
     samples: u32,

@@ -95,7 +95,7 @@ pub fn switched_off() -> Vec<String> {
     ["consequences", "lulls", "logs", "messages"].map(str::to_owned).into()
 }
 
-/// The scenario with all heuristics except those that are `off`. Its own `heuristics` win.
+/// Enables all heuristics except `off`. The scenario's own `heuristics` take precedence.
 pub fn guided(scenario: &Settings, off: &[String]) -> Settings {
     let off = off.iter().map(|name| format!("{OFF}{name}"));
     let changes = ["all".to_owned()].into_iter().chain(off).chain(scenario.heuristics().to_vec());

@@ -45,7 +45,7 @@ pub(super) struct Event {
 }
 
 impl Event {
-    /// `None` for a line that is no event, or one that changes no condition.
+    /// `None` if the line is not an event, or the event changes no condition.
     pub fn parse(line: &[u8]) -> Option<Event> {
         #[derive(Deserialize)]
         struct Named {

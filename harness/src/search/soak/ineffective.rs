@@ -18,7 +18,7 @@ const RUNS_PER_EXEMPTION: u64 = 10;
 /// Counts how often each fault group took effect, for one cell and one version of the system.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Ineffective {
-    /// Runs from a fresh seed. A branch repeats the faults of its parent, so it is no evidence.
+    /// Runs from a fresh seed. Branches are not counted, because they repeat their parent's faults.
     runs: u64,
     /// By group: the decided runs in which it took effect, minus the runs that it left undecided.
     balance: BTreeMap<String, i64>,

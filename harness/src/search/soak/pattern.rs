@@ -1,5 +1,4 @@
-//! Normalises the reasons of findings, so that those that differ only in their values compare
-//! equal.
+//! Normalises the reasons of findings, so that reasons differing only in values compare equal.
 
 /// The maximum length of a pattern. The start of a reason suffices to distinguish failures.
 const CHARS_MAX: usize = 240;

@@ -63,12 +63,12 @@ pub struct Summary {
     pub undecided: u64,
     /// The undecided runs that are vacuous branches. They are exempt from `undecided_max`.
     pub vacuous_branches: u64,
-    /// Also exempt: runs that are undecided only for an ineffective fault group, which took effect
-    /// in most runs of their cell.
+    /// Runs that are undecided only because a fault group had no effect, although it took effect in
+    /// most runs of their cell. They are exempt from `undecided_max`.
     pub ineffective_runs: u64,
     /// Runs with an accepted failure.
     pub known_runs: u64,
-    /// Runs in which a known failure left nearly nothing tested.
+    /// Runs with only known failures that were vacuous, incomplete or cut short by a crash.
     pub untested_runs: u64,
     /// Runs with a failure of an earlier version that is fixed.
     #[serde(skip)]
@@ -180,7 +180,7 @@ pub struct GroupSummary {
 }
 
 impl GroupSummary {
-    /// Whether it is a crossed threshold, which only a soak applies.
+    /// Whether the failure is an exceeded threshold. Only soaks check thresholds.
     pub fn is_threshold(&self) -> bool {
         let own = self.signature.as_ref().map(|it| vec![it.check().to_owned()]);
         Thresholds::are_all(own.as_ref().unwrap_or(&self.checks))
@@ -532,8 +532,8 @@ pub mod tests {
     use super::super::plan::tests::plan;
     use super::*;
 
-    /// The summary of runs with these signatures. `crash: gap` is known, and may violate
-    /// `replicas`.
+    /// The summary of runs with these signatures. `crash: gap` is a known failure, whose entry also
+    /// accepts a violation of the `replicas` check.
     pub fn summary_of(runs: &[&[&str]]) -> Summary {
         let entry = "[[failure]]\nsignature = 'crash: gap'\nchecks = ['replicas']\nreason = 'bug 7'\n\
                      until = 2999-01-31\n";

@@ -109,7 +109,7 @@ pub struct Tally {
     /// Runs that were branches.
     pub branches: u64,
     /// Branches that were undecided only because they were vacuous. The search chose their length,
-    /// so they are no evidence against the scenario.
+    /// so they do not count against the scenario.
     pub vacuous_branches: u64,
     /// `None` if no record has a CPU time.
     pub cpu_ms: Option<u64>,

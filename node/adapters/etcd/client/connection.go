@@ -1,4 +1,5 @@
-// One client per node, without retries, and the errors that are definite.
+// Connects to each node with its own client, without retries, and classifies errors as definite or
+// indefinite.
 
 package main
 
@@ -62,7 +63,7 @@ func at(node string) *clientv3.Client {
 	if clients[node] == nil {
 		client, err := clientv3.New(clientv3.Config{
 			Endpoints:         []string{address(node) + ":2379"},
-			MaxUnaryRetries:   1, // It counts attempts.
+			MaxUnaryRetries:   1, // The count includes the first attempt.
 			DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 5 * time.Second,
 			Logger: zap.NewNop(),
 			DialOptions: []grpc.DialOption{

@@ -28,7 +28,7 @@ const (
 	expirySlack = 5
 )
 
-// lifetime is what the requests so far prove about a lease.
+// lifetime holds the bounds on a lease's life that follow from the requests so far.
 type lifetime struct {
 	until           time.Time // It must exist until then, unless a revocation begins.
 	grants, revokes int       // The requests that may take effect.

@@ -124,8 +124,9 @@ func (c *connection) contents(ctx context.Context, s *stream, before *replica, i
 		all.Via = "mirror"
 	}
 	messages, err := c.readDirect(ctx, s, all)
-	// Some replicas never begin to serve direct gets. That is no violation, since others normally answer instead.
-	// If the node has a mirror of the stream, that is then the only responder.
+	// Some replicas never begin to serve direct gets. That is not a violation, since other replicas
+	// normally answer instead. If such a node has a mirror of the stream, the mirror is the only
+	// responder.
 	if isFinal && (errors.Is(err, nats.ErrNoResponders) || errors.Is(err, errUnserved)) {
 		if g, _ := c.group(ctx, "STREAM.INFO."+before.Name); g.Cluster.Leader == c.node {
 			messages, err = c.readAtLeader(ctx, s, all)

@@ -146,7 +146,8 @@ func (d *decoder) detach(f *file) {
 	f.owner, f.block, f.snapshot = nil, nil, nil
 }
 
-// deleted reports whether every replica was deleted. Losing files in a crash is no deletion.
+// deleted reports whether every replica was deleted. Losing files in a crash does not count as
+// deletion.
 func (g *group) deleted() bool {
 	for _, stored := range g.stored {
 		if stored {

@@ -341,7 +341,7 @@ func (r *replica) changeMembers(c *candidacy, members map[string]bool, isExact b
 	for node := range g.members {
 		g.shrunk = g.shrunk || !members[node] && g.name != metaGroup
 	}
-	// The meta group's discovery of its servers is no membership change.
+	// The meta group's discovery of its servers is not a membership change.
 	discovery := g.name == metaGroup && ae.items[0].kind != entryRemovePeer
 	fields := Fields{"idx": ae.prev.index + 1, "voters": sortedKeys(members)}
 	isChange := !discovery && isExact && c.members != nil && !maps.Equal(members, c.members)

@@ -121,7 +121,8 @@ impl Node {
         };
         let steps = [
             current.nodes().map(|(id, _)| id).ne(&during).then(|| nodes(&during)),
-            // Also if the voters are unchanged: committing it proves that this node still leads.
+            // Proposed even if the voters are unchanged: its commit proves that this node still
+            // leads.
             Some(ChangeMembers::ReplaceAllVoters(voters)),
             (demotes && during != after).then(|| nodes(&after)),
         ];

@@ -25,7 +25,7 @@ var (
 	unsealing sync.Map
 )
 
-// unsealKey initializes the cluster at its first node, unless that is done.
+// unsealKey returns the unseal key. The first successful call initializes the cluster through n1.
 func unsealKey(ctx context.Context) (string, error) {
 	initializing.Lock()
 	defer initializing.Unlock()
@@ -40,7 +40,7 @@ func unsealKey(ctx context.Context) (string, error) {
 	return credentials.Load().Keys[0], nil
 }
 
-// afterStart unseals a node. One that is joining accepts the key, but stays sealed for another second.
+// afterStart unseals a node. A joining node accepts the key, but stays sealed for another second.
 func afterStart(ctx context.Context, node string, start struct{ Incarnation int }) (Fields, error) {
 	key, err := unsealKey(ctx)
 	if err != nil {

@@ -52,7 +52,7 @@ struct Pbft {
     view: u64,
     /// Between the view-change and the new-view message of `view`.
     is_changing: bool,
-    /// The message that began the last view that this replica entered, unless that is view 0.
+    /// The NEW-VIEW message of the latest view that this replica entered; `None` in view 0.
     new_view: Option<Signed<NewView>>,
     plan: Plan,
     /// The slots between the water marks.

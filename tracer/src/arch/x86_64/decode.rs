@@ -1,6 +1,6 @@
 //! The lengths of x86-64 instructions, by the opcode maps in Intel's manual (volume 2, appendix A).
 //!
-//! Opcodes that user programs do not use count as invalid, which tells data from code.
+//! Opcodes that user programs do not use count as invalid, which distinguishes data from code.
 
 /// The operands of the one-byte opcodes.
 ///

@@ -15,7 +15,7 @@ pub(crate) const IO_PGETEVENTS: i64 = 333;
 pub(crate) enum Class {
     /// A handler decides the result or the time of the call, which is a preemption point.
     Emulated,
-    /// The same, but too frequent and too uneventful to be a preemption point.
+    /// Like `Emulated`, but too frequent and too uneventful to be a preemption point.
     Filtered,
     /// Deterministic while one thread runs at a time, so the filter lets it pass.
     Native,

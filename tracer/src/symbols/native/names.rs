@@ -8,7 +8,7 @@ use crate::symbols::Kind;
 /// Back references let a short symbol expand exponentially.
 pub(super) const NAME_BYTES_MAX: usize = 4_096;
 
-/// A function's name, and what follows from it.
+/// A function's name, and the properties derived from it.
 #[derive(Debug, Default)]
 pub(super) struct Name {
     /// Without hash, parameters and generic arguments. Empty if unknown.
@@ -17,7 +17,7 @@ pub(super) struct Name {
     pub(super) package: Box<str>,
     /// A `.cold` or `.part` piece, or a thunk, which is not an entry of the function.
     pub(super) is_piece: bool,
-    /// The site that a call of it is.
+    /// The kind of site at calls of this function, if it is a synchronisation primitive.
     pub(super) sync: Option<Kind>,
 }
 

@@ -69,8 +69,8 @@ pub(super) struct Product {
     crates: FxHashSet<Box<str>>,
     /// The crates of `CRATES`, and the functions of a statically linked libc.
     runtime: FxHashSet<Box<str>>,
-    /// `main`, or a library's own code, has lines. Code without them was built separately, as libc
-    /// is, or its unit was skipped.
+    /// Whether `main`, or a library's own code, has line information. If so, code without it was
+    /// built separately, like libc, or its compilation unit was skipped.
     has_sources: bool,
 }
 

@@ -7,8 +7,8 @@ use tracer::{AccessKind, OutsideAccess};
 
 use crate::judge::{Access, OutsideFile};
 
-/// A declared path as it is written, and with its existing symbolic links resolved. A private
-/// `/tmp` may lack the latter's links.
+/// Both forms of a declared path: as written, and with its existing symlinks resolved. A private
+/// `/tmp` may lack these symlinks.
 pub(super) fn spellings(path: &Path) -> impl Iterator<Item = PathBuf> {
     let resolve = |base: &Path| Some(base.canonicalize().ok()?.join(path.strip_prefix(base).ok()?));
     [path.to_owned()].into_iter().chain(path.ancestors().find_map(resolve))

@@ -160,8 +160,8 @@ fn outages(
         }
         let Some((invoked, first)) = pending.remove(&line.process) else { continue };
         let is_served = line.is_served();
-        // Clients retry refusals until their deadline. An earlier `fail`, such as a conflict, is
-        // neither progress nor proof of an outage.
+        // Clients retry refused requests until the operation times out. A `fail` well before the
+        // timeout, such as a conflict, is neither progress nor proof of an outage.
         let is_early =
             line.time.saturating_sub(invoked) < nanos(manifest.scenario.op_timeout.0) / 2;
         let is_rejected = !is_served && line.r#type == "fail" && is_early;
