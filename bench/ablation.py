@@ -93,7 +93,7 @@ def main() -> None:
         f"scenario.heuristics = {json.dumps(['all', *(f'no-{it}' for it in off)])}\n"
         for name, (bug, off) in planned.items()
     )
-    # Trials of another design or build have the same names.
+    # Trial names do not depend on the design or the build, so each combination gets its own directory.
     settings = repr((BUGS, arguments.heuristics, arguments.off_share)).encode()
     out = arguments.directory / hashlib.sha256(settings + arguments.whitewater.read_bytes()).hexdigest()[:12]
     out.mkdir(parents=True, exist_ok=True)

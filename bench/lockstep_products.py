@@ -89,7 +89,7 @@ def load(arguments: argparse.Namespace, product: str, seed: int, arm: str) -> Ru
     name, directory = f"{Path(product).name}-{seed}-{arm}", arguments.directory
     env, whitewater = {**os.environ, "WHITEWATER_LOG": "debug"}, arguments.whitewater
     if arm == "baseline":
-        # Each build would replace the other's products.
+        # Use a separate cache, or the two whitewater builds would overwrite each other's product builds.
         env["WHITEWATER_CACHE"], whitewater = str(directory / "baseline-cache"), arguments.baseline
     system = product
     if product == STAND_IN:

@@ -27,7 +27,7 @@ def main() -> None:
     parser.add_argument("--seeds", type=int, default=4)
     args = parser.parse_args()
     system = args.system.resolve()
-    # A sibling has the same {system_dir}.
+    # Put the copy next to the system file, so that {system_dir} expands to the same directory.
     with tempfile.NamedTemporaryFile("w", dir=system.parent, suffix=".toml") as plain:
         plain.write(system.read_text() + '\n[sites]\nexclude = [""]\n')
         plain.flush()

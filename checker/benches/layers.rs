@@ -82,7 +82,7 @@ fn measure<I, O>(name: &str, mut prepare: impl FnMut() -> I, mut run: impl FnMut
     println!("{name:36} median {median:>9.2?}  best {best:>9.2?}  {} runs", samples.len());
 }
 
-/// Each algorithm, on a history that it decides.
+/// Times each algorithm on a history that it can decide.
 fn layers() {
     let every = &Method::ALL[..];
     let search = &[Method::Search][..];
@@ -140,7 +140,7 @@ const CROWDS: [(&str, Load, usize); 7] = [
     ("kv-append", Load::KvAppend, 3),
 ];
 
-/// 100,000 operations of 50 busy clients, with 2% timeouts, as a stream.
+/// Times the stream checker on 100,000 operations of 50 busy clients, with 2% timeouts.
 fn crowds() {
     for (name, load, read_every) in CROWDS {
         let crowd = Crowd { load, operations: 100_000, clients: 50, read_every, timeouts: 2 };

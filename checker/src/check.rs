@@ -133,7 +133,7 @@ pub struct Job<'a> {
 /// full set is.
 type Prefilter<'a> = dyn Fn(&[Operation], Vec<u32>) -> Vec<u32> + Sync + 'a;
 
-/// A closure that is generic over the built-in model.
+/// A callback that is generic over the built-in model type, which a closure cannot be.
 pub(crate) trait WithModel {
     type Output;
 
@@ -329,8 +329,8 @@ pub(crate) fn judge_register(
         && key.calls.iter().any(|call| matches!(call.op, RegisterOp::NotEqual(_)))
     {
         // First try with fewer `Interferers` (indeterminate calls that can only explain a failed
-        // cas). They stay open for long, which slows the search, and few histories need them. A
-        // linearization that omits them is still valid.
+        // cas). They stay open for a long time, which slows the search, and few histories need
+        // them. A linearization that omits them is still valid.
         for interferers in [Interferers::Omitted, Interferers::Unobserved] {
             let mut calls = key.calls.clone();
             models::Register::refine_for(&mut calls, key.model.initial_number(), interferers);

@@ -145,7 +145,7 @@ pub(crate) fn minimize<M: Model>(
         left_out: false,
         calls_left: CALLS_TRIED_MAX,
     };
-    // If the budget runs out here, the counterexample is only longer.
+    // Ignore an exhausted budget: the counterexample is still correct, merely less minimal.
     let _ = minimizer.reduce(meter);
     let Minimizer { kept, stuck, since, left_out: values_left_out, .. } = minimizer;
     Minimal { kept, stuck, since, values_left_out }
@@ -311,7 +311,7 @@ impl<M: Model> Minimizer<'_, M> {
         }
     }
 
-    /// Retains only `rest`, if it is still not linearizable.
+    /// Reduces the retained calls to `rest`, provided that `rest` is still not linearizable.
     fn try_keeping(
         &mut self,
         rest: Vec<u32>,
@@ -423,8 +423,8 @@ fn classes(calls: &[Call<RegisterOp>], kept: &[u32]) -> Vec<Vec<u32>> {
     let class = |value: u32| {
         let mut gone = FxHashSet::default();
         gone.insert(value);
-        // Dropping a value also drops the values derived from it by cas, which would lose their
-        // source.
+        // Dropping a value also drops the values derived from it by cas, because nothing would
+        // write the value that such a cas expects.
         loop {
             let before = gone.len();
             for &call in kept {

@@ -24,9 +24,9 @@ use clients::{INDETERMINATE, append};
 
 const LENGTHS: [usize; 2] = [10_000, 100_000];
 /// The CPU time after which a check is stopped. Workload checkers and `stream` take no budget, so
-/// for them it only cancels the longer history.
+/// they cannot be stopped; exceeding the limit only skips their run on the longer history.
 const TIME_MAX: Duration = Duration::from_secs(10);
-/// A faster check is repeated for this long.
+/// A check that finishes sooner than this is repeated until this much time has passed.
 const TIME_MIN: Duration = Duration::from_millis(50);
 const BYTES_MAX: u64 = 1 << 30;
 
@@ -94,7 +94,7 @@ fn object(kind: ModelKind, values: usize, operations: usize, is_valid: bool) -> 
     let read = |value| Value::list([Value::list(["read".into(), "x".into(), value])]);
     let (call, count) = match kind {
         ModelKind::MultiRegister => (("txn", read(Value::Null), read((-1).into())), 1),
-        // More than the indeterminate releases can explain.
+        // Append more successful acquires than the indeterminate releases can explain.
         ModelKind::Mutex => (("acquire", Value::Null, Value::Null), operations / 50),
         ModelKind::Queue => (("dequeue", Value::Null, (-1).into()), 1),
         _ => (("read", Value::Null, (-1).into()), 1),

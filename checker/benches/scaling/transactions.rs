@@ -75,17 +75,18 @@ fn call(steps: &[Step], has_lists: bool) -> Call {
 struct Store {
     mode: Mode,
     has_lists: bool,
-    /// Whether snapshots follow the invocation. Otherwise they follow the client's last commit.
+    /// Whether a snapshot includes every commit before the transaction's invocation. Otherwise it
+    /// is only guaranteed to include the client's own last commit.
     is_strong: bool,
     active: Vec<usize>,
-    /// By key: the turns that wrote it, which are also the values.
+    /// For each key, the turns that wrote it. Each write uses its turn number as the value.
     versions: Vec<Vec<usize>>,
-    /// By turn: the keys that it accessed, unless it is read-only.
+    /// For each turn, the keys that its transaction accessed; empty for a read-only transaction.
     accessed: Vec<Vec<usize>>,
 }
 
 impl Store {
-    /// Random recent turns, and all that depend on them.
+    /// Picks the turns to hide from a snapshot: random recent ones, and all that depend on them.
     fn unreplicated(&self, now: usize, random: &mut Random) -> Vec<usize> {
         let (mut turns, mut keys) = (Vec::new(), Vec::new());
         for turn in now.saturating_sub(4 * CLIENTS)..now {
@@ -143,8 +144,8 @@ fn holds(level: Isolation, has_lists: bool, events: &[Event], budget: &Budget<'_
     all.judge_isolation(level, budget.should_stop).expect("the history is well-formed").holds
 }
 
-/// The first that the level forbids of: a causality violation, a fractured read, a lost update and
-/// a garbage read. They use the keys from `x`.
+/// Returns the first of these anomalies that the level forbids: a causality violation, a fractured
+/// read, a lost update, a garbage read. The calls use the keys `x` to `x + 2`.
 fn violation(level: Isolation, has_lists: bool, x: usize) -> Vec<Call> {
     let (y, z) = (x + 1, x + 2);
     let (write, read) = (|key| Step::Write(key, 1), |key| Step::Read(key, vec![1]));

@@ -46,8 +46,8 @@ impl Service {
             Kind::Echo => ("echo", id.into()),
             Kind::Kafka => return ("send", id.into(), offset.into()),
             Kind::UniqueIds => return ("generate", Value::Null, id.into()),
-            // One client holds the lock for a round, in which the others are refused. The next
-            // round repeats its release.
+            // One client holds the lock for a round, in which the others are refused. In the next
+            // round, every client sends the release for that acquisition.
             Kind::Lock => match turn.number % (2 * CLIENTS) {
                 0 => return ("acquire", Value::Null, id.into()),
                 1..CLIENTS => return ("acquire", Value::Null, false.into()),

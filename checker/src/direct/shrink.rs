@@ -51,7 +51,8 @@ pub(super) fn decide(
     let culprit = *ends.last().expect("a history without completions is linearizable");
     let part = Part { culprit, since: None, dropped: vec![false; calls.len()] };
     let mut shrink = Shrink { model, initial, problem, part };
-    // The violation stands if the budget ends here; the counterexample is only longer.
+    // Ignore an exhausted budget: the violation is proved, and the counterexample is merely less
+    // minimal.
     let _ = shrink.reduce(&ends, meter);
     Ok(problem.violation(shrink.finding(), method, "only observe"))
 }
@@ -140,8 +141,8 @@ impl Shrink<'_> {
                 low = middle + 1;
             }
         }
-        // An anchor must determine the state. Any call on a lock does; for the other models, use
-        // reads.
+        // An anchor must determine the state. Every call on a lock determines it; for the other
+        // models, only reads are used as anchors.
         let is_lock = matches!(self.model, Standard::Mutex(_));
         let anchors: Vec<u32> =
             ends[..high].iter().copied().filter(|&call| is_lock || self.observes(call)).collect();

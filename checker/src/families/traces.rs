@@ -111,12 +111,12 @@ impl Traces {
         &self.gaps
     }
 
-    /// Whether the absence of an event proves that it did not happen.
+    /// Whether the traces are complete, so that an event that is absent from them did not happen.
     pub fn is_complete(&self) -> bool {
         self.gaps.is_empty()
     }
 
-    /// Whether any node traced such an event.
+    /// Whether any node traced an event of this type.
     pub fn has(&self, event: &str) -> bool {
         self.names.contains(event)
     }

@@ -43,7 +43,7 @@ pub(crate) fn shrink(
     }
     let culprit = ends[fails];
     let cut = calls[culprit as usize].until;
-    // If the budget runs out here, the counterexample is only longer.
+    // Ignore an exhausted budget: the counterexample is still correct, merely less minimal.
     let _ = trial.leave_out(cut, meter);
     Ok(Part { calls: trial.kept(cut), culprit })
 }

@@ -16,7 +16,7 @@ pub(super) struct Entry {
 /// Entries sorted by invocation, each placed or waiting.
 pub(super) struct Waiting {
     entries: Vec<Entry>,
-    /// The waiting entries: in one list, and in one list per value.
+    /// Each waiting entry is linked into two lists: the list of all entries, and that of its value.
     all: Links,
     by_value: Links,
     placed: Vec<bool>,

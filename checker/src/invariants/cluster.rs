@@ -68,7 +68,8 @@ impl Cluster {
         state.applied = None;
     }
 
-    /// Makes the node's log unknown. Its unsynced entries may then be lost without a trace.
+    /// Makes the node's log unknown. Its unsynced entries are marked as dropped, because no event
+    /// would show their loss.
     fn discard_log(&mut self, node: NodeIndex) {
         if let Some(log) = self.node(node).log.take() {
             mark_dropped(&log, self.nodes[node].snapshot, &mut self.table);
@@ -182,7 +183,8 @@ impl Cluster {
         }
     }
 
-    /// The index that an `apply` refers to. If the event contradicts the node's log, the log wins.
+    /// The index that an `apply` refers to. If the event contradicts the node's log, the log takes
+    /// precedence.
     pub fn which_applied(&self, node: NodeIndex, apply: &Apply) -> AppliedIndex {
         let named = AppliedIndex::Named(apply.idx);
         let Some(log) = self.log(node).filter(|_| self.emitted_by(node).append) else {

@@ -18,8 +18,8 @@ use super::entry_table::{EntryInfo, EntryRef, EntryTable};
 /// The committed entries.
 #[derive(Debug)]
 pub(super) struct Committed {
-    /// By term, the heads: committed entries without a committed descendant in that term. There is
-    /// one per term, unless the term had two leaders.
+    /// The heads of each term. A *head* is a committed entry without a committed descendant in its
+    /// term. There is one head per term, unless the term had two leaders.
     heads: BTreeMap<u64, Vec<EntryRef>>,
     /// Heads whose log holds all committed entries of earlier terms.
     complete: BTreeSet<EntryRef>,
@@ -96,7 +96,7 @@ struct QuorumTest<'a> {
     configs: &'a ConfigHistory,
     /// The configuration changes, by the term of their entry.
     by_term: BTreeMap<u64, Vec<&'a ConfigChange>>,
-    /// The contents of some change are unknown.
+    /// Whether the contents of some configuration change are unknown.
     has_unreported: bool,
 }
 

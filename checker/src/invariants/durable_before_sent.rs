@@ -526,7 +526,8 @@ mod tests {
             "{}",
             why(&nodes)
         );
-        // The follower may learn of a commit that did not count it.
+        // A follower may learn of a commit before its own fsync, if the leader did not count that
+        // follower.
         let mut nodes = leading();
         nodes.commit(1, 1, 2, &[(1, 2), (2, 1), (3, 2)]).commit_from(2, 1, 1, 2).synced(2, 1);
         nodes.append(3, 1, &[1, 1]).synced(3, 1);

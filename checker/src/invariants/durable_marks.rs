@@ -43,8 +43,8 @@ pub(super) fn mark_durable(
     fresh
 }
 
-/// Marks the entries after the log's durable prefix and after index `kept` as dropped. Interning
-/// clears the mark of those that the next incarnation recovers.
+/// Marks the entries after the log's durable prefix and after index `kept` as dropped. If the next
+/// incarnation recovers such an entry, interning the entry again clears the mark.
 pub(super) fn mark_dropped(log: &NodeLog, kept: u64, table: &mut EntryTable) {
     for before in log.durable_to().max(kept)..log.last() {
         if let Some(info) = log.at(before + 1).and_then(|entry| table.get_mut(entry)) {

@@ -172,7 +172,8 @@ impl ElectionRestriction {
                     || place.node() == candidate
                     || self.reports_ends & (1 << place.node()) != 0
             };
-            // A candidate's own (0, 0) may also mean unknown.
+            // Ignore a candidate's own report of (0, 0) too, since it may mean that the log end is
+            // unknown.
             let Some(&(own_end, own_place)) = own.iter().filter(|own| own.0 != (0, 0)).max() else {
                 continue;
             };
@@ -290,7 +291,8 @@ mod tests {
         let mut nodes = voter();
         grant(&mut nodes, 3, (0, 0));
         assert_eq!(reason(&nodes), None);
-        // Reporting the end of its own log does not count.
+        // A vote for itself, with its own log end, does not show that n2 knows other candidates'
+        // log ends.
         let own =
             Vote { cand: name(2), granted: true, pre: false, cand_last_term: 2, cand_last_idx: 3 };
         nodes.event(2, 4, own);

@@ -418,8 +418,9 @@ impl ElectionSafety {
     }
 }
 
-/// Whether a node was still bound by the earlier of two votes when it cast the later one. It was
-/// not if it lost its disk in between, or restarted when the vote may not have been durable.
+/// Whether a node was still bound by the earlier of two votes when it cast the later one. A node is
+/// no longer bound if it lost its disk in between, or if it restarted while the earlier vote may
+/// not have been durable.
 fn binds(a: Place, b: Place, cluster: &Cluster) -> bool {
     (a.incarnation == b.incarnation || !cluster.supply.is_early("vote"))
         && cluster.facts.is_same_member(a, b)
@@ -491,7 +492,8 @@ mod tests {
     #[test]
     fn near_misses_are_valid() {
         let mut nodes = valid();
-        // The same vote again, a refusal, a pre-vote, another term, the same leader again.
+        // None of these is a violation: a repeated vote, a refusal, a pre-vote, a vote in another
+        // term, and a repeated `leader` event.
         nodes.restart(3).vote(3, 2, 2, true).vote(3, 2, 1, false).pre_vote(3, 2, 1);
         nodes.vote(3, 3, 1, true).restart(2).leader(2, 2);
         assert_eq!(judge(&nodes), Outcome::Valid);

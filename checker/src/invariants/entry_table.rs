@@ -48,17 +48,18 @@ pub(super) enum Parent {
 pub(super) struct EntryInfo {
     pub term: u64,
     pub ch: ChainHash,
-    /// The nodes that persisted it while they were in its term, as a bit set.
+    /// The nodes that persisted the entry while they were in the entry's term, as a bit set.
     pub durable: u64,
     /// The nodes that persisted it in any term.
     pub stored: u64,
     /// The nodes whose logs ever held it.
     pub holders: u64,
-    /// A restart dropped it from a log before it was durable there, and no log has shown it since.
+    /// Whether a restart dropped the entry from a log before it was durable there, and no log has
+    /// shown the entry since.
     pub is_dropped: bool,
     /// Set by `Committed::mark`.
     pub is_committed: bool,
-    /// All logs give it the kind `cmd`, so it must reach the state machine.
+    /// Whether the entry has the kind `cmd` in all logs, and so must reach the state machine.
     pub is_command: bool,
     /// The first event that showed it in a log; `None` if it was only applied.
     pub logged: Option<Place>,
@@ -145,7 +146,8 @@ impl EntryTable {
         (0..).zip(first.into_iter().chain(more))
     }
 
-    /// The entry of this term at an index, if exactly one is known that no crash undid.
+    /// The only known entry of this term at an index; `None` if there is not exactly one. Entries
+    /// that a crash undid are ignored.
     pub fn only_of_term(&self, idx: u64, term: u64) -> Option<EntryRef> {
         let mut found = self.at(idx).filter(|(_, entry)| entry.term == term && !entry.is_undone());
         let (slot, _) = found.next()?;

@@ -166,7 +166,8 @@ mod tests {
     #[test]
     fn near_misses_are_valid() {
         let mut nodes = valid();
-        // A deduplicated request, another client's request, and a replay after a restart.
+        // These are allowed: a deduplicated request, another client's request, and a replay after a
+        // restart.
         nodes.apply_duplicate(2, 3, 72, "c1", 4).apply_request(2, 4, 73, "c2", 4);
         nodes.restart(1).apply_request(1, 1, 70, "c1", 4);
         assert_eq!(judge(&nodes), Outcome::Valid);

@@ -137,7 +137,7 @@ mod tests {
 
     #[test]
     fn near_misses_are_valid() {
-        // The same entries again, all or some.
+        // The leader appends some or all of its existing entries again.
         let mut nodes = leading();
         assert_eq!(judge(nodes.overwrite(1, 1, 2, &[1, 1])), Outcome::Valid);
         assert_eq!(judge(nodes.overwrite(1, 1, 2, &[1])), Outcome::Valid);

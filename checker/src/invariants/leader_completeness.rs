@@ -43,7 +43,8 @@ pub(super) fn needs(emitted: &Emitted) -> Vec<(&'static str, bool)> {
 
 #[derive(Debug, Default)]
 pub(super) struct LeaderCompleteness {
-    /// By node, the ranges of its `synced` events, in order. They supply the witnesses.
+    /// For each node, the ranges of its `synced` events, in order. A violation cites these events
+    /// as witnesses.
     durable: BTreeMap<NodeIndex, VecDeque<DurableRange>>,
     lost: Vec<Lost>,
     leaders: Vec<Elected>,
@@ -552,7 +553,7 @@ mod tests {
         let mut nodes = base();
         nodes.configure(1, 1, &[1, 2, 3, 4], &[]).leader(4, 2);
         assert_eq!(judge(&nodes), Outcome::Valid);
-        // In joint consensus both halves count.
+        // Joint consensus needs a majority of both the old and the new voters.
         let mut nodes = base();
         nodes.configure(1, 1, &[3, 4], &[1, 2, 3]).synced(1, 1);
         nodes.configure(2, 1, &[3, 4], &[1, 2, 3]).synced(2, 1).append(3, 1, &[1]);
@@ -577,7 +578,7 @@ mod tests {
         nodes.append(3, 1, &[1, 1]).leader(3, 2);
         let mut uncommitted = nodes.clone();
         assert!(matches!(judge(nodes.commit(1, 1, 4, &[])), Outcome::Unknown { .. }));
-        // Systems that activate changes on apply never trace `cfg` for an uncommitted one.
+        // Systems that activate changes on apply never trace `cfg` for an uncommitted change.
         uncommitted.step(1, 3, "follower");
         assert_eq!(judge(&uncommitted), Outcome::Valid);
     }

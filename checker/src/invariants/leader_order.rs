@@ -91,7 +91,7 @@ mod tests {
             why,
             "double vote: n2 voted in term 1 for n2 after voting for n3, which has a higher leader id"
         );
-        // The same holds for the durable vote.
+        // Changing the durable vote to a lower candidate is a violation too.
         let mut nodes = two_leaders();
         nodes.hard(2, 1, Some(1));
         let Outcome::Violation { why, .. } = of(&nodes, Invariant::Monotonicity) else { panic!() };

@@ -7,10 +7,11 @@
 //! same time. Entries that were only applied are left to State Machine Safety. After a gap or a
 //! contradiction, a node's log is unknown until its next `start`.
 //!
-//! Allowed: an entry that no other node held, and that its only holder lost in a crash before it
-//! was durable, never existed. A sole voter can thus become leader before it has persisted the
-//! term, crash, and lead the same term again with different entries. Any trace may show another
-//! holder, so conflicts are judged at the end, or before their eviction.
+//! Allowed: an entry is treated as if it never existed if only one node held it, and that node lost
+//! it in a crash before it was durable. A sole voter can thus become leader before it has persisted
+//! the term, crash, and lead the same term again with different entries. A trace that is read later
+//! may reveal another holder, so a conflict is judged only at the end, or just before its entries
+//! are evicted.
 //!
 //! Cost: the entry table detects mismatches when it interns an entry. Memory only for conflicts.
 
@@ -112,7 +113,8 @@ impl LogMatching {
         while let Some(first) = self.conflicts.first_entry().filter(|it| it.key().0.idx <= last) {
             let ((entry, slot, _), Conflict { place, term, is_rewrite }) = first.remove_entry();
             let other = EntryRef { slot, ..entry };
-            // A rewrite contradicts the earlier entry at once, even if a crash undoes it later.
+            // A node that replaces its own entry violates Log Matching, even if a crash later
+            // undoes the replacement.
             if !is_undone(other) && (is_rewrite || !is_undone(entry)) {
                 let make = || violation(place, term, entry, Mismatch::Differs(other), cluster);
                 self.violations.offer(entry.idx, place, make);
@@ -224,7 +226,7 @@ mod tests {
         nodes.trunc(3, 3, 1).append(3, 3, &[1, 1]).restart(3);
         nodes.payload(4).append(2, 4, &[4]).restart(2);
         assert_eq!(judge(&nodes), Outcome::Valid);
-        // Applied, but shown in no log.
+        // An entry that is applied but appears in no log is not checked.
         assert_eq!(judge(nodes.apply(1, 1, 77)), Outcome::Valid);
     }
 
@@ -258,14 +260,14 @@ mod tests {
         let violates = |nodes: &Nodes| assert!(why(nodes).starts_with("index 2 of term 1 has two"));
         violates(reuse(unsynced().append(2, 1, &[1, 1]), 5));
         violates(reuse(unsynced().synced(1, 1), 5));
-        // The receiver loses it too.
+        // The follower that received the entry also loses it.
         violates(reuse(unsynced().append(2, 1, &[1, 1]).lose(2, 1).restart(2), 5));
         // The replacement is lost in turn.
         violates(reuse(unsynced().append(2, 1, &[1, 1]), 5).lose(1, 2).restart(1));
-        // The first entry never existed, but the second did.
+        // A crash undid the first entry, but the second was synced before it was replaced.
         let mut nodes = unsynced();
         violates(reuse(reuse(&mut nodes, 5).synced(1, 1), 6));
-        // The entry is overwritten without a crash, although one follows.
+        // The entry is overwritten first, and the crash comes only afterwards.
         violates(unsynced().payload(5).overwrite(1, 1, 2, &[1]).lose(1, 2).restart(1));
         // The entry is recovered after a kill, and then overwritten.
         violates(reuse(&mut unsynced(), 0).payload(5).overwrite(1, 1, 2, &[1]));

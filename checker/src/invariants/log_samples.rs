@@ -1,12 +1,15 @@
-//! Leader Completeness and the durability of terms, from the [`RaftStatus`] in `status` samples.
+//! Checks Leader Completeness and the durability of terms against the [`RaftStatus`] in `status`
+//! samples.
 //!
-//! A sample may be stale, repeated, and assembled from different moments. The rules assume only
-//! that `last` and `last_term` belong together, and that a changed sample of an incarnation was read
-//! after the previous one. They use neither clocks nor the reported role. Anything may happen
-//! between samples, so they never prove that an invariant holds.
+//! A sample may be stale, repeated, and assembled from fields that were read at different times.
+//! The rules assume only that `last` and `last_term` describe the same entry, and that a sample
+//! which differs from the incarnation's previous sample was read later. The rules use neither
+//! clocks nor the reported role. Anything may happen between samples, so samples never prove that
+//! an invariant holds.
 //!
-//! Both rules need stable storage. A `fresh` sample therefore ends an *epoch*: nothing before it is
-//! compared with anything after it, and the next epoch begins once the cluster has converged.
+//! Both rules assume stable storage. A `fresh` sample, which reports that the cluster may have
+//! discarded state, therefore ends an *epoch*. Samples of different epochs are never compared, and
+//! the next epoch begins once the cluster has converged.
 //!
 //! Cost: O(log n) per sample, and memory for n terms and incarnations.
 
@@ -34,7 +37,7 @@ pub struct LogSamples {
     /// Each node's previous sample.
     latest: BTreeMap<NodeId, Sample>,
     epoch: Epoch,
-    /// Present between epochs.
+    /// Tracks the cluster's convergence after a `fresh` sample; `None` during an epoch.
     convergence: Option<Convergence>,
     results: [SampledResult; 2],
 }
@@ -43,7 +46,7 @@ pub struct LogSamples {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct SampledResult {
-    /// The number of terms or restarts in which a violation could have shown.
+    /// The number of terms or restarts for which the samples were sufficient to detect a violation.
     pub compared: u64,
     /// The first violation.
     pub violation: Option<Finding>,
@@ -53,7 +56,7 @@ pub struct SampledResult {
 struct Sample {
     node: NodeId,
     incarnation: u32,
-    /// Its number among the node's samples.
+    /// The sample's sequence number on its node.
     seq: u64,
     status: RaftStatus,
 }
@@ -67,7 +70,8 @@ struct Epoch {
 }
 
 impl LogSamples {
-    /// Records that an incarnation won a term. All such calls precede the first sample.
+    /// Records that an incarnation won a term. Record all elections before pushing the first
+    /// sample.
     pub fn won(&mut self, node: NodeId, incarnation: u32, term: u64) {
         self.won.entry((node, incarnation)).or_default().insert(term);
     }
@@ -101,8 +105,9 @@ impl LogSamples {
 
     fn end_epoch(&mut self) {
         let Epoch { completeness, terms, present } = std::mem::take(&mut self.epoch);
-        // A sole voter may report a victory or a commit before its own fsync. A larger quorum
-        // includes the stable storage of another node.
+        // A sole voter may report an election or a commit before its own fsync, so a crash can undo
+        // either. Trust only the terms that several nodes reported: a larger quorum includes
+        // another node's stable storage.
         let is_shared = |term| present.get(&term).is_some_and(|nodes| nodes.len() > 1);
         completeness.judge(is_shared, &mut self.results[0]);
         terms.judge(is_shared, &mut self.results[1]);

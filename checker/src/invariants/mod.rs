@@ -251,7 +251,8 @@ pub struct Invariants {
     facts: u64,
     coverage: Coverage,
     rules: Rules,
-    // These do not fit `Rule`: they mutate the cluster, or depend on each other's results.
+    // These checks do not implement `Rule`, because they mutate the cluster, or depend on each
+    // other's results.
     election_restriction: ElectionRestriction,
     leader_completeness: LeaderCompleteness,
     state_machine_safety: StateMachineSafety,
@@ -565,7 +566,8 @@ fn or_not_emitted(invariant: Invariant, outcome: Outcome, emitted: &Emitted) -> 
     let says = format!("no node traced {}", finding::list(&missing));
     match outcome {
         Outcome::Valid => {
-            // An idle cluster does not show whether the system supports the event.
+            // Skip the invariant only if the cluster was active. An idle cluster does not show
+            // whether the system supports the event.
             match emitted.leader || emitted.append || emitted.apply {
                 true => Outcome::Skipped { why: says },
                 false => Outcome::Unknown { gaps: vec![says] },

@@ -294,7 +294,7 @@ impl Monotonicity {
         }
     }
 
-    /// Distrusts the first event, whose term the second contradicts.
+    /// Marks the first of two events as distrusted, because the second event contradicts its term.
     fn distrust(
         &mut self,
         (suspect, suspect_term): (Place, u64),
@@ -409,9 +409,9 @@ impl Monotonicity {
 }
 
 /// Whether replacing the durable vote `old` within its term is a violation. With several leaders
-/// per term, only a change to a lower candidate is. Otherwise any change is, but only in observed
-/// traces: observers report the state on disk, whereas a node's own `hard` events may report a term
-/// and its vote separately.
+/// per term, only a change to a lower candidate is a violation. Otherwise any change is a
+/// violation, but only in observed traces: observers report the state on disk, whereas a node's own
+/// `hard` events may report a term and its vote separately.
 fn is_withdrawn(old: &NodeId, new: Option<&NodeId>, cluster: &Cluster) -> bool {
     match cluster.has_several_leaders {
         true => new.is_some_and(|new| rank(new) < rank(old)),
@@ -510,7 +510,7 @@ mod tests {
         assert_eq!(judge(valid().restart_hard(1, 3, None)), Outcome::Valid);
         // Uncommitted entries may be truncated.
         assert_eq!(judge(valid().trunc(1, 2, 3)), Outcome::Valid);
-        // A term that was entered but never persisted.
+        // A restart may lose a term that the node entered but never persisted.
         let mut nodes = valid();
         nodes.step(1, 4, "candidate").restart_hard(1, 2, Some(1));
         assert_eq!(judge(&nodes), Outcome::Valid);

@@ -107,8 +107,8 @@ pub(super) struct NodeLog {
     /// The durable prefix ends here, according to the node.
     durable_to: u64,
     /// Set if the last `append` only repeated existing entries, up to this index. A correct node
-    /// keeps the entries after it, but a buggy one truncates them. A `leader` event shows which
-    /// happened.
+    /// keeps the entries after it, but a buggy one truncates them. The last index in a later
+    /// `leader` event shows whether the node truncated them.
     may_end: Option<u64>,
 }
 

@@ -14,7 +14,7 @@ use super::place::Place;
 pub(super) struct NodeState {
     pub has_started: bool,
     pub incarnation: u32,
-    /// The term of its last event.
+    /// The term of the node's last event.
     pub term: u64,
     /// `None` while the log is unknown.
     pub log: Option<NodeLog>,
@@ -36,7 +36,7 @@ pub(super) struct NodeState {
     pub snapshot_ever: u64,
     /// The configuration changes that this incarnation has traced.
     pub traced_configs: BTreeSet<ConfigId>,
-    /// The configuration that it last traced.
+    /// The configuration that the node last traced.
     pub active_config: Option<Configuration>,
     /// The last few earlier configurations, each with the commit index at which it was replaced.
     pub past_configs: VecDeque<(u64, Configuration)>,
@@ -197,7 +197,7 @@ impl NodeState {
         is_delayed
     }
 
-    /// The index up to which its log or a snapshot is durable, if known.
+    /// The index up to which the node's log or snapshot is durable, if known.
     pub fn durable_to(&self) -> Option<u64> {
         Some(self.log.as_ref()?.durable_to().max(self.snapshot))
     }

@@ -261,7 +261,8 @@ mod tests {
 
     #[test]
     fn near_misses_are_valid() {
-        // A read through the log, a lease read, an empty `acks`, and reads on followers.
+        // These are allowed: a read through the log, a lease read, an empty `acks`, and reads on
+        // followers.
         let mut nodes = leading();
         nodes.read(1, "log", 1, &[]).read(1, "lease", 2, &[1]).read(1, "index", 2, &[]);
         nodes.read(2, "index", 0, &[1, 2]).step(1, 2, "follower").read(1, "index", 1, &[1]);

@@ -1,11 +1,12 @@
-//! Election Safety and Monotonicity from `status` samples, for nodes without traces.
+//! Checks Election Safety and Monotonicity against `status` samples, for nodes without traces.
 //!
 //! The harness polls each node's role, term, commit index and applied index. Anything may happen
 //! between samples, so samples never prove that an invariant holds. They can show two leaders of
 //! one term, and a term or index that decreases within an incarnation.
 //!
-//! A reply may be stale, or assembled from different moments, so one sample is never a violation. A
-//! leader must report its term twice, and a regression must last for two consecutive samples.
+//! A reply may be stale, or assembled from fields that were read at different times, so one sample
+//! is never a violation. A leader must report its term twice, and a regression must last for two
+//! consecutive samples.
 //!
 //! Cost: O(log n) per sample, and memory for the leaders of all n terms.
 
@@ -193,7 +194,8 @@ mod tests {
             judge(&[n1, n2, n1, n2]),
             ["election-safety: n1 and n2 each say that they lead term 3"]
         );
-        // A single sample, different terms, and one node in two incarnations.
+        // These are not violations: a rival with a single sample, leaders of different terms, and
+        // one node in two incarnations.
         assert!(judge(&[n1, n1, n2]).is_empty());
         assert!(judge(&[n1, n1, ("n2", 0, true, 4, 5, 5), ("n2", 0, true, 4, 5, 5)]).is_empty());
         assert!(judge(&[n1, n1, ("n1", 1, true, 3, 5, 5), ("n1", 1, true, 3, 5, 5)]).is_empty());
@@ -223,7 +225,8 @@ mod tests {
         assert!(
             judge(&[at(0, 3, 9, 9), at(0, 2, 9, 9), at(0, 2, 9, 9)])[0].contains("its term is 2")
         );
-        // Isolated low samples, and a restart, which resets the volatile indexes.
+        // Isolated low samples are not a violation. Nor is a restart, which resets the volatile
+        // indexes.
         assert!(
             judge(&[at(0, 3, 9, 9), at(0, 3, 7, 9), at(0, 3, 9, 9), at(0, 3, 8, 9)]).is_empty()
         );

@@ -49,8 +49,8 @@ pub(super) struct StateMachineSafety {
     conflicts: BTreeMap<u64, Vec<Applied>>,
     /// By node, its first out-of-order apply.
     out_of_order: BTreeMap<NodeIndex, OutOfOrder>,
-    /// By index, the nodes that skipped it. Only entries that are not known to be commands are
-    /// here.
+    /// For each index, the nodes that skipped it. Entries that are known to be commands are not
+    /// recorded here.
     skipped: BTreeMap<u64, Vec<Skip>>,
     skipped_count: usize,
     next: Vec<NextIndex>,
@@ -157,7 +157,7 @@ impl StateMachineSafety {
     /// Compares committed entries instead of applied ones, for observers that cannot see `apply`.
     fn commit(&mut self, node: NodeIndex, head: &Head, idx: u64, cluster: &mut Cluster) {
         let Some(log) = cluster.log(node).filter(|log| idx <= log.last()) else { return };
-        // A crash can undo what a sole voter commits before its fsync.
+        // A sole voter may trace a commit before its fsync, so a crash can undo that commit.
         let is_alone = cluster.names.len() == 1
             || cluster.in_force(node, idx).is_some_and(|it| it.is_quorum(1 << node));
         let last = if is_alone && cluster.supply.is_early("commit") {

@@ -29,10 +29,10 @@ pub struct TimingMeter {
 #[derive(Debug, Default)]
 struct Node {
     incarnation: u32,
-    /// The term that it leads, and since when.
+    /// The term that the node leads, and the time of its election.
     leads: Option<(u64, i64)>,
     last_ns: i64,
-    /// The last index and the time of each uncommitted batch that it appended as leader.
+    /// The last index and the time of each uncommitted batch that the node appended as leader.
     appended: VecDeque<(u64, i64)>,
 }
 

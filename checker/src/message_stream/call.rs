@@ -1,4 +1,4 @@
-//! Operations, decoded.
+//! Decodes the operations of a message stream into typed requests and replies.
 
 use crate::history::{Operation, Outcome};
 use crate::value::Value;
@@ -10,12 +10,12 @@ pub(super) type Time = u64;
 pub(super) struct Call<'a> {
     pub operation: &'a Operation,
     pub request: Request,
-    /// Empty unless it succeeded.
+    /// The reply; empty unless the call succeeded.
     pub reply: Reply,
     pub start: Time,
-    /// When it succeeded.
+    /// The time of the reply; `None` unless the call succeeded.
     pub end: Option<Time>,
-    /// Whether it definitely had no effect.
+    /// Whether the call definitely had no effect.
     pub has_failed: bool,
 }
 
@@ -30,7 +30,7 @@ pub(super) enum Request {
         before: i64,
         keeps: bool,
     },
-    /// Without `from`, it reads the subject's latest message.
+    /// Reads from the sequence number `from`, or the subject's latest message if `from` is `None`.
     Read {
         subject: Option<String>,
         from: Option<i64>,
@@ -41,7 +41,7 @@ pub(super) enum Request {
         until: Option<i64>,
         source: Source,
     },
-    /// No subjects means all.
+    /// An empty `subjects` selects all subjects.
     Subscribe {
         consumer: String,
         subjects: Vec<String>,
@@ -56,7 +56,7 @@ pub(super) enum Request {
         consumer: String,
         sequences: Vec<i64>,
     },
-    /// It changes nothing that the rules depend on.
+    /// An operation that changes nothing on which the rules depend.
     Other,
 }
 
@@ -102,7 +102,7 @@ pub(super) struct Seen {
 
 #[derive(Default)]
 pub(super) struct Reply {
-    /// For a publish, its own message.
+    /// The returned messages. For a publish, this is the published message.
     pub messages: Vec<Seen>,
     pub is_duplicate: bool,
     pub last: Option<i64>,
@@ -120,7 +120,7 @@ fn has_failed(operation: &Operation) -> bool {
     matches!(operation.outcome, Outcome::Failed(_))
 }
 
-/// From when a stream may be dropped.
+/// The earliest time at which the stream may have been dropped.
 pub(super) fn dropping(operations: &[&Operation]) -> Option<Time> {
     operations.iter().find(|it| &*it.f == "drop" && !has_failed(it)).map(|it| it.invoked.position)
 }
@@ -211,7 +211,8 @@ fn request(f: &str, mut fields: Object) -> Result<Request, String> {
         "nak" | "drop" => return Ok(Request::Other),
         _ => return Err(format!("{f} is not one of {}", super::OPERATIONS.join(", "))),
     };
-    // These only steer the client. Any other field might permit a removal.
+    // These fields affect only the client, and can be ignored. Any other unknown field is an error,
+    // because it might allow the server to remove messages.
     let hints = ["limit", "drain", "mirror", "bucket", "max_pending", "variant"];
     let unknown = fields.names().find(|name| !hints.contains(name));
     unknown.map_or(Ok(request), |name| Err(format!("unknown field `{name}` of {f}")))
@@ -253,7 +254,7 @@ fn reply(request: &Request, value: &Value) -> Result<Reply, String> {
     }
 }
 
-/// The successful calls with the times of their replies, in that order.
+/// The successful calls, each with the time of its reply, sorted by that time.
 pub(super) fn by_end<'a>(calls: &'a [Call<'a>]) -> Vec<(Time, &'a Call<'a>)> {
     let mut ended: Vec<_> = calls.iter().filter_map(|it| Some((it.end?, it))).collect();
     ended.sort_by_key(|(end, _)| *end);

@@ -1,5 +1,5 @@
-//! A consumer delivers each retained message of its subjects until it is acknowledged, and then
-//! never again.
+//! Checks that a consumer delivers each retained message of its subjects until the message is
+//! acknowledged, and never afterwards.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,8 @@ use super::call::{self, Call, Request, Time};
 use super::log::{Log, Message};
 use super::{Anomalies, Problem};
 
-/// Each message is compared with each `subscribe` of its stream, so their number is limited.
+/// Maximum number of `subscribe` calls per stream. The limit bounds the cost of comparing each
+/// message with each `subscribe`.
 const SUBSCRIBES_MAX: usize = 2_000;
 
 /// A consumer's subjects, and the interval in which they may be in force.
@@ -28,9 +29,9 @@ impl Filter<'_> {
 #[derive(Default)]
 struct Consumer<'a> {
     filters: Vec<Filter<'a>>,
-    /// From when it may be deleted.
+    /// The earliest time at which the consumer may have been deleted.
     deleted: Option<Time>,
-    /// From when each sequence number may be acknowledged.
+    /// For each sequence number, the earliest time at which it may have been acknowledged.
     acknowledged: FxHashMap<i64, Time>,
 }
 
@@ -43,8 +44,9 @@ impl Consumer<'_> {
         self.acknowledged.get(&message.sequence).is_some_and(|start| *start < time)
     }
 
-    /// Whether a message is certainly outstanding at `time`. It must have matched ever since it was
-    /// sent, because a consumer does not return to a message that it has passed.
+    /// Whether a message is certainly outstanding at `time`. The message must match every filter
+    /// that may have been in force since it was sent, because a consumer never returns to a message
+    /// that an earlier filter skipped.
     fn awaits(&self, message: &Message<'_>, time: Time) -> bool {
         let applies = |it: &&Filter| it.call.start < time && message.sent.start < it.replaced;
         self.exists_until(time)
@@ -99,7 +101,7 @@ impl<'a> Consumers<'a> {
         self.0.values().any(|it| it.may_have_acknowledged(message, time))
     }
 
-    /// Whether a consumer that existed before a message was sent still awaits it.
+    /// Whether the message is still outstanding for a consumer that existed before it was sent.
     pub fn need(&self, message: &Message<'_>, time: Time) -> bool {
         let is_earlier = |it: &Filter| it.call.end.is_some_and(|end| end < message.sent.start);
         self.0.values().any(|it| it.filters.iter().any(is_earlier) && it.awaits(message, time))
@@ -144,7 +146,8 @@ impl<'a> Consumers<'a> {
                 }
             }
             if call.reply.is_drained() {
-                // Only the first and the last, since each takes a pass over the log.
+                // Keep only each consumer's first and last drained fetch, because checking a fetch
+                // takes a pass over the log.
                 drained.insert((name, drained.contains_key(&(name, false))), (consumer, call, end));
             }
         }

@@ -1,4 +1,4 @@
-//! The one order of a stream's messages, reconstructed from all replies.
+//! The total order of a stream's messages, reconstructed from all replies.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +11,10 @@ use super::{Checked, Problem, violation};
 pub(super) struct Message<'a> {
     pub sequence: i64,
     pub publish: &'a Publish,
-    /// Its first publish that did not fail. It was stored after that began.
+    /// The message's first publish that did not fail. The message was stored after this call was
+    /// invoked.
     pub sent: &'a Call<'a>,
-    /// The first reply that shows it, and that reply's time.
+    /// The first call whose reply shows the message. `known` is the time of that reply.
     pub witness: &'a Call<'a>,
     pub known: Time,
     /// The sequence number of another copy, which only a repeated publish can create.
@@ -23,9 +24,9 @@ pub(super) struct Message<'a> {
 /// The publishes of one value.
 struct Attempts<'a> {
     publish: &'a Publish,
-    /// The first that did not fail, or else a failed one.
+    /// The first publish that did not fail, or a failed publish if all failed.
     first: &'a Call<'a>,
-    /// How many may have stored a message that no reply has shown.
+    /// The number of publishes that may have stored a message that no reply has shown.
     unseen: i64,
     sequence: Option<i64>,
 }
@@ -36,7 +37,7 @@ pub(super) type Scope<'a> = Option<&'a str>;
 #[derive(Default)]
 pub(super) struct Log<'a> {
     pub messages: BTreeMap<i64, Message<'a>>,
-    /// Their sequence numbers, ascending.
+    /// The sequence numbers of the messages in each scope, ascending.
     sequences: FxHashMap<Scope<'a>, Vec<i64>>,
     /// The number of indeterminate publishes whose message was never seen.
     unseen: FxHashMap<Scope<'a>, i64>,
@@ -116,7 +117,7 @@ impl<'a> Log<'a> {
         Ok(())
     }
 
-    /// Sequence numbers follow real time.
+    /// Checks that the order of sequence numbers is consistent with real time.
     pub fn check_order(&self) -> Checked {
         let mut earliest: Option<&Message> = None;
         for it in self.messages.values().rev() {

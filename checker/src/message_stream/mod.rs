@@ -59,7 +59,7 @@ pub struct Violation {
 pub struct Judgement {
     /// For each stream, the first anomaly of each kind.
     pub violations: Vec<Violation>,
-    /// Why some stream is undecided.
+    /// The reason why a stream is undecided, if any stream is.
     pub doubt: Option<String>,
     /// The number of streams.
     pub streams: usize,
@@ -91,7 +91,8 @@ impl Violation {
     }
 }
 
-/// The anomalies of one stream after which a check continues: the first of each kind.
+/// Collects the anomalies of one stream that do not end its check. Only the first of each kind is
+/// kept.
 #[derive(Default)]
 struct Anomalies(Vec<Violation>);
 
@@ -105,8 +106,8 @@ impl Anomalies {
 
 /// Checks a history in which each key is a stream.
 ///
-/// `has_settled` returns whether the system had time to recover before an operation. If not, a
-/// final operation that makes no progress leaves its stream undecided.
+/// `has_settled` returns whether the system had time to recover before an operation. If it did not,
+/// a final operation that makes no progress leaves its stream undecided.
 pub fn judge(history: &History, has_settled: &dyn Fn(&Operation) -> bool) -> Judgement {
     let mut streams: BTreeMap<&Option<Value>, Vec<&Operation>> = BTreeMap::new();
     history.operations().iter().for_each(|it| streams.entry(&it.key).or_default().push(it));
@@ -149,7 +150,8 @@ fn check_safety(calls: &[Call<'_>], totals: &mut Judgement, found: &mut Anomalie
     let retention = Retention::of(calls, &log, &consumers)?;
     retention.check_publishes(found);
     let lost = reads::check(calls, &log, &retention, found);
-    // A consumer that skips a lost message is not at fault.
+    // A message that the stream lost is already reported, so do not also blame a consumer for
+    // skipping it.
     let may_be_gone = |message: &log::Message<'_>, time| {
         retention.may_remove(message, time, None) || lost.contains(&message.sequence)
     };

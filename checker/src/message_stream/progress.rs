@@ -1,4 +1,5 @@
-//! The final operations, from the first `fence` on: a client repeats each until it is done.
+//! Checks that the final operations make progress. They begin at the first `fence`, and a client
+//! retries each operation until it completes.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +7,8 @@ use super::call::{Call, Request, Source};
 use super::{Checked, Problem, violation};
 use crate::history::Operation;
 
-/// Fewer attempts without progress may only have been cut off by the end of the history.
+/// The number of consecutive attempts without progress that a violation requires. With fewer
+/// attempts, the history may simply have ended too early.
 const ATTEMPTS_MIN: usize = 10;
 
 /// Whether a scan has reached the last acknowledged message.
@@ -20,7 +22,8 @@ pub(super) fn is_scanned(calls: &[Call<'_>]) -> bool {
 }
 
 pub(super) fn check(calls: &[Call<'_>], has_settled: &dyn Fn(&Operation) -> bool) -> Checked {
-    // For each target that is not done, the attempts since its last progress.
+    // `open` maps each unfinished target (the stream, a replica, the mirror or a consumer) to the
+    // attempts since it last made progress.
     let mut open: BTreeMap<String, Vec<&Call>> = BTreeMap::new();
     for call in calls.iter().skip_while(|it| &*it.operation.f != "fence") {
         let reply = &call.reply;

@@ -1,4 +1,5 @@
-//! Reads may be stale, but they skip no retained message and return no removed one.
+//! Checks reads. A read may be stale, but must neither skip a retained message nor return a removed
+//! one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,8 +18,9 @@ pub(super) fn check<'a>(
     found: &mut Anomalies,
 ) -> BTreeSet<i64> {
     let mut lost = BTreeSet::new();
-    // A message that one read may lack, all later ones may lack. Forgetting it keeps the time
-    // linear in the size of the replies. Scans up to the tip have stricter rules, and their own set.
+    // If one read is allowed to omit a message, so is every later read. The message is then removed
+    // from `retained`, which keeps the running time linear in the size of the replies. Scans that
+    // reach the stream's last message (the tip) have stricter rules, so they use a separate set.
     let mut retained: FxHashMap<(Scope, bool), BTreeSet<i64>> = FxHashMap::default();
     for (end, call) in call::by_end(calls) {
         let (scope, from, source) = match &call.request {
@@ -38,7 +40,8 @@ pub(super) fn check<'a>(
         let to = last.max(seen.last().map(|it| it.sequence));
         let Some((from, to)) = from.zip(to).filter(|(from, to)| from <= to) else { continue };
         let last = last.filter(|_| source == Source::Origin);
-        // A lagging replica may learn of a removal before the messages that precede it.
+        // Apply the stricter rules only if the scan reaches the tip, because a lagging replica may
+        // apply a removal before it receives the messages that were published before that removal.
         let tip = last.filter(|last| log.between(None, *last, i64::MAX).is_empty());
         let oldest: FxHashMap<&str, i64> =
             seen.iter().rev().map(|it| (&*it.subject, it.sequence)).collect();
@@ -88,7 +91,8 @@ fn check_removals<'a>(
         let sequence = seen.sequence;
         if let Some(removal) = retention.removal(&log.messages[&sequence], last) {
             let why = format!("a replica has the removed sequence {sequence}, and later writes");
-            // The message may also exceed a limit, so the count says nothing new.
+            // Stop here: the resurrected message may also exceed a limit, and reporting that as
+            // well would be redundant.
             return found.add("resurrected-message", why, &[removal, scan]);
         }
         let config = retention.config;

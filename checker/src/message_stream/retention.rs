@@ -1,4 +1,5 @@
-//! When a message may have left its stream, and when it must have.
+//! Determines when a message may have been removed from its stream, and when it must have been
+//! removed.
 
 use rustc_hash::FxHashMap;
 
@@ -7,12 +8,12 @@ use super::consumers::Consumers;
 use super::log::{Log, Message, Scope};
 use super::{Anomalies, Problem};
 
-/// A sequence number that grows over time, with the call behind each step.
+/// A sequence number that grows over time, with the call that caused each increase.
 #[derive(Default)]
 struct Watermark<'a>(Vec<(Time, i64, &'a Call<'a>)>);
 
 impl<'a> Watermark<'a> {
-    /// Times must not decrease.
+    /// Raises the watermark to `sequence`. `time` must not decrease between calls.
     fn raise(&mut self, time: Time, sequence: i64, call: &'a Call<'a>) {
         if self.0.last().is_none_or(|last| last.1 < sequence) {
             self.0.push((time, sequence, call));
@@ -24,7 +25,7 @@ impl<'a> Watermark<'a> {
     }
 }
 
-/// Deletes, purges and rollups, each from some time on.
+/// Deletes, purges and rollups, each with the time from which it applies.
 #[derive(Default)]
 struct Removals<'a> {
     deleted: FxHashMap<i64, (Time, &'a Call<'a>)>,
@@ -32,7 +33,8 @@ struct Removals<'a> {
 }
 
 impl<'a> Removals<'a> {
-    /// Records a call, as if the stream ended at `last`. Times must not decrease.
+    /// Records the removal that `call` performs, if any, taking `last` as the stream's last
+    /// sequence number. `time` must not decrease between calls.
     fn add(&mut self, time: Time, call: &'a Call<'a>, last: i64) {
         let (scope, up_to) = match &call.request {
             Request::Delete { sequence } => {
@@ -60,7 +62,8 @@ pub(super) struct Retention<'a> {
     pub config: Config,
     log: &'a Log<'a>,
     consumers: &'a Consumers<'a>,
-    /// Each message that was sent later than all before it in the stream.
+    /// The send time and sequence number of each message that was sent later than all messages with
+    /// lower sequence numbers. Both components ascend.
     sent: Vec<(Time, i64)>,
     possible: Removals<'a>,
     certain: Removals<'a>,
@@ -101,7 +104,7 @@ impl<'a> Retention<'a> {
         Ok(this)
     }
 
-    /// An upper bound on the sequence numbers that were assigned by a time.
+    /// An upper bound on the sequence numbers that were assigned before `time`.
     fn highest_possible(&self, time: Time) -> i64 {
         let later = self.sent.get(self.sent.partition_point(|it| it.0 < time));
         later.map_or(i64::MAX, |it| it.1 - 1)
@@ -114,7 +117,8 @@ impl<'a> Retention<'a> {
         self.may_discard(message, time) || self.may_evict(message, last)
     }
 
-    /// Whether the messages up to `last` may exceed a limit.
+    /// Whether the later messages, up to `last`, may have evicted this message by filling a count
+    /// limit.
     fn may_evict(&self, &Message { sequence, publish, .. }: &Message<'a>, last: i64) -> bool {
         let exceeds = |scope, limit: Option<i64>| {
             let later = self.log.between(scope, sequence, last).len() as i64;
@@ -128,8 +132,8 @@ impl<'a> Retention<'a> {
         self.possible.of(message, time).is_some() || self.may_remove_alone(message, time)
     }
 
-    /// Whether a message may be gone while an older one of its subject remains. Purges and limits
-    /// remove the oldest first.
+    /// Whether a message may have been removed while an older message of its subject remains.
+    /// Purges and limits cannot cause this, because they remove the oldest messages first.
     pub fn may_remove_alone(&self, message: &Message<'a>, time: Time) -> bool {
         self.config.expires
             || message.publish.expires
@@ -148,14 +152,16 @@ impl<'a> Retention<'a> {
         self.certain.of(message, sent.0)
     }
 
-    /// The condition of each stored publish held, and retries were deduplicated.
+    /// Checks that the precondition of each stored publish held, and that retries were
+    /// deduplicated.
     pub fn check_publishes(&self, found: &mut Anomalies) {
         for it in self.log.messages.values() {
             let (sequence, publish) = (it.sequence, it.publish);
             if let Some(copy) = it.copy.map(|copy| &self.log.messages[&copy]) {
                 let (first, second) =
                     if copy.sequence < sequence { (copy, it) } else { (it, copy) };
-                // A server may rebuild its set of ids from the messages that it still has.
+                // A duplicate is allowed if the first copy may have been removed, because a server
+                // may rebuild its deduplication ids from the messages that it still has.
                 if !self.may_remove(first, second.known, None) {
                     let (value, first, second) = (&publish.value, first.sequence, second.sequence);
                     let why =

@@ -194,16 +194,16 @@ pub trait Model: Clone + Send + Sync {
         false
     }
 
-    /// Whether [`Model::needs`] can ever be `true` for `other`. It can only if the result of
+    /// Whether [`Model::needs`] can ever be `true` for `other`. That requires that the result of
     /// `other` constrains the state, or `other` overwrites part of another call's effect.
     fn can_need(&self, _other: &Self::Op) -> bool {
         true
     }
 
     /// Whether `other` can depend on the indeterminate call `optional` being applied in this state.
-    /// It does if `other` is legal only after `optional`, or if this order gives a state that
-    /// neither the reverse order nor `other` alone gives. Further indeterminate calls, and calls
-    /// that commute with `optional`, may come between the two.
+    /// There is a dependency if `other` is legal only after `optional`, or if this order gives a
+    /// state that neither the reverse order nor `other` alone gives. Further indeterminate calls,
+    /// and calls that commute with `optional`, may come between the two.
     fn needs(&self, _other: &Self::Op, _state: &Self::State, _optional: &Self::Op) -> bool {
         true
     }

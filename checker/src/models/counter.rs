@@ -125,7 +125,8 @@ impl Model for Counter {
         !(self.only_grows && after > seen || self.only_shrinks && after < seen)
     }
 
-    /// A read is lost if its result is outside the range that the remaining adds can reach.
+    /// A read can no longer obtain its result if that result is outside the range that the
+    /// remaining adds can reach.
     fn is_lost<'a>(
         &self,
         call: &Call<CounterOp>,

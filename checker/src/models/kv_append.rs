@@ -185,8 +185,8 @@ impl Model for KvAppend {
         })
     }
 
-    /// A `get` is lost unless a remaining put or append leads from this state to a prefix of its
-    /// result.
+    /// A `get` can still obtain its result only if a remaining put or append leads from this state
+    /// to a prefix of that result.
     fn is_lost<'a>(
         &self,
         call: &Call<KvOp>,
@@ -259,8 +259,9 @@ impl Resumable for KvAppend {
     }
 
     /// The unobserved state cannot be saved, since a future `get` might return one of the strings
-    /// that it stands for. Before a completed `get` that cannot happen: a put must have replaced
-    /// the unobserved string for that `get` to return its result.
+    /// that it stands for. States before a completed `get` are not affected: for that `get` to
+    /// return its result, a put must have replaced the unobserved string, so no future `get` can
+    /// return that string.
     fn known_until(&self, calls: &[Call<KvOp>], horizon: u32) -> u32 {
         let last =
             calls.iter().rev().find(|call| matches!(call.op, KvOp::Get(_)) && call.until < horizon);

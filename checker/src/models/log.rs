@@ -142,7 +142,7 @@ impl Model for Log {
     }
 
     fn state_bytes(&self, _state: &Chain) -> u64 {
-        // Only the last link counts; earlier ones are shared.
+        // Count only the chain's last link, because earlier links are shared with other states.
         Chain::ITEM_BYTES
     }
 

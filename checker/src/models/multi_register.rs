@@ -250,7 +250,8 @@ impl Model for MultiRegister {
             })
     }
 
-    /// A transaction is lost if it reads a value that is neither present nor still to be written.
+    /// A transaction can no longer obtain its result if it reads a value that is neither present
+    /// nor still to be written.
     fn is_lost<'a>(
         &self,
         call: &Call<Arc<[Step]>>,

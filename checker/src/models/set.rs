@@ -260,8 +260,8 @@ impl Model for Set {
             }
     }
 
-    /// A call is lost if its result disagrees with the state about some element, and no remaining
-    /// call can change that element.
+    /// A call can no longer obtain its result if that result disagrees with the state about some
+    /// element, and no remaining call can change that element.
     fn is_lost<'a>(
         &self,
         call: &Call<SetOp>,
@@ -269,7 +269,7 @@ impl Model for Set {
         now: u32,
         left: impl Iterator<Item = &'a SetOp>,
     ) -> bool {
-        /// With more differences than this, the call is assumed not to be lost.
+        /// With more differences than this, assume that the call can still obtain its result.
         const WRONG_MAX: usize = 8;
         let mut wrong = [(0, false); WRONG_MAX];
         let mut count = 0;

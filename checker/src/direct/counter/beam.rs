@@ -6,9 +6,9 @@
 //! solution, because swapping two equal adds in this way preserves a linearization. If all adds
 //! have the same amount, each level thus has one candidate, and the search is greedy and complete.
 //!
-//! With several amounts the problem contains subset sum. The beam keeps the cheapest prefixes; at a
-//! dead end it backtracks to a checkpoint and widens. Costs affect only whether an order is found:
-//! every prefix is legal, and giving up proves nothing.
+//! With several amounts, the problem is at least as hard as subset sum. The beam keeps the cheapest
+//! prefixes; at a dead end it backtracks to a checkpoint and widens. Costs affect only whether an
+//! order is found: every prefix is legal, and giving up proves nothing.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -478,7 +478,8 @@ impl<'a> Search<'a> {
             if self.direction == 0 { BLAME_REWARD } else { BLAME_REWARD / 4.0 };
         let read = &self.calls[blocking];
         if self.direction == 0 && is_read(read) {
-            // Concurrent adds that lead towards the result go earlier, the others later.
+            // Favour the concurrent adds that move the sum towards the read's result, and penalise
+            // the others.
             let pull = if value(read) > prefix.sum { BLAME_PULL } else { -BLAME_PULL };
             for index in blocking.saturating_sub(2 * self.mean_duration as usize)..prefix.admitted {
                 let add = &self.calls[index];

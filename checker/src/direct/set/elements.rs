@@ -134,7 +134,7 @@ impl Elements<'_> {
         (Standard::Set(Set::of_one(has(self.initial, element))), projected.collect())
     }
 
-    /// Names all elements that one call got wrong, and shows the history of the first.
+    /// Names all elements that one call got wrong, and shows the history of the first such element.
     fn finding(&self, set: &Set, stuck: Stuck, wrong: &[u32], meter: &mut Meter<'_>) -> Finding {
         let (model, calls) = self.project(wrong[0]);
         let minimal = minimize(

@@ -132,8 +132,8 @@ impl GrowOnly<'_> {
         let mut slots = vec![(0, 0); calls.len()];
         let mut entered = vec![(0, 0); self.windows.len()];
         let (mut now, mut state) = (0, self.initial);
-        // Of the elements read so far, the one whose window opens last, as (opening time, element,
-        // first read that contains it).
+        // `latest` is the element whose window opens last among those read so far, as (opening
+        // time, element, first read that contains it).
         let mut latest: Option<(u32, u32, u32)> = None;
         let links = reads.iter().map(|&(read, seen)| (Some(read), seen));
         for (rank, (read, seen)) in (1_u64..).step_by(3).zip(links.chain([(None, &all[..])])) {

@@ -19,12 +19,12 @@ pub struct Confirmation {
 }
 
 impl Confirmation {
-    /// From the declared depth and block interval.
+    /// Creates the parameters from the declared depth and block interval.
     pub const fn new(depth: u32, block_interval: Duration) -> Confirmation {
         Confirmation { depth, block_interval }
     }
 
-    /// The time in which a new block becomes final.
+    /// The time that a new block takes to become final.
     pub fn time(self) -> Duration {
         self.block_interval.saturating_mul(self.depth)
     }

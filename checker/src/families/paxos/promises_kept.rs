@@ -3,8 +3,8 @@
 //! Source: L. Lamport, "Paxos Made Simple" (2001), P1a and section 2.5.
 //!
 //! Each node's events are checked in order. An acceptance implies a promise for its own slot. A
-//! promise for a lower ballot is not a violation. A node may crash after it persists a promise but
-//! before it traces it, so it may recover an untraced promise. Repeating a slot's last acceptance,
+//! promise for a lower ballot is not a violation. A node may crash between persisting a promise and
+//! tracing it, and may therefore recover an untraced promise. Repeating a slot's last acceptance,
 //! after a restart or for a duplicate request, is not a new vote.
 //!
 //! Cost: O(n log n) for n events.

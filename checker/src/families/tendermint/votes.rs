@@ -51,8 +51,8 @@ impl<'a> Signed<'a> {
     /// Explains why an event's `signers` are not a valid certificate; `None` if no flaw is found.
     /// The caller puts the text after the word "with".
     ///
-    /// A Byzantine validator may have signed anything. A correct one traces a vote before it sends
-    /// it, so a vote that is absent from complete traces was never sent.
+    /// A Byzantine validator may have signed anything. A correct validator traces each vote before
+    /// sending it, so a vote that is absent from complete traces was never sent.
     pub fn flaw(&self, event: &'a Event) -> Result<Option<String>, Malformed> {
         let Signed { traces, kind, votes } = self;
         let (vote, signers) = (Vote::of(event)?, traces.signers(event, "signers")?);

@@ -157,8 +157,9 @@ impl Cluster {
             bootstrapped_to: state.bootstrapped_to,
             ..NodeState::default()
         };
-        // `cfg` is the initial configuration unless the log or a snapshot may contain a change. A
-        // snapshot at the first start is taken to be the bootstrap snapshot, which has no change.
+        // The event's `cfg` field is the initial configuration, unless the log or a snapshot may
+        // contain a change. A snapshot at the first start is taken to be the bootstrap snapshot,
+        // which has no change.
         let has_changes = start.tail.iter().any(|entry| entry.2 == "cfg");
         let has_snapshot = start.first != 1 || start.snap_idx != 0;
         let is_initial = !has_changes

@@ -1,8 +1,9 @@
 //! Leader Completeness in partial traces: compares the end of each new leader's log with the
 //! commits of earlier terms.
 //!
-//! A `leader` event reports the end of the log directly. An entry gives an upper bound: the leader
-//! that created index i had fewer than i entries at its election.
+//! A `leader` event reports the end of the log directly. Any entry of the leader's term gives an
+//! upper bound on that end: the leader that created index i had fewer than i entries at its
+//! election.
 
 use std::collections::BTreeMap;
 
@@ -20,9 +21,10 @@ type End = (Option<u64>, Option<u64>);
 
 #[derive(Debug, Default)]
 pub(super) struct LogEnds {
-    /// By term.
+    /// For each term, its `leader` events, keyed by node and reported log end.
     leaders: BTreeMap<u64, BTreeMap<(NodeIndex, End), Place>>,
-    /// By term, the lowest index of its entries, and the verb for the node that reported it.
+    /// For each term, the lowest index of an entry of that term, the event that reported the entry,
+    /// and the verb to use in a violation message ("holds" or "has seen").
     first_entries: BTreeMap<u64, (u64, Place, &'static str)>,
 }
 
@@ -32,7 +34,8 @@ impl LogEnds {
             let key = (place.node(), (fact.last, fact.last_term));
             self.leaders.entry(term).or_default().entry(key).or_insert(place);
         }
-        // A log pattern cannot capture a list, so it names one entry.
+        // An `append` fact from a log pattern cannot carry the list `ents`, so it reports a single
+        // entry in `idx` and `entry_term`.
         let named = fact.idx.zip(fact.entry_term).filter(|it| fact.ev == "append" && it.0 > 0);
         let verb = if named.is_some() { "has seen" } else { "holds" };
         for (idx, term) in fact.ents.iter().map(|&Entry(idx, term, ..)| (idx, term)).chain(named) {

@@ -16,16 +16,18 @@ type Key = (u64, u64, ChainHash);
 #[derive(Debug, Default)]
 pub(super) struct Sightings {
     entries: BTreeMap<Key, Sighting>,
-    /// By entry: the first different one that one of its holders held afterwards.
+    /// For each entry, a conflicting entry (same index and term, different hash) that one of its
+    /// holders held later.
     rewrites: BTreeMap<Key, Rewrite>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Sighting {
     first: Place,
-    /// The last one that was read. Each node's incarnations are read in order.
+    /// The most recently read event that showed the entry. Each node's incarnations are read in
+    /// order.
     last: Place,
-    /// The nodes that held it, as a bit set.
+    /// The nodes that held the entry, as a bit set.
     holders: u64,
 }
 
@@ -33,7 +35,7 @@ struct Sighting {
 struct Rewrite {
     place: Place,
     ch: ChainHash,
-    /// One incarnation held both entries.
+    /// Whether the same incarnation held both entries.
     is_without_crash: bool,
 }
 
@@ -63,7 +65,8 @@ impl Sightings {
     }
 
     pub fn judge(&self, cluster: &Cluster, violations: &mut Violations) {
-        // A crash may have undone an entry that only one node held, and only before a restart.
+        // If appends may be traced before their fsync, a crash may have undone an entry. That is
+        // possible only if a single node held the entry, and that node has restarted since.
         let is_early = cluster.supply.is_early("append");
         let is_lasting = |it: &Sighting| {
             !is_early

@@ -1,19 +1,23 @@
-//! The log of a leader does not end before an index that an earlier term committed.
+//! Checks that a leader's log does not end before an index that was committed in an earlier term.
 //!
 //! **Commits.** A node learns a commit index only from a leader of its own term or an earlier one.
-//! The term in the same sample may be older than the index, so the bound is the term of the next
-//! sample with a higher commit index.
+//! A sample's term may have been read before its commit index, and may be too low. An index
+//! therefore counts as committed by the term of the node's next sample, provided that this sample
+//! has a higher commit index.
 //!
-//! **Leaders.** Two observations bound the committed entries that the leader of term T inherited:
+//! **Leaders.** Each of these observations gives an upper bound on the number of committed entries
+//! that the leader of term T had at its election:
 //!
-//! - Any node holds an entry of term T at index i. The leader created it, so it was elected with
-//!   fewer than i entries. The age of the sample does not matter.
-//! - The winner of T has reported term T or a later one, and its next sample ends at index i. A
-//!   candidate's log does not change until it wins, and no later leader removes a committed entry.
-//!   So it does not matter whether the node leads yet, or still.
+//! - Some node holds an entry of term T at index i. The leader of T created that entry, and so was
+//!   elected with fewer than i entries. The age of the sample does not matter.
+//! - The winner of T has reported term T or a later one, and the log in its next sample ends at
+//!   index i. A candidate's log does not change until it wins, and no later leader removes a
+//!   committed entry. The bound i therefore holds whether the sample was read before, during or
+//!   after the node's leadership.
 //!
-//! Not covered: a leader whose log is long enough but has other entries, one that appends beyond
-//! the missing indexes before the next sample, and the commits of a term's last sampling intervals.
+//! Not covered: a leader whose log is long enough but has different entries, a leader that appends
+//! beyond the missing indexes before the next sample, and commits during the last sampling
+//! intervals of a term.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,9 +26,9 @@ use crate::invariants::finding::{Focus, Invariant, Outcome, Witness};
 
 #[derive(Debug, Default)]
 pub(super) struct Completeness {
-    /// By term, the highest index that was committed in it or earlier.
+    /// For each term, the highest index known to have been committed in that term or earlier.
     commits: BTreeMap<u64, (u64, Witness)>,
-    /// By term, the lowest bound of the entries that its leader inherited.
+    /// For each term, the tightest upper bound on the committed entries that its leader inherited.
     ends: BTreeMap<u64, (u64, Witness)>,
 }
 

@@ -1,8 +1,9 @@
-//! Decides when the effects of discarded state are over.
+//! Detects when a cluster has converged after stored state was discarded, as in a restore.
 //!
-//! A node that lost entries may later elect a leader without them, while others still report them
-//! as committed. That ends once all nodes hold every entry that it could have acknowledged. So all
-//! must report one term, and then, in that term, commit beyond the longest of their logs.
+//! A node that lost entries may later vote for a leader that lacks them, while other nodes still
+//! report those entries as committed. This remains possible until all nodes hold every entry that
+//! the node could have acknowledged. Convergence therefore requires all nodes to report the same
+//! term, and then, within that term, to commit beyond the end of the longest of their logs.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,9 @@ use protocol::NodeId;
 
 use super::Sample;
 
-/// The first changed sample may have been read before the loss, and the second during its reply.
+/// The number of times that a node's sample must change before the sample is known to postdate the
+/// state loss. The first changed sample may have been read before the loss, and the second may have
+/// been read while the reply with the first was in flight.
 const CHANGES_MIN: u32 = 3;
 
 #[derive(Debug, Default)]

@@ -1,11 +1,13 @@
-//! A restart does not lose a term in which the node led or voted.
+//! Checks that a restart does not lose a term in which the node led or voted.
 //!
-//! A node syncs its term before its vote counts, so the winner of a term has synced it. Samples do
-//! not show votes, and a reported term may not be synced yet. It counts only with `synced`, which
-//! then covers every vote up to that term.
+//! A node syncs its term before its vote counts, so the winner of an election has synced that term.
+//! Samples do not show votes, and a reported term may not be synced yet. A reported term therefore
+//! counts as durable only if the sample sets `synced`. That term is at least the term of every vote
+//! that the node has cast.
 //!
-//! A later incarnation cannot report a stale term of an earlier one, but it may answer while it
-//! loads its state. Term 0 is therefore ignored, and another term needs two consecutive samples.
+//! A restarted node cannot return a stale sample from an earlier incarnation, but it may reply
+//! while it is still loading its state. Term 0 is therefore ignored, and any other term counts only
+//! after two consecutive samples.
 //!
 //! Not covered: the vote itself, and a term that the node learns again before it is sampled twice.
 
@@ -23,9 +25,9 @@ pub(super) struct Terms(BTreeMap<NodeId, BTreeMap<u32, Incarnation>>);
 struct Incarnation {
     /// The first term that two samples confirm.
     first: Option<(u64, Witness)>,
-    /// The highest term that it reported as synced.
+    /// The highest term that the incarnation reported as synced.
     synced: u64,
-    /// The highest term that it won.
+    /// The highest term in which the incarnation won an election.
     won: u64,
 }
 

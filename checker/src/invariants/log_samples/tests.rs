@@ -19,7 +19,7 @@ struct Node {
     incarnation: u32,
     term: u64,
     leads: bool,
-    /// The terms of its entries.
+    /// The term of each log entry.
     log: Vec<u64>,
     commit: usize,
     /// The sample being assembled, and the set of its fields that were read.

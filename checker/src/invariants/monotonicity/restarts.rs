@@ -1,8 +1,9 @@
-//! Terms across restarts, in partial traces whose `hard` events are unordered, such as log lines.
+//! Checks that terms survive restarts, in partial traces whose `hard` events are unordered, such as
+//! log lines.
 //!
 //! Incarnations are ordered even if their events are not. A `hard` event, a durable vote and a
-//! victory each show that the term was synced, so no `hard` event of a later incarnation on the same
-//! disk may have a lower one. The vote within the term is not covered.
+//! `leader` event each show that the term was synced, so no `hard` event of a later incarnation on
+//! the same disk may have a lower term. The vote within the term is not covered.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,7 @@ use crate::invariants::rule::ObservedFact;
 #[derive(Debug, Default)]
 pub(super) struct Restarts(BTreeMap<NodeIndex, BTreeMap<u32, Terms>>);
 
-/// The extreme terms of one incarnation.
+/// An incarnation's lowest term in a `hard` event, highest synced term, and highest term as leader.
 #[derive(Debug, Default)]
 struct Terms {
     lowest: Option<(u64, Place)>,

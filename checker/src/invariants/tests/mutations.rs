@@ -114,7 +114,8 @@ fn second_leader(streams: &mut [Vec<TraceItem>]) -> bool {
 
 fn elected_alone(streams: &mut [Vec<TraceItem>]) -> bool {
     change_first(streams, |event| match &mut event.kind {
-        // The first election uses the initial voters. If it needed two votes, one is too few.
+        // The first election uses the initial voters. If it took two votes, the leader's own vote
+        // is not a quorum.
         TraceKind::Leader(leader) if leader.last == 0 && leader.granted_by.len() > 1 => {
             leader.granted_by = vec![event.head.node.clone()];
             true
@@ -263,7 +264,8 @@ fn other_snapshot(streams: &mut [Vec<TraceItem>]) -> bool {
 }
 
 fn unconfirmed_read(streams: &mut [Vec<TraceItem>]) -> bool {
-    // A sole voter of an earlier configuration may be a valid quorum for a later read.
+    // Mutate no read after a configuration with a sole voter: that voter alone may still be a valid
+    // quorum for the read.
     let mut was_alone = false;
     change_first(streams, |event| match &mut event.kind {
         TraceKind::Start(start) => {

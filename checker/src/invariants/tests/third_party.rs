@@ -367,7 +367,7 @@ fn a_follower_traces_the_leaders_commit_index_unclamped() {
 
 #[test]
 fn a_node_that_only_ever_installed_a_snapshot_leads() {
-    // A log that consists of a snapshot is replayed like any other.
+    // A log that consists only of a snapshot is replayed like any other log.
     let taken = r#"
         1 "ev":"apply","idx":1,"entry_term":1,"ch":"a1"
         1 "ev":"apply","idx":2,"entry_term":1,"ch":"a2"
