@@ -24,25 +24,25 @@ fn main() -> io::Result<()> {
         files.retain(|(name, _)| folder.starts_with("kits/") || is_needed_to_run(name));
         let _ = writeln!(code, "    ({folder:?}) => {{ &[");
         for (name, path) in files {
-            // Directories are not watched, since builds write to them. A new file is noticed with the
-            // edit of a file that uses it.
+            // Watch files but not directories, because builds write to the directories. A new file
+            // is still picked up, because adding it also means editing a watched file that uses it.
             println!("cargo::rerun-if-changed={}", path.display());
             let _ = writeln!(code, "        ({name:?}, include_str!({path:?})),");
         }
         code += "    ] };\n";
     }
-    // A new adapter is registered here.
+    // Adding an adapter edits `built_in.rs`, so watching that file picks up new adapters.
     println!("cargo::rerun-if-changed=src/system/built_in.rs");
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
     fs::write(out.join("files_in.rs"), code + "}\n")
 }
 
-/// Every node and guardian is a process of this program. Relocating a PIE at each start took a tenth
-/// of a short lockstep run.
+/// Links the program without PIE. Every node and guardian is a process of this program, and
+/// relocating a PIE at each start took a tenth of the time of a short lockstep run.
 fn link_at_fixed_address() {
     let of_target = |what: &str| env::var(format!("CARGO_CFG_TARGET_{what}")).unwrap_or_default();
     let is_static = of_target("FEATURE").split(',').any(|feature| feature == "crt-static");
-    // Other targets link the start files of a PIE.
+    // Other targets link the C runtime's PIE startup files, so they must remain PIE.
     if of_target("OS") == "linux" && of_target("ENV") == "gnu" && !is_static {
         println!("cargo::rustc-link-arg-bins=-no-pie");
     }

@@ -337,10 +337,10 @@ fn unmatched_dequeue(
 }
 
 fn never_empty(operations: &[&Operation], empty_dequeue: &Operation, cut: Point) -> Violation {
-    /// The maximum number of operations on remaining values that are shown.
+    /// The maximum number of operations shown for the values that remain in the queue.
     const SHOWN_MAX: usize = 8;
-    // Per value: the enqueues that completed before the empty dequeue completed, minus the dequeues
-    // invoked before it was invoked.
+    // For each value, a lower bound on its copies in the queue during the empty dequeue: the
+    // enqueues that completed before the cut, minus the dequeues invoked before the empty dequeue.
     let mut left: FxHashMap<&Value, i64> = FxHashMap::default();
     for operation in operations {
         match role(operation) {

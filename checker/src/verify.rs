@@ -387,7 +387,8 @@ fn queued(operation: &Operation) -> Option<&Value> {
 }
 
 /// Whether a queue operation cannot concern any value of the counterexample. For an indeterminate
-/// dequeue, every copy of those values must be dequeued by the cut.
+/// dequeue, this holds only if the counterexample dequeues every copy of its values no later than
+/// the cut.
 fn on_other_value(operation: &Operation, violation: &Violation, initial: &[Value]) -> bool {
     let chosen = &violation.operations;
     if let Some(value) = queued(operation) {

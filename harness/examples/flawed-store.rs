@@ -19,7 +19,7 @@ use std::time::Duration;
 use serde_json::{Value as Json, json};
 
 const PORT: u16 = 7001;
-/// Longer than a client's timeout.
+/// The delay of a late reply. It exceeds a client's timeout.
 const LATENESS: Duration = Duration::from_millis(1500);
 
 struct Store {

@@ -103,7 +103,7 @@ fn finish(result: io::Result<()>) -> ExitCode {
     }
 }
 
-/// By default a panic would end only the connection's thread.
+/// Makes a panic exit the process. By default it would end only the connection's thread.
 fn exit_on_panic() {
     let print = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {

@@ -16,9 +16,9 @@ pub(super) struct Candidates<'a> {
     /// The classes of acknowledged lease revocations, by the revision in their response. Such a
     /// revocation cannot have created any other revision.
     by_revision: FxHashMap<i64, Vec<usize>>,
-    /// The classes that are not tied to one revision.
+    /// The *free* classes: those that are not tied to one revision.
     pub free: Vec<usize>,
-    /// The invocation and the class of each of their members, in ascending order.
+    /// The invocation position and the class of each request in a free class, in ascending order.
     invocations: Vec<(u64, usize)>,
 }
 
@@ -53,7 +53,9 @@ impl<'a> Candidates<'a> {
         Candidates { classes, by_put, by_revision, free, invocations }
     }
 
-    /// A superset of the classes that can fill a gap, of which the free ones are among `free`.
+    /// A superset of the classes that can fill a gap. If the gap has an observed put, these are the
+    /// classes that contain the put. Otherwise they are the classes tied to the gap's revision,
+    /// plus the classes in `free`.
     pub fn of(&self, gap: &Slot<'a>, free: &[usize]) -> Vec<usize> {
         if let Some(put) = gap.observed_put() {
             return self.by_put.get(&put).cloned().unwrap_or_default();

@@ -34,7 +34,7 @@ pub(super) struct Slot<'a> {
 }
 
 impl<'a> Slot<'a> {
-    /// A put of a gap whose value is known.
+    /// One of the gap's known puts whose value was observed, as its key and value.
     pub fn observed_put(&self) -> Option<(&'a Key, &'a Data)> {
         self.puts.keys().find_map(|(key, value)| Some((*key, (*value)?)))
     }

@@ -75,7 +75,8 @@ impl<'a> Lookahead<'a> {
         let pending = log.calls.iter().filter(|call| call.may_fill_gap());
         let mut read: BTreeSet<Key> =
             pending.flat_map(|it| it.request.steps()).map(|it| it.key().clone()).collect();
-        // Only the first read of a key after an unobserved gap can tell candidates apart.
+        // Only the first read of a key after an unobserved gap can distinguish the gap's
+        // candidates.
         let mut unread = BTreeMap::new();
         for slot in &log.slots {
             if slot.writer.is_none() && slot.watches.is_empty() && slot.puts.is_empty() {
@@ -171,8 +172,8 @@ impl<'a> Lookahead<'a> {
         &facts[facts.partition_point(|(at, _)| *at <= revision)..]
     }
 
-    /// Evidence that `revision` did not change the key: an operation that later observed an older
-    /// `mod_revision`, and that `mod_revision`.
+    /// Evidence that `revision` did not change the key: a later operation observed a `mod_revision`
+    /// older than `revision`. Returns that operation and the `mod_revision`.
     pub fn unchanged(&self, key: &Key, revision: i64) -> Option<(usize, i64)> {
         match self.after(key, revision - 1).first()?.1 {
             Fact::UnchangedSince { modified, operation } if modified < revision => {

@@ -271,7 +271,8 @@ fn without(watches: &mut [Watch], is_faulty: impl Fn(&Watch) -> bool) -> &mut [W
     &mut watches[..count]
 }
 
-/// Adds violations to `found`. The violation after which nothing can be checked is returned instead.
+/// Checks the calls and watches, and adds violations to `found`. A violation that prevents all
+/// further checks is returned as the error instead.
 fn check_requests(
     operations: &[Operation],
     calls: Vec<request::Call>,
@@ -308,7 +309,8 @@ fn check_requests(
     let watched = polls.filter_map(|poll| {
         Some((operations[poll.operation].completed?.position, poll.reached, poll.operation))
     });
-    // Atomicity goes first, as the cause of other violations. An unrecorded write could explain it.
+    // Report an atomicity violation first, because it causes other violations. It is certain only
+    // if the history has every write: otherwise an unrecorded write could explain the observed put.
     let is_whole = is_complete && start == 1;
     let divergence = (atomicity.err().filter(|_| is_whole))
         .or_else(|| order::revisions(&calls, watched.collect()).err());
@@ -328,7 +330,7 @@ fn check_requests(
     for round in 0..REPLAYS_MAX {
         let log = Log::new(&calls, watches, &deadlines, start, is_complete, meter)?;
         let mut replay = Replay::new(&log, meter)?;
-        // Once the verdict is certain, the exponential search is not worth its time.
+        // If a violation was already found, the verdict is certain, so skip the exponential search.
         let result = match found.is_empty() {
             true => replay.decide(window, meter),
             false => replay.screen(window, meter).map(drop),

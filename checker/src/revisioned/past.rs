@@ -17,7 +17,8 @@ pub(super) fn revisions(request: &Request) -> impl Iterator<Item = i64> {
     request.steps().filter_map(revision_of)
 }
 
-/// Replaces each such transaction by calls without these steps, and one read for each of them.
+/// Splits each transaction that has ranges at explicit revisions. Each executed range becomes a
+/// separate read, and the transaction keeps its other steps.
 pub(super) fn split(calls: Vec<Call>) -> Vec<Call> {
     let mut parts = Vec::with_capacity(calls.len());
     for mut call in calls {
@@ -25,7 +26,8 @@ pub(super) fn split(calls: Vec<Call>) -> Vec<Call> {
         let before = call.revision().map(|revision| revision - i64::from(call.wrote()));
         if let (Some((oldest, newest)), Request::Txn(txn)) = (bounds, &mut call.request) {
             match &mut call.response {
-                // The branch is unknown, so only the most extreme revision is certainly refused.
+                // The response does not say which branch ran. So assume only that the store refused
+                // the oldest revision (if compacted) or the newest (if in the future).
                 Some(Response { refusal: Some(refusal), .. }) => {
                     let at = if *refusal == Refusal::Compacted { oldest } else { newest };
                     *txn = Txn { at: Some(at), ..Txn::default() };
@@ -63,7 +65,8 @@ pub(super) fn split(calls: Vec<Call>) -> Vec<Call> {
     parts
 }
 
-/// Checks that no put is observed whose only writer was refused, or had to be.
+/// Checks that no operation observed a put whose only writer is a transaction that the store
+/// refused, or must have refused because it reads an unavailable revision.
 pub(super) fn check_atomicity(calls: &[Call], watches: &[Watch]) -> Result<(), Violation> {
     if !calls.iter().any(|call| revisions(&call.request).next().is_some()) {
         return Ok(());

@@ -6,9 +6,10 @@
 //! assignment, and it is exact if no gap was ambiguous. Otherwise a memoized depth-first search
 //! looks for one consistent assignment, in exponential time at worst.
 //!
-//! Both passes try every candidate in every unobserved gap, which is quadratic. So with many
-//! candidates they first run in a linear, one-sided form: the first pass widens the state at such
-//! gaps, and the search tries only recent requests.
+//! Both passes try every candidate in every unobserved gap, which takes quadratic time. With many
+//! candidates, a linear approximation of each pass therefore runs first. The approximate first pass
+//! widens the state at such gaps, so it can miss a violation. The approximate search tries only
+//! recent requests, so it can miss an assignment.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,9 +67,10 @@ struct Frame {
 
 /// Bytes accounted for each memoized state.
 const STATE_BYTES: u64 = 40;
-/// The budget of a search within a window.
+/// The step budget, per revision, of a search that tries only recent requests.
 const STEPS_PER_SLOT: usize = 16;
-/// Widening may show only a later symptom. Up to this many free classes, the exact pass names the violation.
+/// The widened pass may detect only a later symptom of a violation. If there are at most this many
+/// free classes, the first pass is repeated without widening to find the cause.
 const EXACT_CLASSES_MAX: usize = 500;
 
 fn hash(item: impl Hash) -> u128 {
@@ -117,7 +119,7 @@ impl<'a> Replay<'a> {
                 return Ok(false);
             }
             match self.search(Some(window), meter) {
-                // An older request may fit.
+                // The failure is inconclusive: a request older than the window may fit.
                 Err(Stop::Violation(_) | Stop::Exhausted(Exhausted::Methods)) => {}
                 result => return result.map(|()| false),
             }
@@ -187,7 +189,8 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// With a `window`, the number of steps is limited, and a failure proves nothing.
+    /// Searches for a consistent assignment of requests to gaps. With a `window`, the search tries
+    /// only recent requests and has a step limit, so a failure proves nothing.
     fn search(&mut self, window: Option<usize>, meter: &mut Meter<'_>) -> Result<(), Stop> {
         self.rollback((0, 0));
         let slots = &self.log.slots;
@@ -310,8 +313,9 @@ impl<'a> Replay<'a> {
         Ok(ranked.into_iter().map(|(_, choice)| choice).collect())
     }
 
-    /// The classes to try in a gap. A `window` admits that many recent requests, and as many
-    /// runners-up of the previous unobserved gap, which a deficit may still need.
+    /// The classes to try in a gap. A `window` of n limits the free classes to those of the n most
+    /// recent requests, plus the n best untried choices of the previous unobserved gap. Those older
+    /// choices may still be needed to cover a deficit.
     fn classes(&self, gap: &Slot<'a>, window: Option<usize>, stack: &[Frame]) -> Vec<usize> {
         let Replay { log, candidates, .. } = self;
         let Some(window) = window.filter(|_| gap.observed_put().is_none()) else {

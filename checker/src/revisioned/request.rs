@@ -73,7 +73,7 @@ pub(super) enum Step {
         lease: i64,
     },
     Delete(Span),
-    /// `at`: an explicit revision, in a transaction.
+    /// A range read. `at` is the explicit revision to read at, if a transaction's step names one.
     Range {
         span: Span,
         limit: Option<usize>,
@@ -261,7 +261,7 @@ impl Call {
 }
 
 pub(super) struct Watch {
-    /// The first operation that polled it.
+    /// The first operation that polled the watch.
     pub operation: usize,
     pub polls: Vec<Poll>,
     /// The store's revision when it confirmed the watch.

@@ -37,7 +37,8 @@ pub(super) struct Store {
 }
 
 impl Cell {
-    /// Any state of a key up to a revision.
+    /// A cell about which nothing is known, except that it was last modified at or before
+    /// `modified_max`.
     pub fn unknown(modified_max: i64) -> Cell {
         Cell { is_certain: false, kv: Kv::default(), modified_max }
     }
@@ -63,7 +64,7 @@ impl Cell {
         })
     }
 
-    /// The cell after an observation, or the contradiction.
+    /// Merges an observation into a cell. Returns the refined cell, or describes the contradiction.
     pub fn unify(cell: Option<&Cell>, seen: &Kv) -> Result<Cell, String> {
         fn merge<T: Clone + PartialEq + Display>(
             name: &str,
@@ -125,7 +126,7 @@ impl Store {
         keys.map(|key| (key.clone(), self.cells.get(key).cloned())).collect()
     }
 
-    /// The state at a savepoint of the keys that were set since.
+    /// For each key that was set since a savepoint, its state at that savepoint.
     pub fn before(&self, savepoint: usize) -> BTreeMap<&Key, Option<&Cell>> {
         let mut cells = BTreeMap::new();
         for (key, cell) in &self.undo[savepoint..] {

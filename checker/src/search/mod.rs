@@ -121,12 +121,13 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// For a verdict: with lookahead, and without a step limit.
+    /// The options for reaching a verdict: lookahead is on, and there is no step limit.
     pub(crate) fn decide(with_order: bool) -> Options {
         Options { with_order, lookahead: true, steps_max: u64::MAX }
     }
 
-    /// For a counterexample: without lookahead, so that the failing prefix is exact.
+    /// The options for building a counterexample: lookahead is off, so that the failing prefix is
+    /// exact.
     pub(crate) fn explain(steps_max: u64) -> Options {
         Options { with_order: false, lookahead: false, steps_max }
     }

@@ -470,7 +470,7 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
         }
     }
 
-    /// Adds a configuration in which the closing call is done or free to the next frontier.
+    /// Adds a configuration to the next frontier. The closing call must be done or free in it.
     fn add_goal(
         &self,
         mut config: PackedConfig<M::State, B>,

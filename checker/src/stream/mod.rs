@@ -115,7 +115,7 @@ struct LiveKey {
     /// The line of the key's first event. [`StreamChecker::finish`] checks the keys in this order.
     first_line: u64,
     operations: u64,
-    /// How many of them are indeterminate.
+    /// How many of the key's operations are indeterminate.
     unknown: u64,
     open: u32,
     retiring: bool,
@@ -125,11 +125,11 @@ struct LiveKey {
     /// idle.
     settle_at: usize,
     settle_idle_at: usize,
-    /// The position of its last event.
+    /// The position of the key's last event.
     last_at: u64,
-    /// Whether it is in [`StreamChecker::watched`].
+    /// Whether the key is in [`StreamChecker::watched`].
     is_watched: bool,
-    /// The bytes that were reported to the account.
+    /// The key's memory use, as last reported to the budget's account.
     bytes: u64,
 }
 

@@ -193,7 +193,7 @@ impl RegisterStream {
             KeyVerdict::Violation(violation) => {
                 if violation.method == Method::Search {
                     // The saved start state may depend on any event up to the last discard, so the
-                    // cut cannot be earlier.
+                    // counterexample must extend at least to that event.
                     violation.cut = violation.cut.max(self.forgot_at.unwrap_or(violation.cut));
                 }
                 self.mark_forgotten(violation);
@@ -253,8 +253,8 @@ impl RegisterStream {
         true
     }
 
-    /// After any discard, a counterexample is not self-contained: discarded operations may have
-    /// written the same values.
+    /// Marks a counterexample as not self-contained if any operation was discarded, because a
+    /// discarded operation may have written the same values.
     fn mark_forgotten(&self, violation: &mut Violation) {
         if self.forgot_at.is_some() {
             counterexample::mark_forgotten(violation);

@@ -118,8 +118,8 @@ pub(super) fn finish(
         None => with_model(spec, Finish { buffer, meter, has_full_history: forgot_at.is_none() })??,
     };
     if let (KeyVerdict::Violation(found), Some(forgot_at)) = (&mut verdict, forgot_at) {
-        // The saved start state may depend on any event up to the last discard, so the cut cannot
-        // be earlier.
+        // The saved start state may depend on any event up to the last discard, so the
+        // counterexample must extend at least to that event.
         found.cut = found.cut.max(forgot_at);
         counterexample::mark_forgotten(found);
     }

@@ -159,9 +159,9 @@ impl Transactions {
         if collisions.is_empty() || guessed.iter().all(holds) {
             return Ok(guessed);
         }
-        // A write equals its register's initial value, so `apply` had to guess which of the two
-        // each read observed. A guess can prove a level but not refute it, so judge again without
-        // the guess.
+        // A write equals its register's initial value, so `apply` had to guess whether each read of
+        // that value observed the write or the initial version. A guess can prove a level but not
+        // refute it, so judge again without the guess.
         initial::make_ambiguous(&mut self.record, &collisions);
         let both = guessed.into_iter().zip(judge(&self.record));
         Ok(both.map(|(guessed, sure)| if holds(&guessed) { guessed } else { sure }).collect())

@@ -84,7 +84,8 @@ pub(crate) struct Inference {
 /// The evidence for an inference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Basis {
-    /// The older version is initial, or the newer one's writer read it.
+    /// The older version is the initial one, or the writer of the newer version read the older
+    /// version.
     Certain,
     /// `earlier` wrote or read the older version. `later` follows it by an edge of `kind`, and
     /// wrote or read the newer one. If `later` read it, the inference assumes that the read is not

@@ -72,7 +72,7 @@ impl Clusters<'_> {
         let mut start = (0..self.clusters.len() as u32)
             .find(|&value| self.cluster(value).occurred && !reached[value as usize])
             .expect("some value is unreachable");
-        // A walk back of one step per value is certain to end on the cycle.
+        // Walking back for as many steps as there are values is certain to end on the cycle.
         for _ in 0..self.clusters.len() {
             if let Some((_, RegisterOp::Cas(expected, _))) = self.writer_op(start) {
                 start = expected;
@@ -93,7 +93,8 @@ impl Clusters<'_> {
         Evidence::new(calls, Anomaly::Cycle, values)
     }
 
-    /// `early` is a call on `value` that completed before an earlier call of its block was invoked.
+    /// The evidence for a block whose order contradicts real time. `early` is a call on `value`
+    /// that completed before an earlier call of its block was invoked.
     pub(super) fn out_of_order(&self, head: u32, value: u32, early: u32) -> Evidence {
         let time = completed_at(self.call(early));
         let mut calls = vec![early];

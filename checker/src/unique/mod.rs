@@ -69,12 +69,12 @@ const NEVER: Time = u32::MAX;
 struct Cluster {
     /// The write or cas that wrote the value.
     writer: u32,
-    /// The successful cas that replaced it.
+    /// The successful cas that replaced the value.
     consumer: u32,
     /// The read that completed first, and the one that was invoked last.
     first_read: u32,
     last_read: u32,
-    /// Whether the register certainly held it at some time.
+    /// Whether the register certainly held the value at some time.
     occurred: bool,
 }
 

@@ -337,8 +337,9 @@ impl Clusters<'_> {
                     past = past.min(obsolete_before.max(all_precede));
                 }
             }
-            // A failed cas on the last discarded value must still be open when the next block has
-            // certainly started.
+            // A failed cas on the last discarded value is linearized after the next block
+            // overwrites that value. Shorten the prefix until such a cas completes only after the
+            // next block has certainly started.
             while let Some(last) = past.checked_sub(1) {
                 let value = self.chain(blocks[last].head).last().unwrap_or(blocks[last].head);
                 let overwritten_by = failed_cas.overwritten_by[value as usize];
@@ -356,8 +357,8 @@ impl Clusters<'_> {
         past
     }
 
-    /// The unobserved writes that the discarded prefix uses. Each is paired with the call that was
-    /// invoked last among those ordered up to the write.
+    /// The unobserved writes that the discarded prefix uses. Each is paired with its deadline: the
+    /// last-invoked call among the calls that the order places up to that write.
     fn spent(&self, blocks: &[Block], gone: &[bool], unobserved_cas: &[u32]) -> Vec<(u32, u32)> {
         let Some(last) = blocks.iter().rposition(|block| gone[block.head as usize]) else {
             return Vec::new();

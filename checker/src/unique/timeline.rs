@@ -12,7 +12,7 @@
 use super::{Block, Clusters, NEVER, NONE, Time, completed_at, invoked_at};
 use crate::models::RegisterOp;
 
-/// The mean number of visits per value after which the remaining failed cas are given up.
+/// The mean number of visits per value. Beyond it, the remaining failed cas are left unplaced.
 const CHECKS_PER_VALUE: usize = 16;
 
 /// The interval during which the register holds each value. Calls with equal times are ordered as
@@ -181,14 +181,14 @@ impl Timeline {
                 && invoked_at <= written
                 && written < completed_at
             {
-                // Directly before the value is written.
+                // Place the cas directly before the value is written.
                 (written, written_at[value as usize] - 1)
             } else if written != NEVER
                 && invoked_at <= overwritten
                 && overwritten < completed_at
                 && !(invoked_at <= written && value != clusters.initial)
             {
-                // Directly after it is overwritten.
+                // Place the cas directly after the value is overwritten.
                 let follower = self.followers[value as usize];
                 (overwritten, written_at[follower as usize] + 1)
             } else {

@@ -4,8 +4,8 @@ use super::{Search, is_required};
 use crate::history::{Operation, Outcome};
 use crate::value::Value;
 
-/// Whether one of the last two reads is unreachable from the start, or each is unreachable from the
-/// other.
+/// Whether the adds cannot explain the last two reads: either a read's value is unreachable from
+/// the initial value, or neither read's value is reachable from the other's.
 pub(super) fn is_out_of_bounds(search: &Search<'_>, start: &Value) -> bool {
     let Some(start) = start.as_int() else { return false };
     let reads = search.operations.iter().rev().filter_map(|&op| match &op.outcome {

@@ -158,7 +158,8 @@ impl Checker for Lock {
                 greatest = Some(operation);
             }
         }
-        // The intervals of a refusal are looked up by token, so they need distinct tokens.
+        // The intervals in which the lock was possibly held are looked up by token, which requires
+        // distinct tokens. So report a spurious refusal only if there is no other anomaly.
         if let Some(refused) = spurious_refusal.filter(|_| !has_overlap && !has_disorder) {
             let why = "an acquire was refused although no client can have held the lock".to_owned();
             found.push(Anomaly { name: "refusal", why, operations: vec![refused] });

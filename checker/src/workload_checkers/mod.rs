@@ -214,13 +214,13 @@ pub enum CheckOutcome {
     Unknown(String),
 }
 
-/// A result, with the limits of its coverage.
+/// A result, and the parts of the history that were not checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Conclusion {
     /// The worst result of any key.
     pub answer: CheckOutcome,
-    /// The further violations, if `answer` is one: for each key, the first of each kind.
+    /// If `answer` is a violation, the further violations: the first of each kind on each key.
     pub others: Vec<CheckOutcome>,
     /// The stable name of each violation, such as `lost-element`: first that of `answer`, then
     /// those of `others`. `None` if the checker does not classify its violations.
@@ -440,7 +440,7 @@ fn elements(read: &Operation) -> Result<&[Value], String> {
     }
 }
 
-/// `1, 2, 3`, shortened if there are many.
+/// Formats values as `1, 2, 3`, and truncates a long list.
 fn listed<'a>(values: impl ExactSizeIterator<Item = &'a Value>) -> String {
     let more = values.len().saturating_sub(LISTED_MAX);
     let shown = values.take(LISTED_MAX).map(Value::to_string).collect::<Vec<_>>().join(", ");

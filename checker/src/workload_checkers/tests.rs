@@ -463,7 +463,7 @@ fn sums_agree_with_the_enumeration_of_subsets() {
         let (all, sums) = (Vec::from_iter((0..16).map(sum)), super::Sums::new(3, &perhaps));
         assert!((-30..30).all(|it| sums.have(3 + it) == all.contains(&it)), "{perhaps:?}");
     }
-    // Beyond the cap, only the bounds remain.
+    // With too many subset sums to enumerate, only the least and the greatest sum are checked.
     let even = |count| super::Sums::new(0, &Vec::from_iter((1..=count).map(|bit| 1 << bit)));
     assert!(!even(13).have(1) && even(14).have(1) && !even(14).have(-1));
 }

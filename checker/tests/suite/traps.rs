@@ -308,7 +308,7 @@ fn indeterminate_writes_explain_late_observations() {
         "0 invoke write 1\n0 info write null\n{between}1 invoke cas [39,2]\n\
          1 fail cas [39,2] precondition-failed"
     ));
-    // It takes effect at most once.
+    // An indeterminate write takes effect at most once.
     invalid(&format!(
         "0 invoke write 1\n0 info write null\n1 invoke read null\n1 ok read 1\n{between}\
          1 invoke read null\n1 ok read 1"

@@ -6,7 +6,7 @@ import sys
 import threading
 from typing import Any
 
-# The script writes, so that replicas refuse it.
+# The read script includes a dummy write, so that read-only replicas refuse it.
 READ = (
     "redis.call('del', 'fence') "
     "return '['..table.concat(redis.call('smembers', KEYS[1]), ',')..']'"

@@ -156,7 +156,8 @@ fn divergence(one: &RunDir, other: &RunDir) -> Result<Option<Divergence>, String
     Ok(found.into_iter().flatten().min_by_key(|it| it.time_ns))
 }
 
-/// `None` also if a file is missing, which is reported separately.
+/// The first line that differs between two files. `None` if they are equal, or if a file is
+/// missing, which is reported separately.
 fn first_difference(one: &Path, other: &Path) -> Result<Option<Divergence>, String> {
     if !one.exists() || !other.exists() {
         return Ok(None);

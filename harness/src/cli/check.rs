@@ -146,8 +146,8 @@ pub fn main(arguments: &Arguments) -> u8 {
 fn judge_all(subjects: &[Subject], rules: &HistoryRules, options: judge::Options) -> Vec<Judged> {
     let next = AtomicUsize::new(0);
     let judged: Vec<Mutex<Option<Judged>>> = subjects.iter().map(|_| Mutex::default()).collect();
-    // Dedicated threads: a worker of the checker's pool might steal a whole other check while it
-    // waits for its own subtasks, and spend the first check's time budget on it.
+    // Use dedicated threads rather than the checker's pool. A pool worker that waits for its
+    // subtasks might steal another whole check, which would use up the first check's time budget.
     let work = || {
         while let Some(at) =
             Some(next.fetch_add(1, Ordering::Relaxed)).filter(|at| *at < subjects.len())

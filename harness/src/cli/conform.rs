@@ -16,7 +16,7 @@ use crate::conform::{self, Report, Request, Row, Status};
 use crate::driver::storage;
 use crate::search::interrupts::Interrupts;
 
-/// Column of the text beside a status.
+/// The terminal column at which the text after a status label starts.
 const COLUMN: usize = 13;
 
 /// Flags of `conform`.
@@ -94,7 +94,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         true => ("raft", conform::raft::check(&request, &arguments.case)),
         false => ("contract", conform::check(&request, arguments.rule.as_deref())),
     };
-    // Nodes fail in many ways on a full disk, which must not count as breaking a rule.
+    // A full disk makes nodes fail in many ways. Such failures must not count as rule violations.
     let is_suspect = |row: &Row| matches!(row.status, Status::Fail | Status::NotReached);
     let places = [arguments.out.clone(), std::env::temp_dir()];
     if rows.as_ref().map_or(true, |rows| rows.iter().any(is_suspect))

@@ -101,7 +101,8 @@ fn every_command_in_the_documentation_is_accepted() {
     for file in files() {
         for words in commands(&shown(&file)) {
             if words.get(1).is_some_and(|name| names.contains(&name.as_str())) {
-                // Examples name the reader's programs, which `--node` and `--commands` look up.
+                // The parser checks that the programs given to `--node` and `--commands` exist. The
+                // examples use placeholder programs, so substitute `/bin/sh`.
                 let is_program =
                     |at: usize| at > 0 && ["--node", "--commands"].contains(&&*words[at - 1]);
                 let local =

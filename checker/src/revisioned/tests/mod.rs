@@ -142,7 +142,8 @@ fn small_histories_agree_with_brute_force() {
         // For calls that create no revision, the checker tests only necessary conditions, so it may
         // accept an illegal history.
         let is_inexact = |op: &Op| {
-            // The same holds for the revision that an indeterminate transaction reads.
+            // The check is also inexact for an indeterminate transaction that reads a past
+            // revision.
             let reads_past = op.input.pointer("/success/1/revision").is_some();
             op.output.as_ref().map_or(reads_past, |output| {
                 matches!(op.f, "compact" | "lease-revoke") || output.get("error").is_some()

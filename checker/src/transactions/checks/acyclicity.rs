@@ -98,8 +98,9 @@ impl<'a> Cycles<'a> {
                     self.cycle(&self.versions.graph_with(class, &more), class)
                 };
                 let mut cycles: Vec<Cycle> = orders.into_iter().filter_map(cycle).collect();
-                // Only the milder of the two anomalies is certain, and the first cycle names the
-                // finding. So put the cycle with more rw edges first.
+                // The true order of the two writes is unknown, so only the milder anomaly is
+                // certain. That is the cycle with more rw edges. Put it first, because the finding
+                // is named after the first cycle.
                 cycles.sort_by_key(|cycle| {
                     std::cmp::Reverse(cycle.edges.iter().filter(|it| it.kind == Kind::Rw).count())
                 });

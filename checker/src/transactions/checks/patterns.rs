@@ -214,7 +214,8 @@ impl Search<'_> {
         }
     }
 
-    /// The steps of the reader that may cause an edge.
+    /// The indices of the reader's steps that may cause an edge. The reader is the source of an rw
+    /// edge, and the target of any other edge.
     fn steps(&self, edge: Edge) -> Vec<usize> {
         let record = self.versions.record();
         let (reader, other) =

@@ -199,8 +199,10 @@ impl<'a> Causal<'a> {
         }
     }
 
-    /// Emits the constraints that point backward in rank. A cycle must descend through every rank
-    /// that it ascends through, so a forward constraint matters only if backward ones span it.
+    /// Emits the constraints that can lie on a cycle. The first sweep emits the backward
+    /// constraints, which lead from a higher rank to a lower one. A cycle must descend through
+    /// every rank that it ascends through, so the second sweep adds only the forward constraints
+    /// within the rank intervals that backward constraints span.
     fn run(&self, should_stop: ShouldStop<'_>, emit: Emit<'_>) -> ControlFlow<()> {
         let mut spans = Vec::new();
         self.sweep(&|rank| rank, should_stop, &mut |constraint| {
@@ -249,7 +251,7 @@ impl<'a> Causal<'a> {
         horizons
     }
 
-    /// Emits the constraints in which the version read ranks below `bound` of the other's rank.
+    /// Emits the constraints for which `rank(version read) < bound(rank(other))`.
     fn sweep(
         &self,
         bound: &dyn Fn(u32) -> u32,

@@ -58,9 +58,10 @@ impl Step {
 pub(crate) struct Element {
     pub code: Code,
     pub transaction: u32,
-    /// The same transaction wrote the key again later.
+    /// Whether the same transaction wrote the key again later.
     pub is_intermediate: bool,
-    /// The value was written to the key more than once, so reads do not identify the writer.
+    /// Whether the value was written to the key more than once, so that reads do not identify the
+    /// writer.
     pub is_ambiguous: bool,
 }
 
@@ -77,7 +78,7 @@ pub(crate) struct Branch {
 #[derive(Debug, Default)]
 pub(crate) struct Key {
     pub code: Code,
-    /// More than one only if reads have incompatible orders.
+    /// The branches of a list's reads. There are several only if reads have incompatible orders.
     pub branches: Vec<Branch>,
     /// The longest read that fit no branch after the key had reached `BRANCHES_MAX` branches.
     pub longest: Option<Branch>,

@@ -200,7 +200,8 @@ pub(crate) struct Scope {
 }
 
 impl Isolation {
-    /// The next stronger levels. Empty for a [`Level`], which [`Level::implies`] orders.
+    /// The levels that directly imply this level. Empty for a [`Level`], because [`Level::implies`]
+    /// compares those.
     fn implied_by(self) -> &'static [Isolation] {
         match self {
             Self::Level(_) => &[],

@@ -94,7 +94,7 @@ pub(crate) const ALIASES: [(&str, Level); 17] = [
     ("strong-session-PL-2", StrongSessionReadCommitted),
     ("strong-PL-1", StrongReadUncommitted),
     ("strong-PL-2", StrongReadCommitted),
-    // Clients cannot distinguish these three.
+    // Clients cannot distinguish these three variants of serializability.
     ("conflict-serializable", Serializable),
     ("view-serializable", Serializable),
     ("1SR", Serializable),

@@ -25,7 +25,7 @@ impl Requirement {
         Requirement { levels: Isolation::all().enumerate().map(bit).sum(), waivers }
     }
 
-    /// Requires `level` if no other was named.
+    /// Requires `level` if the requirement has no level yet.
     #[must_use]
     pub fn or(self, level: Isolation) -> Requirement {
         if self.levels == 0 { Requirement::new(&[level], self.waivers) } else { self }
@@ -87,8 +87,8 @@ impl Waivers {
 
     /// Whether findings of this name are waived.
     pub fn contains(self, name: &str) -> bool {
-        // With cyclic versions, some read is stale under either order. So waiving G-single waives
-        // them too.
+        // If the order of two versions is cyclic, some read is stale whichever version came first.
+        // A stale read is a G-single, so waiving G-single also waives `cyclic-versions`.
         let cause = name.replace("cyclic-versions", "G-single-item");
         self.names().any(|waived| waived == name || waived == cause)
     }

@@ -315,8 +315,8 @@ impl<'a> Lists<'a> {
         }
     }
 
-    /// The length of a prefix of `count` elements, without the trailing appends of transaction
-    /// `of`.
+    /// The length of a prefix of `count` elements, after removing the trailing elements that the
+    /// transaction `of` appended.
     fn without_own(&self, order: &Order, count: u32, of: u32) -> usize {
         let is_other = |element: &u32| self.writer(*element) != of;
         order.elements[..count as usize].iter().rposition(is_other).map_or(0, |last| last + 1)

@@ -27,7 +27,7 @@ use crate::transactions::levels::level::{CycleClass, Dependencies, Order};
 const STEPS_MIN: usize = 1_000_000;
 const STEPS_PER_EDGE: usize = 50;
 
-/// Follows every edge of the graph of prerequisites.
+/// A filter that accepts every edge of the prerequisite graph.
 const EVERY: EdgeFilter = EdgeFilter { dependencies: Dependencies::All, with_sessions: true };
 
 /// A state of the dependency graph, or a point in real time.
@@ -106,7 +106,7 @@ fn prerequisites(graph: &Graph, class: CycleClass, transactions: Node) -> Graph 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Progress {
     Unscheduled,
-    /// It is on the stack.
+    /// The event is on the stack, waiting for its prerequisites.
     Waiting,
     Scheduled,
 }
@@ -114,9 +114,9 @@ enum Progress {
 #[derive(Clone, Copy, Default)]
 struct Reversal {
     count: u32,
-    /// The opposite order is impossible.
+    /// Whether the pair may not be reversed again, because the opposite order is impossible.
     is_final: bool,
-    /// The position of the last one among the reversals of all pairs.
+    /// The sequence number of this pair's latest reversal, among the reversals of all pairs.
     number: usize,
 }
 
@@ -128,15 +128,16 @@ struct Search<'a> {
     started: Vec<Vec<Node>>,
     /// By writer: the writers that precede it because of a reversal.
     after: FxHashMap<Node, Vec<Node>>,
-    /// By pair, in ascending order.
+    /// The reversals of each pair of writers. The key has the lower-numbered writer first.
     reversals: FxHashMap<Pair, Reversal>,
     reversal_count: usize,
     progress: Vec<Progress>,
     schedule: Vec<Event>,
-    /// Each event waits for the next, and has its remaining edges. An event without any is a start
-    /// that waits for another writer.
+    /// The depth-first search stack: events with their unvisited prerequisite edges. Each event
+    /// waits for the event above it. If it has no edges left, it is a start that waits for another
+    /// writer to commit.
     stack: Vec<(Event, Range<u32>)>,
-    /// All transactions before this one have committed.
+    /// The next transaction to commit. All lower-numbered transactions have committed.
     next: Node,
 }
 
@@ -195,7 +196,8 @@ impl<'a> Search<'a> {
         locks.get(&(event / 2)).filter(|_| event.is_multiple_of(2)).map_or(&[], Vec::as_slice)
     }
 
-    /// A writer that must commit before this event, although no edge says so.
+    /// A writer that must commit before this event because of a lock or a reversal, rather than an
+    /// edge.
     fn blocker(&self, event: Event) -> Option<Node> {
         let keys = Self::keys(&self.locks, event);
         let earlier = keys.first().and_then(|_| self.after.get(&(event / 2))).into_iter().flatten();
@@ -225,7 +227,8 @@ impl<'a> Search<'a> {
                 break;
             }
         }
-        // Take turns among the pairs, and prefer one that contradicts completion order.
+        // Choose the pair with the fewest reversals so far. On a tie, prefer a pair whose current
+        // order contradicts completion order.
         let chosen = pairs.iter().min_by_key(|pair| (reversal(**pair).count, pair.0 < pair.1));
         let Some(&(first, second)) = chosen else { return false };
         self.reversal_count += 1;

@@ -19,8 +19,7 @@ use crate::transactions::levels::level::{CycleClass, Dependencies, Order};
 /// A min-heap of transactions by completion, the order in which most stores commit.
 type ByEnd = BinaryHeap<Reverse<(u32, u32)>>;
 
-/// A transaction with its priority. If the transaction was blocked on a key and has been woken,
-/// also that key.
+/// A transaction with its priority, and the key that it was blocked on if it has just been woken.
 type Candidate = (Reverse<(u64, u32)>, Option<u32>);
 
 /// An incremental topological sort (Kahn's algorithm), optionally constrained by real time.

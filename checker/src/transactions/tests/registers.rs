@@ -35,8 +35,8 @@ enum Phase {
 enum Store {
     /// Transactions execute atomically.
     Serial,
-    /// A transaction reads at one instant and writes at a later one. Another writer of the same key
-    /// in between aborts.
+    /// A transaction reads at one instant and writes at a later one. Write-write conflicts between
+    /// those instants cause an abort.
     Snapshots,
     /// Like `Serial`, but reads return the initial state while exactly this many transactions have
     /// begun.

@@ -17,7 +17,7 @@ pub(super) struct Request {
     /// The keys of an `assign` or `subscribe` that did not fail.
     pub assigns: Option<Vec<String>>,
     pub has_recorded_poll: bool,
-    /// Whether it has a poll whose result is not in the history.
+    /// Whether the request has a poll whose result is not in the history.
     pub has_unrecorded_poll: bool,
 }
 
@@ -152,14 +152,14 @@ impl Request {
         matches!(self.operation.outcome, Outcome::Failed(_))
     }
 
-    /// Every record that it polled: key, offset and message.
+    /// Every record that the request polled: key, offset and message.
     pub fn polled(&self) -> impl Iterator<Item = (&str, i64, &Value)> {
         self.batches.iter().flat_map(|batch| {
             batch.records.iter().map(|(offset, message)| (&*batch.key, *offset, message))
         })
     }
 
-    /// Whether it completed before the other one was invoked.
+    /// Whether this request completed before `other` was invoked.
     pub fn precedes(&self, other: &Request) -> bool {
         self.operation.completed.is_some_and(|end| end < other.operation.invoked)
     }

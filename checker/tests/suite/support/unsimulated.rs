@@ -15,7 +15,7 @@ type Operation = (&'static str, Value, EventKind, Option<Failure>);
 struct Overlap {
     /// The maximum number of open operations.
     most: usize,
-    /// The chance per step that one completes, in percent.
+    /// The chance per step that an open operation completes, in percent.
     ends: usize,
 }
 

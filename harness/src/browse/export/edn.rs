@@ -14,7 +14,7 @@ use results::fault_log::{FaultOp, read_fault_log};
 use results::history::{is_transaction, json_to_value, open_with_late_replies};
 use serde_json::{Value as Json, json};
 
-/// The fields of a Jepsen event, in Jepsen's order.
+/// The numeric fields that are copied to the Jepsen event unchanged, in Jepsen's order.
 const PLAIN: [&str; 2] = ["index", "time"];
 
 pub fn write(run: &RunDir, out: &mut dyn Write) -> io::Result<()> {

@@ -1,4 +1,4 @@
-//! The run as a trace of the Trace Event Format, which ui.perfetto.dev opens
+//! Exports a run in the Trace Event Format, which ui.perfetto.dev opens
 //! (<https://docs.google.com/document/d/1CvAClvFfyA5R-PhYUmn5OOQtYMH4h6I0nSsKchNAySU>).
 //!
 //! The trace has one process per node, one for all clients, and one for the faults. A message is a
@@ -16,7 +16,7 @@ use crate::manifest::Manifest;
 
 /// The nominal length of a message's slice, in microseconds. Slices of one row must not overlap.
 const MESSAGE_US: f64 = 0.001;
-/// Rows of a node.
+/// The rows of a node's process: one for its role, and one for its messages.
 const ROLE: u32 = 1;
 const MESSAGES: u32 = 2;
 /// The row of the clients' messages. One row per client follows it.
@@ -170,7 +170,8 @@ fn write_roles(
                     (role.0 == "leader", event["term"].as_u64(), role.2.as_u64());
                 let next = match event["ev"].as_str() {
                     Some("start" | "step") => event["role"].as_str().unwrap_or("follower"),
-                    // Observed traces may have no `step`.
+                    // A trace derived by observing the node may have no `step` events, so infer
+                    // role changes from the other events.
                     Some("leader") if !leads && term >= since || term > since => "leader",
                     _ if leads && term > since && manifest.observed => "follower",
                     _ => continue,

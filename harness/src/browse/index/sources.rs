@@ -77,8 +77,8 @@ pub fn find(folder: &Path) -> io::Result<Vec<Source>> {
         seen: FxHashSet::default(),
     };
     search.visit(folder.to_owned(), root.clone(), usize::MAX);
-    // Symlinks such as `latest` point to sources that are found anyway; others may leave the
-    // folder.
+    // Follow symlinks last, so that a link such as `latest` does not name a source that was already
+    // found by its real path. Other links may lead outside the folder.
     search.links.sort();
     while let Some(link) = search.links.pop() {
         if let Ok(real) = link.canonicalize()
@@ -102,7 +102,7 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// `real` is the canonical path.
+    /// Scans the directory `path`, whose canonical path is `real`.
     fn visit(&mut self, path: PathBuf, real: PathBuf, depth: usize) {
         let is_inside = real.starts_with(self.root);
         if !self.seen.insert(real.clone()) {
@@ -147,7 +147,7 @@ fn stamp(file: Option<&Metadata>) -> String {
 }
 
 impl Source {
-    /// Whether it is a soak, whose log can grow.
+    /// Whether the source is a soak, whose log can grow.
     pub fn is_soak(&self) -> bool {
         self.is_soak
     }
@@ -166,7 +166,7 @@ impl Source {
         self.path.join("runs.jsonl")
     }
 
-    /// Passes on the runs in a soak's log from offset `from`, and returns the new offset.
+    /// Calls `take` for each run in a soak's log from offset `from`, and returns the new offset.
     ///
     /// # Errors
     /// The soak cannot be read.

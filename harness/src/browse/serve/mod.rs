@@ -25,7 +25,8 @@ use super::index::{Found, Progress};
 use guard::Guard;
 use table::Table;
 
-/// The minimum pause between scans of the folder, and the pause as a multiple of a scan's duration.
+/// The pause between scans of the folder is at least `FRESH`, and at least `REST` times the
+/// duration of the last scan.
 const FRESH: Duration = Duration::from_secs(2);
 const REST: u32 = 9;
 /// How long a request for the list waits for the first index before it gets a progress page.

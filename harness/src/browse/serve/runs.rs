@@ -67,7 +67,8 @@ const SHOWN: [&str; 8] =
 
 impl Compare {
     fn condition<'a>(self, columns: &'a [&'a str], asked: &str) -> Condition<'a> {
-        // Browsers send `2026-12-21T01:04`; the index has a space for the `T`, and seconds.
+        // Browsers send times as `2026-12-21T01:04`. The index stores them with a space instead of
+        // the `T`, and with seconds.
         let time = asked.replace('T', " ");
         let asked = asked.to_owned();
         let lower = asked.to_ascii_lowercase();

@@ -90,7 +90,7 @@ fn only_runs_whose_records_are_there_have_a_link_and_text_stays_text() {
     assert_eq!(text.matches("href=\"/run/").count(), 1, "{text}");
     assert!(text.contains("href=\"/run/run-0\""), "{text}");
     assert!(text.contains("&lt;b&gt;") && !text.contains("<b>"), "{text}");
-    // The column header reverses the order, and a search preserves it.
+    // The link in the column header reverses the sort order, and the search form preserves it.
     assert!(
         text.contains("aria-sort=\"descending\"><a href=\"/?sort=system&amp;text=run\""),
         "{text}"

@@ -46,7 +46,7 @@ fn answer(node: &str, request: &Value) -> Result<Value> {
                 _ => json!({ "type": "error", "code": 20 }),
             }
         }
-        // Not supported.
+        // Error 10: the operation is not supported.
         _ => json!({ "type": "error", "code": 10 }),
     })
 }
@@ -58,9 +58,9 @@ fn main() {
             let request = &message["body"];
             let node = message["dest"].as_str().unwrap_or_default();
             let mut body = answer(node, request).unwrap_or_else(|error| match error.kind() {
-                // Definite failure: not sent.
+                // The request was never sent, so it definitely failed.
                 ErrorKind::ConnectionRefused => json!({ "type": "error", "code": 11 }),
-                // Indeterminate.
+                // The request may have been executed, so its outcome is indeterminate.
                 _ => json!({ "type": "error", "code": 0, "text": error.to_string() }),
             });
             body["in_reply_to"] = request["msg_id"].clone();
