@@ -23,9 +23,10 @@ use crate::search::frontend::usage;
 use crate::search::launcher::{Launcher, recurrences};
 use crate::search::replay::Replay;
 
-/// The number of events printed before the rise in failure rate, and at each end of it.
+/// The number of events printed from before the rise in failure rate, and from each end of a long
+/// list.
 const EVENTS_SHOWN: usize = 10;
-/// Width of the bar of a rate of 100 %.
+/// The width of the bar that represents a failure rate of 100 %.
 const BAR: f64 = 20.0;
 
 /// Flags of `explain`.

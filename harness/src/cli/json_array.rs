@@ -6,10 +6,11 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
-/// How long closing waits for a write in progress, which a blocked reader would block forever.
+/// How long closing waits for a write in progress. That write never ends if the reader has stopped
+/// reading.
 const CLOSING_MAX: Duration = Duration::from_secs(1);
 
-/// The array. Clones write to the same one.
+/// A handle to the array. All clones write to the same array.
 #[derive(Clone)]
 pub struct JsonArray(Arc<Mutex<State>>);
 

@@ -11,8 +11,8 @@ use tracer::symbols::{Image, NoSites, Scope};
 
 use crate::system::{self, Places, Sites, System};
 
-/// The sites whose name contains `pattern`. Sites outside the scope are listed only if none inside
-/// it matches.
+/// The sites whose name contains `pattern`. Sites outside the scope are listed only if no site
+/// inside the scope matches.
 pub fn rows(
     system: Option<&str>,
     binary: Option<&str>,
@@ -90,7 +90,8 @@ fn of_system(name: &str, binary: Option<&str>) -> Result<(Sites, BTreeSet<PathBu
     system::build(&system, &places, &mut |_| ()).map_err(|e| text(&e))?;
     let mut words =
         Vec::from_iter(system.node_commands().into_iter().filter_map(|it| it.into_iter().next()));
-    // A script may start the product.
+    // The entry point of an image may be a script that starts the product, so also consider the
+    // first argument.
     words.extend(
         system
             .all_roles()

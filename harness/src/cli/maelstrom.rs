@@ -13,7 +13,7 @@ use crate::host::shell::quoted;
 use crate::search::frontend::usage;
 use crate::system::maelstrom::{NodeCommand, words};
 
-/// The timeouts of Maelstrom's clients: in general, and at least for `lin-kv`.
+/// The timeouts of Maelstrom's clients: the general timeout, and the minimum for `lin-kv`.
 const TIMEOUT_MS: u64 = 5_000;
 const LIN_KV_TIMEOUT_MS: u64 = 1_000;
 /// The length limit of our transactions, which is Maelstrom's default.
@@ -162,13 +162,14 @@ impl Test {
         let faults = faults.map(|name| if name == "partition" { PARTITIONS } else { name });
         flags.set("faults", Vec::from_iter(faults).join(","));
         if self.nemesis != "none" {
-            // Our first fault follows a pause, and a short run must still have one.
+            // The first fault comes only after a pause. Cap the interval, so that a short run still
+            // has a fault.
             let interval = self.nemesis_interval.min(self.time_limit / 4);
             flags.set("fault-interval", Span(interval * 2));
             flags.set("fault-duration", Span(interval));
         }
         if self.mode.as_deref() == Some("lockstep") {
-            // These would depart from --rate and --nemesis-interval.
+            // These heuristics would make the run deviate from --rate and --nemesis-interval.
             flags.set("heuristics", "no-lulls,no-follow-ups,no-moments");
         }
         if self.latency > 0 {
@@ -207,7 +208,7 @@ impl Test {
         clients.ok_or("--concurrency is a number such as `10`, or a number per node such as `2n`")
     }
 
-    /// The level that implies all requested ones.
+    /// The requested isolation level that implies all the other requested levels.
     fn consistency(&self) -> Result<Option<Isolation>, &'static str> {
         let all = &self.consistency_models;
         match all.iter().find(|one| all.iter().all(|other| one.implies(*other))) {
@@ -219,7 +220,7 @@ impl Test {
         }
     }
 
-    /// Says where a flag has another effect than in Maelstrom.
+    /// Prints a note for each flag that behaves differently than in Maelstrom.
     fn print_notes(&self) {
         let latest = format!("{}/latest", self.out.as_deref().unwrap_or(DEFAULT_OUT));
         let latest = quoted(&latest);

@@ -24,7 +24,7 @@ use crate::search::statistics::Counts;
 
 /// The most failed runs that a summary lists.
 const LISTED: usize = 20;
-/// The digits of a digest that are shown; `run.json` has all.
+/// The number of digits of a digest that are shown. `run.json` has the full digest.
 const DIGEST_DIGITS: usize = 16;
 
 /// How results are printed.
@@ -48,7 +48,8 @@ pub struct Outcomes<'a> {
     cpu: &'a CpuMeter,
     array: Option<ClosedAtEnd>,
     series: Series,
-    /// The first run with a violation, for `latest`. Shared with the handler of a second Ctrl-C.
+    /// The first run with a violation, which the `latest` link will point to. Shared with the
+    /// handler of a second Ctrl-C.
     failing: Arc<Mutex<Option<RunDir>>>,
     /// The verdict of that run.
     first_violation: Option<Box<RunVerdict>>,
@@ -213,8 +214,8 @@ impl<'a> Outcomes<'a> {
         self.code
     }
 
-    /// The target of `latest`: the first failing run, or else the newest. Without a failure, a link
-    /// that a concurrent command has set is left alone.
+    /// The target of the `latest` link: the first failing run, or else the newest run. If no run
+    /// failed and a concurrent command has changed the link, the link is left alone.
     fn latest(&self, failing: Option<RunDir>) -> Option<RunDir> {
         let is_ours = || {
             let link = std::fs::read_link(self.out.join("latest")).ok()?;

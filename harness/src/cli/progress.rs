@@ -58,7 +58,7 @@ struct Bar {
     breach: FirstBreach,
 }
 
-/// Shows the first breach of the node contract as soon as it is known, and once.
+/// Shows the first breach of the node contract once, as soon as it is known.
 #[derive(Default)]
 struct FirstBreach {
     is_shown: bool,
@@ -89,7 +89,7 @@ impl Watcher for Bar {
         }
         let per_second = self.rate.update(elapsed, snapshot.totals.all());
         self.bar.set_position(elapsed.as_millis() as u64);
-        // A wrapped line could not be redrawn.
+        // Keep the line within the terminal's width, because a wrapped line cannot be redrawn.
         let columns = text::columns_of_stderr() - BAR_COLUMNS;
         let text = describe(elapsed, snapshot, per_second, columns);
         self.bar.set_message(shortened(&text, columns).into_owned());
@@ -142,7 +142,7 @@ const CAUSE_AT: usize = 9;
 /// The most columns reserved for the active faults.
 const FAULTS_COLUMNS: usize = 30;
 
-/// The status line, within `columns` unless it names nodes that are not ready.
+/// The status line. It fits into `columns` unless it names nodes that are not ready.
 fn describe(elapsed: Duration, snapshot: &Snapshot, per_second: f64, columns: usize) -> String {
     let beginning = format!("{:5.1} s  {}", elapsed.as_secs_f64(), snapshot.phase);
     if !snapshot.waits_for.is_empty() && elapsed >= START_USUAL {

@@ -14,8 +14,8 @@ use crate::search::regressions::{Row, run};
 /// The default directory of regression tests.
 pub const DEFAULT_DIR: &str = "results/corpus";
 
-/// Runs the regression tests and returns the exit code. `system` overrides that of the scenarios,
-/// and `times` limits the runs of a marked real-time scenario.
+/// Runs the regression tests and returns the exit code. `system` overrides the system named in the
+/// scenarios, and `times` limits the runs of a marked real-time scenario.
 pub fn main(
     folder: &Path,
     system: Option<&str>,

@@ -22,7 +22,7 @@ use crate::search::frontend::usage;
 use crate::search::reproduce::{Anomaly, Outcome, Reproduction};
 
 const BUDGET_DEFAULT: Duration = Duration::from_secs(120);
-/// The most untranslated items in the text output. JSON has all of them.
+/// The maximum number of untranslated items in the text output. The JSON output lists them all.
 const UNTRANSLATED_SHOWN: usize = 20;
 
 /// Flags of `reproduce`.

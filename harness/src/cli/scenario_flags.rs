@@ -304,7 +304,8 @@ pub fn compose(path: &str) -> Result<String, &'static str> {
 /// A path in a form that cannot be taken for a built-in name.
 fn existing(path: &str) -> std::io::Result<String> {
     if std::fs::metadata(path)?.is_dir() {
-        // A run embeds no directory, so a replay must find this one from anywhere.
+        // Directories are not embedded in a run. Make the path absolute, so that a replay finds the
+        // directory from any working directory.
         return Ok(std::path::absolute(path)?.display().to_string());
     }
     Ok(if path.contains('/') { path.to_owned() } else { format!("./{path}") })

@@ -23,7 +23,7 @@ use crate::search::score::{Arm, Score};
 use crate::search::soak::plan::Shard;
 use crate::words::{plural, shown};
 
-/// The width of a bug's checks; JSON has them all.
+/// The width of the column that lists a bug's checks. The JSON output lists them all.
 const CHECKS_COLUMNS: usize = 42;
 
 /// Flags of `score`.
@@ -149,7 +149,7 @@ fn toggled(name: &str) -> String {
     format!("{}{name}", if is_off { "" } else { heuristics::OFF })
 }
 
-/// The given seed, else the directory's, else a fresh one. The directory remembers it.
+/// The given seed, else the seed stored in `out`, else a fresh seed. The result is stored in `out`.
 fn seed(given: Option<u64>, out: &Path) -> anyhow::Result<u64> {
     let path = out.join("seed");
     let stored = std::fs::read_to_string(&path).ok().and_then(|it| it.trim().parse().ok());

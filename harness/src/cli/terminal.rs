@@ -84,7 +84,7 @@ impl Drop for Progress {
     }
 }
 
-/// Returns a flag that the first Ctrl-C sets. The second exits at once.
+/// Returns a flag that the first Ctrl-C sets. A second Ctrl-C exits the process at once.
 pub fn listen(runtime: &Runtime) -> Arc<AtomicBool> {
     let stop = Arc::new(AtomicBool::new(false));
     let _inside = runtime.enter();

@@ -107,7 +107,8 @@ fn print(partition: &Partition, rows: &[Row]) {
     output::print(page);
 }
 
-/// A line for each side. The first also has the cells of the whole run.
+/// One table line for each side of the partition. The first line also has the cells that describe
+/// the whole run.
 fn cells(row: &Row) -> Vec<Vec<String>> {
     let system = plain(&row.system).into_owned();
     let (Some(measured), Some(verdict)) = (&row.measured, &row.verdict) else {
@@ -143,7 +144,7 @@ fn side_cells(side: &Side) -> Vec<String> {
     [String::new(), size, during.to_owned(), writes].into_iter().chain(traced).collect()
 }
 
-/// The run's directory, and the reasons for anything but a valid run.
+/// Writes the run's directory and, unless the run is valid, the reasons for its verdict.
 fn details(page: &mut Page, row: &Row, column: usize) {
     let run = row.run.as_ref().map_or("not run".into(), |path| path.to_string_lossy());
     page.line(format!("{:column$}{}", plain(&row.system), plain(&run)));

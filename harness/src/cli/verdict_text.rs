@@ -30,7 +30,7 @@ const AROUND_LINES: usize = 12;
 /// The context lines after the counterexample's last event.
 const AFTER_LINES: usize = 2;
 
-/// Writes a verdict; with `verbose` every check of it.
+/// Writes a verdict. With `verbose`, also lists every check.
 pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
     if verbose {
         checks(page, verdict);
@@ -117,8 +117,8 @@ pub fn exercised(page: &mut Page, report: &Report, lists: bool) {
     }
 }
 
-/// Abbreviates a path with `latest` if that links to its run. Only on a terminal: a log is read
-/// later, when the link may have changed.
+/// Abbreviates a path with `latest` if that symlink points to the path's run. This is done only on
+/// a terminal, because a log is read later, when the link may have changed.
 pub fn typed(path: &str) -> Cow<'_, str> {
     if !std::io::stdout().is_terminal() {
         return path.into();
@@ -308,7 +308,8 @@ fn evidence(page: &mut Page, check: &Check, verbose: bool) {
         let line = if verbose { Cow::Borrowed(line.as_str()) } else { brief(line) };
         page.hanging(2, 4, &line);
     }
-    // Why a non-linearizable sub-history makes the full history non-linearizable.
+    // This text explains why a non-linearizable sub-history makes the full history
+    // non-linearizable.
     if let Some(implies) = implies.filter(|_| verbose) {
         page.paragraph(2, &implies);
     }

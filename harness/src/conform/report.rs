@@ -11,12 +11,12 @@ use crate::search::junit;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Status {
-    /// It was exercised, and held.
+    /// The rule or scenario was exercised, and the system passed.
     Pass,
     Fail,
-    /// It needs an optional feature that the system lacks.
+    /// The rule or scenario needs an optional feature that the system lacks.
     NotOffered,
-    /// It applies, but no run exercised it.
+    /// The rule or scenario applies, but no run exercised it.
     NotReached,
 }
 
@@ -42,7 +42,7 @@ pub struct Row {
     /// What was observed; may be empty.
     pub detail: String,
     pub fix: Option<String>,
-    /// The run that shows it.
+    /// The run that demonstrates the outcome.
     pub run_dir: Option<PathBuf>,
 }
 
@@ -61,7 +61,7 @@ impl Report {
         self.rows.iter().filter(|row| row.status == status).count()
     }
 
-    /// A report in which nothing was exercised is undecided.
+    /// The exit code. A report in which nothing was exercised counts as undecided.
     pub fn exit_code(&self) -> u8 {
         match (self.count(Status::Fail), self.count(Status::Pass)) {
             (0, 0) => exit_code::UNKNOWN,

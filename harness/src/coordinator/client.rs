@@ -54,7 +54,7 @@ pub struct PendingOp {
     /// Leader hints followed so far.
     pub hints: u32,
     pub invoked_at: Nanos,
-    /// Whether it is a final operation, which may be repeated until it succeeds.
+    /// Whether this is a final operation, which may be repeated until it succeeds.
     pub is_final: bool,
     /// Whether an attempt went unanswered, and later ones reuse its message id.
     pub is_resend: bool,
@@ -71,7 +71,7 @@ impl PendingOp {
         }
     }
 
-    /// Its completion. `node` received the last attempt, or replied to it.
+    /// The operation's completion record. `node` received the last attempt, or replied to it.
     pub fn completion(self, process: i64, outcome: Outcome, node: NodeId) -> Complete {
         let Operation { f, key, value } = self.operation;
         Complete { process, f, key, value, outcome, msg_ids: self.msg_ids, node: Some(node) }
@@ -145,7 +145,7 @@ impl Client {
         };
     }
 
-    /// The next deadline, if any. `begins`: whether the client may invoke new operations.
+    /// The next deadline, if any. `begins` says whether the client may invoke new operations.
     pub fn next_wakeup(&self, begins: bool) -> Option<Nanos> {
         let Some(current) = &self.current else {
             if begins && self.rushes {

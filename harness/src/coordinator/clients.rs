@@ -155,8 +155,8 @@ impl Clients {
         &self.answers
     }
 
-    /// Whether a kind of operation has yet to succeed again, or a node to answer. A script's
-    /// operations are not repeated.
+    /// Whether a kind of operation has yet to succeed again, or a node has yet to answer. Scripted
+    /// operations are not repeated, so their success is not awaited.
     pub fn await_service(&self, now: Nanos) -> bool {
         // An operation that is about to time out has not been counted as a failure yet.
         let is_slow = |it: &PendingOp| {
@@ -237,8 +237,8 @@ impl Clients {
         }
     }
 
-    /// Makes an idle client send its next operation to this node, now. Reads prefer the clients
-    /// that keep requests pending across a pause.
+    /// Makes an idle client send its next operation to this node, now. A read is preferably given
+    /// to a client that does not time out while its node is paused.
     pub fn aim(&mut self, node: &NodeId, kind: TargetedOp) {
         if self.mode != Mode::Working || self.source.is_scripted() || self.source.reads_only() {
             return;
@@ -281,8 +281,9 @@ impl Clients {
         }
     }
 
-    /// Restricts clients to reads, from when a few operations have been answered until
-    /// [`Clients::end_read_only`]. Returns `false` for a script, which is never restricted.
+    /// Restricts clients to reads. The restriction starts once a few operations have been answered,
+    /// and lasts until [`Clients::end_read_only`]. Returns `false` for a script, which is never
+    /// restricted.
     pub fn begin_read_only(&mut self) -> bool {
         self.source.set_reads_only(true)
     }
@@ -312,7 +313,8 @@ impl Clients {
     pub fn finish(&mut self, now: Nanos, workload: &Generators, confirm_until: Option<Nanos>) {
         self.confirm_until = confirm_until;
         self.mode = Mode::Finishing;
-        // The final reads would not wait for a write that is acknowledged from now on.
+        // Ignore late replies from now on: the final reads would not wait for a write that such a
+        // reply acknowledges.
         self.overdue.clear();
         self.pacing = Pacing::after(self.totals.all());
         let final_reads = self.source.final_reads(workload);
@@ -323,7 +325,8 @@ impl Clients {
         for (client, operation) in final_reads.into_iter().flatten() {
             self.clients[client].queued.push(operation);
         }
-        // The workload may have retired these keys, which hides that they are unreadable.
+        // Read the failing keys again. The workload may have retired them, which would hide that
+        // they are unreadable.
         for (client, operation) in self.successes.failing().filter(|_| self.answers.nodes.is_some())
         {
             self.clients[client].queued.extend(workload.look(client, operation));

@@ -12,7 +12,8 @@ use super::event::{Nanos, Traffic, TrafficKind};
 use crate::manifest::{BlindSpot, Outcomes, Response, Service};
 use crate::system::test_commands::{Kind, TestCommand};
 
-/// A command that has never succeeded is retried this often, once the others are served again.
+/// A command that has never succeeded is retried this many times, once the other commands are
+/// served again.
 const RETRIES_MAX: u32 = 10;
 
 /// The data that nodes sent to one invocation.
@@ -22,7 +23,7 @@ pub struct Replies {
     pub before_heal: Option<Nanos>,
     pub after_heal: bool,
     pub has_server_error: bool,
-    /// Its latest request has no reply yet.
+    /// Whether the invocation's latest request has no reply yet.
     is_waiting: bool,
 }
 
@@ -49,7 +50,8 @@ pub struct CommandService {
     served_before: BTreeSet<String>,
     /// The commands that have exited with code 0, or were stopped.
     succeeded: BTreeSet<String>,
-    /// The commands that failed after the last heal, and how many retries that has used up.
+    /// The commands that failed after the last heal, each with the number of retries that it has
+    /// used.
     failed_again: BTreeMap<String, u32>,
     /// The nodes that listened before the faults.
     listened: Option<Vec<NodeId>>,
@@ -88,7 +90,7 @@ impl CommandService {
         }
     }
 
-    /// Records traffic, also in the invocations that it may belong to.
+    /// Records traffic for the run, and for each invocation that it may belong to.
     pub fn traffic<'a>(
         &mut self,
         now: Nanos,
@@ -175,7 +177,7 @@ impl CommandService {
         }
     }
 
-    /// Begins the recovery. Every port counts as closed until the next survey.
+    /// Begins the recovery. Every port counts as closed until the next survey of listening ports.
     pub fn healed(&mut self, must_answer: impl Fn(&NodeId) -> bool) {
         self.stage = Stage::Recovering;
         self.evidence.closed = self.listened.clone().unwrap_or_default();
@@ -197,7 +199,8 @@ impl CommandService {
         self.served_before.iter().any(|name| self.is_unserved(name))
     }
 
-    /// Whether a running invocation was served before the last heal, and its command not since.
+    /// Whether a running invocation was served before the last heal, and no invocation of its
+    /// command has been served since.
     pub fn awaits_reply(&self, name: &str, replies: Replies) -> bool {
         let was_served = replies.before_heal.is_some() || self.served_before.contains(name);
         was_served && !replies.after_heal && !self.evidence.served_again.contains(name)
@@ -235,7 +238,8 @@ impl CommandService {
         self.stage = Stage::Finishing;
         self.evidence.is_unanswered = self.has_request && !self.has_reply;
         if self.evidence.repeatable.is_empty() {
-            // Nothing has retried a request that came too early.
+            // No command is repeatable, so a request that came before its node had recovered was
+            // never retried. Discard the evidence against the nodes.
             self.evidence.nodes.retain(|_| false);
         }
         running.for_each(|(name, replies)| self.note_if_stuck(name, replies));

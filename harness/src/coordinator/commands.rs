@@ -1,8 +1,8 @@
 //! Schedules test commands, which replace the clients' operations.
 //!
 //! Each client runs one command at a time, and each invocation is an operation of the history. A
-//! command can hang only while there are no faults: its timeout starts at the last heal at the
-//! earliest.
+//! command counts as hung only while there are no faults: its timeout starts at the last heal at
+//! the earliest.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -28,13 +28,16 @@ const INTERVAL_MIN: Duration = Duration::from_millis(1);
 /// Nodes that only listen on their ports get this many election timeouts to elect a leader.
 const SETTLE_ELECTIONS: u64 = 5;
 
-/// The recovery waits for this many starts of commands, in case they try a node or an operation again.
+/// The recovery waits for this many command starts, in case a command tries a node or an operation
+/// again.
 const PATIENCE_STARTS: u64 = 20;
-/// The minimum time between two surveys during the recovery.
+/// The minimum time between two surveys during the recovery. A survey asks the runner which nodes
+/// listen on their ports, and for the outcomes in the commands' history.
 const SURVEY_INTERVAL: Duration = Duration::from_millis(500);
-/// The time in which a node may still crash because of a final command, or of a failed first one.
+/// How long to wait for a node to crash after a final command, or after a first command has failed.
 const CRASH_GRACE: Duration = Duration::from_secs(1);
-/// The ids of surveys follow this one. Those of kills are invocations.
+/// The request ids of surveys start above this value. A kill request uses the number of an
+/// invocation as its id.
 const SURVEY_IDS: u32 = 1 << 31;
 
 /// The commands of one run.
@@ -49,8 +52,8 @@ pub struct Selection {
 }
 
 impl Selection {
-    /// Draws a template, and in it a first command, a final one, and a singleton or all other
-    /// drivers.
+    /// Draws a template. From that template, draws a first command, a final command, and either one
+    /// singleton driver or all the other drivers.
     pub fn draw(all: &TestCommands, seed: u64) -> Selection {
         let mut draw = Stream::new(seed, "test-template").at(0);
         let template = draw.pick(&all.templates).cloned().unwrap_or_default();
@@ -81,14 +84,14 @@ impl Selection {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kill {
     Hang,
-    /// An `eventually_` command follows.
+    /// The command is stopped because an `eventually_` command follows.
     Stop,
 }
 
 struct Running {
     command: TestCommand,
     invocation: u32,
-    /// For its exit, or for the effect of its kill.
+    /// The deadline for the command to exit or, after a kill, for the kill to take effect.
     deadline: Option<Nanos>,
     kill: Option<Kill>,
     replies: Replies,
@@ -96,7 +99,7 @@ struct Running {
 
 pub(super) struct Scheduler {
     selection: Selection,
-    /// By client: its process in the history, and its command.
+    /// For each client: its process id in the history, and its running command.
     slots: Vec<(i64, Option<Running>)>,
     /// The commands that run next, one at a time.
     queue: VecDeque<TestCommand>,
@@ -108,22 +111,23 @@ pub(super) struct Scheduler {
     settle: Nanos,
     draws: Stream,
     ticks: u64,
-    /// The latest invocation. It is also the id of its request.
+    /// The number of the latest invocation, which is also the id of that invocation's request.
     invocation: u32,
     /// False in the replay of an old run, which makes no surveys.
     awaits_service: bool,
-    /// The earliest time of the next survey. Outside the recovery, it also waits for the commands.
+    /// The earliest time of the next survey. Outside the recovery, a survey also waits until the
+    /// commands have ended.
     survey_due: Option<Nanos>,
     surveys: u32,
     healed_at: Nanos,
-    /// Why a command failed before the faults. It ends the run at `due`.
+    /// Why a command failed before the faults. The failure ends the run at `due`.
     setup_failure: Option<String>,
     pub service: CommandService,
-    /// Kills that wait for their sender.
+    /// The invocations to kill. They are queued until the sender of kill requests is free.
     kills: Vec<u32>,
     /// Whether the sender of kills and surveys waits for a reply.
     is_asking: bool,
-    /// Requests need a destination.
+    /// The nominal destination of requests to the runner, since every request must name a node.
     node: NodeId,
     pub totals: Totals,
     pub results: CommandResults,
@@ -184,7 +188,8 @@ impl Scheduler {
         self.survey_due = self.awaits_service.then_some(self.due);
     }
 
-    /// Begins with a driver, which the final commands may rely on.
+    /// Starts the drivers. One driver is queued first, because the final commands may rely on a
+    /// driver having run.
     pub fn drive(&mut self, now: Nanos) {
         self.queue.extend(self.draws.at(0).pick(&self.of(Kind::is_driver)).cloned());
         (self.is_driving, self.service.stage, self.due) = (true, Stage::Running, now);
@@ -215,7 +220,8 @@ impl Scheduler {
         self.invocation > 0
     }
 
-    /// Attributes traffic to its invocation or, if that is unknown or over, to all running ones.
+    /// Attributes traffic to its invocation. If that invocation is unknown or has ended, attributes
+    /// the traffic to all running invocations.
     pub fn traffic(&mut self, now: Nanos, traffic: &Traffic) {
         let owner =
             traffic.invocation.filter(|it| self.running().any(|running| running.invocation == *it));
@@ -287,7 +293,7 @@ impl Scheduler {
         }
         if let Some((id, request)) = self.next_request(now) {
             self.is_asking = true;
-            // The sender after the operator.
+            // Kills and surveys use the client index after the operator's.
             out.push(self.attempt(self.slots.len() + 1, id, request));
         }
         if self.ending.is_none()
@@ -324,7 +330,8 @@ impl Scheduler {
         if self.service.stage == Stage::Recovering
             && self.service.awaits_survey(now < self.patient_until())
         {
-            // Each survey reads the whole history.
+            // Each survey reads the whole history, so the interval grows with the length of the
+            // recovery.
             let interval = nanos(SURVEY_INTERVAL).max(now.saturating_sub(self.healed_at) / 8);
             self.survey_due = Some(now.saturating_add(interval));
         }
@@ -363,11 +370,12 @@ impl Scheduler {
         let is_exclusive = running.contains(&Kind::Serial) || !self.queue.is_empty();
         let mut candidates = self.of(|kind| match kind {
             Kind::Parallel | Kind::Serial => !is_exclusive,
-            // They must leave clients for the drivers.
+            // `anytime_` commands must leave some clients free for the drivers.
             Kind::Anytime => running.len() - drivers < (self.slots.len() / 2).max(1),
             _ => false,
         });
-        // An awaited command may depend on the others, so they keep every second turn.
+        // Prefer awaited commands only on every second turn, because they may depend on the other
+        // commands.
         let is_awaited = |it: &TestCommand| self.awaits_service && self.service.awaits(&it.name);
         if self.ticks.is_multiple_of(2) && candidates.iter().any(is_awaited) {
             candidates.retain(is_awaited);
@@ -501,7 +509,7 @@ impl Scheduler {
         }
         self.results.tolerated += u64::from(verdict == CheckVerdict::Valid);
         if kill.is_some() && command.kind.is_driver() {
-            // Only these are written for drivers that did not complete.
+            // Only `eventually_` commands are designed to run after a driver that did not complete.
             self.queue.retain(|it| it.kind == Kind::Eventually);
         }
         let (name, status) = (command.name, described);
@@ -568,7 +576,8 @@ fn verdict(violations: &[Violation], status: ExitStatus, has_hung: bool) -> Chec
     match code {
         _ if has_hung && is_listed(Violation::Hang) => CheckVerdict::Violation,
         _ if !has_hung && is_listed(Violation::Code(code)) => CheckVerdict::Violation,
-        // A shell cannot execute a program, or SIGKILL came from the harness or the OOM killer.
+        // Codes 126 and 127 mean that a shell could not execute a program. Code 137 means SIGKILL,
+        // from the harness or the OOM killer.
         126 | 127 | 137 => CheckVerdict::Unknown,
         _ if is_listed(Violation::Nonzero) => CheckVerdict::Violation,
         _ => CheckVerdict::Valid,

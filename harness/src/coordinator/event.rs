@@ -167,10 +167,10 @@ pub enum Event {
         /// The reporting delay, if known.
         late: Nanos,
     },
-    /// A thread has reached a watched site: one visit for each watch that selects it. The thread
-    /// continues after this event's actions, unless one of them is [`Action::Stall`].
+    /// A thread has reached a watched site. Holds one visit for each watch that selects the site.
+    /// The thread continues after this event's actions, unless one of them is [`Action::Stall`].
     Reached(Vec<SiteVisit>),
-    /// The reply to [`Action::WatchSites`] if the nodes have none. Holds the reason.
+    /// The reply to [`Action::WatchSites`] if the nodes have no sites. Holds the reason.
     NoSites(String),
     /// The reply to [`Action::Stall`]. The thread is not held if its node has just been killed.
     Stalled { node: NodeId, fault: FaultId, is_held: bool },
@@ -245,7 +245,7 @@ pub enum Action {
     WatchSites(Vec<tracer::SiteWatch>),
     /// Hold the thread of the latest `Reached`; answered by `Stalled`.
     Stall { node: NodeId, fault: FaultId },
-    /// Let that thread continue.
+    /// Release the thread that this stall holds.
     EndStall(FaultId),
     /// Record that a disk fault explains the alarms of this incarnation.
     Excuse { node: NodeId, incarnation: u32 },
@@ -289,7 +289,7 @@ pub enum Change {
     Args(Vec<String>),
     /// All nodes are down, and this one recovers the cluster with a `[restart.NAME]`.
     Recover(String),
-    /// It has done so, and starts the new cluster with the plain command.
+    /// The node has recovered the cluster, and now starts with the plain command.
     Recovered,
     /// A switch to the version of `upgrade_to`, or back to the initial version.
     Version {
@@ -348,7 +348,7 @@ pub struct Complete {
 pub enum Note {
     /// The system does not support this optional operation type.
     Untested(&'static str),
-    /// A scripted trigger that the run depends on never fired. Holds a sentence.
+    /// A scripted trigger that the run depends on never fired. Holds the message for the user.
     Unfired(String),
     /// The outcomes of test commands so far.
     Commands(crate::manifest::CommandResults),
@@ -424,7 +424,7 @@ pub struct Recovery {
     /// The wait was extended, because the nodes did not serve within the limit.
     pub is_extended: bool,
     pub were_all_running: bool,
-    /// The nodes' answers to clients. Those to test commands are in [`Note::Service`].
+    /// The nodes' answers to clients. Answers to test commands are in [`Note::Service`].
     pub answers: NodeAnswers,
 }
 

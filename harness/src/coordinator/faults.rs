@@ -322,8 +322,8 @@ impl Faults {
             return true;
         }
         self.operator.lie_requests.request_counts(id);
-        // The run is vacuous if no fault of a group takes effect. Until one has, the extension is
-        // long enough for the cluster to recover.
+        // The run is vacuous if no fault of a group takes effect. Until a fault of this group has
+        // taken effect, extend for long enough that the cluster can recover.
         let extension = match self.effective.contains(fault.kind.group_name()) {
             true => 0,
             false => self.operator.timeout.saturating_mul(limits::FIRST_EFFECT_FACTOR),
@@ -549,7 +549,8 @@ impl Faults {
         };
         let effect_state = match kind.group {
             Some(Group::Disk) => EffectState::NoDiskHit,
-            // It matters only inside its stall, and would otherwise delay later requests.
+            // A request injected during a stall matters only within that stall. Bound its
+            // extension, so that it does not delay later requests.
             _ if is_rival && needs_request => {
                 EffectState::ExtendedUntil(until.saturating_add(nanos(limits::OPERATOR_TIMEOUT)))
             }

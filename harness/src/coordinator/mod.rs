@@ -276,7 +276,7 @@ impl Coordinator {
         armed
     }
 
-    /// Aims faults at this node while none reports being the leader. No check depends on it.
+    /// Aims leader faults at this node while no node reports being the leader. Checks ignore this.
     pub fn presume_leader(&mut self, at: usize) {
         self.nodes.presumed_leader = Some(at);
     }

@@ -25,7 +25,7 @@ pub struct Nodes {
     pub quorum: Option<usize>,
     /// The current or last leader, and its predecessor.
     leaders: (Option<usize>, Option<usize>),
-    /// So many nodes, the last ones, get no faults.
+    /// The number of nodes, counted from the last, that are exempt from faults.
     pub spared: usize,
     /// The leader that the driver infers from messages.
     pub presumed_leader: Option<usize>,
@@ -181,7 +181,8 @@ impl Nodes {
         self.nodes.iter().any(|node| matches!(node.report, Report::Status(_)))
     }
 
-    /// The node that reports being the leader in the highest term. A twin stands for its original.
+    /// The node that reports being the leader in the highest term. If that node is a twin, returns
+    /// its original.
     pub fn leader(&self) -> Option<usize> {
         (0..self.nodes.len())
             .filter(|&at| self.nodes[at].process == Process::Running)

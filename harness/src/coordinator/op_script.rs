@@ -37,9 +37,9 @@ struct Triggered {
     client: ClientIndex,
     condition: Condition,
     is_armed: bool,
-    /// Whether it goes to the node of the event.
+    /// Whether the operation goes to the node at which the triggering event occurred.
     follows_event: bool,
-    /// Its `at` is when the trigger is armed.
+    /// The operation. Its `at` is the time at which the trigger is armed.
     scripted: Scripted,
 }
 
@@ -116,7 +116,7 @@ impl Script {
         self.triggered.len() < before
     }
 
-    /// Drops the operations that still wait for their trigger, and returns a sentence for each.
+    /// Drops the operations that still wait for their trigger, and returns a message about each.
     pub fn disarm(&mut self) -> impl Iterator<Item = String> {
         self.triggered.drain(..).map(|Triggered { client, condition, scripted, .. }| {
             let (f, when) = (scripted.operation.f, serde_json::json!(condition.trigger));

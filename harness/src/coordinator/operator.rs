@@ -171,7 +171,7 @@ impl Operator {
         }
     }
 
-    /// Puts the action or transfer of a fault before the others.
+    /// Moves a fault's action or leadership transfer to the front of the request queue.
     pub fn prefer(&mut self, fault: FaultId) {
         let is_it =
             |it: &AdminRequest| it.fault == fault && !matches!(it.goal, Goal::Members { .. });
@@ -350,8 +350,8 @@ impl Operator {
             }
         }
         if self.is_recovery(request.kind()) {
-            // Whatever the outcome, `change_members` must follow, to send the client program the
-            // members.
+            // Whatever the outcome, `change_members` must follow, so that the client program learns
+            // the membership.
             self.members = None;
         }
         let (msg_id, client) = (self.next_msg_id, self.client);

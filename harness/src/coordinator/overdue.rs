@@ -50,7 +50,8 @@ impl Overdue {
         let mut all = self.0.iter();
         let at =
             all.rposition(|it| it.client == client && it.pending.msg_ids.last() == Some(&msg_id))?;
-        // An error covers only one of two unanswered attempts, and the other may have succeeded.
+        // The request was sent twice. An error reply covers only one attempt, and the other may
+        // have succeeded.
         if self.0[at].pending.is_resend && matches!(reply, AnyReply::Known(Reply::Error { .. })) {
             return None;
         }

@@ -49,7 +49,7 @@ pub struct PendingFault {
     pub ends_with: Option<Condition>,
     /// Its scheduled end, if it is a stage of a script.
     pub stage_end: Option<Nanos>,
-    /// It is due this long after the previous fault, or at its own time if that is earlier.
+    /// The fault is due this long after the previous fault, or at its own time if that is earlier.
     joins_after: Option<Nanos>,
     pub is_scripted: bool,
     /// Whether it is a follow-up: a fault outside the schedule, which is dropped if its trigger
@@ -110,7 +110,7 @@ impl PendingFault {
             (script.targets, script.roles) = (vec!["@node".into()], Roles::default());
         }
         let ends_with = stage::end(&script).and_then(|trigger| Condition::new(&trigger).ok());
-        // The record has the actual times instead.
+        // Remove the `stage` parameter, because the fault's record holds the actual times instead.
         let stage = script.params.remove(stage::STAGE).and(script.lasts);
         PendingFault {
             id: FaultId(script.id.unwrap_or(SCRIPT_IDS + place as u32)),

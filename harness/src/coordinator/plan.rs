@@ -76,8 +76,8 @@ pub struct Plan {
     pub start_limit: Duration,
     /// How long the healed cluster may take to make progress.
     pub recovery_limit: Duration,
-    /// Whether the recovery lasts until the work that succeeded before succeeds again. Only replays
-    /// of old runs do without.
+    /// Whether the recovery lasts until the work that succeeded before succeeds again. It is false
+    /// only in replays of old runs.
     pub awaits_service: bool,
     /// How long final reads may lack an acknowledged append, if that is checked.
     pub durable_within: Option<Duration>,
@@ -118,7 +118,8 @@ impl Plan {
         self.clients + 1 + usize::from(self.has_versioned_reads || self.commands.is_some())
     }
 
-    /// Whether a fault is a disaster recovery. It would outlast a stall, so none is paired with it.
+    /// Whether a fault is a disaster recovery. Such a fault would outlast a stall, so it is never
+    /// injected during one.
     pub(super) fn is_recovery(&self, kind: &FaultKind) -> bool {
         let mut names = self.membership.iter().flat_map(|it| &it.recoveries);
         names.any(|name| name == crate::nemesis::operators::request(kind))

@@ -19,7 +19,8 @@ use crate::host::guardian::ExitStatus;
 use crate::nemesis::Members;
 use crate::system::Membership;
 
-/// `join_errors` and `removal_errors` are searched in this many lines at the end of a log.
+/// The number of lines at the end of a log that are searched for `join_errors` and
+/// `removal_errors`.
 const LAST_LINES: usize = 3;
 
 /// The nodes that may have left the configuration.
@@ -39,9 +40,9 @@ pub struct Rejoin {
 enum Recovery {
     /// All nodes are being killed. The survivor then gets this `[restart.NAME]`.
     Stopping(String),
-    /// It has that restart until it answers a health check.
+    /// The survivor runs with that `[restart.NAME]` until it answers a health check.
     Recovering,
-    /// It is being killed again, and then gets its plain command.
+    /// The survivor is being killed again, and then restarts with its plain command.
     Recovered,
 }
 

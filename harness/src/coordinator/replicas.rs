@@ -112,8 +112,8 @@ impl Replicas {
         }
     }
 
-    /// Handles the end of a request. A failed one is retried, or after the deadline ends the
-    /// comparison.
+    /// Handles the end of a request. A failed request is retried until the deadline; a failure
+    /// after the deadline ends the comparison.
     pub fn ended(
         &mut self,
         now: Nanos,

@@ -113,7 +113,7 @@ pub struct Restarts {
     /// Whether nodes switch to the target version, rather than to the initial one.
     is_upgrading: bool,
     upgraded: BTreeSet<NodeId>,
-    /// An upgrade did not complete, so no other begins.
+    /// Whether an upgrade failed to complete. No further upgrade begins then.
     is_rollout_aborted: bool,
     closed_at: Option<Nanos>,
 }
@@ -225,8 +225,8 @@ impl Restarts {
                 false => self.sequences.push(it),
             }
         }
-        // Switch removed members too. While one is out, the cluster may finalise its version, and
-        // would then reject a member with the other version.
+        // Switch the version of removed members too. While a member is removed, the cluster may
+        // finalise its version, and would then reject a member that runs the other version.
         for node in operator.rejoin.iter().flat_map(|rejoin| rejoin.stopped()) {
             self.switch(node, out);
         }

@@ -9,11 +9,12 @@ use workloads::{Operation, Outcome};
 
 use crate::manifest::{is_observation, operation_kind};
 
-/// A kind with at least this fraction of the earlier successes is awaited even before it is invoked.
+/// A kind of operation that had at least one in this many of the successes before the last heal is
+/// awaited even if it has not been invoked since.
 const FREQUENT_ONE_IN: u64 = 20;
 /// After this many operations of the full workload, a kind that was not invoked is no longer awaited.
 const COMPLETIONS_MAX: u64 = 200;
-/// A failing register is awaited if it was among this many latest operations.
+/// A failing register is awaited only if its latest failure is within this many operations.
 const KEY_RECENCY: u64 = 50;
 
 #[derive(Default)]
@@ -27,7 +28,7 @@ pub struct Successes {
 }
 
 struct Failure {
-    /// [`Successes::completions`] at that time.
+    /// The value of [`Successes::completions`] at the time of the failure.
     at: u64,
     workload: usize,
     operation: Operation,
@@ -95,7 +96,7 @@ impl Successes {
         key.is_some_and(Option::is_some)
     }
 
-    /// Whether no operation on this one's register has completed since the last heal.
+    /// Whether this operation's register has seen no completed operation since the last heal.
     pub fn is_untried(&self, operation: &Operation) -> bool {
         let key = operation.key.as_ref().filter(|_| is_register(operation));
         key.is_some_and(|it| !self.keys.contains_key(&it.to_string()))

@@ -6,7 +6,7 @@ use protocol::NodeId;
 
 use crate::host::guardian::ExitStatus;
 
-/// The errors are searched in this many lines at the end of a log.
+/// The number of lines at the end of a log that are searched for the errors.
 const LAST_LINES: usize = 20;
 /// An error is no longer transient after it has ended this many consecutive incarnations.
 const STREAK_MAX: u32 = 10;

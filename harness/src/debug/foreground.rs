@@ -41,7 +41,7 @@ pub fn catch_signals(catch: bool) {
     }
 }
 
-/// Acts like Ctrl-C.
+/// Simulates Ctrl-C by calling the SIGINT handler.
 pub fn interrupt() {
     on_signal(libc::SIGINT);
 }
@@ -77,7 +77,7 @@ pub fn run(mut command: Command) -> io::Result<u8> {
     }
 }
 
-/// Also returns the command's stdout and stderr, interleaved.
+/// Runs the command, and returns its exit code and its stdout and stderr, interleaved.
 pub fn capture(mut command: Command) -> io::Result<(u8, String)> {
     let (mut reader, writer) = io::pipe()?;
     command.stdout(writer.try_clone()?).stderr(writer);

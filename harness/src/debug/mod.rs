@@ -55,7 +55,8 @@ impl<T> Debugger for Session<'_, T> {
             tools::wait_until_stopped(&frozen.node)?;
             (self.inspect)(&frozen)
         }));
-        // Reaping the node blocks while a debugger is attached; Ctrl-C must work then.
+        // Restore the default signal actions: reaping the node blocks while a debugger is attached,
+        // and Ctrl-C must still work.
         foreground::catch_signals(false);
     }
 }

@@ -41,14 +41,15 @@ pub fn first_finding(run: &RunDir) -> Option<Finding> {
     Some(Finding { check: check.name.clone(), time, node, exit })
 }
 
-/// The first difference between the recording and a replay that is complete before `until`.
+/// The first difference between the recording and a partial replay, whose records are complete up
+/// to `until`.
 pub fn divergence(
     replay: &Replay,
     now: &RunDir,
     until: u64,
 ) -> Result<Option<Difference>, results::Error> {
     let recorded = &replay.recorded;
-    // The roles are swapped, because the replay is the run that was cut off.
+    // Pass the replay in place of the recording, because here the replay is the truncated run.
     let changed = first_difference(now, recorded, true)?.map(|it| Difference {
         file: recorded.path().join(it.file.strip_prefix(now.path()).unwrap_or(&it.file)),
         recorded: it.now,

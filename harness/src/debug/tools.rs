@@ -31,8 +31,8 @@ pub fn wait_until_stopped(node: &Stopped) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The process that hit the breakpoint, or else the server rather than its wrapper script: the
-/// youngest of those with the most threads.
+/// The process that hit the breakpoint, if any. Otherwise the youngest of the processes with the
+/// most threads, which selects the server rather than its wrapper script.
 pub fn main_process(node: &Stopped) -> Option<i32> {
     node.processes.iter().copied().max_by_key(|pid| {
         let threads = threads(*pid);

@@ -80,7 +80,8 @@ impl Launcher {
                 spec.entrypoint = places.fill_all(
                     &[role.command.clone().unwrap_or_default(), role.args.clone()].concat(),
                 )?;
-                // These only keep a container alive, and would delay the start.
+                // An entry point of `sleep` or `tail` only keeps a container alive, and would delay
+                // the start.
                 if spec.entrypoint.first().is_some_and(|it| {
                     ["sleep", "tail"].iter().any(|name| Path::new(it).ends_with(name))
                 }) {

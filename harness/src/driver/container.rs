@@ -24,7 +24,7 @@ use crate::system::{Container, Places, Role, Volume};
 /// directory of this name.
 pub const NODE_FOLDER: &str = "/whitewater-node";
 
-/// Each run copies a volume's initial content.
+/// The size limit of a volume's initial content, which each run has to copy.
 const VOLUME_BYTES_MAX: u64 = 1 << 30;
 
 /// This executable's dynamic loader and libraries, as ldd(1) lists them; none if it is static.
@@ -51,8 +51,8 @@ pub(super) fn own_command(subcommand: &str, argument: &Path) -> Vec<String> {
     loader.chain([program, subcommand.to_owned(), argument.display().to_string()]).collect()
 }
 
-/// Adds the image's variables to `env`, and takes out those of the dynamic loader, which must not
-/// reach our own programs.
+/// Adds the image's variables to `env`. Removes and returns the dynamic loader's variables
+/// (`LD_*`), which must not affect the harness's own programs.
 pub(super) fn complete_env(
     env: &mut BTreeMap<String, String>,
     container: &Container,
@@ -98,8 +98,9 @@ impl Launcher {
         self.storage(self.nodes.iter().find(owns)).join("volumes").join(name)
     }
 
-    /// The directory whose files a decoder gets: its real path, and the node's view. In an image
-    /// that is the first writable volume, unless the system file uses `{data_dir}`.
+    /// The directory whose files a decoder gets: its real path, and its path as the node sees it.
+    /// In an image, this directory is the first writable volume, unless the system file uses
+    /// `{data_dir}`.
     #[cfg(target_arch = "x86_64")]
     pub(super) fn decoded_dir(&self, node: &NodeId) -> (PathBuf, PathBuf) {
         let (storage, seen) = (self.storage(Some(node)), Path::new(NODE_FOLDER).join("data"));
@@ -149,7 +150,8 @@ impl Launcher {
         mounts.push((Access::ReadOnly, own.into(), in_image("whitewater".as_ref())));
         mounts.extend(LIBRARIES.iter().map(|it| (Access::ReadOnly, it.clone(), in_image(it))));
         if self.scratch.is_none() {
-            // In lockstep the machine's sysfs would make runs differ between machines.
+            // Mount /sys only in real time: the host's sysfs would make lockstep runs differ
+            // between machines.
             mounts.push((Access::ReadOnly, "/sys".into(), "/sys".into()));
             mounts.push((Access::Records, self.run_dir.hosts(), "/etc/hosts".into()));
         }
@@ -202,7 +204,8 @@ impl Launcher {
         }
     }
 
-    /// The supervisor's instructions. It creates the `signals` once the container is ready.
+    /// The supervisor's instructions. The supervisor creates the `signals` once the container is
+    /// ready.
     pub(super) fn lifecycle(
         &self,
         (role, container): (&Role, &Container),
@@ -273,7 +276,8 @@ fn copy(from: &Path, to: &Path, run: &Path, bytes_left: &mut u64) -> io::Result<
     } else {
         return Ok(());
     }
-    // The mode must not depend on the umask of a checkout, nor prevent the removal.
+    // The copy's mode must not depend on the umask of a checkout, and must allow the owner to
+    // remove the copy.
     let owner = if file.is_dir() { 0o700 } else { 0o600 };
     fs::set_permissions(to, Permissions::from_mode(file.mode() & 0o755 | owner))
 }

@@ -37,7 +37,7 @@ pub struct HealthCheck {
     setups: u32,
     /// The last incarnation for which `after_start` succeeded.
     started: Option<u32>,
-    /// The last incarnation that has answered `hello`, or need not.
+    /// The last incarnation that has answered `hello`, or does not need to answer it.
     greeted: Option<u32>,
     /// Whether it has ever answered `status`.
     has_status: bool,

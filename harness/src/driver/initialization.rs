@@ -17,10 +17,10 @@ type Snapshot = BTreeMap<PathBuf, Option<Vec<u8>>>;
 /// The initialisation state of one node.
 #[derive(Default)]
 pub struct InitState {
-    /// The latest incarnation that was seen, and the latest that was seen initialised.
+    /// The latest incarnation seen to begin `init`, and the latest seen to complete it.
     pub(super) begun: Option<u32>,
     pub(super) completed: Option<u32>,
-    /// The counterparts of the copies in [`super::data_dir`].
+    /// Snapshots that accompany the backup and the original directory of [`super::data_dir`].
     backup: Snapshot,
     original: Option<Snapshot>,
 }
@@ -34,7 +34,8 @@ pub fn is_initialized(node_dir: &Path) -> bool {
 }
 
 impl InitState {
-    /// Follows a change of the data directory. `files` are written once, outside that directory.
+    /// Applies a change of the data directory to the marker file and to `files`, the write-once
+    /// files outside that directory.
     pub fn apply(
         &mut self,
         change: DataChange,

@@ -44,7 +44,7 @@ pub struct Launcher {
     pub options: Values,
     /// Whether nodes trace.
     pub trace: bool,
-    /// The observers that write the traces instead.
+    /// Settings of the observers, if observers write the traces instead of the nodes.
     pub observe: Option<crate::observe::Settings>,
     /// Whether the clocks of nodes can be set in real time.
     pub sets_clocks: bool,

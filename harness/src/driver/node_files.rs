@@ -419,8 +419,8 @@ pub(super) fn anchored(mut argv: Vec<String>) -> Vec<String> {
     argv
 }
 
-/// Writes the supervisor's files for an incarnation. It creates none itself, because power loss
-/// could undo that.
+/// Creates the supervisor's files for an incarnation. The supervisor does not create them itself,
+/// because a simulated power loss could undo the creation.
 pub(super) fn prepare_supervisor(
     node_dir: &Path,
     spec: &supervisor::Spec,

@@ -68,7 +68,7 @@ pub struct Ran {
     pub time: u64,
     pub digests: Vec<u64>,
     pub notes: Vec<String>,
-    /// The first difference of a repetition.
+    /// The first difference between this run and a repetition of its seed.
     pub divergence: Option<String>,
     stalls: Vec<Stall>,
     journal: Option<Journal>,

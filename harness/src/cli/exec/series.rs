@@ -14,11 +14,12 @@ use crate::host::machine;
 use crate::search::executor::{self, Strategy};
 use crate::search::interrupts::Interrupts;
 
-/// Seeds per job that may start while an earlier one runs. Their output waits in memory.
+/// How many seeds per job may start while an earlier seed still runs. Their output is buffered in
+/// memory.
 const AHEAD_PER_JOB: u64 = 4;
 /// Maximum number of distinct notes for passing seeds. Each seed may name a different file.
 const NOTES_MAX: usize = 10;
-/// The stalls that are listed for a failure.
+/// How many of a failing run's last stalls are listed.
 const LAST_STALLS: usize = 5;
 
 struct Series<'a> {
@@ -32,7 +33,7 @@ struct Series<'a> {
     notes: BTreeSet<String>,
     passed: u64,
     failed: u64,
-    /// The first seed that failed, or else the latest.
+    /// The first seed that failed, or the latest seed if none has failed.
     chosen: Option<(u64, Ran)>,
     /// The exit code of an error that ended the series.
     error: Option<u8>,

@@ -15,7 +15,8 @@ use crate::words::plural;
 
 /// The interval between progress lines without a terminal.
 const LINE_EVERY: Duration = Duration::from_secs(5);
-/// The spinner's interval. It keeps turning during a long run, which might look like a hang.
+/// The spinner's tick interval. The spinner keeps turning so that a long run does not look like a
+/// hang.
 const TICK: Duration = Duration::from_millis(200);
 
 /// Shows progress until it is dropped.
@@ -44,7 +45,7 @@ impl Display {
     pub fn show(&self, progress: &Progress) {
         let text = describe(progress, self.began.elapsed(), self.budget);
         if let Some(bar) = &self.bar {
-            // A wrapped line could not be redrawn.
+            // Keep the line within the terminal's width, because a wrapped line cannot be redrawn.
             let columns = text::columns_of_stderr().saturating_sub(self.label_columns);
             bar.set_message(shortened(&text, columns).into_owned());
             return;

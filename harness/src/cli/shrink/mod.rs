@@ -65,7 +65,7 @@ pub struct Arguments {
 
 /// Returns 0 if a failing scenario was written, and 3 if the failure was not reproduced.
 pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
-    // `latest` may soon link to another run.
+    // Resolve symlinks now, because `latest` may soon link to another run.
     let path = arguments.target.canonicalize().unwrap_or_else(|_| arguments.target.clone());
     let out = arguments.out.clone().unwrap_or_else(|| default_out(&path));
     let mut target = target(&path).map_err(usage)?;
@@ -90,7 +90,8 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         prepared = prepared.with_draws_of(manifest);
         compare_programs(manifest, &prepared, &Terminal);
     }
-    // Create the directory before the search, so that an error cannot lose its result.
+    // Create the directory before the search, so that a failure to create it cannot lose the
+    // search's result.
     if let Some(directory) = out.parent() {
         std::fs::create_dir_all(directory)
             .map_err(|error| usage(format!("cannot create {}: {error}", directory.display())))?;

@@ -50,7 +50,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
             return Err(usage(why).into());
         }
     };
-    // The same soaks give the same reports, whenever they are merged.
+    // Do not read the clock: merging the same soaks must always give the same reports.
     let now = tally.last_unix_ms.max(plan.began_unix_ms);
     let mut summary = Summary::new(&plan, &tally, State::Merged, now, criteria);
     if let Some(text) = missing {

@@ -195,7 +195,8 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
         p99_max: arguments.max_latency,
         throughput_min: arguments.min_throughput,
     };
-    // Thresholds are chosen for the defaults of `run`, so a soak with thresholds must use those.
+    // Users choose thresholds for the defaults of `run`, so a soak with thresholds must use the
+    // same defaults.
     let resolve = if limits.names().next().is_some() { resolve } else { resolve_for_search };
     let cells = plan::cells(&scenario, &arguments.vary, arguments.length, resolve)?;
     let known = arguments.criteria.known()?;

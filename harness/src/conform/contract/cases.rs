@@ -6,7 +6,7 @@ use workloads::Keys;
 use super::subject::key;
 use super::{Rule, Subject};
 
-/// A request, and patterns of which its reply must match one.
+/// A request, and a list of patterns. The reply must match one of the patterns.
 pub type Step = (Json, Vec<Json>);
 
 pub struct Case {
@@ -16,7 +16,8 @@ pub struct Case {
     pub is_optional: bool,
 }
 
-/// Replaces the form that a step has as its `key` by a fresh key.
+/// Turns the placeholder in a step's `key` field into a real key of the form that the placeholder
+/// names.
 pub fn fill_key(form: &Json, keys: Keys, number: u64) -> Json {
     match form.as_str() {
         Some("number") => json!(number),
@@ -61,12 +62,12 @@ fn cas(from: impl Into<Json>, to: impl Into<Json>) -> Step {
     ok(json!({ "type": "cas", "key": null, "from": from.into(), "to": to.into() }))
 }
 
-/// The cases that apply. Those that may crash a node come last.
+/// The cases that apply to the subject. Cases that may crash a node come last.
 pub fn all(subject: &Subject) -> Vec<Case> {
     let (nodes, is_product) = (&subject.nodes, subject.is_product());
     let (mut absent, mut absent_cas) = (error(read(0), 20), error(cas(1, 2), 20));
     if is_product || subject.is_plain() {
-        // Their workloads never store null, so these replies are equivalent.
+        // The workloads of such systems never store null, so a null value also means an absent key.
         absent = or(absent, json!({ "type": "read_ok", "value": null }));
     }
     if is_product {

@@ -21,7 +21,8 @@ const REPEATS: usize = 4;
 /// Unaltered writes before and after the altered one.
 const WRITES: usize = 6;
 
-/// Swaps the two letters, so that a value also changes again after it was forwarded.
+/// Swaps `q` and `z` in the marker value. Swapping works in both directions, so a value that a node
+/// forwards is altered again.
 fn alter(bytes: &mut [u8]) -> bool {
     let mut is_altered = false;
     for pair in ENCODINGS {

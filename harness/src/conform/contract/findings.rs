@@ -8,7 +8,7 @@ use results::scenario::Mode;
 use super::rules::{RULES, Rule};
 use crate::conform::{Row, Status};
 
-/// The observations of one experiment: the first of each rule and status.
+/// The observations of one experiment. Only the first is kept for each rule and status.
 #[derive(Debug, Default)]
 pub struct Findings {
     list: Vec<(Rule, Status, String)>,
@@ -32,7 +32,7 @@ impl Findings {
         self.list.iter().find(|it| (it.0, it.1) == (rule, status)).map(|it| it.2.as_str())
     }
 
-    /// The rule was exercised. A failure still takes precedence.
+    /// Records that the rule was exercised and held. A failure of the rule still takes precedence.
     pub fn pass(&mut self, rule: Rule) {
         self.add(rule, Status::Pass, "");
     }
@@ -50,7 +50,8 @@ impl Findings {
     }
 }
 
-/// `lacks` explains why a rule does not apply to the system.
+/// Merges the findings into one row per rule. `lacks` explains why a rule does not apply to the
+/// system.
 pub fn rows(
     all: &[(Option<Mode>, Findings)],
     lacks: impl Fn(Rule) -> Option<&'static str>,

@@ -46,7 +46,8 @@ impl Op {
                 || self.value.as_array().is_some_and(|set| set.contains(&value.into())))
     }
 
-    /// The rule that it breaks if `value` was acknowledged before it began.
+    /// The rule that this operation breaks, if any, given that a write of `value` was acknowledged
+    /// before the operation began.
     fn misses(&self, value: u64) -> Option<Rule> {
         let is_last = value % 2 == 1;
         match self.error.as_str() {
@@ -101,7 +102,7 @@ pub fn check(
         }
     }
     found.add(Rule::Definite, Status::NotReached, "no write failed and was read back");
-    // The workload's own check comes first.
+    // The first check of a run is the workload's own.
     if let Some(check) = run.checks.first().filter(|_| !subject.has_registers && kill.is_some()) {
         match check.verdict {
             CheckVerdict::Valid => found.pass(Rule::Durable),
@@ -114,7 +115,7 @@ pub fn check(
     Ok(())
 }
 
-/// No read of this key shows a write that failed.
+/// Checks that no read of this key returns the value of a failed write.
 fn definite(ops: &[&Op], found: &mut Findings) {
     for write in ops.iter().filter(|it| it.outcome != "ok") {
         let Some(value) = stored(&write.f, &write.value) else { continue };
@@ -130,7 +131,7 @@ fn definite(ops: &[&Op], found: &mut Findings) {
     }
 }
 
-/// Every later operation on this key observes an acknowledged write.
+/// Checks that every operation on this key observes the writes acknowledged before it began.
 fn acknowledged(ops: &[&Op], kill: Option<u64>, found: &mut Findings) {
     for write in ops.iter().filter(|it| it.outcome == "ok") {
         let Some(value) = stored(&write.f, &write.value) else { continue };
@@ -157,11 +158,12 @@ fn acknowledged(ops: &[&Op], kill: Option<u64>, found: &mut Findings) {
     }
 }
 
-/// While a node is paused, requests to the others overtake its requests. `ops` are in order of completion.
+/// Checks that requests are handled concurrently: while a node is paused, requests to other nodes
+/// must overtake the requests to that node. `ops` are in order of completion.
 fn concurrency(ops: &[Op], timeout: u64, found: &mut Findings) {
     let (mut newest, mut was_blocked) = (0, false);
     for op in ops {
-        // A request that was sent again has queued twice.
+        // Ignore resent requests: they were queued twice, so their order proves nothing.
         let is_single = op.msg_ids.len() == 1 && op.time - op.invoked < timeout;
         if is_single && newest > op.invoked + ORDERED_NS {
             return found.pass(Rule::Concurrent);

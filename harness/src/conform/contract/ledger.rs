@@ -21,7 +21,7 @@ enum Role {
     Updater,
     /// Reads a recently acknowledged key.
     Reader,
-    /// Reads such a key by a `cas` that leaves its value unchanged.
+    /// Reads a recently acknowledged key with a `cas` that leaves its value unchanged.
     Comparer,
 }
 
@@ -41,7 +41,8 @@ pub struct Ledger {
     /// The latest acknowledged values of a first write and of an update.
     latest: [u64; 2],
     turns: Vec<usize>,
-    /// Whether each node acknowledged its latest write. Updates are not wasted on the others.
+    /// Whether each node acknowledged its latest write. Updates are not wasted on nodes that did
+    /// not.
     serves: Vec<bool>,
     /// The keys that await their final read.
     unread: Option<Vec<Json>>,

@@ -37,7 +37,8 @@ const WORKERS: usize = 6;
 
 type Experiment = fn(&Subject) -> Result<Findings>;
 
-/// The experiments, beginning with the one that most likely decides this rule, or with the longest.
+/// All experiments. The first is the one most likely to decide `rule` or, without a rule, the one
+/// that takes longest.
 fn experiments(rule: Option<Rule>) -> [Experiment; 5] {
     use Rule::*;
     let mut all: [Experiment; 5] =
@@ -60,7 +61,8 @@ fn experiments(rule: Option<Rule>) -> [Experiment; 5] {
     all
 }
 
-/// Checks every rule in every mode that the system offers; or `only` one, until it fails.
+/// Checks every rule in every mode that the system offers. With `only`, checks that one rule and
+/// stops when it fails.
 pub fn check(request: &Request, only: Option<&str>) -> Result<Vec<Row>> {
     let rule = only
         .map(|id| {

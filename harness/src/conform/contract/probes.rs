@@ -1,6 +1,7 @@
 //! Sends fixed requests to a cluster without faults, and compares the replies.
 //!
-//! One client stays with a node until that refuses, so the result does not depend on replication.
+//! A single client uses the same node until that node refuses a request, so the result does not
+//! depend on replication.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -31,10 +32,11 @@ use crate::run::Hooks;
 const RATE: f64 = 30.0;
 const REPLY_LIMIT: Duration = Duration::from_secs(2);
 const RUN_LIMIT: Duration = Duration::from_secs(40);
-/// A case is given up after this many indefinite outcomes, or refusals.
+/// A case is abandoned after `ATTEMPTS` indefinite outcomes or `REFUSALS` refusals.
 const ATTEMPTS: u32 = 4;
 const REFUSALS: u32 = 200;
-/// An error is not transient if it recurs this often in a row, each time after the same node served.
+/// An error is not transient if it recurs this many times in a row, each time after the same node
+/// has served a request.
 const STREAK: u32 = 8;
 
 /// Progress through the cases.
@@ -46,7 +48,8 @@ pub struct Script {
     is_virtual: bool,
     node: usize,
     step: usize,
-    /// Each attempt has a fresh key, which a late effect of an earlier one cannot change.
+    /// Each attempt uses a fresh key, so that a late effect of an earlier attempt cannot disturb
+    /// it.
     key: u64,
     attempts: u32,
     refusals: u32,
@@ -149,7 +152,8 @@ impl Script {
         self.cases.pop_front();
         self.streak = (0, 0);
         (self.step, self.attempts, self.refusals, self.key) = (0, 0, 0, self.key + 1);
-        // The other cases need working writes, and living nodes.
+        // Skip the remaining cases if writes fail or a node may have exited: they need both to
+        // work.
         let is_broken = matches!(status, Status::Fail | Status::NotReached);
         if is_broken
             && (rule == Rule::ReadWrite || (self.unanswered.is_some() && status == Status::Fail))

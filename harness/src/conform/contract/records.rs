@@ -15,7 +15,8 @@ use crate::conform::Status;
 use crate::host::crash_log;
 use crate::manifest::BreachKind;
 
-/// A run that never served records only a sentence. The first phrase that occurs selects the rule.
+/// A run whose cluster never served records only an error message. The first of these phrases that
+/// occurs in the message selects the rule.
 const STARTUP_PHRASES: &[(&str, Rule)] = &[
     ("`in_reply_to`", Rule::InReplyTo),
     ("of the node contract, this program", Rule::Hello),

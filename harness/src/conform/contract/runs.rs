@@ -1,4 +1,4 @@
-//! Executes runs, and defines the two with faults.
+//! Executes the runs of the experiments, and defines the two experiments that inject faults.
 
 use std::time::Duration;
 
@@ -109,7 +109,7 @@ pub fn faults(subject: &Subject) -> Result<Findings> {
         fault,
         clients,
         rate: Some(f64::from(clients) * 4.0 / unit.as_secs_f64()),
-        // Clients outwait each fault, to receive the reply of a deposed leader.
+        // The timeout outlasts each fault, so that clients receive the reply of a deposed leader.
         op_timeout: Span(unit * 6),
         time_limit: Span(length),
         ..subject.base.clone()
@@ -143,7 +143,8 @@ fn script(subject: &Subject, unit: Duration) -> Result<(Vec<ScriptedFault>, Dura
     let mut at = 3.5;
     let suspects = if knows_leader || subject.is_product() { 1 } else { 3 };
     for leader in nodes.iter().take(suspects).filter(|_| nodes.len() > 1) {
-        // First only acknowledgements are lost, so the next leader has entries that are pending here.
+        // At first, block only the messages to the leader. The next leader then has entries that
+        // the old leader still considers uncommitted.
         let peers = || nodes.iter().filter(|peer| *peer != leader);
         let block = |links: Vec<String>| json!({ "roles": roles, "params": { "effect": "block", "links": links } });
         add(

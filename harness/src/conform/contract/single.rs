@@ -1,7 +1,7 @@
 //! Experiments on a single process: configurations, exit codes, raw requests and the disk.
 //!
-//! Each first establishes that the node handles the ordinary form of its input. A node that
-//! cannot form a cluster of one leaves the rules unreached.
+//! Each experiment first establishes that the node handles the ordinary form of its input. If the
+//! node cannot form a single-node cluster, the rules are reported as not reached.
 
 use std::time::{Duration, Instant};
 
@@ -61,7 +61,8 @@ impl Bench<'_> {
         json!({ "type": "write", "key": key(self.subject.system.keys(), 0), "value": value })
     }
 
-    /// A cluster of one that has acknowledged a write, if the rule applies.
+    /// Starts a single-node cluster and waits until it has acknowledged a write, if the rule
+    /// applies.
     fn serving(&mut self, rule: Rule, disk: &str) -> Result<Option<Session>> {
         if !self.subject.applies(rule) || !self.subject.has_registers {
             return Ok(None);
@@ -88,7 +89,8 @@ impl Bench<'_> {
         Ok(None)
     }
 
-    /// Local requests without a leader, then SIGTERM. Returns whether the node starts at all.
+    /// Sends local requests to a node without a leader, then SIGTERM. Returns whether the node
+    /// starts at all.
     fn without_peers(&mut self) -> Result<bool> {
         let mut session = self.start(|_| ())?;
         if !session.open() {
@@ -107,14 +109,15 @@ impl Bench<'_> {
         if session.exit_within(POLL).is_none() {
             session.terminate()?;
             let term = Signal::SIGTERM as i32;
-            // The default action of the signal is clean too. Shells and the JVM report it as a code.
+            // Termination by SIGTERM itself is also a clean stop. Shells and the JVM report it as
+            // exit code 128 + SIGTERM.
             let is_clean = session.exit().is_some_and(|status| match status {
                 ExitStatus::Code { code } => code == 0 || code == 128 + term,
                 ExitStatus::Signal { signal, .. } => signal == term,
             });
             self.found.require(Rule::Stops, is_clean, format!("after SIGTERM, {}", session.fate()));
         }
-        // Maelstrom kills its nodes, so many of them outlive their input.
+        // Maelstrom kills its nodes, so many plain Maelstrom nodes do not exit at EOF on stdin.
         if self.subject.mode != Mode::Tcp && !self.subject.is_plain() {
             let mut session = self.start(|_| ())?;
             if session.open() {

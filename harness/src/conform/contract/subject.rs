@@ -33,7 +33,7 @@ pub struct Subject<'a> {
     pub election: Duration,
     /// A scenario without faults.
     pub base: Settings,
-    /// Whether it serves `read` and `write` with linearizable reads.
+    /// Whether the system serves `read` and `write` with linearizable reads.
     pub has_registers: bool,
 }
 

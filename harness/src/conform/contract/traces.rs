@@ -66,7 +66,7 @@ pub fn check(subject: &Subject, run: &Run, found: &mut Findings) {
     if TRACE_RULES.iter().any(|rule| found.has_failed(*rule)) {
         return;
     }
-    // Under faults, a violation is more likely a bug of the consensus than of its trace.
+    // Under faults, a violation is more likely a bug in the consensus code than in its tracing.
     let is_calm = manifest.scenario.faults.is_empty() && manifest.scenario.fault.is_empty();
     let names: Vec<&str> = match subject.system.family() {
         family if *family == raft::FAMILY => Invariant::ALL.map(Invariant::name).into(),
@@ -149,7 +149,8 @@ fn recovered(events: &[Json], clients: u64, found: &mut Findings) {
     }
     for start in events.iter().filter(|it| it["ev"] == "start" && it["inc"] == 1) {
         let (node, last) = (&start["node"], start["last"].as_u64().unwrap_or(0));
-        // Each client may have had a request between its write and its event.
+        // Allow one untraced entry per client: the kill may fall between the write of an entry and
+        // its trace event.
         if let Some(traced) = indexes.last().filter(|it| last.saturating_sub(**it) > clients + 1) {
             found.fail(
                 Rule::Unbuffered,

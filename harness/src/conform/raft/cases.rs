@@ -9,7 +9,7 @@ use super::situations::{self, Reached};
 /// An optional capability of a system.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Need {
-    /// A trace event that any run has.
+    /// The system emits this trace event, which is expected in every run.
     Event(&'static str),
     Durability,
     Snapshots,
@@ -21,7 +21,7 @@ pub struct Case {
     pub id: &'static str,
     pub title: &'static str,
     pub needs: &'static [Need],
-    /// Scripts the first or the second (`true`) variation.
+    /// Scripts the scenario. The flag selects the second variation instead of the first.
     pub steer: fn(&mut Script, bool),
     pub reached: fn(&Record) -> Reached,
     /// The rule that the scenario tests.
@@ -113,7 +113,7 @@ fn figure_7(script: &mut Script, short_conflict: bool) {
 }
 
 fn figure_8(script: &mut Script, without_heartbeat: bool) {
-    // (a)
+    // Figure 8 (a) of the Raft paper.
     script.establish(1);
     script.replicate(&[1, 2], 1);
     // (b)
@@ -195,8 +195,8 @@ fn snapshot_conflict(script: &mut Script, short_conflict: bool) {
     }
     // Some libraries compact on a timer.
     script.hold(only(&[2, 3, 4]), 3.0);
-    // A blocked connection from that leader may still deliver the entries, so another node takes
-    // over.
+    // A blocked connection from the old leader may still deliver the entries, so let another node
+    // take over.
     script.elect(3, &[4, 5]);
     let installed = script.event(1, "snap", json!({ "op": "install" }));
     script.hold_until(star(3, &[1, 4, 5]), 10.0, installed);
@@ -220,7 +220,8 @@ fn membership_overlap(script: &mut Script, one_voter: bool) {
 fn disruptive_rejoin(script: &mut Script, wins_pre_vote: bool) {
     script.establish(1);
     if wins_pre_vote {
-        // It raises its term in spite of PreVote, before the leader misses its majority.
+        // Node 5 wins a pre-vote and raises its term, before the leader notices that it has lost
+        // its majority.
         script.hold(groups(&[&[1, 2, 3], &[4], &[5]]), 0.5);
         script.hold(groups(&[&[1, 2, 3], &[4]]), 1.0);
         script.hold(groups(&[&[1, 2], &[3], &[4]]), 0.55);

@@ -1,7 +1,7 @@
 //! `whitewater conform --raft`: steers a cluster into Raft's hard cases (docs/start/your-raft.md#raft-suite).
 //!
-//! [`cases`] scripts each scenario, [`situations`] decides whether a run reached it, and the
-//! ordinary judge whether the system held.
+//! [`cases`] scripts each scenario, and [`situations`] decides whether a run reached the intended
+//! situation. The ordinary judge decides whether the system behaved correctly.
 
 mod cases;
 mod record;
@@ -219,7 +219,7 @@ impl<'a> Suite<'a> {
     }
 }
 
-/// The checks with this result, and the reason of the first.
+/// The checks with this result, and the reason of the first such check.
 fn finding(verdict: &RunVerdict, result: CheckVerdict) -> Option<String> {
     let checks = || verdict.checks.iter().filter(|check| check.verdict == result);
     let first = checks().next()?;

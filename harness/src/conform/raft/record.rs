@@ -28,7 +28,7 @@ pub struct Operation {
 #[derive(Default)]
 pub struct Record {
     pub nodes: Vec<NodeId>,
-    /// In order for each node.
+    /// The trace events. The events of each node are in order.
     pub events: Vec<TraceEvent>,
     pub faults: Vec<FaultEvent>,
     pub history: Vec<Operation>,
@@ -83,7 +83,7 @@ impl Record {
         })
     }
 
-    /// A node's log as the leader of a term finds it. This needs no clocks.
+    /// A node's log just before the node enters `term`. Using terms avoids comparing clocks.
     pub fn log_before(&self, node: &NodeId, term: u64) -> Log {
         replay(self.of(node).take_while(|event| event.head.term < term))
     }

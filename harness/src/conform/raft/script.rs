@@ -15,8 +15,8 @@ use crate::nemesis::stage::{ASK, STAGE};
 pub type Node = usize;
 pub const ALL: [Node; 5] = [1, 2, 3, 4, 5];
 
-/// One-way latency between peers. A trigger that is seen late still precedes the delivery of the
-/// messages that follow its event.
+/// One-way latency between peers. It lets a trigger that is seen late still fire before the
+/// messages sent after its event are delivered.
 pub const LATENCY: Duration = Duration::from_millis(5);
 /// Each operation of a burst has its own client.
 const CLIENTS: usize = 32;
@@ -176,7 +176,8 @@ impl Script {
         self.sever(since, &topology, end);
     }
 
-    /// Ends at the moment of the election, before the leader has replicated anything.
+    /// Elects a leader. The stage ends at the moment of the election, before the leader has
+    /// replicated anything.
     pub fn elect(&mut self, leader: Node, voters: &[Node]) {
         self.campaign(leader, voters, self.event(leader, "leader", json!({})));
     }
@@ -186,14 +187,14 @@ impl Script {
         self.elect(leader, &[2, 3]);
         self.hold(star(leader, &[2, 3]), 0.3);
         let others: Vec<Node> = ALL.into_iter().filter(|&node| node != leader).collect();
-        // Without PreVote, the nodes that resume may depose it.
+        // Without PreVote, the nodes that resume may depose the leader.
         self.hold(star(leader, &others), 1.0);
         self.write(leader, 1);
         self.campaign(leader, &others, self.event(leader, "commit", json!({})));
         self.hold(star(leader, &others), 1.0);
     }
 
-    /// Writes at the first of these nodes, and replicates to the others only.
+    /// Writes at the first of `nodes`, and lets the writes replicate only to the rest of `nodes`.
     pub fn replicate(&mut self, nodes: &[Node], writes: usize) {
         self.write(nodes[0], writes);
         self.hold(only(nodes), 1.0);
@@ -217,7 +218,7 @@ impl Script {
         self.fault("delay-all", since, self.nodes.clone(), params);
     }
 
-    /// Runs stages while a leader is asked for these voters.
+    /// Runs stages while the leader is asked to change the membership to these voters.
     pub fn reconfiguring(&mut self, leader: Node, voters: &[Node], stages: impl FnOnce(&mut Self)) {
         let since = self.now;
         stages(self);
@@ -243,7 +244,7 @@ impl Script {
         }
     }
 
-    /// Reads the key of a single write.
+    /// Reads key 0, the key to which a single write goes.
     pub fn read(&mut self, node: Node) {
         self.operation(node, "read", 0, Json::Null);
     }

@@ -1,4 +1,5 @@
-//! Decides from a run's records whether it reached a situation. Nothing is assumed of its script.
+//! Decides from a run's records whether it reached a situation, without assuming that its script
+//! had the intended effect.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,7 +12,8 @@ use results::{FaultEvent, FaultOp};
 use super::record::{Record, conflict, replay};
 use super::script::LATENCY;
 
-/// So many separate installs of one snapshot, over so long, are not just retransmissions.
+/// `LOOP_INSTALLS` separate installs of one snapshot, spread over `LOOP_NS`, are too many to be
+/// retransmissions.
 const LOOP_INSTALLS: usize = 20;
 const LOOP_NS: u64 = 1_000_000_000;
 
@@ -22,7 +24,7 @@ pub type Reached = Result<Situation, &'static str>;
 #[derive(Debug)]
 pub struct Situation {
     pub evidence: String,
-    /// It breaks an expectation that the ordinary checks do not cover.
+    /// Whether the run breaks an expectation that the ordinary checks do not cover.
     pub is_violation: bool,
 }
 
@@ -215,7 +217,7 @@ pub fn membership_overlap(record: &Record) -> Reached {
     Err("no leader appended a `cfg` entry while it lacked that of an earlier leader")
 }
 
-/// The node that the last partition isolated, and from when until when.
+/// The node that the last partition isolated, and the start and end time of the isolation.
 fn last_isolation(record: &Record) -> Option<(&NodeId, i64, i64)> {
     let partitions = || record.faults.iter().filter(|it| it.fault.starts_with("partition-"));
     let inject = partitions().rfind(|it| it.op == FaultOp::Inject)?;

@@ -19,7 +19,7 @@ impl Clients {
         self.source.script.iter().flat_map(Script::conditions)
     }
 
-    /// When the next of them is armed.
+    /// The time at which the next trigger of a scripted operation is armed.
     pub fn next_arming(&self) -> Option<Nanos> {
         self.source.script.as_ref()?.next_arming()
     }
@@ -37,7 +37,7 @@ impl Clients {
         }
     }
 
-    /// Drops the operations whose trigger has not fired, and returns a sentence for each.
+    /// Drops the operations whose trigger has not fired, and returns a message about each.
     pub fn disarm(&mut self) -> impl Iterator<Item = String> {
         self.source.script.iter_mut().flat_map(Script::disarm)
     }

@@ -122,8 +122,8 @@ impl Faults {
         self.evidence(id, now, evidence, out);
     }
 
-    /// Handles a fault's network counters. For an active fault they decide whether it can be
-    /// healed; for a healed one they are recorded as evidence.
+    /// Handles a fault's network counters. For an active fault, the counters decide whether it can
+    /// be healed. For a healed fault, they are recorded as evidence.
     pub fn counted(
         &mut self,
         id: FaultId,

@@ -32,7 +32,7 @@ impl Faults {
             byzantine: &nodes.byzantine,
             quorum: nodes.quorum,
             clients: &self.clients,
-            // A site is a crash point itself.
+            // A fault that a site triggers already has its crash point: the site.
             can_halt: self.can_halt
                 && heuristics.has(Heuristic::Halts)
                 && pending.cause["when"].get("site").is_none(),

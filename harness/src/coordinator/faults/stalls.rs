@@ -66,7 +66,7 @@ impl Traps {
         self.armed.clear();
     }
 
-    /// Replaces the stalls at new sites by one at this site, for a branch.
+    /// For a branch: replaces the stalls that wait for any new site with one stall at this site.
     pub(super) fn strike(&mut self, now: Nanos, seed: u64, watch: SiteWatch) {
         let (at, Some(stalls)) = (self.elapsed(now), &self.stalls) else { return };
         let is_counted = |it: &Trap| matches!(it.watch, SiteWatch::Counted { .. });
@@ -130,12 +130,14 @@ impl Faults {
         let trap = armed.remove(at);
         let (lasts, params, rivals) = stalls.episode(trap.seed);
         let is_new = matches!(trap.watch, SiteWatch::New { .. });
-        // Without a gap, stalls would follow one thread along a rare path, and keep its node down.
+        // Leave a gap before the next stall at a new site. Otherwise successive stalls would follow
+        // one thread along a rare code path, and keep its node down.
         waiting.extend(stalls.at_new_site(*seed, elapsed + lasts * 2).filter(|_| is_new));
         if elapsed + SHORTEST > stalls.pace.length {
             return;
         }
-        // A new site has no earlier hit on its node, so its script can wait from the start.
+        // A new site was never hit before on this node, so the recorded trigger can be armed from
+        // the start of the workload.
         let armed_ns = if is_new { 0 } else { nanos(trap.at) };
         let mut add = |kind: &'static FaultKind, after: Duration, is_aimed: bool, params| {
             let when = update!(EventTrigger {

@@ -26,7 +26,7 @@ impl Nodes {
         self.iter().filter(|node| !self.byzantine.contains(&node.id))
     }
 
-    /// The index of a node, or for a twin that of its original.
+    /// The index of a node. For a twin, returns the index of its original.
     pub fn member(&self, id: &NodeId) -> Option<usize> {
         let identity = self.byzantine.identity(id);
         self.iter().position(|node| node.id == *identity)

@@ -69,7 +69,7 @@ impl Reader {
         out.push(Action::Attempt { client, node: node.clone(), msg_id, request });
     }
 
-    /// Ends the request in flight, and returns whether it was this one.
+    /// Ends the request in flight if it has this client and `msg_id`. Returns whether it did.
     pub fn end(&mut self, client: ClientIndex, msg_id: u64) -> bool {
         client == self.client && self.in_flight.take_if(|(id, _)| *id == msg_id).is_some()
     }

@@ -144,8 +144,9 @@ mod tests {
     use super::super::reader::answer;
     use super::*;
 
-    /// Reads one key from nodes with these replies. A fault comes and goes while the node at
-    /// `fault` is asked. Returns the comparisons, the differences, and the requested versions.
+    /// Reads one key from nodes that give these replies. A fault is injected and healed while the
+    /// node at index `fault` is asked. Returns the comparisons, the differences, and the requested
+    /// versions.
     fn round(replies: &[Json], fault: Option<usize>) -> (usize, usize, Json) {
         let nodes = (0..replies.len()).map(|at| NodeId::new(format!("n{at}")));
         let mut it = Versioned::new(5, nodes.collect(), Duration::from_secs(30));

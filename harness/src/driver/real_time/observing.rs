@@ -197,8 +197,8 @@ fn observe(
     outlets: &Outlets,
 ) -> Result<Vec<PathBuf>, results::Error> {
     loop {
-        // Read the lengths before draining the queue, so that any restart within them is already
-        // queued.
+        // Read the log lengths before draining the queue. If a node restarted within those bytes,
+        // its exit is then already in the queue.
         let lengths: Vec<u64> = match observer.reads_logs() {
             true => (0..feed.logs.len()).map(|at| feed.log_length(at)).collect(),
             false => Vec::new(),
@@ -215,7 +215,8 @@ fn observe(
         observer.flush()?;
         for (node, time, event) in observer.take_events() {
             let late = feed.now().saturating_sub(time);
-            // Under backpressure the trigger waits for the next event.
+            // If the channel is full, the event is dropped, and the trigger waits for the next
+            // event.
             let _ = outlets.events.try_send(Event::Traced { node, event, late });
         }
         for message in observer.take_messages() {

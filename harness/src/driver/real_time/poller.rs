@@ -84,7 +84,8 @@ impl Poller {
         }
     }
 
-    /// Sends one request. Without [`Event::Polled`], the next follows immediately.
+    /// Sends one request. Unless the result includes [`Event::Polled`], the next request follows
+    /// immediately.
     async fn check(&mut self, incarnation: u32, connection: &mut Option<Connection>) -> Vec<Event> {
         match self.check.question(incarnation) {
             Question::Known(report) => {

@@ -61,15 +61,15 @@ mod tests {
             (0, 0, false),
             // Three nodes in a busy loop on two processors.
             (2_000, 1_000, false),
-            // Little to do.
+            // The nodes are mostly idle.
             (10, 100, false),
-            // Others keep the machine busy.
+            // Other processes keep the machine busy.
             (150, 2_000, true),
         ] {
             let now = supply(5_000 + ran_ms, 9_000 + waited_ms);
             assert_eq!(now.is_short(before, second), is_short, "{ran_ms} {waited_ms}");
         }
-        // Threads that have ended take their time with them.
+        // The sums can decrease, because threads that have exited no longer count.
         assert!(!supply(0, 0).is_short(before, second));
     }
 

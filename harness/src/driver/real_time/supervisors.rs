@@ -13,7 +13,8 @@ use crate::driver::supervised::{self, Control};
 use crate::host::supervisor::Report;
 
 impl RealTime {
-    /// Returns the stdin and stdout of a node with several processes, and nothing for others.
+    /// Connects to the supervisor of a node with several processes, and returns the supervisor's
+    /// stdin and stdout. Returns no descriptors for other nodes.
     pub(super) fn connect_supervisor(&mut self, node: &NodeId) -> std::io::Result<Vec<OwnedFd>> {
         if !self.launcher.has_processes(node) {
             return Ok(Vec::new());

@@ -92,7 +92,7 @@ impl Connections {
         traffic
     }
 
-    /// A process is about to be started.
+    /// Records that a new incarnation of a node is about to start.
     pub(super) fn begin_incarnation(&self, node: &NodeId, incarnation: u32) {
         if let Some(current) = self.incarnations.get(node) {
             current.store(incarnation, Ordering::Relaxed);

@@ -141,7 +141,8 @@ impl Marker {
         (0..self.nodes.len()).for_each(|at| self.poll_node(since, now, at));
     }
 
-    /// Marks the output of the nodes that ran after `since`. The others have none.
+    /// Marks the output of the nodes that ran after `since`. The other nodes cannot have new
+    /// output.
     pub fn poll_active(&mut self, since: Nanos, now: Nanos, has_run: &[bool]) {
         self.polled = now;
         for at in (0..self.nodes.len()).filter(|at| has_run[*at]) {

@@ -49,7 +49,7 @@ pub struct Recorder {
     /// Traces that may have grown since the last checkpoint; `true`: their incarnation has ended.
     traces: BTreeMap<PathBuf, bool>,
     logs: BTreeMap<NodeId, NodeLog>,
-    /// Nothing more is recorded but the outcome.
+    /// Whether recording has failed. After a failure, only the outcome is still recorded.
     has_failed: bool,
     reserve: Reserve,
     messages: Option<JoinHandle<Result<(), Error>>>,
@@ -89,7 +89,7 @@ impl Recorder {
         })
     }
 
-    /// Starts the message log; messages are to be sent to the channel returned.
+    /// Starts the message log, and returns the channel that feeds it.
     ///
     /// # Errors
     /// The file cannot be created.
@@ -107,7 +107,7 @@ impl Recorder {
         Ok(sender)
     }
 
-    /// An operation begins.
+    /// Records the invocation of an operation.
     ///
     /// # Errors
     /// The record cannot be written.
@@ -128,7 +128,7 @@ impl Recorder {
         Ok(())
     }
 
-    /// An operation ends.
+    /// Records the completion of an operation.
     ///
     /// # Errors
     /// The record cannot be written.
@@ -173,8 +173,8 @@ impl Recorder {
         Ok(())
     }
 
-    /// A fault was injected, healed, skipped, or showed its effect. It stands in the fault log, and
-    /// as an event of `nemesis` in the history, where people look for it.
+    /// Records the injection, heal, skip or effect of a fault. The event goes to the fault log, and
+    /// also to the history as a `nemesis` event, where users expect it.
     ///
     /// # Errors
     /// The record cannot be written.
@@ -201,7 +201,7 @@ impl Recorder {
         Ok(())
     }
 
-    /// A node said how it is.
+    /// Records a node's reply to `status`.
     ///
     /// # Errors
     /// The record cannot be written.
@@ -286,7 +286,7 @@ impl Recorder {
         self.write_manifest()
     }
 
-    /// An incarnation of a node begins, which may write a trace.
+    /// Records the start of an incarnation, which may write a trace.
     pub fn begin_incarnation(&mut self, node: &NodeId, incarnation: u32) {
         self.track(node, incarnation, false);
         self.statuses.started(node, incarnation);
@@ -334,7 +334,8 @@ impl Recorder {
         self.update(|manifest| manifest.suppressed_output.push(output))
     }
 
-    /// An incarnation of a node ended, or the run did.
+    /// Records whether an incarnation sent anything and whether it was killed. Called when the
+    /// incarnation or the run ends.
     pub fn incarnation(&mut self, node: &NodeId, incarnation: u32, sent: bool, killed: bool) {
         if self.traces.contains_key(&self.run_dir.node_trace(node, incarnation)) {
             self.track(node, incarnation, true);
@@ -349,7 +350,7 @@ impl Recorder {
         self.manifest_is_old = true;
     }
 
-    /// Adds the processes that have sent something by now, as `has_sent` says.
+    /// Updates the manifest for ended incarnations that `has_sent` now reports as having sent data.
     pub fn add_senders(&mut self, has_sent: impl Fn(&NodeId, u32) -> bool) {
         for (node, incarnations) in &mut self.manifest.incarnations {
             for (number, facts) in (0..).zip(incarnations) {
@@ -361,7 +362,7 @@ impl Recorder {
         }
     }
 
-    /// A node broke the contract; noted with the next flush.
+    /// Records a breach of the node contract. It is written with the next flush.
     pub fn breach(&mut self, time: Nanos, node: NodeId, kind: BreachKind, what: String) {
         self.manifest.internal.breach_kinds.push(kind);
         self.manifest.breaches.push(results::manifest::Breach { time, node, what });
@@ -395,13 +396,13 @@ impl Recorder {
         self.reserve.note_failure(why);
     }
 
-    /// Brings history, fault log and manifest to the operating system, and notes how long they are.
-    /// Traces that the harness writes must have been flushed.
+    /// Flushes the history, the fault log and the manifest to the operating system, and checkpoints
+    /// the file lengths. The caller must first flush the traces that the harness writes.
     ///
     /// # Errors
-    /// They cannot be written, or messages could not.
+    /// One of these files or the message log cannot be written.
     pub fn flush(&mut self) -> Result<(), Error> {
-        // Messages can still be sent, so only a failure has ended it.
+        // The message channel is still open, so the writer thread can have exited only on an error.
         if self.messages.as_ref().is_some_and(JoinHandle::is_finished) {
             self.finish_messages()?;
         }
@@ -453,8 +454,8 @@ impl Recorder {
         self.checkpoints.write(lengths, last)
     }
 
-    /// Brings everything to the operating system. All nodes must have ended, and all senders of
-    /// messages must be gone.
+    /// Flushes all records to the operating system. All nodes must have exited, and all senders to
+    /// the message log must have been dropped.
     ///
     /// # Errors
     /// A file cannot be written.
@@ -468,7 +469,7 @@ impl Recorder {
         if let Err(error) = &finished {
             self.stop(&storage::explain(error));
         }
-        // The outcome is still to be written, and the verdict.
+        // Free the reserved space for the outcome and the verdict, which are still to be written.
         self.reserve.release();
         finished
     }
@@ -577,7 +578,7 @@ mod tests {
         let known = &manifest.incarnations[&node];
         assert_eq!((known[0].sent, known[0].killed), (None, None), "nobody said anything of it");
         assert_eq!((known[1].sent, known[1].killed), (Some(false), Some(true)));
-        // A byte that was under way when its sender ended.
+        // A byte was still in flight when its sender exited.
         recorder.add_senders(|_, incarnation| incarnation == 1);
         recorder.flush().unwrap();
         assert_eq!(saved(&recorder).incarnations[&node][1].sent, Some(true));
@@ -599,7 +600,7 @@ mod tests {
         let written = std::fs::metadata(run.faults()).unwrap().len();
         assert!(written > 0 && length(run.faults()) == Some(written));
         assert_eq!(length(run.node_trace(&node, 0)), Some(0));
-        // Its last events are in the file when its end is known.
+        // An incarnation's last events are in its trace file by the time its exit is known.
         std::fs::write(run.node_trace(&node, 0), "12345").unwrap();
         recorder.incarnation(&node, 0, true, true);
         recorder.flush().unwrap();

@@ -71,7 +71,7 @@ impl Statuses {
         self.is_fresh |= incarnation > 0 && self.forgetful.contains(node);
     }
 
-    /// A stopped node gets other data or another command.
+    /// Records that a stopped node gets different data or a different command.
     pub fn changed(&mut self, change: &Change) {
         self.is_fresh |= !matches!(change, Change::Version { .. });
     }

@@ -46,7 +46,8 @@ pub(super) fn apply(dir: &Path, damage: Damage) -> io::Result<Option<(Undo, Json
     } else if draw.chance(0.5) {
         pick_byte(&files, &mut draw)
     } else {
-        // Small files, such as that of the term and vote, would rarely be hit otherwise.
+        // Pick the file first. Small files, such as the one that holds the term and vote, would
+        // rarely be hit otherwise.
         draw.pick(&files).and_then(|file| pick_byte(std::slice::from_ref(file), &mut draw))
     };
     let Some((Used { name, end, .. }, offset)) = chosen else { return Ok(None) };

@@ -272,7 +272,8 @@ pub(super) trait Driver {
             }
             Action::Invoke(invoke) => sim.records.invoke(sim.now, &invoke),
             Action::Complete(complete) => sim.records.complete(sim.now, &complete),
-            // Outside the digest: it follows from the messages, and earlier versions discarded it.
+            // A late completion is not part of the digest: the messages already determine it, and
+            // earlier versions discarded it.
             Action::CompleteLate(late) => sim.records.write(|it| it.complete_late(sim.now, &late)),
             Action::Fault(event) => sim.record_fault(event),
             Action::Flush => self.flush(),

@@ -11,7 +11,7 @@ use crate::coordinator::event::Nanos;
 pub trait Debugger {
     /// The index of the node to inspect, and where to freeze.
     fn request(&self) -> (usize, Request);
-    /// Replaces interrupts and the wall limit.
+    /// Whether to end the run. Under a debugger, this replaces interrupts and the wall-clock limit.
     fn is_cancelled(&self) -> bool;
     /// The cluster stays frozen until this returns.
     fn inspect(&mut self, frozen: Result<Frozen, String>);

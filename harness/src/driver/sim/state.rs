@@ -57,7 +57,7 @@ pub struct LockstepSetup {
     pub transcript: Option<Transcript>,
     /// The turns after which the recorded run was interrupted.
     pub stops: Vec<u64>,
-    /// The latest digest format to use: a replay is compared by that of its recording.
+    /// The newest digest format that may be used. A replay must use the format of its recording.
     pub digest_format: u32,
 }
 
@@ -258,7 +258,7 @@ impl<T> Sim<T> {
             && self.excuses.concern(node)
             && !self.records.has_failed()
         {
-            // An ENOSPC in its log may be an injected one.
+            // Ignore the node's log: an ENOSPC there may have been injected.
             *excuse = storage::excuse(&dirs, status, &[]);
         }
         event
@@ -375,8 +375,8 @@ impl<T> Sim<T> {
         paths
     }
 
-    /// Saves the nodes' data and closes the records. All nodes must have exited.
-    /// `writes_traces`: the nodes' traces are files, which the digest has not seen.
+    /// Saves the nodes' data and closes the records. All nodes must have exited. `writes_traces`
+    /// means that the nodes wrote their traces to files, which must still be added to the digest.
     pub fn finish(mut self, writes_traces: bool) -> Driven {
         for node in &self.launcher.nodes {
             let kept = self.launcher.run_dir.node_data(node);

@@ -235,7 +235,7 @@ impl Lockstep {
     /// Records a protocol violation and ends the run.
     pub(super) fn report_breach(&mut self, at: usize, kind: BreachKind, text: &str) {
         let id = self.nodes[at].id.clone();
-        // Some breaches name the node themselves.
+        // Add the node's name, unless the text already has it.
         let what = match text.starts_with(id.as_str()) || text.contains(&format!("of {id} ")) {
             true => text.to_owned(),
             false => format!("{id} broke the lockstep contract: {text}"),

@@ -139,10 +139,10 @@ impl Lockstep {
         transcript.take(at, &node.id, node.incarnation, step.number, step.at, answer)
     }
 
-    /// Whether a step's events are recorded even if one of its effects triggers a kill. The node
-    /// has executed the whole step, so its disk is ahead of a trace that ends at the trigger. Only
-    /// Raft's `start` reports what was recovered; other families would miss a vote that peers later
-    /// see.
+    /// Whether all trace events of a step are recorded even if one of its effects triggers a kill.
+    /// The node has executed the whole step, so its disk holds more than a trace that ends at the
+    /// trigger would show. Only Raft reports the recovered state, in its `start` event. In other
+    /// families, the trace would lack a vote that peers later see.
     fn records_whole_steps(&self) -> bool {
         *self.sim.launcher.system.family() != checker::families::raft::FAMILY
     }
@@ -393,7 +393,7 @@ impl Lockstep {
 
     /// Disconnects the clients that await a reply from this node.
     pub(super) fn hang_up(&mut self, at: usize) {
-        // The process is reaped later in virtual time.
+        // Mark the exit now, because the process is reaped only later in virtual time.
         self.sim.records.recorder.marks.exit(
             self.sim.now,
             &self.nodes[at].id,
@@ -434,7 +434,7 @@ impl Lockstep {
         let Some(events) = in_reply_to.and_then(|id| node.health.reply(node.incarnation, id, text))
         else {
             return match in_reply_to {
-                // A late reply.
+                // Ignore a late reply to an earlier request.
                 Some(id) if id <= self.sim.last_msg_id => Ok(()),
                 _ => Err(Breach::AnswersNothing {
                     node: node.id.clone(),

@@ -158,7 +158,7 @@ impl Lockstep {
                     let node = self.nodes[at].id.clone();
                     self.dispatch(Event::StartFailed { node, incarnation, why });
                 }
-                // Closing stdin also asks it to exit.
+                // Close the process's stdin, which also asks it to exit.
                 None => self.nodes[at].dying = None,
             }
         }

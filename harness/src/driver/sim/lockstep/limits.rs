@@ -22,7 +22,7 @@ pub const EXIT: Duration = Duration::from_secs(5);
 /// Wall-clock timeout from SIGKILL to exit.
 pub const KILLED: Duration = Duration::from_secs(30);
 
-/// More steps of one node within [`LIVELOCK_WINDOW`] are a livelock.
+/// A node that takes more steps than this within [`LIVELOCK_WINDOW`] is livelocked.
 pub const LIVELOCK_STEPS: u32 = 20_000;
 
 /// See [`LIVELOCK_STEPS`]; in virtual time.

@@ -74,8 +74,8 @@ pub struct Lockstep {
     pub(super) first_service: usize,
     pub(super) traces: Vec<Option<TraceLog>>,
     pub(super) tries: Tries,
-    /// Message types whose sending a scripted trigger awaits. Random triggers never await a
-    /// client's.
+    /// Message types whose sending a scripted trigger awaits. The sending of a client request is
+    /// reported only for these types, because random triggers never wait for client requests.
     pub(super) awaited_sends: Vec<String>,
     pub(super) next_delivery: u64,
     pub(super) disks: Disks,
@@ -91,7 +91,7 @@ pub struct Lockstep {
 pub(super) struct Inspection {
     pub(super) node: usize,
     pub(super) request: Request,
-    /// Nothing is left to do before the deadline.
+    /// Whether the run has nothing left to do before the requested time, and so can freeze.
     pub(super) is_due: bool,
     /// The syscall follower, with the incarnation and processes that it is attached to.
     pub(super) follower: Option<(u32, Vec<Process>, Follower)>,

@@ -59,7 +59,7 @@ pub(super) struct Delivery {
 
 pub(super) struct Node {
     pub(super) id: NodeId,
-    /// The id in its messages: for a twin, that of its original.
+    /// The node id used in its messages. A twin uses the id of its original.
     pub(super) identity: NodeId,
     pub(super) clock: NodeClock,
     pub(super) incarnation: u32,
@@ -134,7 +134,7 @@ impl CrashPoint {
 /// A step in flight.
 pub(super) struct Step {
     pub(super) at: Nanos,
-    /// The step number within the incarnation. Nothing was sent if the node is down.
+    /// The step number within the incarnation. If the node is down, the step was never sent.
     pub(super) number: u64,
     /// The node will be killed during this step or at its end.
     pub(super) is_last: bool,

@@ -108,7 +108,8 @@ impl Driver for Traced {
         self.machine.remove_disk_fault(id.0);
     }
 
-    /// Sites that the workload reaches matter more than those reached during startup.
+    /// Restarts the census of sites, because sites that the workload reaches matter more than those
+    /// reached during startup.
     fn begin_workload(&mut self) {
         if self.sites.draws_stalls {
             self.machine.restart_census();

@@ -42,7 +42,8 @@ impl Traced {
         self.report_traffic((packet.from_host, packet.to_host), owner, kind);
     }
 
-    /// Without a `kind`, the direction determines it.
+    /// Reports traffic between the test commands and a node. If `kind` is `None`, the direction
+    /// decides between request and reply.
     pub(super) fn report_traffic(
         &mut self,
         (from, to): Hosts,

@@ -23,7 +23,8 @@ impl Traced {
         self.machine.add_disk_fault(id.0, at, dir, fault);
     }
 
-    /// Must precede the other events of a time slice, which may heal the fault.
+    /// Reports the effects of disk faults. Call this before reporting the other events of a time
+    /// slice, because those events may heal the fault.
     pub(super) fn report_disk_hits(&mut self) {
         let hits = self.machine.take_disk_fault_hits().into_iter().map(|hit| DiskHit {
             node: self.nodes[hit.host].id.clone(),

@@ -1,8 +1,9 @@
 //! Infers the elections of nodes that have neither traces nor `status` from their message types.
 //!
 //! A node *broadcasts* when it sends requests of one type to two peers in a row. A broadcast that
-//! asks for votes makes it a candidate, and its next broadcast of another type the leader. The
-//! result only guides faults and clients. No check sees it, so a wrong guess accuses no node.
+//! asks for votes makes the node a candidate. Its next broadcast of another type makes it the
+//! leader. The result only guides faults and clients. No check uses the result, so a wrong guess
+//! cannot cause a false violation.
 
 use protocol::lockstep::Routed;
 

@@ -67,8 +67,8 @@ pub(super) struct Node {
     pub(super) is_terminating: bool,
     pub(super) stop_signal: StopSignal,
     pub(super) health: HealthPoller,
-    /// The incarnations that sent data. Others, such as one that rejects a corrupt file, need no
-    /// trace.
+    /// The incarnations that sent data. An incarnation that sent nothing, for example because it
+    /// rejected a corrupt file, is not required to have a trace.
     senders: BTreeSet<u32>,
 }
 
@@ -122,7 +122,7 @@ pub struct Traced {
     /// Present with the heuristic `feedback`.
     sightings: Option<Sightings>,
     pub(super) sites: SiteRequests,
-    /// The open directions that the decoder sees, by connection and receiving side.
+    /// The open TCP streams that the decoder sees, by connection and receiving side.
     pub(super) tapped: BTreeSet<(u64, Side)>,
     pub(super) next_log_poll: Nanos,
     /// One per node while a trace trigger is armed, else empty.
@@ -199,7 +199,7 @@ impl Traced {
         let folder = scratch.path().join("machine");
         std::fs::create_dir_all(&folder).map_err(DriveError::Scratch)?;
         let mut machine = Machine::new(seed, hosts, &folder).map_err(DriveError::Scratch)?;
-        // Not in /dev/shm, which containers mount noexec: JVMs load libraries from /tmp.
+        // Avoid /dev/shm, which containers mount noexec: JVMs load libraries from /tmp.
         let roots = Scratch::new_unless("roots", |_| true).map_err(DriveError::Scratch)?;
         machine.keep_roots_in(roots.path().to_owned());
         machine.begin_at(launcher.begins_ns);

@@ -10,8 +10,8 @@ use crate::coordinator::event::Event;
 use crate::observe::{Base64, CLIENT, Decoded, Direction, Record};
 
 impl Traced {
-    /// Feeds the results of a time slice in their order, before any trigger can act on them.
-    /// Returns the messages of each output.
+    /// Feeds the tracer's outputs of one time slice to the observer, in order, before any trigger
+    /// can act on them. Returns the decoded messages of each output.
     pub(super) fn observe(&mut self, outputs: &[Output]) -> Vec<Option<Decoded>> {
         if self.sim.observer().is_none() {
             return Vec::new();

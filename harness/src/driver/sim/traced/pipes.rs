@@ -26,7 +26,8 @@ pub(super) struct Stdio {
 }
 
 pub(super) struct Pipes {
-    /// Output may be reported after the program's exit.
+    /// The program's id in the tracer. It is kept here because output may be reported after the
+    /// program's exit.
     pub(super) program: usize,
     input: PipeWriter,
     lines: mpsc::Receiver<Vec<u8>>,
