@@ -21,14 +21,15 @@ pub use service::{
     BlindSpot, LivenessFailure, NodeAnswers, Outcomes, Periods, Response, Responses, Service,
 };
 
-/// In the history, the error of a driver that was killed because an `eventually_` command follows.
+/// The error in the history for a driver command that was killed so that an `eventually_` command
+/// could run.
 pub const STOPPED: &str = "stopped";
 
 /// The kind of a `txn` with a write.
 pub const WRITING_TXN: &str = "txn that writes";
 
-/// The kind of an operation, for evidence of success: its `f`, except that transactions which write
-/// are a kind of their own.
+/// The kind under which an operation's outcomes are counted: its `f`, except that transactions
+/// which write are a kind of their own.
 pub fn operation_kind<'a>(f: &'a str, value: &Json) -> &'a str {
     let mut steps = value.as_array().into_iter().flatten();
     if f == "txn" && steps.any(|step| step[0] != "r") { WRITING_TXN } else { f }
@@ -101,7 +102,8 @@ pub struct Internal {
     /// In runs without `service`: whether a node sent data to the commands under faults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nodes_replied: Option<bool>,
-    /// Absent in old runs, which are judged by the rule of their time.
+    /// Evidence of whether the nodes served. Absent in old runs, which are judged by the rules of
+    /// the version that recorded them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<Service>,
     /// Whether the history has events of [`results::history::LATE_PROCESS`].
@@ -176,26 +178,27 @@ impl DerefMut for Manifest {
 /// The outcomes of a run's test commands.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct CommandResults {
-    /// By name.
+    /// The number of invocations, by command name.
     pub invocations: BTreeMap<String, u64>,
-    /// Whether any of them had an outcome that would be a violation.
+    /// Whether any invoked command has a failure mode that counts as a violation.
     pub can_fail: bool,
-    /// The drivers to which a node sent data before the last heal, and which succeeded or were
-    /// stopped by the harness.
+    /// The number of driver invocations that received data from a node before the last heal, and
+    /// then succeeded or were stopped by the harness.
     pub worked: u64,
-    /// The latest time of such data. In runs without [`Service`], when the last driver ended.
+    /// The latest time at which such an invocation received data. In runs without [`Service`], the
+    /// time at which the last driver ended.
     pub worked_until: u64,
     /// The invocations that exited with 0, although no node served them.
     #[serde(default)]
     pub idle: u64,
-    /// The failures that count for nothing.
+    /// The number of failures that do not affect the verdict.
     pub tolerated: u64,
     /// The invocations that died of a signal.
     pub killed: u64,
-    /// The length of the commands' history file when the first of those began.
+    /// The length of the commands' history file when the earliest killed invocation began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history_bytes_before_kill: Option<u64>,
-    /// The first of each command and status.
+    /// The first failure for each combination of command and exit status.
     pub failures: Vec<CommandFailure>,
 }
 
@@ -214,7 +217,8 @@ pub struct CommandFailure {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HistoryModel {
-    /// Whether a run without that history is undecided. The other keys imply it.
+    /// Whether a run is undecided if the commands wrote no history. Setting any other key implies
+    /// this flag.
     #[serde(default)]
     pub required: bool,
     pub model: Option<String>,
@@ -272,7 +276,8 @@ pub struct Part {
     /// The staleness bound of reads; absent if they are linearizable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reads_within: Option<Span>,
-    /// How long final reads may lack an acknowledged append; absent: `durability` is not checked.
+    /// How long final reads may lack an acknowledged append. If absent, `durability` is not
+    /// checked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub durable_within: Option<Span>,
 }
@@ -313,7 +318,7 @@ pub enum Access {
     Write,
 }
 
-/// What a run depends on besides whitewater.
+/// The files and programs that a run depends on, besides whitewater itself.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Inputs {
     pub bundles: Vec<Bundle>,

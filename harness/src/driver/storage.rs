@@ -70,7 +70,8 @@ pub fn explain(error: &results::Error) -> String {
     cause.map_or_else(|| error.to_string(), |cause| format!("{cause}: {error}"))
 }
 
-/// Whether the reason for a harness failure reports a full disk, as worded here or by strerror(3).
+/// Whether the reason for a harness failure reports a full disk, in the wording of this module or
+/// of strerror(3).
 pub fn is_lack_of_space(reason: &str) -> bool {
     let mut words = STORAGE_ERRORS[..3].iter().flat_map(|(errno, words)| [errno.desc(), *words]);
     reason.contains(DISK_UNDER) || words.any(|it| reason.contains(it))

@@ -34,11 +34,12 @@ pub fn explain_exit(node_dir: &Path, status: ExitStatus) -> (ExitStatus, Option<
     }
 }
 
-/// The input of a supervisor with several processes.
+/// The request pipe to a supervisor that manages several processes.
 pub struct Control(PipeWriter);
 
 impl Control {
-    /// Also returns the supervisor's output, and the descriptors for its stdin and stdout.
+    /// Creates the pipes. Also returns the reader of the supervisor's output, and the descriptors
+    /// for its stdin and stdout.
     pub fn open() -> io::Result<(Control, PipeReader, [OwnedFd; 2])> {
         let ((stdin, requests), (reports, stdout)) = (io::pipe()?, io::pipe()?);
         let requests = non_blocking(requests.into())?.into();
@@ -67,14 +68,15 @@ impl Launcher {
         !self.system.process_names(node, &self.nodes).is_empty()
     }
 
-    /// The event, if a running incarnation has begun or completed `init` since the previous call.
+    /// Returns an event if a running incarnation has begun or completed `init` since the previous
+    /// call.
     pub(super) fn poll_init(&mut self, node: &NodeId, incarnation: u32) -> Option<Event> {
         let marker = || initialization::marker(&self.run_dir.node_dir(node)).metadata();
         let state = self.init_states.entry(node.clone()).or_default();
         if state.completed == Some(incarnation) {
             return None;
         }
-        // Only `init` leaves the marker empty.
+        // The marker file is empty only while `init` has not completed.
         let is_done = !marker().is_ok_and(|file| file.len() == 0);
         let has_begun = state.begun.replace(incarnation) == Some(incarnation);
         state.completed = is_done.then_some(incarnation);

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use serde_json::Value as Json;
 
-/// Bytes of a trace that are read at once.
+/// The maximum number of bytes of a trace that are read at once.
 const READ_BYTES: u64 = 1 << 20;
 
 /// A read position in a node's traces, which have one file per incarnation.

@@ -34,7 +34,7 @@ struct Try {
     is_lost: bool,
     /// Copies in flight.
     copies: usize,
-    /// A duplicated mutation: a rejection proves nothing.
+    /// The request is a mutation and was duplicated, so a rejection does not prove that it failed.
     is_repeated: bool,
     /// The incarnation that received it.
     reached: Option<u32>,
@@ -82,8 +82,8 @@ impl Tries {
         self.tries[client].as_mut().filter(|tried| tried.msg_id == msg_id && !tried.is_over)
     }
 
-    /// Handles a reply from the node `id`, whose index is `node`. Clients ignore a second reply,
-    /// and that of a Byzantine node to which the request was forwarded.
+    /// Handles a reply from the node `id`, whose index is `node`. Clients ignore a second reply.
+    /// They also ignore a reply from a Byzantine node to which the request was forwarded.
     pub fn reply(
         &mut self,
         (client, msg_id): (ClientIndex, u64),
@@ -162,7 +162,7 @@ impl Tries {
         Some(Event::AttemptEnded { client, msg_id, sent: false, why })
     }
 
-    /// Ends the attempts at an exited process whose replies are not in flight.
+    /// Ends the attempts that an exited process had received, unless their reply is in flight.
     pub fn hang_up(&mut self, node: usize, incarnation: u32, id: &NodeId) -> Vec<Event> {
         let mut ended = Vec::new();
         for (client, tried) in self.tries.iter_mut().enumerate() {

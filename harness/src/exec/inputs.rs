@@ -7,7 +7,8 @@ use crate::host::environment;
 
 /// An empty directory. `/tmp` is private too, but shows the existing entries of the real one.
 pub(super) const TMPDIR: &str = "/tmpdir";
-/// Shells change these between two commands, which would move the program's stack and heap.
+/// Shells change these variables between commands. Passing them on would shift the addresses of the
+/// program's stack and heap.
 const VOLATILE: [&str; 6] = ["_", "OLDPWD", "SHLVL", "COLUMNS", "LINES", "WHITEWATER_LOG"];
 const STDIN_MIB_MAX: usize = 64;
 

@@ -36,7 +36,7 @@ pub struct Setup<'a> {
     pub keeps_journal: bool,
 }
 
-/// The moment at which a run freezes: that of the request, or the first hit of the site.
+/// The point at which a run freezes: the moment given by `request`, or the first hit of `site`.
 pub struct Stop {
     pub request: Request,
     pub site: Option<String>,
@@ -61,7 +61,8 @@ pub struct Stall {
 pub struct Execution {
     pub machine: Machine,
     pub stalls: Vec<Stall>,
-    /// The digests after the steps in which threads ran. Those of a frozen replay are a prefix.
+    /// The digest after each step in which a thread ran. A frozen replay yields a prefix of the
+    /// original run's digests.
     pub digests: Vec<u64>,
     pub scratch: Scratch,
     roots: Scratch,
@@ -75,7 +76,7 @@ impl Setup<'_> {
     pub fn start(&self, seed: u64, stop: Option<Stop>, sink: &Sink) -> anyhow::Result<Execution> {
         let (_cpu_pin, no_files) = (CpuPin::take(), "cannot create temporary files");
         let scratch = Scratch::new_unless("exec", storage::is_nearly_full).context(no_files)?;
-        // Not in /dev/shm, which containers mount noexec.
+        // Avoid /dev/shm, which containers mount noexec.
         let roots = Scratch::new_unless("roots", |_| true).context(no_files)?;
         let tmpdir = roots.path().join("tmpdir");
         std::fs::create_dir(&tmpdir).context(no_files)?;
@@ -129,7 +130,8 @@ impl Execution {
         while !is_cancelled() {
             let ended = held.extract_if(.., |it| it.0 <= now);
             is_active |= ended.inspect(|it| machine.end_stall(it.1)).count() > 0;
-            // Idle time stays cheap, because it plants no breakpoints.
+            // Update the watches only while the program is active, so that idle time does not pay
+            // for planting breakpoints.
             if is_active {
                 let sites = || machine.coverage().map(|it| it.1.count()).sum();
                 let mut watches = schedule.advance(now, sites);
@@ -157,7 +159,7 @@ impl Execution {
             }
             digests.extend((is_active && !machine.is_frozen()).then(|| machine.digest()));
             return Ok(match outputs[..] {
-                // Ctrl-C may also have ended the writer of stdin.
+                // Ctrl-C may also have killed the process that writes to our stdin.
                 _ if inputs::STDIN.get().is_some() && is_cancelled() => break,
                 [.., Output::Exited(_, exit)] => End::Exited(exit),
                 _ if machine.is_frozen() => End::Frozen,
@@ -187,7 +189,7 @@ impl Execution {
         traced.chain(files).chain(disk).collect()
     }
 
-    /// `None` if the command has sites.
+    /// The reason why the command has no sites; `None` if it has some.
     pub fn why_no_sites(&self) -> Option<&str> {
         let has_none = self.machine.coverage().all(|(_, mut sites)| sites.next().is_none());
         let last = self.machine.files_without_sites().last();

@@ -11,8 +11,9 @@ use crate::nemesis::stall::{LENGTH_FACTOR, Stalls, Trap};
 
 /// A seed's interval between stalls at known sites is within this factor of the longest stall.
 const INTERVAL_SPREAD: u32 = 16;
-/// Consecutive stalls would add up, and expire the timeouts of correct tests. A token bucket limits
-/// them: its capacity is the longest stall, and its refill rate is virtual time divided by this.
+/// Consecutive stalls would add up, and make correct tests time out. A token bucket therefore
+/// limits the total stall time. Its capacity is the longest stall, and it refills by the elapsed
+/// virtual time divided by this constant.
 const REFILL_DIVISOR: u32 = 10;
 /// Without enough tokens, a stall lasts the maximum duration divided by this.
 const SHORT_DIVISOR: u32 = 16;
@@ -53,7 +54,8 @@ impl Schedule {
         self.armed.retain(|it| now < it.until);
         for mut trap in Vec::from_iter(self.waiting.extract_if(.., |it| it.at <= now)) {
             match &mut trap.watch {
-                // The sample of a small program would mostly be empty.
+                // Cap `one_in` at the number of sites. Otherwise the sample of a small program
+                // would usually be empty.
                 SiteWatch::New { one_in, .. } => match sites() as u32 {
                     0 => {}
                     sites => *one_in = sites.min(*one_in),

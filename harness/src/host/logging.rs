@@ -55,8 +55,8 @@ pub fn redirect_thread_to_file(path: &Path) -> io::Result<ThreadLog> {
     Ok(ThreadLog(PhantomData))
 }
 
-/// The guard of [`redirect_thread_to_file`]. It is not `Send`, because it must be dropped on the same
-/// thread.
+/// The guard of [`redirect_thread_to_file`]. It is not `Send`, because it must be dropped on the
+/// same thread.
 pub struct ThreadLog(PhantomData<*const ()>);
 
 impl Drop for ThreadLog {

@@ -2,7 +2,7 @@
 
 use std::sync::{Mutex, PoisonError};
 
-/// Later panics are not recorded.
+/// The maximum number of panics that are recorded.
 const PANICS_MAX: usize = 16;
 
 static PANICS: Mutex<Vec<String>> = Mutex::new(Vec::new());

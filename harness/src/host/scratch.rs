@@ -10,8 +10,8 @@ use std::path::Path;
 
 use tempfile::TempDir;
 
-/// The lock file. It is renamed to this only after it is locked, so that a sweep spares a directory
-/// that is still being created.
+/// The name of the lock file. The file gets this name only after it is locked, so that a sweep
+/// spares a directory that is still being created.
 const LOCK: &str = "in-use";
 
 /// A tmpfs.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 const ALLOWED: [Signal; 6] = [SIGTERM, SIGINT, SIGQUIT, SIGHUP, SIGUSR1, SIGUSR2];
 
-/// SIGTERM by default.
+/// A node's stop signal. The default is SIGTERM.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StopSignal(Option<i32>);
 

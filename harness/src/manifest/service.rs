@@ -1,11 +1,12 @@
-//! The evidence from which the judge decides whether the nodes served, and served again.
+//! The evidence from which the judge decides whether the nodes served clients, both under faults
+//! and after the last heal.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// Evidence of whether the nodes served their clients, beyond that in the history.
+/// Evidence of whether the nodes served their clients, in addition to the history.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Service {
@@ -24,7 +25,7 @@ pub struct Service {
     pub always_failed: BTreeSet<String>,
     /// The nodes that listened before the faults, and not at the end of the recovery.
     pub closed: Vec<NodeId>,
-    /// The number of nodes that listened then.
+    /// The number of nodes that listened at the end of the recovery.
     pub open_ports: usize,
     /// During the recovery, commands sent data to the nodes and received none.
     pub is_unanswered: bool,
@@ -41,13 +42,14 @@ pub struct Service {
     /// The operations in the history that the commands wrote, by kind.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub history: BTreeMap<String, Periods>,
-    /// The length of `client.log` before the nodes were stopped, which may make a test panic.
+    /// The length of `client.log` before the nodes were stopped. Stopping them may make a test
+    /// panic.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_log_bytes: Option<u64>,
 }
 
-/// An unmet condition of `liveness`. The least one of a run names the anomaly, so the order and the
-/// serialised names are part of failure signatures.
+/// An unmet condition of `liveness`. A run's first condition in this order names the anomaly, so
+/// the order and the serialised names are part of failure signatures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum LivenessFailure {
@@ -149,13 +151,13 @@ impl NodeAnswers {
         all.is_bound |= is_bound;
     }
 
-    /// Exempts the other nodes from answering again.
+    /// Keeps only the nodes that are required to answer after the last heal.
     pub fn retain(&mut self, is_required: impl Fn(&NodeId) -> bool) {
         self.0.retain(|node, _| is_required(node));
     }
 
-    /// Whether several nodes responded at least so well after the last heal. If only one did, it
-    /// may be a primary, and the others its backups.
+    /// Whether several nodes gave `response` or a better one after the last heal. If only one did,
+    /// it may be a primary, and the others its backups.
     pub fn have_several(&self, response: Response) -> bool {
         self.0.values().filter(|it| it.after_heal >= response).count() > 1
     }

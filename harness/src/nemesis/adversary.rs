@@ -13,8 +13,8 @@ use super::targets::{majority, names, peer_links};
 use super::{Assumption, FaultKind, Hooks, Plan, Skip, View, link_plan};
 use crate::net::Effect;
 
-/// Share of random faults in which one node gets all messages. It decides while the others time
-/// out, which is the case that locks and view changes exist for.
+/// Share of random faults in which one node is spared and receives all messages. That node decides
+/// while the others time out, which is the case that locks and view changes exist for.
 const SPARE_SHARE: f64 = 0.5;
 
 pub const KIND: &FaultKind = &FaultKind {
@@ -32,7 +32,8 @@ pub const KIND: &FaultKind = &FaultKind {
 pub struct Aim {
     /// The deciding message types, separated by spaces. Empty if types are not visible.
     pub types: &'static str,
-    /// Whether a stable leader is the only receiver of votes, so that sparing it would hold nothing.
+    /// Whether a stable leader is the only receiver of votes. If such a leader were spared, no
+    /// message would be withheld.
     pub has_stable_leader: bool,
     /// Whether one node may be spared.
     pub may_spare: bool,

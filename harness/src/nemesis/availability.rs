@@ -14,7 +14,7 @@ pub use crate::manifest::Terms;
 
 /// With a shorter `op_timeout`, a slow cluster looks like an outage.
 pub const OP_TIMEOUT_MIN: Duration = Duration::from_secs(1);
-/// Share of faults that a second one joins, if the system tolerates several failures.
+/// Share of faults that are paired with a second fault, if the system tolerates several failures.
 const PAIR_SHARE: f64 = 0.4;
 
 impl Terms {

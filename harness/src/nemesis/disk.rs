@@ -51,7 +51,7 @@ pub const KINDS: &[&FaultKind] = &[
 
 /// Share of faults that hit a majority. Replication hides a write that only one node loses.
 const MAJORITY_SHARE: f64 = 0.3;
-/// Matching operations that succeed first.
+/// The range of the number of matching operations that succeed before the fault applies.
 const SKIP: std::ops::Range<u64> = 0..4;
 
 fn errno(draw: &mut Draw) -> i32 {

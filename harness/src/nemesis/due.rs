@@ -26,14 +26,15 @@ pub struct Due {
     pub lasts: Duration,
     /// An index into the schedule's kinds.
     pub kind: usize,
-    /// The trigger that it waits for from `at` on.
+    /// The trigger that the fault waits for, starting at `at`.
     pub moment: Option<DueMoment>,
-    /// If set, it starts this long after the previous fault and hits the same node, unless `at`
-    /// comes first.
+    /// If set, the fault starts this long after the previous fault and hits the same node, unless
+    /// `at` comes first.
     pub joins_after: Option<Duration>,
-    /// If set, it heals this long after the event, unless `lasts` expires first.
+    /// If set, the fault heals this long after the event, unless `lasts` expires first.
     pub ends_with: Option<(&'static Moment, Duration)>,
-    /// Its role in a rolling crash (`relay`). It is postponed until earlier victims have recovered.
+    /// The fault's role in a rolling crash (`relay`). Such a fault is postponed until earlier
+    /// victims have recovered.
     pub turn: Option<Turn>,
 }
 
@@ -45,8 +46,8 @@ pub struct DueMoment {
     pub count: u32,
     /// The delay from the event to the injection.
     pub after: Duration,
-    /// Instead of the node that caused the event, the fault hits the message's other end. For other
-    /// events its target is drawn.
+    /// If set, the fault hits the other endpoint of the triggering message instead of the node that
+    /// caused the event. If the event is not a message, the target is drawn at random.
     pub spares_actor: bool,
     /// The timeout of the wait. A scheduled fault is then injected anyway; a follow-up lapses.
     pub patience: Duration,

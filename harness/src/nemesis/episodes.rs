@@ -12,7 +12,7 @@ use super::schedule::{Due, Pace, SHORTEST, schedule};
 use super::{FaultAction, Plan};
 use crate::net::Effect;
 
-/// Share of faults that a second one joins.
+/// Share of faults that are paired with a second fault.
 const PAIR_SHARE: f64 = 0.3;
 
 /// The default `fault_interval` and `fault_duration`, with which no schedule exceeds the promises.

@@ -18,8 +18,8 @@ const UNFOCUSED_SHARE: f64 = 0.2;
 const GROUPS: std::ops::Range<u64> = 2..6;
 /// A focused run always has one of these groups. Otherwise the leader would never change.
 const LEADER_CHANGES: &[Group] = &[Group::Kill, Group::Partition, Group::Pause, Group::Transfer];
-/// [`CHANGE_SHARE`] of focused runs also have one of these. Otherwise few faults would overlap a
-/// reconfiguration, a leadership transfer or a Byzantine fault.
+/// [`CHANGE_SHARE`] of focused runs also have one of these groups. Otherwise few faults would
+/// overlap a reconfiguration, a leadership transfer or a Byzantine fault.
 const CHANGES: &[Group] = &[Group::Membership, Group::Transfer, Group::Twins, Group::Lie];
 const CHANGE_SHARE: f64 = 0.4;
 /// A group's weight is its number of kinds, but at least this.

@@ -1,8 +1,8 @@
 //! Follow-ups: additional faults on a node that has just voted, truncated its log, installed a
 //! snapshot or changed its configuration.
 //!
-//! Its state is then in transition. Unlike scheduled faults, a follow-up lapses without its event,
-//! and may end within the round that it interrupts.
+//! The node's state is then in transition. Unlike a scheduled fault, a follow-up is dropped if its
+//! event does not occur, and it may end within the protocol round that it interrupts.
 
 use std::time::Duration;
 
@@ -43,8 +43,8 @@ const AIMED: &[&str] = &[
     "delay-node",
     "delay-one-way",
 ];
-/// A seed draws one of these as the probability of watching each common transition. Faults at every
-/// election would leave the cluster no time to reach the rare ones.
+/// Each seed draws one of these values as the probability of watching each common transition.
+/// Faults at every election would leave the cluster no time to reach the rare transitions.
 const WATCHED_SHARES: [f64; 3] = [0.1, 0.3, 0.7];
 /// A transition triggers at most one follow-up in this many fault intervals.
 const SLOT_INTERVALS: u32 = 2;
@@ -61,7 +61,8 @@ const SPARED_SHARE: f64 = 0.2;
 const BRIEF_SHARE: f64 = 0.3;
 const BRIEFEST: u32 = 100;
 
-/// The probability that a strike has one more fault, and its maximum number of faults.
+/// The probability of adding another fault to a strike, and the maximum number of its faults. A
+/// strike is a burst of faults on the node that a branch's `strike` selects.
 const VOLLEY_SHARE: f64 = 0.5;
 const VOLLEY_MAX: usize = 3;
 

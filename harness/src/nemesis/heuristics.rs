@@ -3,7 +3,7 @@
 
 macro_rules! heuristics {
     ($($variant:ident $name:literal $is_default:literal,)*) => {
-        /// docs/guide/soak.md#heuristics describes them.
+        /// A heuristic. docs/guide/soak.md#heuristics describes each one.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Heuristic { $($variant,)* }
 

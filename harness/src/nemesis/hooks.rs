@@ -36,7 +36,7 @@ pub struct Hooks {
     pub fit: fn(&mut Plan, &View<'_>, &Context<'_>),
     /// Whether the drawn plan already names twins. Otherwise each twin shares its original's fault.
     pub places_twins: bool,
-    /// Last, and for fully scripted faults too: restricts or rejects the plan.
+    /// Runs last, also for fully scripted faults: restricts or rejects the plan.
     pub admit: fn(Plan, &View<'_>, &Context<'_>) -> Result<Plan, Skip>,
 }
 

@@ -92,7 +92,7 @@ impl Impact {
         impact
     }
 
-    /// The effect of both.
+    /// The combined effect of `self` and `other`.
     pub fn and(mut self, other: &Impact) -> Impact {
         self.down |= other.down;
         self.excuse = self.excuse.max(other.excuse);

@@ -1,5 +1,6 @@
 //! `lie`: Byzantine nodes alter some of their messages and sign them again, as in ByzzFuzz (Winter
-//! et al., OOPSLA 2023). Only a node has its keys and formats, so it is asked to do that itself.
+//! et al., OOPSLA 2023). Only the node knows its keys and message formats, so the harness asks the
+//! node to alter the messages itself.
 
 use protocol::NodeId;
 use results::fault_group::Group;

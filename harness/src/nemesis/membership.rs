@@ -26,7 +26,8 @@ pub struct Members {
 
 /// The number of configurations in `membership-churn`.
 const CHURN_STEPS: std::ops::Range<u64> = 3..7;
-/// In those, the probability that a node is a voter, and that a non-voter is a learner.
+/// In each `membership-churn` configuration, the probability that a node is a voter, and that a
+/// non-voter is a learner.
 const VOTER_SHARE: f64 = 0.6;
 const LEARNER_SHARE: f64 = 0.3;
 

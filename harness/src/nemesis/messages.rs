@@ -15,7 +15,7 @@ const PERCENT: std::ops::Range<u64> = 20..70;
 /// The range of the maximum delay: from well below a heartbeat interval to above an election
 /// timeout.
 const DELAY_MS: std::ops::Range<u64> = 10..800;
-/// The range of the maximum time for which later messages may overtake one.
+/// The range of the maximum time during which a message may be overtaken by later messages.
 const REORDER_MS: std::ops::Range<u64> = 20..400;
 /// The range of the maximum delay of a replayed message, which can span elections.
 const REPLAY_MS: std::ops::Range<u64> = 100..4_000;

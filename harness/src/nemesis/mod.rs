@@ -193,7 +193,7 @@ pub struct View<'a> {
     /// All members, in order. Twins are not among them.
     pub nodes: &'a [NodeView],
     pub byzantine: &'a Byzantine,
-    /// The size of a quorum, if it is a Byzantine one.
+    /// The quorum size, if the system uses Byzantine quorums.
     pub quorum: Option<usize>,
     /// The ids of all clients, as in their messages.
     pub clients: &'a [NodeId],
@@ -215,11 +215,11 @@ pub struct View<'a> {
 #[derive(Clone, Debug)]
 pub struct NodeView {
     pub id: NodeId,
-    /// It has been started and has not exited.
+    /// The node has been started and has not exited.
     pub up: bool,
-    /// It is stopped by a signal.
+    /// The node is stopped by a signal.
     pub paused: bool,
-    /// Index of the last entry that it is known to have applied.
+    /// The index of the last entry that the node is known to have applied.
     pub applied: u64,
     /// Its processes, if it has several.
     pub processes: Vec<process::ProcessView>,

@@ -47,8 +47,9 @@ pub fn consequences_of(group: Option<Group>) -> &'static [&'static str] {
     }
 }
 
-/// The moment awaited by a fault that joins one of this group; `None`: it does not wait. It then
-/// hits the message's other end: a leader that is isolated during a transfer still acts as leader.
+/// The moment that a second fault waits for when it joins a fault of this group; `None` if it does
+/// not wait. The second fault then hits the other endpoint of the triggering message, because a
+/// leader that is isolated during a transfer still acts as leader.
 pub fn joined_at(group: Option<Group>) -> Option<&'static str> {
     (group == Some(Group::Transfer)).then_some("handed-over")
 }
@@ -108,7 +109,7 @@ pub struct SiteVisit {
     /// The full name.
     pub site: String,
     pub function: String,
-    /// Empty without debug information, and the line is 0 then.
+    /// The source file. Without debug information it is empty, and `line` is 0.
     pub file: String,
     pub line: u32,
     /// The watch that selected the visit.
@@ -186,7 +187,8 @@ pub struct Condition {
     /// The original trigger.
     pub trigger: EventTrigger,
     event: Pattern,
-    /// The matching events left until it fires, including the one that fires it.
+    /// The number of matching events left until the trigger fires, including the event that fires
+    /// it.
     pub left: u32,
     /// The delay from that event to the injection.
     pub after: Duration,
@@ -289,7 +291,8 @@ impl Condition {
                     && src.as_ref().is_none_or(|src| src == from.as_str())
                     && dest.as_ref().is_none_or(|dest| dest == to.as_str())
             }
-            // A visit is reported once for each watch.
+            // A visit is reported once for each watch, so match only the report for this
+            // condition's own watch.
             (Pattern::Site { name, node }, Seen::Site(visit)) => {
                 matches!(&visit.watch, SiteWatch::Named(watched, host)
                     if watched == name && host.is_some() == node.is_some())

@@ -122,8 +122,8 @@ pub(super) fn split(view: &View<'_>, draw: &mut Draw, side: &[usize]) -> Plan {
 fn bridge(view: &View<'_>, draw: &mut Draw) -> Result<Plan, Skip> {
     let mut nodes = peers(view, 3)?;
     draw.shuffle(&mut nodes);
-    // The bridge is not the leader: it would still reach all followers, which need no links to each
-    // other.
+    // Avoid the leader as the bridge. It would still reach all followers, and followers need no
+    // links to each other, so the partition would have no effect.
     if let Some(at) = nodes.iter().position(|&node| Some(node) != view.leader) {
         nodes.swap(0, at);
     }

@@ -55,7 +55,8 @@ impl NodeView {
     }
 }
 
-/// A script that names only the process needs a node that has it.
+/// If a script names a process, hides all other processes, so that the draw picks a node that has
+/// the named one.
 fn narrow(node: &mut NodeView, context: &Context<'_>) {
     if let Some(name) = context.params.get(KEY) {
         node.processes.retain(|it| *name == it.name);

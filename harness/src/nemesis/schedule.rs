@@ -23,7 +23,7 @@ const SPREAD_PERCENT: std::ops::Range<u64> = 25..176;
 const MOMENT_SHARE: f64 = 0.6;
 /// Share of waiting faults that fire at the first occurrence of their event.
 const FIRST_SHARE: f64 = 0.7;
-/// The occurrence at which the others fire.
+/// The range of the occurrence at which the other waiting faults fire.
 const MOMENT_COUNT: std::ops::Range<u64> = 2..6;
 /// Share of triggered faults without a delay after their event.
 const AT_ONCE_SHARE: f64 = 0.6;
@@ -135,8 +135,9 @@ impl Iterator for Schedule {
     }
 }
 
-/// Correlates each fault with its predecessor. Some wait for a consequence of it, which may occur
-/// only after its heal; others join it.
+/// Correlates each fault with its predecessor. Some faults wait for a consequence of the
+/// predecessor, which may occur only after that fault has healed. Others join the predecessor on
+/// the same node.
 pub fn follow(
     schedule: Schedule,
     seed: u64,

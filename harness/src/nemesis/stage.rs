@@ -1,4 +1,5 @@
-//! The parameters `stage` and `ask`, with which a script sequences its faults (docs/reference/scenarios.md).
+//! The parameters `stage` and `ask`, with which a script sequences its faults
+//! (docs/reference/scenarios.md).
 
 use protocol::NodeId;
 use results::script::{EventTrigger, ScriptedFault};
@@ -7,9 +8,9 @@ use serde_json::{Map, Value as Json};
 
 use super::moments::Condition;
 
-/// `true`, or the trigger that ends the stage early.
+/// The parameter whose value is `true`, or the trigger that ends the stage early.
 pub const STAGE: &str = "stage";
-/// The node that receives the requests of a membership fault.
+/// The parameter that names the node to which a membership fault sends its requests.
 pub const ASK: &str = "ask";
 
 /// The trigger that ends a stage early.

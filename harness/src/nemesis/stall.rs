@@ -34,7 +34,8 @@ pub const KIND: &FaultKind = &FaultKind {
     hooks: Hooks::NONE,
 };
 
-/// The parameter with the times, since the start of the stall, of bursts of requests to its node.
+/// The parameter that lists when bursts of requests are sent to the stalled node, relative to the
+/// start of the stall.
 pub const BURSTS: &str = "bursts";
 /// The text that precedes the name of an unreached scripted site in the reason of `vacuity`.
 pub const UNREACHED_SITE: &str = "no thread reached the site";
@@ -49,16 +50,16 @@ const NEW_SAMPLE_BITS: std::ops::Range<u64> = 4..9;
 const SYNC_SHARE: f64 = 0.6;
 /// The timeout for a counted site, in fault intervals.
 const TIMEOUT_INTERVALS: u32 = 4;
-/// A stall lasts from the shorter of the operation and election timeouts divided by this, up to the
-/// election timeout times [`LENGTH_FACTOR`].
+/// The shortest stall is the smaller of the operation and election timeouts, divided by this. The
+/// longest is the election timeout times [`LENGTH_FACTOR`].
 const LENGTH_DIVISOR: u32 = 8;
 pub const LENGTH_FACTOR: u32 = 3;
 const BURST_COUNT: std::ops::Range<u64> = 0..4;
 /// A rival's minimum delay is the stall's duration divided by this.
 const DELAY_DIVISOR: u32 = 256;
 
-/// The candidate rivals by name prefix, each list with the share of stalls that get one from it.
-/// Faults that stop the node are listed last, and a kill comes late in the stall.
+/// Lists of candidate rivals by name prefix, each with the share of stalls that get a rival from
+/// that list. Faults that stop the node are listed last, and a kill comes late in the stall.
 const RIVALS: [(&[&str], f64); 4] = [
     (&["action-"], 0.5),
     (&["transfer-leader", "partition-leader"], 0.25),
@@ -111,7 +112,7 @@ pub struct Stalls {
     pub pace: Pace,
     pub election_timeout: Duration,
     pub op_timeout: Duration,
-    /// Whether the scenario names `stall`, so that every run must have some.
+    /// Whether the scenario names `stall`, so that every run must have stalls.
     pub is_named: bool,
 }
 
@@ -130,7 +131,7 @@ pub struct Trap {
 pub struct Rival {
     pub kind: &'static FaultKind,
     pub after: Duration,
-    /// Whether it hits the stalled node, and not the leader.
+    /// Whether the rival hits the stalled node rather than the leader.
     pub is_aimed: bool,
 }
 
@@ -142,9 +143,9 @@ impl Stalls {
         (is_used && at < self.pace.length).then(|| (run, stream.at(at.as_nanos() as u64)))
     }
 
-    /// The next stall at a site that its node has not reached before `after`. It stays armed until
-    /// the time limit. It is armed no earlier than one fault interval, which leaves the sites of
-    /// ordinary requests to [`Stalls::at_counted_site`].
+    /// The next stall at a site that its node has not reached before `after`. The trap stays armed
+    /// until the time limit. It is not armed during the first fault interval, so the sites of
+    /// ordinary requests are no longer new, and are left to [`Stalls::at_counted_site`].
     pub fn at_new_site(&self, seed: u64, after: Duration) -> Option<Trap> {
         let at = after.max(self.pace.interval);
         let (mut run, mut draw) = self.draw(seed, "stall-new", at)?;

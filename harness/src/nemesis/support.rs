@@ -18,7 +18,8 @@ impl FaultKind {
             (Some(Need::KeyExchange), _) => can.message_faults,
             (Some(Need::Halt), _) => can.crash_points,
             (Some(Need::Restarts | Need::Upgrade), _) => can.restarts,
-            // Actions run in a client program, which needs sockets. A supervisor needs stdio.
+            // Actions run in a client program, which needs sockets. A supervisor is controlled over
+            // stdio, so the node's stdio must not carry messages.
             (Some(Need::Action | Need::Processes | Need::ProcessRestarts), _) => {
                 !can.routes_messages
             }
@@ -27,7 +28,8 @@ impl FaultKind {
         }
     }
 
-    /// Whether each client must have its own links. Replies can be lost on a shared link, too.
+    /// Whether the fault needs separate links for each client. Losing replies is the exception
+    /// among the client-link faults, because it also works on a shared link.
     pub fn needs_client_links(&self) -> bool {
         self.group == Some(Group::ClientLinks) && self.name != super::client_links::LOSE_REPLY
     }

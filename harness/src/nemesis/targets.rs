@@ -49,12 +49,13 @@ pub fn is_awake(view: &View<'_>, node: usize) -> bool {
 }
 
 impl View<'_> {
-    /// The most members whose loss leaves a quorum.
+    /// The largest number of members that can be lost while a quorum remains.
     pub fn minority(&self) -> usize {
         self.quorum.map_or(minority(self.nodes.len()), |quorum| self.nodes.len() - quorum)
     }
 
-    /// The smallest majority. With Byzantine quorums, the fewest members whose loss leaves none.
+    /// The smallest majority. With Byzantine quorums, the fewest members whose loss leaves no
+    /// quorum.
     pub fn majority(&self) -> usize {
         self.quorum.map_or(majority(self.nodes.len()), |_| self.minority() + 1)
     }

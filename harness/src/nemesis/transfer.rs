@@ -11,7 +11,7 @@ use super::{FaultAction, FaultKind, Hooks, Need, Plan, Skip, View};
 
 /// Share of transfers to the most lagging node.
 const BEHIND_SHARE: f64 = 0.4;
-/// Share of the others that go to the previous leader.
+/// Share of the remaining transfers that go to the previous leader.
 const BACK_SHARE: f64 = 0.5;
 
 pub const KINDS: &[&FaultKind] = &[&FaultKind {

@@ -26,7 +26,7 @@ pub const ROUNDS: &str = "rounds";
 /// The parameter with the duration of each round but the last.
 const EVERY: &str = "every";
 
-/// Share of faults with several rounds, and their number.
+/// Share of faults with several rounds, and the range of the number of rounds.
 const SEVERAL_SHARE: f64 = 0.5;
 const ROUND_COUNT: std::ops::Range<u64> = 2..6;
 /// Share of rounds in which one correct node is isolated from both sides.
@@ -65,8 +65,8 @@ fn plan(view: &View<'_>, draw: &mut Draw) -> Result<Plan, Skip> {
     })
 }
 
-/// Draws two sides that each have every Byzantine identity. Usually one is exactly a quorum, or the
-/// correct nodes are split evenly.
+/// Draws two sides that each have every Byzantine identity. Usually one side is exactly a quorum,
+/// or the correct nodes are split evenly.
 fn draw_sides(view: &View<'_>, draw: &mut Draw) -> Sides {
     let Byzantine { originals, twins } = view.byzantine;
     let ids = view.nodes.iter().map(|node| node.id.clone());

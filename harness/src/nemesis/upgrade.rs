@@ -32,7 +32,7 @@ pub const KINDS: &[&FaultKind] = &[
     },
 ];
 
-/// Above the ids of drawn and scripted faults.
+/// The id of the first upgrade fault. It is above the ids of drawn and scripted faults.
 const FIRST_ID: u32 = 1_000_000_000;
 
 /// The faults that upgrade all nodes, unless the scenario scripts its own. They are evenly spaced,

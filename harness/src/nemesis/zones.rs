@@ -28,7 +28,7 @@ pub const KIND: &FaultKind = &FaultKind {
 fn plan(view: &View<'_>, draw: &mut Draw) -> Result<Plan, Skip> {
     let mut links = peer_links(view)?;
     let all: Vec<usize> = (0..view.nodes.len()).collect();
-    // One node per zone would be `delay-all`.
+    // Use fewer zones than nodes: one node per zone would be the same as `delay-all`.
     let count = (draw.range(ZONES) as usize).min(all.len() - 1).max(2);
     let mut zone_of: Vec<usize> = all.iter().map(|node| node % count).collect();
     draw.shuffle(&mut zone_of);

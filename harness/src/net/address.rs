@@ -279,7 +279,7 @@ mod tests {
         (1..=count).map(|i| NodeId::new(format!("n{i}"))).collect()
     }
 
-    /// Differs between processes, so that concurrent test runs do not collide.
+    /// Entropy that differs between processes, so that concurrent test runs do not collide.
     fn entropy(number: u64) -> u64 {
         u64::from(std::process::id()) << 32 | number
     }

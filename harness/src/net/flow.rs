@@ -48,8 +48,8 @@ pub(super) struct Flow {
     /// Log records of the messages in `out`, and of dropped ones.
     records: Vec<MessageRecord>,
     blocked_since: Option<(u64, FaultId)>,
-    /// The sender's incarnation when the connection was made. At the first byte it is reported to
-    /// `Shared::senders`, and becomes `None`.
+    /// The sender's incarnation when the connection was made. When the first byte arrives, the
+    /// incarnation is reported to `Shared::senders`, and this field becomes `None`.
     unreported_sender: Option<u32>,
     /// The connection's id at the tap.
     tapped: Option<u64>,
@@ -86,7 +86,7 @@ struct Pending {
 struct Late {
     item: Item,
     by: FaultId,
-    /// It is a replay of another message.
+    /// Whether this is a replayed copy of another message.
     is_copy: bool,
 }
 

@@ -13,7 +13,7 @@ pub(super) const PENDING_MESSAGES_MAX: usize = 8 << 10;
 /// Beyond this many withheld messages or bytes, a router delivers the oldest.
 pub(super) const WITHHELD_MESSAGES_MAX: usize = 32 << 10;
 pub(super) const WITHHELD_BYTES_MAX: usize = 64 << 20;
-/// Shared secrets that a man in the middle caches.
+/// The maximum number of shared secrets that a man in the middle caches.
 pub(super) const SECRETS_CACHED_MAX: usize = 1024;
 /// Characters of a decrypted message that are kept as evidence.
 pub(super) const PLAINTEXT_CHARS_MAX: usize = 400;

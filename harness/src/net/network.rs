@@ -401,7 +401,7 @@ impl Network {
     }
 
     /// The number of segments that the client program and each node have exchanged. The flag is
-    /// true for those that the program sent.
+    /// true for the segments that the program sent.
     pub(crate) fn program_segments(&self) -> impl Iterator<Item = (&NodeId, bool, u64)> {
         self.shared.links.values().filter_map(|it| {
             let (Link { from, to, .. }, program) = (&it.link, self.program.as_ref()?);

@@ -48,7 +48,7 @@ use node::{HarnessClient, InputQueueFull, PipedNode, Polling, line_of};
 /// A message in flight.
 #[derive(Debug)]
 struct Message {
-    /// With its newline.
+    /// The encoded message, including its newline.
     line: Vec<u8>,
     kind: Arc<str>,
     /// For a client request: the client and the `msg_id`.
@@ -96,7 +96,7 @@ pub(super) struct StdioRouter {
     /// The endpoint of the first service; the others follow.
     first_service: usize,
     latency: Option<AddedLatency>,
-    /// For the message log. The driver drains it after each call.
+    /// Records for the message log. The driver drains them after each call.
     pub(super) records: Vec<MessageRecord>,
     senders: BTreeSet<(NodeId, u32)>,
 }
@@ -374,7 +374,8 @@ impl StdioRouter {
         }
     }
 
-    /// An arrival time with the added latency. Clients have none, because it would hide anomalies.
+    /// Adds the scenario's latency to an arrival time. Client links get no added latency, because
+    /// it would hide anomalies.
     fn delayed(&self, from: Endpoint, to: Endpoint, at: Nanos) -> Nanos {
         let is_client = |end| (self.nodes.len()..self.first_service).contains(&(end as usize));
         let latency = self.latency.as_ref().filter(|_| !is_client(from) && !is_client(to));
@@ -491,7 +492,7 @@ impl StdioRouter {
 
     /// Handles a health reply, possibly from a peer to which the request was forwarded.
     fn answer(&mut self, question: u64, line: &[u8], now: Nanos, events: &mut Vec<Event>) {
-        // Otherwise it is late, or of an earlier incarnation.
+        // If no node awaits this reply, it is late or belongs to an earlier incarnation.
         if let Some(node) = self.nodes.iter_mut().find(|node| node.was_asked(question)) {
             events.extend(node.answered(line, now));
         }

@@ -34,7 +34,7 @@ impl HarnessClient {
         (msg_id, line_of(&Envelope { src: self.name.clone(), dest, body }))
     }
 
-    /// Whether it has sent a request with this id.
+    /// Whether the harness has sent a request with this id.
     pub(super) fn has_sent(&self, msg_id: u64) -> bool {
         (1..self.next_msg_id).contains(&msg_id)
     }

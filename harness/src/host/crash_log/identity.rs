@@ -193,7 +193,7 @@ fn frame(lines: &[String], at: usize) -> Option<(usize, &str)> {
         });
     }
     if has_any(&lines[at], SIGNALS) {
-        // backtrace_symbols(3), or a sanitizer.
+        // Parse a frame in the format of backtrace_symbols(3) or of a sanitizer.
         return after.take_while(|(_, line)| *line != GAP).find_map(|(at, line)| {
             let symbol = line.split_once("+0x").and_then(|(head, _)| head.rsplit_once('('));
             let is_numbered = line.trim_start().starts_with("#0 ");
@@ -220,7 +220,7 @@ fn python_exception(lines: &[String], at: usize) -> String {
     let message = lines[at].trim();
     let Some(frame) = python_frame(lines, at) else { return message.to_owned() };
     let function = lines[frame].rsplit_once(", in ").map_or("", |(_, function)| function);
-    // A bare `assert` has only its source line.
+    // A bare `assert` has no message, so its source line identifies it.
     match message.contains(": ") || frame + 1 == at {
         true => format!("{message} in {function}"),
         false => format!("{message} in {function}: {}", lines[frame + 1].trim()),

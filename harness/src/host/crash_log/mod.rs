@@ -17,8 +17,8 @@ const TAIL_LINES: usize = 20;
 /// Length limits for each line of an excerpt, and for the quoted cause.
 const LINE_CHARS_MAX: usize = 4_096;
 const CAUSE_CHARS_MAX: usize = 600;
-/// Servers log exceptions and survive them, so an exception counts only among this many last
-/// messages.
+/// Servers log exceptions and survive them, so an exception counts as the cause only if it is
+/// within this many messages of the end of the log.
 const RECENT_MESSAGES: usize = 10;
 /// Stands for omitted lines in an excerpt.
 const GAP: &str = "...";
@@ -228,7 +228,8 @@ fn without_colour(line: &str) -> String {
 mod tests {
     use super::*;
 
-    /// A log in which `FRAMES` stands for a stack trace, one frame, and the expected quote.
+    /// Each case has a log in which `FRAMES` stands for a stack trace, one frame of that trace, and
+    /// the expected quote.
     const CRASHES: &[(&str, &str, &str)] = &[
         (
             "thread 'main' (7) panicked at a.rs:1:2:\nassertion `left == right` failed\n  left: 1\n \

@@ -24,7 +24,8 @@ const FSYNCS: usize = 20;
 /// A higher median latency endangers the default election timeout (300 ms).
 const FSYNC_SLOW: Duration = Duration::from_millis(50);
 
-/// Node ports lie below this, and the ephemeral port range should not.
+/// The ephemeral port range should not begin below this port, because node ports are allocated
+/// below that range.
 const NODE_PORTS_END: u32 = 10_000;
 
 pub(super) fn proc_files() -> Result<String, String> {

@@ -28,7 +28,7 @@ use crate::host::netns;
 /// Long enough for a heavily loaded host.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// See [`Capability`](super::Capability) for the fields.
+/// One probe. See [`Capability`](super::Capability) for the meaning of the fields.
 pub(super) struct Probe {
     pub(super) name: &'static str,
     pub(super) required: bool,

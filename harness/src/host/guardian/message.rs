@@ -16,9 +16,10 @@ use crate::host::stop_signal::StopSignal;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Mode {
-    /// It is init of a pid namespace, so the kernel kills all processes inside when it exits.
+    /// The guardian is init of a pid namespace, so the kernel kills all processes inside when the
+    /// guardian exits.
     Namespace,
-    /// It is a subreaper: orphans are reparented to it, and it kills them.
+    /// The guardian is a subreaper: orphans are reparented to it, and it kills them.
     Subreaper,
 }
 
@@ -70,11 +71,11 @@ pub struct StartNode {
     /// by [`super::Guardian::start_piped`].
     #[serde(default)]
     pub is_piped: bool,
-    /// Set if it runs in its own network namespace. The command then carries the namespace's
-    /// descriptor, after those of the pipes.
+    /// Set if the node runs in its own network namespace. The command then carries the namespace's
+    /// descriptor, after the descriptors of the pipes.
     #[serde(default)]
     pub network: Option<NodeNetwork>,
-    /// Whether its clocks are intercepted, as `SetClock` requires.
+    /// Whether the node's clock calls are intercepted, as `SetClock` requires.
     #[serde(default)]
     pub sets_clocks: bool,
     /// The signal of [`NodeSignal::Terminate`].
@@ -180,7 +181,7 @@ pub enum GuardianEvent {
         incarnation: u32,
         /// Its state in `/proc/<pid>/stat`: anything but `T`.
         state: char,
-        /// Whether the harness requested it.
+        /// Whether the harness requested the SIGCONT.
         by_us: bool,
     },
     /// The setting applies to all running processes of the node.
@@ -201,7 +202,7 @@ pub enum GuardianEvent {
     /// The guardian died unexpectedly, and the harness has swept up its descendants. The last
     /// event.
     Died {
-        /// Its exit status, after the protocol error if there was one.
+        /// The guardian's exit status, preceded by the protocol error if there was one.
         why: String,
         /// The number of processes that the sweep killed.
         swept: u32,

@@ -95,7 +95,7 @@ pub(super) fn add_descendants(table: &[Process], found: &mut Vec<usize>) {
     }
 }
 
-/// Excludes `ancestor` itself.
+/// All descendants of `ancestor`, excluding `ancestor` itself.
 pub fn descendants_of(ancestor: i32) -> Vec<Process> {
     let table = process_table();
     let mut found: Vec<usize> =

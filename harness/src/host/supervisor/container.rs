@@ -33,13 +33,14 @@ pub const RECORDS: &str = "/.whitewater";
 pub const HEALTH_LOG: &str = ".log";
 
 const POLL: Duration = Duration::from_millis(250);
-/// Docker's default timeout of a health check is 30 s.
+/// The timeout of a health check, in polls. It equals Docker's default of 30 s.
 const HEALTH_POLLS: u32 = 120;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Lifecycle {
     pub workdir: PathBuf,
-    /// The files in [`READY`] that the container waits for. It creates `signals` when it is ready.
+    /// The files in [`READY`] that the container waits for. Once ready, the container creates the
+    /// files in `signals`.
     pub awaits: Vec<String>,
     pub signals: Vec<String>,
     pub healthcheck: Vec<String>,
@@ -60,9 +61,9 @@ pub(super) fn enter(mut args: impl Iterator<Item = String>) -> Result<Infallible
     Err(format!("cannot execute the supervisor in the image: {error}"))
 }
 
-/// Forks a log relay. The child returns `None`, with its output on a pipe as under Docker:
-/// `>/dev/stderr` would truncate a log file. The parent copies the pipe to the log, and returns the
-/// child's exit status.
+/// Forks a log relay. The child returns `None`, and its output goes to a pipe, as under Docker. If
+/// the output went directly to the log file, `>/dev/stderr` would truncate that file. The parent
+/// copies the pipe to the log, and returns the child's exit status.
 fn relay_output(keeps_stdout: bool) -> io::Result<Option<ExitStatus>> {
     let (mut output, writer) = io::pipe()?;
     let mask = SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;

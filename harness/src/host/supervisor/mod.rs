@@ -25,11 +25,12 @@ pub use processes::{Operation, Report, Request};
 /// The hidden subcommand.
 pub const SUBCOMMAND: &str = "__supervise";
 
-/// Holds the files below, in the node's directory. Power loss does not affect it.
+/// The subdirectory of the node's directory that holds the files below. Power loss does not affect
+/// it.
 pub const DIRECTORY: &str = "supervisor";
 /// The [`Spec`], as JSON.
 pub const SPEC: &str = "spec.json";
-/// Not empty once the node is initialised.
+/// A marker file that is non-empty once the node is initialised.
 pub const INITIALIZED: &str = "initialized";
 /// The output of the latest `init`. It is kept out of the node's log, which observers and `alarms`
 /// match.
@@ -42,7 +43,7 @@ pub const EXIT_CAUSE: &str = "exit-cause.json";
 pub struct Spec {
     /// The uid and gid to switch to.
     pub user: Option<(u32, u32)>,
-    /// Empty if the node is initialised.
+    /// The `init` commands; empty if the node is already initialised.
     pub init: Vec<Vec<String>>,
     /// The main process comes first.
     pub processes: Vec<Process>,
@@ -66,7 +67,7 @@ pub struct Process {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ExitCause {
-    /// It could not switch the user or execute a program.
+    /// The supervisor could not switch the user or execute a program.
     Launch(String),
     /// A command of `init` failed.
     Init { command: String, status: ExitStatus },
@@ -125,8 +126,8 @@ fn run(directory: &Path) -> Result<std::convert::Infallible, ExitCause> {
     Err(cannot(&format!("execute {}", main.command[0]))(error))
 }
 
-/// Maps the caller's ids to these in a new user namespace, which needs no privileges. The node's
-/// files then appear to belong to that user.
+/// Creates a user namespace that maps the caller's ids to `uid` and `gid`, which needs no
+/// privileges. The node's files then appear to belong to that user.
 fn switch_user(uid: u32, gid: u32) -> io::Result<()> {
     let (own_uid, own_gid) = (geteuid(), getegid());
     unshare(CloneFlags::CLONE_NEWUSER)?;

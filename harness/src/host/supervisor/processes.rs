@@ -188,7 +188,7 @@ impl Supervisor<'_> {
         match operation {
             Operation::Start => {}
             Operation::Kill => {
-                // Stop all first, so that none can fork or react to another's death.
+                // Stop all processes first, so that none can fork or react to another's death.
                 slot.victims = signal_family(pid, Signal::SIGSTOP);
                 for victim in &slot.victims {
                     let _ = kill(*victim, Signal::SIGKILL);
@@ -196,7 +196,8 @@ impl Supervisor<'_> {
             }
             Operation::Stop => {
                 signal_family(pid, Signal::SIGSTOP);
-                // The tracer deschedules the process at once, and wait(2) does not see that.
+                // The tracer deschedules the process at once, but wait(2) does not report a stop,
+                // so confirm the request here.
                 if self.is_traced {
                     slot.confirm(Operation::Stop);
                 }
@@ -225,8 +226,8 @@ fn start(process: &Process) -> Result<Pid, ExitCause> {
     Ok(Pid::from_raw(spawn(&mut command)?.id().cast_signed()))
 }
 
-/// Signals a child's process group, and the descendants that have left it. Returns the targets as
-/// kill(2) takes them.
+/// Signals a child's process group, and the descendants that have left the group. Returns the
+/// targets as kill(2) arguments, in which a negative pid is a process group.
 fn signal_family(child: Pid, signal: Signal) -> BTreeSet<Pid> {
     // In some containers /proc shows the pids of an outer namespace.
     let is_own_proc = std::fs::read_link("/proc/self")
@@ -241,7 +242,7 @@ fn signal_family(child: Pid, signal: Signal) -> BTreeSet<Pid> {
             let pid = Pid::from_raw(process.pid);
             if process.group != child.as_raw() && signalled.insert(pid) {
                 let _ = kill(pid, signal);
-                // It may have forked before it stopped.
+                // The process may have forked before it stopped, so scan again.
                 may_have_more = signal == Signal::SIGSTOP;
             }
         }

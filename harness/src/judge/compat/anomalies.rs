@@ -102,7 +102,7 @@ mod tests {
 
     use crate::judge::signature::anomaly;
 
-    /// The anomalies of a sequential history, which must be those that the table finds.
+    /// The anomalies of a sequential history. Asserts that the phrase table yields the same names.
     fn anomalies(kind: CheckerKind, steps: &[(&str, Value, Value)]) -> Vec<&'static str> {
         let mut checker = WorkloadChecker::new(kind);
         for (f, input, output) in steps {

@@ -29,8 +29,8 @@ pub fn weaker(model: CheckerChoice) -> &'static [CheckerChoice] {
     }
 }
 
-/// Downgrades a violation to `unknown`. It was found with the command-line flags `strict`, but not
-/// with the flags `lenient`.
+/// Downgrades a violation to `unknown`, because it was found with the command-line flags `strict`
+/// but not with the flags `lenient`.
 pub fn disagree(mut judged: HistoryJudged, strict: &str, lenient: &str) -> HistoryJudged {
     let found = &judged.checks[0];
     let reason = format!(

@@ -226,7 +226,7 @@ impl ModelInference {
     /// The model at the end of the history. It is an error if several fit.
     pub fn finish(&self) -> Result<ModelKind, String> {
         if self.names.is_empty() || self.names.iter().all(|name| &**name == "get") {
-            // Without any writes, a register will do.
+            // A history without writes can be checked as a register.
             return Ok(ModelKind::CasRegister);
         }
         self.so_far().unwrap_or_else(|| Err(self.problem(&self.fitting())))

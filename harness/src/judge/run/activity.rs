@@ -13,7 +13,8 @@ use crate::judge::history::tally::FaultTimes;
 use crate::judge::signature::text;
 use crate::manifest::{Manifest, Outcomes, STOPPED, is_observation, operation_kind};
 
-/// The kinds that do not write. Any other name may, also one of a user's workload.
+/// The operation kinds that do not write. Any other kind is assumed to write, including the kinds
+/// of a user's workload.
 const READS: [&str; 16] = [
     "committed",
     "contains",
@@ -48,12 +49,14 @@ struct Line {
     time: u64,
 }
 
-/// A register is unreadable after this many late failures, such as those of its final read.
+/// A register counts as unreadable after this many failures once the system has had time to
+/// recover, such as failures of its final read.
 const FINAL_FAILURES_MIN: u64 = 3;
 
 #[derive(Default)]
 struct Register {
-    /// A user's workload may use invalid keys on purpose.
+    /// Whether the key is known to be valid: its workload is built in, or the key was served at
+    /// least once. A user's workload may use invalid keys on purpose.
     is_valid: bool,
     has_served_again: bool,
     final_failures: u64,
@@ -64,12 +67,12 @@ struct Register {
 pub struct Activity {
     /// Sorted by workload and name.
     pub kinds: Vec<Kind>,
-    /// The operations that were invoked within the time limit, and those of them that succeeded.
+    /// The number of operations invoked within the time limit, and how many of them succeeded.
     pub invoked_in_test: u64,
     pub ok_in_test: u64,
     /// Whether a command that succeeded or was stopped overlaps the span of the faults.
     pub overlaps_faults: bool,
-    /// How often each error occurred after the last heal, without its numbers.
+    /// How often each error occurred after the last heal. Numbers are stripped from the error text.
     pub errors_after_heal: BTreeMap<String, u64>,
     /// The registers that failed from the last heal until the end of the run.
     pub unreadable_keys: Vec<String>,
@@ -81,7 +84,7 @@ pub struct Kind {
     /// The index of its workload.
     pub part: usize,
     pub name: String,
-    /// By the time of invocation.
+    /// Operations count as before or after the last heal by their invocation time.
     pub before_heal: Outcomes,
     pub after_heal: Outcomes,
     pub first_error: String,

@@ -105,8 +105,8 @@ impl Collector {
     }
 }
 
-/// Scans the logs of the correct nodes, and the output of the tests' entrypoint. `None` if the system
-/// file has no `alarms`, and the entrypoint did not panic.
+/// Scans the logs of the correct nodes, and the output of the tests' entrypoint. `None` if the
+/// system file has no `alarms`, and the entrypoint did not panic.
 pub fn check(run: &RunDir, manifest: &Manifest, damage: &FileDamage) -> Option<Check> {
     let alarms = |text: &str| manifest.alarms.iter().find_map(|alarm| text.find(alarm));
     let (mut collector, mut unread) = (Collector::default(), None);
@@ -121,7 +121,8 @@ pub fn check(run: &RunDir, manifest: &Manifest, damage: &FileDamage) -> Option<C
     if !manifest.alarms.is_empty() {
         manifest.correct_nodes().iter().for_each(|node| scan(node, "", &alarms));
     }
-    // The output of commands is exempt: it quotes the errors of nodes, and their exits are judged.
+    // Scan only the entrypoint's lines. Test commands quote the errors of nodes in their output,
+    // and are judged by their exit status instead.
     if manifest.internal.commands.is_some() && manifest.internal.service.is_some() {
         let find = |text: &str| alarms(text).or(crash_log::is_panic(text).then_some(0));
         scan(&CLIENT_PROGRAM.into(), &format!("{ENTRYPOINT}#0: "), &find);

@@ -1,4 +1,5 @@
-//! `assertions`: the `always` and `unreachable` assertions of nodes, observers and the client program.
+//! `assertions`: the `always` and `unreachable` assertions of nodes, observers and the client
+//! program.
 
 use results::assertions::{CLIENT_PROGRAM, Failure, Kind};
 use results::coverage::Scanned;
@@ -12,7 +13,7 @@ use crate::words::plural;
 /// The check's name.
 pub const ASSERTIONS: &str = "assertions";
 
-/// `--verbose` lists any further assertions that were never reached.
+/// The maximum number of unreached assertions that are named. `--verbose` lists the rest.
 const NAMED_MAX: usize = 3;
 
 /// The evidence of a violation.

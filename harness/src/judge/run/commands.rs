@@ -28,7 +28,7 @@ pub const COMMANDS: &str = "commands";
 
 impl HistoryModel {
     /// # Errors
-    /// A value that `check` would refuse.
+    /// A field has a value that `whitewater check` would reject.
     pub fn rules(&self) -> Result<HistoryRules, String> {
         fn parsed<T: std::str::FromStr<Err: std::fmt::Display>>(
             text: Option<&String>,
@@ -81,7 +81,7 @@ pub fn exits(results: &CommandResults) -> Check {
     }
 }
 
-/// The failures that a valid verdict ignores.
+/// Describes the command failures that were tolerated, and that a valid verdict therefore ignores.
 pub fn not_covered(manifest: &Manifest) -> Option<String> {
     let results = manifest.internal.commands.as_ref()?;
     let failure = results.failures.iter().find(|it| it.verdict == CheckVerdict::Valid)?;
@@ -94,7 +94,7 @@ pub fn not_covered(manifest: &Manifest) -> Option<String> {
 /// The histories that the commands wrote, each with its verdict.
 ///
 /// # Errors
-/// One is malformed, or a declared history is missing.
+/// A history is malformed, or a declared history is missing.
 pub fn histories(
     run: &RunDir,
     manifest: &Manifest,
@@ -141,7 +141,8 @@ pub fn history_checks(run: &RunDir, manifest: &Manifest, options: Options) -> Ve
                 let why = "a command was killed, and its missing operations may explain this";
                 check = unknown(format!("{why}: {}", check.reason));
             }
-            // Readers of a run's verdict would look these up in the run's own history.
+            // Drop the line numbers: they refer to the commands' history, but readers of the
+            // verdict would look them up in the run's own history.
             check.evidence.as_object_mut().and_then(|it| it.remove("lines"));
             checks.push(check);
         }
@@ -152,7 +153,7 @@ pub fn history_checks(run: &RunDir, manifest: &Manifest, options: Options) -> Ve
 }
 
 /// Whether a read finds a register empty after an acknowledged write, in a history without deletes.
-/// No missing write can explain that.
+/// An unrecorded write cannot explain such a read.
 fn has_lost_register(source: &HistorySource) -> bool {
     let events = HistoryReader::open_source(source, &(Arc::new(|| false) as _));
     let (mut written, mut later_reads, mut is_lost) = (HashSet::new(), HashSet::new(), false);
@@ -199,7 +200,8 @@ fn may_be_explained(manifest: &Manifest, source: &HistorySource, check: &Check) 
         "bank" | "ledger" => has_only(&["unexpected-account", OTHER]),
         "set-full" | "g-set" => has_only(&["unexpected-element", OTHER]),
         "lock" => has_only(&["two-holders", "refusal", OTHER]),
-        // A missing write of any value may precede a read, unless its command began later.
+        // An unrecorded write of any value could explain a read, unless the killed command began
+        // after the counterexample.
         "linearizable" if evidence.others.is_none() => {
             let bytes =
                 results.and_then(|it| it.history_bytes_before_kill).filter(|_| is_completed);
@@ -207,7 +209,7 @@ fn may_be_explained(manifest: &Manifest, source: &HistorySource, check: &Check) 
             last_line.is_none_or(|line| *line > lines_within(source, bytes.unwrap_or(0)))
                 && !has_lost_register(source)
         }
-        // Values are unique, so another transaction cannot remove a dependency.
+        // Values are unique, so an unrecorded transaction cannot remove a dependency.
         name if name.parse::<Isolation>().is_ok() => has_only(&["garbage-read", OTHER]),
         _ => true,
     }

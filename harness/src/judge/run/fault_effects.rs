@@ -11,8 +11,8 @@ use crate::nemesis::Skip;
 /// The counts of the faults that must have had an effect.
 pub fn required(scenario: &Settings, faults: &[FaultEvent]) -> Vec<FaultCount> {
     let scripted: BTreeSet<u64> = under_faults::scripted_ids(scenario).collect();
-    // The rival of a random stall need not take effect: the scenario did not request it, and it may
-    // be the only fault of its group.
+    // A rival (a fault drawn to overlap a random stall) need not take effect: the scenario did not
+    // request it, and it may be the only fault of its group.
     let is_rival = |it: &FaultEvent| {
         crate::nemesis::stall::is_rival(&it.trigger) && !scripted.contains(&it.id)
     };

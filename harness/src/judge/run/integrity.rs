@@ -25,8 +25,8 @@ pub struct FileDamage {
 }
 
 impl FileDamage {
-    /// Compares the files with their recorded lengths. Where an older version recorded none, a
-    /// file only has to exist.
+    /// Compares the files with their recorded lengths. If an older version recorded no lengths, the
+    /// files only have to exist.
     pub fn of(run: &RunDir, manifest: &Manifest) -> FileDamage {
         let (lengths, unverifiable) = match recorded(run, manifest) {
             Ok(lengths) => (lengths, None),
@@ -36,7 +36,7 @@ impl FileDamage {
         let mut files: Vec<_> =
             shortened.map(|file| (run.path().join(&file.name), file.to_string())).collect();
         let logs = || manifest.nodes.iter().map(|node| run.node_log(node));
-        // All of these exist by the time the workload begins.
+        // All of these files exist by the time the workload begins.
         if manifest.times.ready.is_some() {
             for path in [run.history(), run.faults(), run.statuses()].into_iter().chain(logs()) {
                 let is_listed = files.iter().any(|(listed, _)| *listed == path);

@@ -37,10 +37,12 @@ pub const OP_TIMEOUTS_MIN: u32 = 2;
 /// The check that a healed cluster makes progress.
 pub const LIVENESS: &str = "liveness";
 
-/// A field of the check's evidence. With it, no crash explains the lack of progress.
+/// A field of the check's evidence, set if every node was running at the end of the recovery. A
+/// crash then cannot explain the lack of progress.
 pub const WERE_ALL_RUNNING: &str = "were_all_running";
 
-/// Fewer failures of an operation say nothing, and more are needed to blame the system.
+/// An operation kind with fewer failures than this counts as untried. Blaming the system takes
+/// `FAILURES_TO_BLAME` failures.
 const FAILURES_MIN: u64 = 3;
 const FAILURES_TO_BLAME: u64 = 20;
 
@@ -99,8 +101,9 @@ impl Shortfall {
         if is_blamed { self.blamed.push((failure, condition)) } else { self.doubts.push(condition) }
     }
 
-    /// A user's workload may exhaust something, after which the system is right to refuse. So only
-    /// a built-in one blames the system.
+    /// Records an operation kind that no longer succeeds after the last heal. A user's workload may
+    /// exhaust a resource, after which the system is right to refuse requests. The system is
+    /// therefore blamed only if the workload is built in.
     fn add_operation(&mut self, kind: &Kind, is_built_in: bool) {
         let Kind { name, before_heal, after_heal, last_error, .. } = kind;
         if before_heal.succeeded() == 0 || after_heal.ok > 0 {
@@ -131,7 +134,8 @@ impl Shortfall {
     }
 
     fn add_nodes(&mut self, service: &Service, has_commands: bool, is_built_in: bool) {
-        // A backup may ignore requests by design, but then only its primary answers.
+        // A backup may ignore requests by design, but then only the primary answers. If several
+        // nodes answer, a silent node is therefore suspect.
         let do_others_answer = service.nodes.have_several(Response::Refused);
         for (node, responses) in service.nodes.missing().filter(|it| !service.closed.contains(it.0))
         {
@@ -152,14 +156,16 @@ impl Shortfall {
         }
     }
 
-    /// `is_dead`: no command was served for longer than a start takes.
+    /// `is_dead`: no command was served after the last heal, although the wait was at least twice
+    /// the cluster's startup time.
     fn add_commands(&mut self, service: &Service, kinds: &[Kind], is_dead: bool) {
         for Kind { name, before_heal, after_heal, last_error, .. } in kinds {
             let is_due = service.repeatable.contains(name) && before_heal.ok > 0;
             match after_heal.failed {
                 _ if !is_due || service.served_again.contains(name) => {}
                 0 => self.untried.push(name.clone()),
-                // Even silence does not blame the system: a blocking read may have run out of input.
+                // Even a command that got no reply is only a doubt: a blocking read may have run
+                // out of input.
                 failed => self.doubts.push(format!(
                     "{name} did not succeed in {} after the last heal ({last_error})",
                     plural(failed, "invocation")

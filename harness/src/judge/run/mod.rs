@@ -117,7 +117,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
                 let is_whole = manifest.outcome == RunOutcome::Completed
                     && lost_history.is_none()
                     && judged.extent == Extent::Whole;
-                // Old runs count the operations of the recovery too.
+                // Old runs also count the operations of the recovery phase.
                 let counts = match manifest.internal.service {
                     Some(_) => (activity.ok_in_test, activity.invoked_in_test),
                     None => (judged.tally.ok, judged.tally.invoked),
@@ -306,7 +306,8 @@ fn judge_histories(
     }
     let mut judged = parts::merge(judged);
     if manifest.internal.has_late_replies && judged.extent == Extent::Whole {
-        // For its client, an operation with a late reply has still timed out.
+        // Recount from the raw history: to its client, an operation with a late reply has still
+        // timed out.
         let watch = Watch::start(limits, options.at_once);
         (judged.tally, judged.extent) =
             count(&HistorySource::path(&run.history()), origin, &watch)?;
@@ -345,7 +346,8 @@ fn judge_history_of(
     // Unreadable traces give no witness.
     let claim =
         |history: &History| log_join::applied_order(run, manifest, history).unwrap_or_default();
-    // The log shows when a read was answered, but not which stale state it returned.
+    // The replicated log gives no witness for stale reads: it shows when a read was answered, but
+    // not which state the read returned.
     let has_claim = manifest.traces && !options.verify && part.reads_within.is_none();
     // Replaying a witness needs a known initial state.
     let has_claim = has_claim && init != Some(&Init::Unknown);

@@ -30,7 +30,7 @@ pub fn explain(run: &RunDir, faults: &[FaultEvent], verdict: &mut RunVerdict) {
     }
 }
 
-/// The time of the first violation; the maximum if its evidence has none.
+/// The time of the first violation; `u64::MAX` if its evidence has no time.
 pub(super) fn first_violation(run: &RunDir, verdict: &RunVerdict) -> Option<u64> {
     let time = |check: &Check| {
         let evidence = Evidence::of(check);

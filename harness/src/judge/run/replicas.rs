@@ -20,7 +20,8 @@ pub fn check(manifest: &Manifest) -> Option<Check> {
 }
 
 fn judge(mut comparison: Json, is_settled: bool) -> Check {
-    // A slow host explains a difference at the end, but none at the same version.
+    // A slow host can explain a difference at the end of the run, but not a difference between
+    // replicas at the same version.
     let has_version = |it: &Json| !it["version"].is_null();
     if let Some(differing) = comparison.get_mut("differing").and_then(Json::as_array_mut)
         && !is_settled
@@ -67,8 +68,8 @@ fn differing(comparison: &Json) -> &[Json] {
     comparison["differing"].as_array().map_or(&[], Vec::as_slice)
 }
 
-/// The parts of the state that the differing keys name, each with a check of its keys alone. The
-/// part is `None` for keys that name none.
+/// Groups the differing keys by the part of the state that they name, and builds a separate check
+/// for each group. The part is `None` for keys that name no part.
 pub fn parts(check: &Check) -> Vec<(Option<&str>, Check)> {
     let mut parts: Vec<(Option<&str>, Vec<&Json>)> = Vec::new();
     for it in differing(&check.evidence) {

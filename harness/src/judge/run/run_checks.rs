@@ -168,7 +168,7 @@ mod tests {
         let failures = harness_failures(&excused);
         assert!(failures.len() == 1 && failures[0].reason.contains("the disk is full"));
 
-        // One node's excuse does not cover another.
+        // A storage problem that excuses one exit does not excuse another.
         let both = with(vec![exit(Some("the disk is full")), exit(None)]);
         let check = unexpected_exits(&both);
         assert_eq!(check.verdict, CheckVerdict::Violation);

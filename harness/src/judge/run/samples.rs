@@ -23,9 +23,10 @@ pub fn add(run: &RunDir, manifest: &Manifest, damage: &FileDamage, checks: &mut 
     }
 }
 
-/// Checks the field `raft`.
+/// Checks the `raft` field of the samples.
 fn add_logs(run: &RunDir, manifest: &Manifest, damage: &FileDamage, checks: &mut [Check]) {
-    // A lost line may have been `fresh`.
+    // An incomplete file cannot be judged: a lost sample may have been marked `fresh`, which means
+    // that the node restarted without its log.
     let results = match damage.of_file(&run.statuses()) {
         Some(why) => Err(why.to_owned()),
         None => judge_logs(run, manifest).map_err(|error| error.to_string()),
@@ -59,7 +60,8 @@ fn judge_logs(run: &RunDir, manifest: &Manifest) -> Result<[SampledResult; 2], E
     let mut samples = LogSamples::default();
     let mut won = |node, incarnation, term| samples.won(node, incarnation, term);
     trace_file::read_leaders(run, &manifest.nodes, &mut won)?;
-    // As for Election Safety, a leader must report its term twice.
+    // As in the Election Safety check, a node counts as leader only after it has reported that role
+    // twice in the same term.
     let mut claims = BTreeMap::new();
     for it in lines.iter().map(|line| &line.record).filter(|it| it.role == "leader") {
         let claim = (it.incarnation, it.term);

@@ -6,7 +6,8 @@ use results::{FaultEvent, FaultOp, RunDir, RunVerdict};
 /// The maximum number of faults that a verdict names.
 const LISTED_MAX: usize = 8;
 
-/// Adds the latest stalls, and other faults at sites, before the first violation to `stats`.
+/// Adds to `stats` the last stalls and other site-triggered faults that preceded the first
+/// violation.
 pub fn explain(run: &RunDir, faults: &[FaultEvent], verdict: &mut RunVerdict) {
     let is_at_site = |event: &&FaultEvent| {
         let when = &event.trigger["when"];

@@ -1,8 +1,8 @@
 //! The rule that decides whether a run tested anything. It is the same for every kind of client.
 //!
-//! A run is valid only if a fault took effect, the nodes served under the faults, a write succeeded,
-//! and the system served again after the last heal. The first three are the check `vacuity`, and the
-//! last is `liveness`.
+//! A run is valid only if a fault took effect, the nodes served under the faults, a write
+//! succeeded, and the system served again after the last heal. The first three are the check
+//! `vacuity`, and the last is `liveness`.
 //!
 //! A run without [`Service`] predates parts of the rule, and is judged without them.
 
@@ -22,9 +22,10 @@ use crate::judge::history::tally::Tally;
 use crate::manifest::{BlindSpot, Manifest, Service};
 use crate::words::plural;
 
-/// A kind that never succeeded makes a run vacuous if it failed this often.
+/// An operation kind that never succeeded makes a run vacuous if it failed this often.
 const FAILURES_MIN: u64 = 20;
-/// A rarer one is named if it failed this often.
+/// With fewer failures, but at least this many, the verdict only mentions the operation kind. A
+/// test command that always failed makes the run vacuous at this lower threshold.
 const FAILURES_NAMED: u64 = 3;
 
 /// The evidence of a run.
@@ -42,7 +43,7 @@ pub struct Records<'a> {
 pub struct Tested {
     pub vacuity: Option<Check>,
     pub liveness: Check,
-    /// The limits of a valid verdict.
+    /// The properties that a valid verdict does not cover.
     pub not_covered: Vec<String>,
 }
 
@@ -129,14 +130,15 @@ impl Records<'_> {
         check
     }
 
-    /// Whether this is a fault of the messages between nodes that exchange none.
+    /// Whether this is a peer-message fault in a cluster whose nodes exchange no messages.
     fn had_nothing_to_affect(&self, fault: &FaultCount) -> bool {
         self.are_nodes_silent
             && fault.injected > 0
             && Group::of_fault(&fault.fault).is_some_and(Group::acts_on_peer_messages)
     }
 
-    /// Faults happened. `is_unreported`: no kind of fault is known to be ineffective yet.
+    /// The reasons why the run is vacuous for lack of faults. `is_unreported`: no kind of fault is
+    /// known to be ineffective yet.
     fn missing_faults(&self, is_unreported: bool) -> Vec<Gap> {
         let refused = fault_effects::refused_faults(&self.manifest.scenario.faults, self.faults);
         let triggers = self.manifest.unsupported_triggers.iter().filter(|it| !refused.contains(it));
@@ -156,7 +158,7 @@ impl Records<'_> {
         gaps
     }
 
-    /// Nodes served under the faults: the reason, if they served no test command then.
+    /// The reason why the run is vacuous, if the nodes served no test command under faults.
     fn idle_commands(&self) -> Option<String> {
         let results = self.manifest.internal.commands.as_ref()?;
         self.manifest.times.healed_at?;
@@ -191,7 +193,8 @@ impl Records<'_> {
         })
     }
 
-    /// Something was written, and every frequent kind of operation succeeded.
+    /// The reasons why the run is vacuous because no write succeeded, or because a frequent kind of
+    /// operation never succeeded.
     fn unwritten(&self) -> Vec<Gap> {
         let mut gaps = Vec::from_iter(self.unserved(FAILURES_MIN).map(never_succeeded));
         let is_judged = self.service().is_some() && self.manifest.internal.commands.is_none();

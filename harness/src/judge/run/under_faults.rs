@@ -16,7 +16,8 @@ use crate::time::nanos;
 /// A success is required only if faults span at least this long. Drawn faults may keep even a
 /// correct system unavailable for a shorter span.
 const SPAN_MIN: Duration = Duration::from_secs(10);
-/// A shorter span counts if it has this many effective faults.
+/// A success is also required in a shorter span, if the run has at least this many effective
+/// faults.
 const FAULTS_MIN: usize = 10;
 
 /// The id of each scripted fault, in the order of the scenario.
@@ -59,8 +60,8 @@ pub fn time_limit_ns(manifest: &Manifest) -> u64 {
     manifest.times.ready.map_or(u64::MAX, |ready| ready.saturating_add(length_ns))
 }
 
-/// When the first fault that had an effect was injected. The effect of a network fault is recorded
-/// only when it ends.
+/// The injection time of the first fault that had an effect. The time of the effect is not used,
+/// because a network fault records its effect only when it ends.
 pub fn first_injection_ns<'a>(events: impl Iterator<Item = &'a FaultEvent> + Clone) -> Option<u64> {
     let effective =
         BTreeSet::from_iter(events.clone().filter(|it| it.shows_effect()).map(|it| it.id));

@@ -113,7 +113,8 @@ pub fn name(check: &Check) -> String {
 /// The further anomalies of a violated check, each as a check of its own.
 pub fn others(check: &Check) -> impl Iterator<Item = Check> {
     Evidence::of(check).others.into_iter().flatten().map(|evidence| {
-        // Only `add` stores a whole reason. A checker's own explanation lacks the anomaly's name.
+        // Only `add` stores a complete reason. Otherwise, build the reason from the anomaly's name
+        // and the checker's explanation.
         let explained = || [&evidence.anomaly, &evidence.why].into_iter().flatten().cloned();
         let reason = evidence.reason.clone();
         let reason = reason.unwrap_or_else(|| Vec::from_iter(explained()).join(": "));
@@ -121,8 +122,8 @@ pub fn others(check: &Check) -> impl Iterator<Item = Check> {
     })
 }
 
-/// Adds the anomalies of `other` to the evidence of `check`, unless it has their kind already. Both
-/// are violations of one check.
+/// Adds the anomalies of `other` to the evidence of `check`, skipping the kinds that `check`
+/// already has. Both arguments must be violations of the same check.
 pub fn add(check: &mut Check, other: &Check) {
     let own = name(check);
     let mut all = Evidence::of(check).others.unwrap_or_default();
@@ -136,7 +137,8 @@ pub fn add(check: &mut Check, other: &Check) {
         }
     }
     if all.len() > count {
-        // A reason that is extended with that of `other` no longer identifies the anomaly.
+        // Store the anomaly's name explicitly: once the reason of `other` is appended, the reason
+        // of `check` no longer identifies the anomaly.
         check.add_evidence(|it| (it.anomaly, it.others) = (Some(own), Some(all)));
     }
 }

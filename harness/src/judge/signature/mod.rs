@@ -203,7 +203,7 @@ impl Signature {
         Signature::new(CRASH, cause.unwrap_or_else(|| text::of(&status)))
     }
 
-    /// The signature of an alarm, given its line and those after it.
+    /// The signature of an alarm, given its log line and the lines that follow.
     pub(super) fn of_alarm(lines: &[String]) -> Signature {
         match crash_log::identify_first(lines) {
             Some(message) => Signature::new(CRASH, text::of(&message)),

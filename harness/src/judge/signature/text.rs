@@ -11,7 +11,7 @@ use results::Check;
 
 /// A cause is truncated to this length, which suffices to distinguish failures.
 const CHARS_MAX: usize = 240;
-/// Input beyond this is not read.
+/// Only this many bytes of a message are read.
 const INPUT_BYTES_MAX: usize = 4_096;
 /// In a pattern, matches any text. It is removed from messages.
 const WILDCARD: char = '*';

@@ -52,7 +52,7 @@ impl Subject {
         }
     }
 
-    /// Whether both are histories with the same content.
+    /// Whether both subjects are histories with the same content.
     fn is_same_as(&self, other: &Subject) -> bool {
         match (self, other) {
             (Subject::History(one), Subject::History(other)) => one.is_same_as(other),

@@ -20,7 +20,7 @@ use super::request::{Kind, REPLY_BYTES, Request, decode_reply};
 use super::sock_diag::SockDiag;
 use crate::host::guardian::{Guardian, GuardianError, StartNode, receive_with};
 
-/// Generous, for loaded machines.
+/// The timeout for setting up the namespaces, long enough for a heavily loaded host.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(30);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval between sock_diag queries.

@@ -1,4 +1,4 @@
-//! Notes the distinct file operations and sites of nodes, and the sizes of their opaque peer
+//! Records the distinct file operations and sites of nodes, and the sizes of their opaque peer
 //! traffic.
 
 use std::collections::HashMap;
@@ -11,22 +11,23 @@ use tracer::CrashPoint;
 use super::limits;
 use crate::coordinator::event::Nanos;
 
-/// Distinct sightings of a run; later ones are ignored.
+/// The maximum number of distinct events that a run tracks. Further ones are ignored.
 const DISTINCT_MAX: usize = 2_000;
 
 #[derive(Default)]
 pub(super) struct Sightings {
-    /// The 1st, 2nd, 4th, … occurrence of each.
+    /// The 1st, 2nd, 4th, … occurrence of each distinct event.
     pub(super) noted: Vec<CoverageEvent>,
     occurrences: HashMap<String, u64>,
-    /// By host: the start of its latest time slice with file operations, and their number since.
+    /// For each host, the start of its latest time slice with file operations, and the number of
+    /// file operations in that slice.
     operations: HashMap<usize, (Nanos, u32)>,
     /// By link: the size class of its latest segment.
     sizes: HashMap<(usize, usize), u32>,
 }
 
 impl Sightings {
-    /// A crash point in the time slice that began at `since`.
+    /// Records a file operation in the time slice that began at `since`.
     pub(super) fn file(&mut self, since: Nanos, node: &NodeId, point: &CrashPoint) {
         let (began, count) = self.operations.entry(point.host).or_default();
         let before = if std::mem::replace(began, since) == since { *count } else { 0 };
@@ -39,13 +40,14 @@ impl Sightings {
         }
     }
 
-    /// The first hit of a site, in the time slice that began at `since`.
+    /// Records the first hit of a site, in the time slice that began at `since`.
     pub(super) fn site(&mut self, since: Nanos, node: &NodeId, name: &str) {
         let event = CoverageEvent::new(since, node.clone(), name.to_owned(), None);
         self.noted.push(update!(CoverageEvent { is_site: true, ..event }));
     }
 
-    /// A segment between two hosts. As in DistFuzz, its size stands for its type.
+    /// Records a segment between two hosts. As in DistFuzz, the size of a segment serves as a proxy
+    /// for its message type.
     pub(super) fn segment(
         &mut self,
         now: Nanos,

@@ -10,7 +10,8 @@ use crate::driver::sim::event_loop::Driver as _;
 use crate::nemesis::moments::SiteVisit;
 
 impl Traced {
-    /// Must follow the other outputs of the time slice, which precede the hit.
+    /// Reports a pending site hit. Call this after handling the other outputs of the time slice,
+    /// because they happened before the hit.
     pub(super) fn report_site_hit(&mut self) {
         let Some(SiteHit { host, watches, .. }) = self.machine.take_site_hit() else { return };
         let visit = |(watch, site): (SiteWatch, Site)| SiteVisit {
@@ -24,7 +25,7 @@ impl Traced {
         self.dispatch(Event::Reached(watches.into_iter().map(visit).collect()));
     }
 
-    /// `None` if a node has sites.
+    /// The reason why no node has any sites; `None` if some node has sites.
     pub(super) fn why_no_sites(&self) -> Option<String> {
         if self.machine.coverage().any(|(_, mut sites)| sites.next().is_some()) {
             return None;

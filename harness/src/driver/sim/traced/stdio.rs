@@ -21,7 +21,7 @@ impl Traced {
         self.stdio.as_mut()?.pipes[at].as_mut()
     }
 
-    /// The stdio node that this program is.
+    /// The index of the stdio node that runs this program, if any.
     pub(super) fn stdio_node(&self, program: usize) -> Option<usize> {
         let mut pipes = self.stdio.as_ref()?.pipes.iter();
         pipes.position(|it| it.as_ref().is_some_and(|it| it.program == program))
@@ -59,7 +59,7 @@ impl Traced {
         }
     }
 
-    /// Reports a message, and the election that it shows, to triggers.
+    /// Reports a sent message to the triggers, along with any election that the message reveals.
     fn report_sent(&mut self, at: usize, line: &[u8]) {
         let Some(message) = str::from_utf8(line).ok().and_then(Routed::parse) else { return };
         let (node, dest) = (self.nodes[at].id.clone(), NodeId::new(&*message.dest));

@@ -14,7 +14,8 @@ impl Traced {
         let hosts = (segment.packet.from_host, segment.packet.to_host);
         let queue = &mut self.wires.entry(hosts).or_default().queue;
         queue.push_back(segment);
-        // Otherwise a piece is scheduled.
+        // If the queue was not empty, its next piece is already scheduled, and draining resumes
+        // then.
         if queue.len() == 1 {
             self.drain_wire(hosts);
         }
@@ -46,7 +47,8 @@ impl Traced {
         if piece.len > 0 {
             self.deliver_first(hosts, piece.len);
         }
-        // The piece before a reset is never a packet's last.
+        // A piece that resets the connection never completes its packet, so that packet is still at
+        // the front of the queue.
         if piece.resets
             && let Some(lost) = self.wires.get_mut(&hosts).and_then(Wire::pop)
         {
@@ -80,7 +82,7 @@ impl Traced {
         self.machine.deliver(packet);
     }
 
-    /// Applies the table's new half-open rules, and heals those that it no longer has.
+    /// Applies the half-open rules that are new in `table`, and heals the ones that were removed.
     pub(super) fn update_half_open(&mut self, table: &LinkTable) {
         let mut in_force = BTreeMap::new();
         for (link, rules) in table.iter() {

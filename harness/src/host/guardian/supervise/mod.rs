@@ -132,7 +132,7 @@ impl Supervisor {
         }
         self.kill_all()?;
         for directory in &self.scratch {
-            // The harness removes it as well.
+            // Errors are ignored, because the harness also removes the directory.
             let _ = fs::remove_dir_all(directory);
         }
         self.emit(&GuardianEvent::Finished { orphans_killed: count(&self.orphans_killed) });
@@ -433,8 +433,8 @@ impl Supervisor {
         if try_wait(WaitIdOptions::CONTINUED).is_some() {
             self.on_continued(node);
         }
-        // WNOWAIT keeps the zombie, so its pid, pgid and sid stay reserved while the rest is
-        // killed.
+        // WNOWAIT keeps the zombie, so its pid, pgid and sid stay reserved while its descendants
+        // are killed.
         let Some(status) = try_wait(WaitIdOptions::EXITED | WaitIdOptions::NOWAIT) else { return };
         let status = match (status.exit_status(), status.terminating_signal()) {
             (Some(code), _) => ExitStatus::Code { code },

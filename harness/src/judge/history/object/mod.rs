@@ -206,7 +206,8 @@ pub fn judge(request: &CheckRequest<'_>, watch: &Arc<Watch>) -> Result<Judged, J
     };
     let is_lasting = request.source.is_lasting();
     match &judged.verdict {
-        // The stream discarded operations that it needed, so the file is reread and buffered.
+        // The streaming checker discarded operations that it later needed, so reread the file and
+        // buffer it.
         Some(Verdict::Unknown(Unknown { exhausted: Exhausted::Forgotten, .. })) if is_lasting => {
             if let Some(in_memory) = pass(request, watch, budget, true)? {
                 judged = in_memory;

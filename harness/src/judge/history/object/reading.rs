@@ -25,9 +25,9 @@ const GUESS_EVENTS_MAX: usize = 1 << 16;
 
 /// The destination of events.
 pub enum Sink<'a> {
-    /// Held back until the model is inferred.
+    /// The events are held back until the model is inferred.
     Held(Vec<Event>),
-    /// Boxed to keep the enum small.
+    /// The streaming checker, boxed to keep the enum small.
     Stream(Box<StreamChecker<'a>>),
     Buffer(HistoryBuilder),
 }

@@ -16,7 +16,7 @@ pub struct Window<'a> {
     /// The `inject` events of the active faults.
     pub faults: Vec<&'a FaultEvent>,
     pub majority: NodeSet,
-    /// Under a partial partition, the leader may be outside the majority.
+    /// Whether the partition is partial, in which case the leader may be outside the majority.
     pub is_partial: bool,
     /// The members of the majority that an earlier fault affected, each with the time at which it
     /// returned.
