@@ -1,8 +1,8 @@
 //! Struct update syntax for `#[non_exhaustive]` structs.
 
 /// Evaluates `Type { field: value, ..base }` by assigning to the fields of `base`. Rust does not
-/// allow that expression outside the crate that defines a `#[non_exhaustive]` type. As there, the
-/// values are evaluated first.
+/// allow that expression outside the crate that defines a `#[non_exhaustive]` type. As in that
+/// expression, the field values are evaluated before `base`.
 #[macro_export]
 macro_rules! update {
     ($ty:ident { $($fields:tt)* }) => { $crate::update!(@next $ty [] $($fields)*) };

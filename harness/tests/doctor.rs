@@ -24,7 +24,7 @@ fn required_capabilities_are_available_and_all_are_explained() {
     for capability in &found {
         assert!(!capability.detail.is_empty() && !capability.unlocks.is_empty(), "{capability:?}");
     }
-    // These tests themselves could not run without them.
+    // The tests themselves could not run without these capabilities.
     for name in ["signals", "subreaper", "proc", "loopback"] {
         assert!(find(&found, name).available, "{:?}", find(&found, name));
     }
@@ -56,7 +56,8 @@ fn no_cgroup_is_left_behind() {
         for entry in entries.filter_map(Result::ok) {
             let name = entry.file_name().to_string_lossy().into_owned();
             let Some(pid) = name.strip_prefix("whitewater-probe-") else { continue };
-            // A probe of another test may be running.
+            // A probe of another test may still be running, so a cgroup is a leak only if its
+            // process has exited.
             assert!(Path::new("/proc").join(pid).exists(), "{name} is left in {}", dir.display());
         }
     }

@@ -57,7 +57,7 @@ pub struct Latency {
 const LATENCY_SLOT_NS: u64 = 10_000_000;
 const LOSS_SLOT_NS: u64 = 1_000_000;
 
-/// The counter that keys the draws for a message.
+/// The counter that keys a message's random draws: its number, or its time slot.
 fn draw_key(draws: Draws, number: u64, now_ns: u64, slot_ns: u64) -> u64 {
     match draws {
         Draws::ByTime => now_ns / slot_ns,
@@ -97,7 +97,7 @@ pub struct Arrival<M> {
 /// The router's decision about a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Decision {
-    /// Its number on its link, from 0.
+    /// The message's number on its link, counted from 0.
     pub number: u64,
     pub fate: MessageFate,
     /// The fault that caused this fate, if any.
@@ -262,7 +262,8 @@ impl<M: Payload> Router<M> {
         out.push(Arrival { at_ns, from, to, message });
     }
 
-    /// Delivers the oldest withheld messages while too many wait.
+    /// Delivers the oldest withheld messages early, until the held messages are within the limits
+    /// on count and size. Messages on blocked links stay held.
     fn limit_withheld(&mut self, now_ns: u64, out: &mut Vec<Arrival<M>>) {
         let mut at = 0;
         while (self.held.len() > WITHHELD_MESSAGES_MAX || self.held_bytes > WITHHELD_BYTES_MAX)
@@ -621,7 +622,8 @@ mod tests {
             let mut router = router(peers);
             router.publish(&odd, 0, &mut Vec::new()).unwrap();
             let mut out = send(&mut router, 0, 1, 5);
-            // A new table that still has the rule, as when another fault begins, releases nothing.
+            // Publishing a table that still has the rule, as happens when another fault begins,
+            // releases no message.
             router.publish(&odd, MS, &mut out).unwrap();
             assert_eq!(out.len(), early);
             router.publish(&LinkTable::new(), 9 * MS, &mut out).unwrap();

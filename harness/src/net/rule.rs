@@ -21,20 +21,20 @@ pub struct LinkRule {
 /// The fate of a message. Times are in nanoseconds of run time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// It is delivered, possibly late or more than once.
+    /// The message is delivered, possibly late or more than once.
     Deliver {
-        /// The earliest delivery time. Later messages wait behind it.
+        /// The earliest delivery time. Later messages wait behind this one.
         delay: Option<(u64, FaultId)>,
-        /// The earliest delivery time. Later messages may overtake it.
+        /// The earliest delivery time. Later messages may overtake this one.
         overtaken: Option<(u64, FaultId)>,
-        /// It is delivered twice in a row.
+        /// The fault that delivers the message twice in a row.
         duplicate: Option<FaultId>,
         /// The time at which a copy is delivered.
         replay: Option<(u64, FaultId)>,
     },
-    /// It waits, with all later messages, until the link is unblocked.
+    /// The message waits, with all later messages, until the link is unblocked.
     Hold { fault: FaultId },
-    /// It never arrives.
+    /// The message never arrives.
     Drop { fault: FaultId },
 }
 
@@ -467,8 +467,8 @@ mod tests {
         fn removing_a_fault_preserves_the_decisions_of_the_others(
             rules in any_rules(), victim in 0usize..6, number: u64,
         ) {
-            // With drop rules only: removing one causes no new drop, and spares only messages that
-            // it had dropped.
+            // Among drop rules alone, removing a rule causes no new drop, and affects only the
+            // messages that this rule had dropped.
             let drops: Vec<LinkRule> = rules
                 .into_iter()
                 .filter(|rule| matches!(rule.effect, Effect::Drop { .. }))

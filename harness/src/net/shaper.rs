@@ -23,9 +23,9 @@ const SEGMENT_GAP_NS: u64 = 20_000;
 #[derive(Debug)]
 pub(crate) struct Piece {
     pub(crate) len: usize,
-    /// When it arrives.
+    /// The time at which the piece arrives.
     pub(crate) at_ns: u64,
-    /// The connection is reset after it.
+    /// Whether the connection is reset after this piece.
     pub(crate) resets: bool,
     pub(crate) evidence: Vec<(FaultId, FaultCounters)>,
 }

@@ -22,7 +22,7 @@ use super::tap::{Rewrite, Tap};
 /// A link, and the state that its flows share.
 #[derive(Debug)]
 pub(super) struct LinkState {
-    /// Its index in the published table.
+    /// The link's index in the published table.
     pub(super) index: usize,
     pub(super) link: Link,
     pub(super) framing: Framing,

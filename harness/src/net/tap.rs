@@ -8,7 +8,7 @@ pub type Rewrite = std::sync::Arc<dyn Fn(&protocol::NodeId, &mut [u8]) + Send + 
 
 /// Called on the I/O threads, so its methods must not block.
 pub trait Tap: Send + Sync {
-    /// `link.from` dials a port. Returns a connection id if the port is tapped.
+    /// Called when `link.from` connects to a port. Returns a connection id if the port is tapped.
     fn open(&self, link: &Link, port: u16) -> Option<u64>;
     /// The next bytes of one direction, with their expected fate.
     fn send(&self, conn: u64, data: &[u8], segment: MessageRecord);

@@ -27,8 +27,9 @@ pub(crate) fn list(root: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Calls `each` with the size, and the offset and data of the first and of every non-zero chunk.
-/// The result does not depend on where the file system has holes.
+/// Calls `each` with the file's size, a chunk's offset and the chunk's data, for the first chunk
+/// and for every chunk that is not all zeros. The result does not depend on where the file has
+/// holes.
 pub(crate) fn chunks(path: &Path, mut each: impl FnMut(u64, u64, &[u8])) -> io::Result<()> {
     const CHUNK: u64 = limits::CHUNK_BYTES as u64;
     let file = File::open(path)?;

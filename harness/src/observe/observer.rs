@@ -53,7 +53,8 @@ enum Pending {
     Start(NodeId, u32),
 }
 
-/// The input and output that a working decoder must have by the end of the run, and still lacks.
+/// The kinds of input and output that the decoder has not yet received or produced. Any that is
+/// still missing at the end of the run is a decoder failure.
 #[derive(Default)]
 struct Missing {
     sends: bool,
@@ -70,11 +71,11 @@ pub struct Observer {
     logs: Vec<LogTail>,
     /// Records that were not sent yet.
     batch: Vec<u8>,
-    /// Each entry has its time, and whether a trigger was armed then.
+    /// Each entry has its time, and whether a trigger was armed at that time.
     pending: VecDeque<(u64, bool, Pending)>,
     now: u64,
     is_armed: bool,
-    /// Some pending input arrived while a trigger was armed.
+    /// Whether some pending input arrived while a trigger was armed.
     is_awaited: bool,
     incarnations: BTreeMap<NodeId, u32>,
     groups: BTreeMap<String, usize>,
@@ -194,7 +195,8 @@ impl Observer {
             matches.fields.clone_from(&pattern.fields);
             matches.required = pattern.required.unwrap_or(pattern.event == "leader");
             self.state.patterns.push(matches);
-            // Log lines are read late, so they must not enter the rules that rely on order.
+            // Log lines are read with a delay, so their events must not be used by invariants that
+            // rely on the order of events.
             let needs_order = matches!(&*pattern.event, "snap" | "synced" | "hard" | "fresh");
             if is_partial && !(needs_order && self.state.ordered) {
                 let own = if pattern.durable { Durability::Durable } else { Durability::Early };
@@ -298,7 +300,7 @@ impl Observer {
         }
     }
 
-    /// An incarnation starts. The log of the previous one must have been read.
+    /// Records the start of an incarnation. The previous incarnation's log must have been read.
     pub fn started(&mut self, at: usize, inc: u32) {
         self.logs.get_mut(at).into_iter().for_each(LogTail::discard_partial);
         let node = self.nodes[at].clone();
@@ -307,7 +309,7 @@ impl Observer {
         self.record(&Record::Start { node: &node, inc });
     }
 
-    /// A node has exited, and its log is at most `log_end` bytes long.
+    /// Records the exit of a node, whose log is at most `log_end` bytes long.
     pub fn exited(&mut self, at: usize, log_end: u64) {
         self.read_log(at, log_end);
         self.record(&Record::Exit { node: &self.nodes[at].clone() });
@@ -323,7 +325,8 @@ impl Observer {
         }
     }
 
-    /// A file of a stopped node was corrupted. Each of its further incarnations is `fresh`.
+    /// Records that a file of a stopped node was corrupted. The traces of all its later
+    /// incarnations begin with a `fresh` event.
     pub fn damaged(&mut self, node: &NodeId) {
         self.record(&Record::Damage { node });
         self.sync();
@@ -490,7 +493,7 @@ impl Observer {
         Ok(())
     }
 
-    /// Writes the first events of a partial trace, and returns its `start`.
+    /// Writes the first events of a partial trace, and returns its `start` event.
     fn begin_trace(&mut self, id: TraceId, time: u64) -> Json {
         let bare = |name: &str| Map::from_iter([("ev".to_owned(), name.into())]);
         let start = self.traces.push(id.clone(), time, bare("start"));
@@ -564,7 +567,7 @@ impl Observer {
         match self.missing {
             Missing { sends: true, .. } => self.fail_decoder("its `ports` carried no data"),
             Missing { writes: true, .. } => {
-                // Without the files, every acknowledgement would seem to precede its fsync.
+                // Without the file writes, every acknowledgement would seem to precede its fsync.
                 self.state.ordered = false;
                 self.fail_decoder("no written file matched `files`");
             }

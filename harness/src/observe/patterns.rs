@@ -38,7 +38,8 @@ impl Line<'_> {
             event.entry(name).or_insert_with(|| value.clone());
         }
         if pattern.needs_term() {
-            // An optional group that did not match must not inherit a term.
+            // If an optional capture group for the term did not match, the event must not inherit
+            // the term of the previous event.
             event.entry("term").or_insert(Json::Null);
         }
         event.insert("ev".to_owned(), pattern.event.clone().into());

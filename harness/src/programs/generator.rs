@@ -26,10 +26,10 @@ pub struct ProgramGenerator {
     probe: Option<Map<String, Json>>,
     /// Each client's operation in flight.
     in_flight: HashMap<usize, InFlight>,
-    /// By client, the indeterminate operations with an `answer` field. A late reply needs that
-    /// field.
+    /// The indeterminate operations that have an `answer` field, by client. That field is needed to
+    /// interpret a late reply.
     indeterminate: HashMap<usize, Vec<InFlight>>,
-    /// The program's first failure. It is not queried after that.
+    /// The program's first failure. The program is not queried again after a failure.
     failure: RefCell<Option<String>>,
     name: String,
 }

@@ -16,7 +16,8 @@ use crate::system::{Exchange, Http};
 /// The hidden subcommand.
 pub const SUBCOMMAND: &str = "http-client";
 
-/// The harness times out earlier, and treats the operation as indeterminate.
+/// The timeout of an HTTP request. The harness times out earlier, and treats the operation as
+/// indeterminate.
 const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs the client if `argv[1]` selects it. The other arguments are the port, and the [`Http`]

@@ -33,11 +33,12 @@ use crate::time::nanos;
 
 /// The hidden subcommand. Its argument is the path of the [`Spec`].
 pub const SUBCOMMAND: &str = "__commands";
-/// In the run directory: the commands' working directory.
+/// The commands' working directory, relative to the run directory.
 pub const DIRECTORY: &str = "commands";
-/// In that directory: the file or directory to which commands may write a history.
+/// The file or directory to which commands may write a history, relative to their working
+/// directory.
 pub const HISTORY: &str = "history";
-/// In that directory: the [`Spec`], as JSON.
+/// The file that holds the [`Spec`] as JSON, relative to the commands' working directory.
 pub const SPEC: &str = ".runner.json";
 
 /// The name of the main command of the tests' image.
@@ -343,7 +344,7 @@ impl Runner {
     }
 
     fn run(&self, name: &str, argv: &[String], invocation: u32) -> io::Result<Exited> {
-        // The SDKs truncate their file, so each invocation has its own.
+        // The Antithesis SDKs truncate their output file, so each invocation gets its own file.
         let mut env = BTreeMap::from([(INVOCATION.into(), invocation.to_string())]);
         let records = &self.spec.records;
         antithesis::prepare(records, records, invocation, &mut env).map_err(io::Error::other)?;
@@ -438,7 +439,8 @@ impl Output {
     }
 }
 
-/// The generator of a run with commands. Its clients stay idle, so only its probe is sent.
+/// The generator of a run with test commands. Its clients stay idle, so the probe is the only
+/// request that is sent.
 pub struct NoOperations;
 
 impl Generator for NoOperations {

@@ -11,9 +11,10 @@ use crate::nemesis::availability::{OP_TIMEOUT_MIN, Terms, typical_impact};
 use crate::nemesis::{FaultKind, Need};
 use crate::system::{System, model};
 
-/// The outage limit in operation timeouts: a request to a minority node blocks its client for two.
+/// The minimum outage limit, in operation timeouts. A request to a node in the minority blocks its
+/// client for two timeouts.
 const OP_TIMEOUTS: u32 = 6;
-/// Consecutive faults in a run of the default length.
+/// The number of consecutive faults that must fit in a run of the default length.
 const EPISODES: u32 = 3;
 
 fn terms(scenario: &Settings, system: &System, timing: Timing) -> Option<Terms> {
@@ -59,13 +60,13 @@ impl Prepared {
         })
     }
 
-    /// The kinds to draw from. With `availability`, `all` selects only kinds under which progress is
-    /// required, and a group only kinds that the system tolerates.
+    /// The fault kinds to draw from. With `availability`, `all` selects only the kinds under which
+    /// progress is required, and a fault group selects only the kinds that the system tolerates.
     pub(super) fn tolerated_kinds(&self, seed: u64) -> Vec<&'static FaultKind> {
         let mut kinds = self.kinds(seed);
         let Some(terms) = self.availability(seed) else { return kinds };
-        // A fault on a Byzantine node uses no further tolerance, so Byzantine nodes are ignored here
-        // and checked when a fault is admitted.
+        // A Byzantine node already counts as faulty, so a fault on it adds no faulty node.
+        // Byzantine nodes are therefore ignored here, and accounted for when a fault is admitted.
         let terms = Terms { byzantine: 0, twins: 0, ..terms };
         let nodes = self.built.system.nodes(self.scenario.nodes);
         let quorum = model::byzantine_quorum(self.built.system.family(), nodes.len());

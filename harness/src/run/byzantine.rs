@@ -11,14 +11,14 @@ use crate::nemesis::twins::Rounds;
 use crate::nemesis::{FaultKind, Need, by_name, lie, twins};
 use crate::system::{Byzantine, System, model};
 
-/// The promise that too many Byzantine nodes exceed.
+/// The name of the promise that a scenario exceeds if it has too many Byzantine nodes.
 pub const TOLERATES: &str = "tolerates";
 
 /// The Byzantine nodes of all runs of a scenario.
 #[derive(Clone, Debug, Default)]
 pub struct Quota {
     pub count: u32,
-    /// Empty if the seed draws them.
+    /// The Byzantine nodes that the scenario names; empty if they are drawn from the seed.
     named: Vec<NodeId>,
     has_twins: bool,
 }
@@ -27,8 +27,9 @@ pub fn is_byzantine(kind: &FaultKind) -> bool {
     matches!(kind.needs, Some(Need::Twins | Need::Lie))
 }
 
-/// Whether a Byzantine fault that only `all` selects is injected. By default Byzantine nodes must
-/// be within the model, and `availability` keeps the tolerance for other faults.
+/// Whether to inject the Byzantine faults that are selected only through `all`. By default they are
+/// injected if the system's model tolerates a Byzantine node, except with `availability`, which
+/// reserves the fault tolerance for other faults.
 pub fn are_wanted(scenario: &Settings, system: &System) -> bool {
     match &scenario.byzantine {
         Some(ByzantineNodes::Named(nodes)) => !nodes.is_empty(),
@@ -112,7 +113,7 @@ impl Quota {
         }
     }
 
-    /// The members, then the twins.
+    /// All nodes of a run: the members, followed by the twins.
     pub fn nodes(&self, scenario: &Settings, system: &System) -> Vec<NodeId> {
         system.nodes(scenario.nodes + if self.has_twins { self.count } else { 0 })
     }
@@ -139,7 +140,7 @@ impl Quota {
 }
 
 impl Prepared {
-    /// The members, then the twins.
+    /// All nodes of a run: the members, followed by the twins.
     pub(super) fn nodes(&self) -> Vec<NodeId> {
         self.faults.quota.nodes(&self.scenario, &self.built.system)
     }
@@ -181,7 +182,8 @@ impl Prepared {
         nodes
     }
 
-    /// A warning if named Byzantine nodes have no means to deviate.
+    /// A warning if the scenario has Byzantine nodes, but no fault makes them deviate from the
+    /// protocol.
     pub(super) fn idle_byzantine(&self) -> Option<String> {
         let mut kinds =
             self.faults.chosen.iter().chain(self.faults.script.iter().map(|(_, kind)| kind));

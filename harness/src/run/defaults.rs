@@ -1,4 +1,5 @@
-//! Resolves a scenario: each key that it leaves open gets the value of the first layer that has one.
+//! Resolves a scenario: each key that it leaves unset gets its value from the first layer that sets
+//! the key.
 //!
 //! The order of precedence is the scenario, [`LAYERS`], the mode's defaults and the built-in
 //! defaults. [`ADJUSTMENTS`] then derive some values from the others.
@@ -19,16 +20,17 @@ use crate::system::{Backend, System};
 struct Layer {
     /// Its name in `--verbose`.
     name: &'static str,
-    /// Whether [`ADJUSTMENTS`] keep its values, as they keep the scenario's.
+    /// Whether [`ADJUSTMENTS`] must leave this layer's values unchanged, like those of the
+    /// scenario.
     is_firm: bool,
-    /// Its values, given those of the scenario and the earlier layers.
+    /// Computes the layer's values from those of the scenario and the earlier layers.
     values: fn(&Sources<'_>, &PartialSettings) -> Option<PartialSettings>,
 }
 
 /// In order of precedence.
 const LAYERS: [Layer; 8] = [
-    // An invocation costs far more than a request, so commands override the load of a system file
-    // that was written for requests.
+    // Running a test command costs far more than sending a request. The load for commands therefore
+    // overrides the system file's load, which was chosen for requests.
     Layer {
         name: "test commands",
         is_firm: true,
@@ -79,13 +81,13 @@ const LAYERS: [Layer; 8] = [
 /// The settings that an adjustment must keep.
 struct Fixed<'a> {
     scenario: &'a PartialSettings,
-    /// The scenario and the firm layers.
+    /// The values of the scenario and of the layers with `is_firm`.
     firm: &'a PartialSettings,
 }
 
 type Adjustment = fn(&System, &Fixed<'_>, &mut Settings);
 
-/// By name, in the order of application.
+/// The adjustments with their names, in the order of application.
 const ADJUSTMENTS: [(&str, Adjustment); 3] = [
     ("the system's `timing`", |system, fixed, run| system.scale_pace(fixed.firm, run)),
     ("the system's confirmation depth", pace_for_confirmations),
@@ -96,7 +98,7 @@ const ADJUSTMENTS: [(&str, Adjustment); 3] = [
 
 /// The inputs of the layers.
 struct Sources<'a> {
-    /// `None` if it cannot be loaded, which is reported when it is prepared.
+    /// `None` if the system cannot be loaded. That error is reported when the system is prepared.
     system: Option<&'a System>,
     /// The system file's `[defaults]`.
     defaults: Option<PartialSettings>,
@@ -211,8 +213,9 @@ pub(crate) fn resolve_with_origins(scenario: PartialSettings) -> Result<Resoluti
     resolve_with(scenario, |system| system)
 }
 
-/// [`resolve`] with the system's `search_defaults`. These suit only a lockstep search with the system's own
-/// workload: scripts and users' programs may name nodes, and other checks depend on the pace of faults.
+/// Like [`resolve`], but applies the system's `search_defaults` to a lockstep search with the
+/// system's own workload. Other scenarios do not get these defaults, because scripts and users'
+/// programs may name specific nodes, and some checks depend on the timing of faults.
 pub(crate) fn resolve_for_search(scenario: PartialSettings) -> Result<Settings, Error> {
     let plain = resolve(scenario.clone())?;
     let is_scripted = !(plain.fault.is_empty() && plain.op.is_empty() && plain.branch.is_empty());
@@ -288,7 +291,7 @@ pub fn make_absolute(binary: &mut Option<String>, upgrade_to: &mut Option<String
     }
 }
 
-/// The scenario, with these defaults for its open keys. Scripts and expectations have no defaults.
+/// The scenario, with these defaults for its unset keys. Scripts and expectations have no defaults.
 fn completed(scenario: PartialSettings, defaults: PartialSettings) -> PartialSettings {
     update!(PartialSettings {
         fault: scenario.fault.clone(),
@@ -346,7 +349,8 @@ mod tests {
         let lockstep = mode("[\"lockstep\"]", None);
         assert_eq!(lockstep.time_limit, Settings::of_mode(Mode::Lockstep).time_limit);
         assert_eq!(mode("[\"stdio\", \"lockstep\"]", None).mode, Mode::Tcp);
-        // `Prepared` refuses it, and lists the supported modes.
+        // An unsupported mode is kept here. `Prepared` rejects it later, and lists the supported
+        // modes.
         assert_eq!(mode("[\"stdio\"]", Some(Mode::Tcp)).mode, Mode::Tcp);
     }
 
@@ -371,7 +375,8 @@ mod tests {
         ] {
             assert_eq!(nodes(&format!("mode = 'lockstep'\n{own}")), 5, "{own}");
         }
-        // `run` repeats a failure from the scenario that the soak has written.
+        // `run` must resolve the scenario file that a soak wrote to the same settings, so that it
+        // reproduces the soak's failures.
         let searched = resolve_for_search(read("mode = 'lockstep'")).unwrap();
         let written = searched.to_toml_for(&[], &resolve);
         let written = results::scenario::parse_toml(&written, std::path::Path::new("")).unwrap();

@@ -111,7 +111,8 @@ impl Prepared {
     pub(super) fn moments(&self) -> Vec<&'static Moment> {
         let can = self.backend().capabilities();
         if self.built.system.is_observed() {
-            // The table's message types are not those of the product.
+            // The product has its own message types, so the built-in message triggers would not
+            // match. Only triggers on observed trace events are drawn.
             let is_observed = |moment: &&Moment| {
                 self.scenario.trace
                     && moments::trigger_of(moment)

@@ -50,7 +50,8 @@ impl Prepared {
         };
         let subnet_name = subnet.as_ref().map(|subnet| format!("{}/24", subnet.ip(0)));
         let mut manifest = self.manifest(seed, run_dir, epoch_ns, &nodes, subnet_name, &workload);
-        // Copies first: a manifest never lists one that is incomplete.
+        // Write the copies of the inputs before the manifest, so that it never lists an incomplete
+        // copy.
         let snapshot = self.snapshot();
         snapshot.write(run_dir).map_err(|e| storage::explain(&e))?;
         manifest.internal.inputs = Some(snapshot.inputs.clone());

@@ -25,7 +25,7 @@ pub struct Finished {
     pub result: RunResult,
     /// In lockstep, the counts of its events and its virtual time.
     pub stats: Option<Stats>,
-    /// Its wall-clock duration, without the judge.
+    /// The run's wall-clock duration, excluding the time for judging.
     pub driven_in: Duration,
     /// In lockstep, the nodes' replies, if the caller asked for them.
     pub transcript: Option<Transcript>,
@@ -49,13 +49,13 @@ pub(super) struct Repeatable {
     pub transcript: Option<Transcript>,
     pub stats: Option<Stats>,
     pub digest: BTreeMap<String, String>,
-    /// The turns after which it was interrupted.
+    /// The turns after which the run was interrupted.
     pub stopped: Vec<u64>,
 }
 
 /// The verdict of a run, or the reason why it has none.
 pub enum RunResult {
-    /// It was judged.
+    /// The run was judged.
     Judged(Box<RunVerdict>),
     /// The nodes never became ready, for this reason; exit code 2.
     NeverServed(String),
@@ -78,8 +78,8 @@ impl Prepared {
         self.run_compared(seed, out, None, interrupts, watcher).await
     }
 
-    /// [`Prepared::run`] with a transcript, which records the nodes' replies in lockstep or is
-    /// compared with them. [`Finished`] returns it.
+    /// Like [`Prepared::run`], with a transcript. In lockstep, the nodes' replies are either
+    /// recorded in the transcript or compared with it. [`Finished`] returns the transcript.
     ///
     /// # Errors
     /// [`UsageError`] if the run directory cannot be made.
@@ -209,8 +209,8 @@ fn differing_verdicts(one: &RunResult, other: &RunResult) -> Option<String> {
     (!names.is_empty()).then(|| Vec::from_iter(names).join(", "))
 }
 
-/// The storage problem that failed these runs, and would fail further ones under `out`. `repeated`
-/// is `None` if no run could start.
+/// The storage problem that made these runs fail, and would make further runs under `out` fail too.
+/// `repeated` is `None` if no run could start.
 pub fn storage_problem(repeated: Option<&Repeated>, out: &Path) -> Option<String> {
     let Some(Repeated { runs, .. }) = repeated else { return storage::problem_above(out) };
     let failures = |finished: &Finished| match &finished.result {

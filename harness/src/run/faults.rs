@@ -47,7 +47,8 @@ impl Prepared {
 }
 
 /// Selects the faults of a scenario. A group yields only the kinds that the system promises to
-/// tolerate and the backend supports. A kind that is named itself is selected whenever it is supported.
+/// tolerate and the backend supports. A kind that is listed by its own name is selected whenever it
+/// is supported.
 ///
 /// # Errors
 /// A fault is unknown, invalid or unsupported.
@@ -102,7 +103,7 @@ pub fn choose(
             continue;
         }
         if kind.needs == Some(Need::Upgrade) {
-            // The rollout schedules these.
+            // Upgrade faults are scheduled by the rolling upgrade, not drawn at random.
             continue;
         }
         if byzantine::is_byzantine(kind) && !by_name && !byzantine::are_wanted(scenario, system) {
@@ -226,7 +227,8 @@ fn script(
     Ok(list)
 }
 
-/// Checks the name of a trigger's moment, and that the run can have its site.
+/// Checks that a trigger names a known moment. If the trigger has a `site`, also checks that the
+/// run supports sites and that the trigger's node exists.
 fn check_trigger(
     trigger: &EventTrigger,
     scenario: &Settings,
@@ -243,7 +245,8 @@ fn check_trigger(
     }
 }
 
-/// Checks that a scripted fault names a process only if it acts on one, and that its nodes have it.
+/// Checks a scripted fault's `process` parameter: only process faults may have it, and the fault's
+/// nodes must run that process.
 fn check_process(
     script: &ScriptedFault,
     kind: &FaultKind,
@@ -311,7 +314,8 @@ pub fn check_fault(
         && (kind.needs == Some(Need::Membership)
             || action.is_some_and(|it| rules.recoveries.contains(&it)))
     {
-        // Of two voters, the removed one may exit before the other learns of the commit.
+        // In a cluster of two voters, the removed voter may exit before the other learns that the
+        // removal was committed.
         if scenario.nodes < 3 {
             return Err(UsageError(format!("fault {name} needs at least 3 nodes (--nodes)")));
         }
@@ -349,7 +353,8 @@ fn trigger_need(
         return None;
     }
     let names_client = [src, dest].into_iter().flatten().any(|end| end.starts_with('c'));
-    // A request comes from a client, and a reply goes to one, unless the link names a node there.
+    // Assume that a client is the source of a request and the destination of a reply, unless the
+    // trigger's link names that endpoint.
     let is_operation = |kind: &str| {
         let client_end = if kind == "error" || kind.ends_with("_ok") { dest } else { src };
         client_end.is_none()
@@ -445,7 +450,8 @@ fn clocks_are_asked_for(scenario: &Settings) -> bool {
         || scenario.fault.iter().any(|script| is_clock(&script.kind))
 }
 
-/// The maximum clock error of each kind of clock fault. A kind that `faults` names has no maximum.
+/// The maximum clock error of each kind of clock fault. A kind that is listed by name in `faults`
+/// has no maximum.
 pub fn clock_errors_max(scenario: &Settings, system: &System) -> BTreeMap<&'static str, Nanos> {
     let Some(bound) = system.model.clock_bound else { return BTreeMap::new() };
     let kinds = nemesis::all().into_iter();
@@ -456,8 +462,8 @@ pub fn clock_errors_max(scenario: &Settings, system: &System) -> BTreeMap<&'stat
         .collect()
 }
 
-/// The promise that the fault relies on and the system does not make. `is_bounded`: its clocks stay
-/// within the bound that the system declares, if it declares one.
+/// The promise that the fault relies on and the system does not make. `is_bounded` says whether the
+/// fault keeps clocks within the system's declared bound, if there is one.
 fn broken(
     kind: &FaultKind,
     is_bounded: bool,
@@ -483,7 +489,8 @@ fn broken(
         Assumption::Listed if kind.group == Some(Group::Adversary) => {
             system.family().progress == Progress::Convergence && !is_listed(kind, system)
         }
-        // A Byzantine family promises this by `tolerates`, which the quota checks.
+        // A Byzantine family promises to tolerate these faults through `tolerates`, which `Quota`
+        // checks.
         Assumption::Listed if super::byzantine::is_byzantine(kind) => {
             system.family().failures != Failures::Byzantine && !is_listed(kind, system)
         }

@@ -1,4 +1,5 @@
-//! Sets up the fault `adversary`: its aim, and the one long period that `gst` asks for.
+//! Sets up the fault `adversary`: the messages that it targets, and the single asynchronous period
+//! before the global stabilisation time (`gst`).
 
 use checker::families::{self, Progress};
 use protocol::framing::Framing;
@@ -48,7 +49,8 @@ impl Request {
             let wanted = format!("a time above 0 and below `time_limit` ({})", run.time_limit);
             return Err(Error::Setting { text: format!("gst = {gst}"), wanted });
         }
-        // `availability` needs other faults to judge.
+        // With `availability`, keep the default faults: that check needs faults besides the
+        // adversary.
         let keeps_defaults = run.availability == Some(true);
         run.faults.retain(|name| name != KIND.name && (self.has_faults || keeps_defaults));
         if run.faults.is_empty() {

@@ -16,14 +16,14 @@ use crate::system;
 /// The size and modification time of files; `None` for one that cannot be read.
 pub type FileStamps = Vec<Option<(u64, SystemTime)>>;
 
-/// Avoids reading the files again for each run.
+/// Caches digests and snapshots, so that the files are not read again for each run.
 #[derive(Clone, Default)]
 pub struct Cache {
-    /// The same for all runs of a scenario.
+    /// The digests of the executables, which are the same for all runs of a scenario.
     programs: OnceLock<BTreeMap<String, String>>,
     /// Shared by all scenarios of the system.
     digests: Arc<Mutex<Digests>>,
-    /// By workload, and also shared.
+    /// The input snapshots by workload. They are also shared by all scenarios of the system.
     snapshots: Arc<Mutex<BTreeMap<String, Arc<Snapshot>>>>,
 }
 
@@ -79,7 +79,7 @@ impl Prepared {
         let mut commands = self.host_commands();
         commands.extend(self.built.system.client.iter().map(|it| it.command.clone()));
         if self.scenario.binary.is_none() {
-            // The product behind a wrapper script.
+            // The command may be a wrapper script, so include the product's own binary too.
             commands.extend(
                 [&self.built.system.binary, &self.built.system.builds].map(|it| vec![it.clone()]),
             );
@@ -105,7 +105,7 @@ impl Prepared {
                     .map(|it| it.argv.clone()),
             );
         }
-        // The manifest's `binaries` covers these.
+        // These two programs are already listed in the manifest's `binaries`.
         let covered = [std::env::current_exe().ok(), self.binary().map(PathBuf::from)];
         let names =
             commands.iter().filter_map(|it| system::fill(it.first()?, &self.built.places).ok());
@@ -141,7 +141,7 @@ impl Prepared {
         if let Some(binary) = self.binary().map(PathBuf::from)
             && !files.contains(&binary)
         {
-            // It may be a directory, such as one of JAR files.
+            // `binary` may be a directory, such as a directory of JAR files.
             let inside = std::fs::read_dir(&binary).into_iter().flatten().flatten();
             files.extend(inside.map(|entry| entry.path()).chain([binary]));
             files.sort();

@@ -1,4 +1,4 @@
-//! Creates run directories, and decides to which of them `latest` links.
+//! Creates run directories, and decides which of them the `latest` symlink points to.
 
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
@@ -11,12 +11,12 @@ use crate::host::machine;
 #[derive(Default)]
 pub struct Links {
     pub is_first_only: bool,
-    /// The id of the newest run that was linked.
+    /// The id of the newest run that `latest` was pointed at.
     linked: Mutex<Option<String>>,
 }
 
 impl Links {
-    /// Links no run.
+    /// Never points `latest` at a run.
     pub fn none() -> Links {
         Links { is_first_only: true, linked: Mutex::new(Some(String::new())) }
     }

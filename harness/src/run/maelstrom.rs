@@ -13,15 +13,16 @@ use super::UsageError;
 use crate::nemesis::heuristics::Heuristics;
 use crate::system::{Backend, System};
 
-/// The Raft moments that messages show: the driver infers the first two.
+/// The Raft moments that can be detected from messages alone. The driver infers the first two.
 pub const MOMENTS: [&str; 4] = ["leader-elected", "candidate", "append-arrives", "write-arrives"];
 
-/// Elections take seconds, in which quick retries would cost more CPU time than the rest of the run.
+/// The factor on the clients' back-off under the tracer. An election takes seconds, and fast
+/// retries during it would cost more CPU time than the rest of the run.
 const TRACED_BACKOFF: u64 = 10;
 const TIME_LIMIT: Duration = Duration::from_mins(1);
 /// Maelstrom's tutorial uses election timeouts of 2 to 4 s, which most faults should outlast.
 const FAULT_DURATION: Duration = Duration::from_secs(5);
-/// A shorter run gets a higher rate, to reach this many operations.
+/// The target number of operations in a run. A shorter run gets a higher rate to reach it.
 const OPERATIONS: f64 = 200.0;
 const LATENCY_MAX: Duration = Duration::from_mins(1);
 
@@ -36,7 +37,8 @@ pub fn traced_defaults(given: &PartialSettings) -> PartialSettings {
         nodes: Some(nodes),
         clients: Some(nodes.saturating_mul(2).max(10)),
         rate: Some((OPERATIONS / length.as_secs_f64()).round().clamp(5.0, 100.0)),
-        // Without traces, only a read shows a lost write, so values should outlive an election.
+        // Without traces, only a read can reveal a lost write. Use enough keys that a value is not
+        // overwritten before an election ends.
         keys: Some(8),
         unknowns_per_key: Some(30),
         op_timeout: Some(Span(Duration::from_secs(1))),
@@ -48,8 +50,8 @@ pub fn traced_defaults(given: &PartialSettings) -> PartialSettings {
     })
 }
 
-/// The heuristics of a run. Under faults, traced stdio has those of the guided search that need no
-/// feedback.
+/// The heuristics of a run. With faults, the backend `traced-stdio` also enables the guided
+/// search's heuristics that need no feedback from earlier runs.
 pub fn heuristics(scenario: &Settings, system: &System) -> Result<Heuristics, UsageError> {
     let mut changes = scenario.heuristics().to_vec();
     let has_faults = !scenario.fault.is_empty() || scenario.faults.iter().any(|it| it != "none");
@@ -59,7 +61,8 @@ pub fn heuristics(scenario: &Settings, system: &System) -> Result<Heuristics, Us
     Heuristics::parse(&changes).map_err(UsageError)
 }
 
-/// The value of `Plan::backoff`. A retry would hide a refusal from `min_ok_fraction`.
+/// The value of `Plan::backoff`. With `min_ok_fraction`, clients do not retry, because a retry
+/// would hide a refused request from that check.
 pub fn backoff(scenario: &Settings, backend: Backend) -> Option<u64> {
     let factor = if backend == Backend::TracedStdio { TRACED_BACKOFF } else { 1 };
     scenario.min_ok_fraction.is_none().then_some(factor)

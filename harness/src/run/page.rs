@@ -8,10 +8,11 @@ use serde::Deserialize as _;
 use crate::host::shell::quoted;
 use crate::judge;
 
-/// The field of a verdict's `stats` with the threshold checks of a run that a soak kept.
+/// The field of a verdict's `stats` in which a soak stores the threshold checks of a run that it
+/// keeps.
 pub const THRESHOLDS_STAT: &str = "thresholds";
 
-/// The stored verdict, or else a new one. If the run cannot be judged either, the result is a
+/// The run's stored verdict. Without one, the run is judged now. If that fails too, the result is a
 /// harness failure, so that the remaining records still get a report.
 pub fn verdict_of(run: &RunDir) -> RunVerdict {
     let found = RunVerdict::read(&run.verdict());
@@ -46,7 +47,8 @@ pub fn of_run(
     render(run, verdict, &next, should_stop)
 }
 
-/// The report of a run with these commands. It includes the thresholds that the run crossed in a soak.
+/// The report of a run, showing these commands. It includes the thresholds that the run crossed in
+/// a soak.
 ///
 /// # Errors
 /// As for [`of_run`].
@@ -58,7 +60,7 @@ pub fn render(
 ) -> Result<String, String> {
     let of_soak = with_thresholds(verdict);
     let manifest = crate::manifest::Manifest::read(&run.manifest()).ok();
-    // The verdict names a history that cannot be judged.
+    // Ignore an error here: the verdict already reports a history that cannot be judged.
     let histories =
         manifest.and_then(|it| judge::command_histories(run, &it, judge::Options::default()).ok());
     let verdict = of_soak.as_ref().unwrap_or(verdict);

@@ -88,7 +88,8 @@ impl Prepared {
         Ok(prepared.with_stalls(self.compatibility.may_draw_stalls))
     }
 
-    /// [`Prepared::for_scenario`] for one run of a search, to which `latest` does not link.
+    /// Like [`Prepared::for_scenario`], for one run of a search. `latest` is not pointed at that
+    /// run.
     pub(crate) fn for_search(&self, scenario: Settings) -> Result<Prepared, UsageError> {
         Ok(Prepared { links: Links::none(), ..self.for_scenario(scenario)? })
     }
@@ -97,7 +98,7 @@ impl Prepared {
         &self.scenario
     }
 
-    /// Whether random faults include a kind with such a name.
+    /// Whether the random faults include a kind whose name satisfies `is_named`.
     pub(crate) fn draws(&self, is_named: impl Fn(&str) -> bool) -> bool {
         self.faults.chosen.iter().any(|kind| is_named(kind.name))
     }
@@ -143,13 +144,13 @@ impl Prepared {
         own == other
     }
 
-    /// Links `latest` only to the first run. Among parallel runs, the newest is arbitrary, and the
-    /// relevant one is known only at the end.
+    /// Points `latest` only at the first run. With parallel runs, it is arbitrary which run starts
+    /// last, and the run of interest is known only at the end.
     pub fn link_first_run_only(&mut self) {
         self.links.is_first_only = true;
     }
 
-    /// The id of the newest run to which `latest` was linked at its start.
+    /// The id of the newest run that `latest` was pointed at when the run started.
     pub fn linked_run(&self) -> Option<String> {
         self.links.linked()
     }

@@ -14,7 +14,8 @@ pub struct Compatibility {
     pub stops: Vec<u64>,
     /// The latest digest format that runs use.
     pub digest_format: u32,
-    /// False for a recorded run without [`crate::manifest::Service`].
+    /// Whether recovery lasts until the work that succeeded earlier succeeds again. False for a
+    /// recorded run without [`crate::manifest::Service`].
     pub awaits_service: bool,
     /// False for a run or a soak that predates stalls.
     pub may_draw_stalls: bool,
@@ -54,8 +55,9 @@ impl Prepared {
         self
     }
 
-    /// Makes seeds draw as they did for a recorded run: keys have its type, options that a product
-    /// has gained since keep their defaults, and stalls are drawn only if they were then.
+    /// Makes seeds draw as they did for a recorded run. Keys have the recorded type, options that
+    /// were added since keep their defaults, and stalls are drawn only if the recorded run could
+    /// draw them.
     #[must_use]
     pub fn with_draws_of(mut self, recorded: &Manifest) -> Prepared {
         self.built.system.keys = Some(recorded.internal.keys.unwrap_or(Keys::Text));
@@ -65,7 +67,8 @@ impl Prepared {
         self.with_stalls(recorded.internal.draws_stalls)
     }
 
-    /// Unless `may_draw`, seeds keep the schedules that they had before stalls existed.
+    /// Sets whether stalls may be drawn. If not, each seed keeps the fault schedule that it had
+    /// before stalls existed.
     #[must_use]
     pub fn with_stalls(mut self, may_draw: bool) -> Prepared {
         self.compatibility.may_draw_stalls = may_draw;

@@ -38,7 +38,8 @@ impl Prepared {
         epoch_ns: u64,
     ) -> Result<Launcher, system::SystemError> {
         let (scenario, backend) = (&self.scenario, self.backend());
-        // A process that restarts alone would find its incarnation's trace in use.
+        // A node has one trace file per incarnation. If one of its processes restarted alone, that
+        // process would find the file already in use.
         let may_trace = !self.built.system.has_processes()
             || self.built.system.writes_traces(self.built.describe.as_ref());
         Ok(Launcher {

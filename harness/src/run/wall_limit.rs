@@ -35,8 +35,8 @@ impl WallLimit {
             }
             // Sending fails only if the run has ended.
             let _ = sender.send(()).await;
-            // Absorb further interrupts while the run stops. If this channel were closed, they would
-            // cancel the judge instead.
+            // Discard further interrupts while the run stops. If the channel were closed, they
+            // would cancel the judging of the run instead.
             while interrupts.recv().await.is_some() {}
         });
         (WallLimit { is_reached, task }, receiver)

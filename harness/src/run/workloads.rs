@@ -1,4 +1,5 @@
-//! Selects a scenario's workloads and their checkers, and checks them against the system's promises.
+//! Selects a scenario's workloads and their checkers, and validates them against the system's
+//! promises.
 
 use std::time::Duration;
 
@@ -77,7 +78,8 @@ pub fn rate(names: &str) -> Option<f64> {
     names.split(',').any(is_copied).then_some(COPIES_RATE)
 }
 
-/// The rate of `revisioned-kv` under the tracer, at which each kind of operation meets each fault.
+/// The rate of `revisioned-kv` under the tracer. It is high enough for each kind of operation to
+/// occur during each fault.
 const REVISIONED_TRACED_RATE: f64 = 40.0;
 
 /// The default rate under the tracer, if the workload has its own.
@@ -163,7 +165,7 @@ impl Workloads {
         self.all.iter().any(|chosen| matches!(chosen, Chosen::Own(_)))
     }
 
-    /// Starts their generators.
+    /// Starts the workloads' generators.
     ///
     /// # Errors
     /// A custom generator cannot be started.
@@ -211,8 +213,9 @@ impl Workloads {
         manifest.write(&run.manifest())
     }
 
-    /// How long final reads may lack an acknowledged append, if the check `durability` applies. From
-    /// strong snapshot isolation upwards, one such read is already an anomaly.
+    /// How long an acknowledged append may be missing from the final reads, if the check
+    /// `durability` applies. It does not apply at strong snapshot isolation or above, where a
+    /// single such read is already an anomaly.
     pub fn durable_within(&self, recovery_limit: Duration) -> Option<Duration> {
         let staleness = match self.promises.reads {
             Reads::Within(span) => span.0,
@@ -224,8 +227,8 @@ impl Workloads {
         (self.is_durable && appends && !is_implied).then(|| recovery_limit.max(staleness))
     }
 
-    /// The extra time for final operations. Each stream and consumer may be a consensus group of its
-    /// own, whose recovery only its final operations show.
+    /// The extra time for final operations. Each stream and consumer may be a separate consensus
+    /// group, and only the final operations on it show whether it has recovered.
     pub fn final_time(&self, recovery_limit: Duration) -> Option<Duration> {
         let has_streams = self.all.iter().any(|it| it.name() == message_stream::NAME);
         let of_streams = has_streams.then(|| recovery_limit.max(STREAM_RECOVERY_MIN));
@@ -329,7 +332,7 @@ fn known(name: &str, system: &System) -> Result<&'static Entry, UsageError> {
 /// The promise that the workload needs and the system does not make.
 fn lacking(entry: &Entry, promises: &Promises) -> Option<&'static str> {
     match entry.need {
-        // Its model has no bounded staleness.
+        // The model of `revisioned-kv` does not support bounded staleness.
         Need::FreshReads if entry.description.name == revisioned::NAME => {
             matches!(promises.reads, Reads::Eventual | Reads::Within(_)).then(|| entry.need.name())
         }

@@ -55,7 +55,7 @@ impl Campaign<'_> {
         take: impl FnMut(u64, Result<Repeated, Failure>) -> bool,
     ) {
         let workers = self.jobs;
-        // A real-time run is silent for its whole length.
+        // A real-time run normally reports nothing until it ends, so it needs no note.
         let notes_silence = workers > 1 && self.prepared.backend().is_deterministic();
         let mut range = SeedRange::new(self, seeds, notes_silence, take);
         executor::execute(&mut range, workers, |seed| {
@@ -80,7 +80,7 @@ struct SeedRange<'a, F> {
     /// The next seed to report, and the results that wait for it.
     due: u64,
     early: BTreeMap<u64, Result<Repeated, Failure>>,
-    /// Set once `take` has asked to stop: whether it did so at a violation.
+    /// `None` until `take` asks to stop. Then it says whether `take` stopped at a violation.
     stopped_at_violation: Option<bool>,
     is_found: bool,
     silent_since: Instant,

@@ -12,7 +12,7 @@ use crate::judge::signature::Signature;
 
 /// The interval between checks, as a multiple of the last check's duration.
 const INTERVAL_FACTOR: u32 = 30;
-/// The budget of one check. If it is exceeded, the run simply continues.
+/// The budget of one check. If a check exceeds it, the run continues.
 const BUDGET: BudgetLimits = BudgetLimits { time: Duration::from_secs(1), bytes: 1 << 30 };
 
 /// The failure to look for in a run, and the condition for cancelling the run.

@@ -27,8 +27,8 @@ impl FailurePattern {
         self.shown_by.iter().any(|it| it.matches(signature)) && self.matches_reason(reason)
     }
 
-    /// Whether a finding shows the bug. If `shown_by` is empty, any check will do, unless its
-    /// violation is implied by another's.
+    /// Whether a finding shows the bug. If `shown_by` is empty, a finding of any check matches,
+    /// unless the violation of another check implies it.
     pub fn matches_finding(&self, finding: &Finding<'_>) -> bool {
         let is_shown = match self.shown_by.is_empty() {
             true => !finding.check.is_implied(),

@@ -38,7 +38,8 @@ pub struct Launcher<'a> {
     pub storage_problem: Option<&'a OnceLock<String>>,
     /// Accumulates the CPU time of traced nodes.
     pub cpu: Option<&'a CpuMeter>,
-    /// A lockstep run ends once this is answered. In real time, the checks would delay the clients.
+    /// A lockstep run is stopped as soon as it shows this failure. Real-time runs are not checked
+    /// while they run, because the checks would delay the clients.
     pub question: Option<Question<'a>>,
 }
 
@@ -82,7 +83,8 @@ impl<'a> Launcher<'a> {
             Some(RunResult::Judged(verdict)) => &verdict.harness_failures[..],
             _ => &[],
         };
-        // The run may have freed the space since.
+        // The run may have freed disk space since it failed, so also check the reasons of its
+        // failures.
         let failure = failures.iter().find(|it| storage::is_lack_of_space(&it.reason));
         storage::problem_above(self.out).or(failure.map(|it| it.reason.clone()))
     }
@@ -130,7 +132,8 @@ impl<'a> Launcher<'a> {
             && watcher.has_found
             && shows_failure(verdict, question.failure).is_none()
         {
-            // Later records have changed the finding, so only a complete run can decide.
+            // The run was stopped early, but its final records no longer show the failure. Repeat
+            // it without the early stop.
             let _ = std::fs::remove_dir_all(finished.run_dir.path());
             return Launcher { question: None, ..*self }.launch(given);
         }
@@ -138,7 +141,8 @@ impl<'a> Launcher<'a> {
     }
 }
 
-/// Fails early without the privileges that runs need: each would end as a harness failure.
+/// Fails early if the process lacks the privileges that runs need. Otherwise every run would end as
+/// a harness failure.
 pub fn require_privileges(prepared: &Prepared) -> Result<(), UsageError> {
     let (system, is_traced) = (prepared.system_name(), prepared.backend().is_traced());
     if !is_traced && !prepared.has_own_networks() {

@@ -135,8 +135,8 @@ impl Observed {
         Some(tally.all)
     }
 
-    /// The violated checks. A system that never served fails the test too, so it gets a
-    /// placeholder.
+    /// The violated checks. If the system never served, returns a placeholder so that the test
+    /// fails too.
     fn or_not_run(self) -> Vec<String> {
         match self.problem {
             Some(problem) if problem.code == exit_code::USAGE => vec!["(not run)".to_owned()],
@@ -355,7 +355,7 @@ pub fn run(
         prepared.push(next);
     }
     let workers = jobs.map_or_else(executor::processors, |jobs| jobs as usize);
-    // Concurrent scenarios share an explicit limit for their variations.
+    // An explicit `jobs` limit is divided among the scenarios, whose variations run concurrently.
     let variation_workers = if jobs.is_some() { workers / scenarios.len() } else { workers };
     let cpu = CpuMeter::start();
     let rows = executor::map(scenarios.iter().zip(&prepared), workers, |(case, prepared)| {

@@ -97,8 +97,9 @@ impl Variations {
         }
     }
 
-    /// Runs the first `count` variations, in lockstep `workers` at a time. Keeps one run per
-    /// set of violated checks, and one in which they fail differently.
+    /// Runs the first `count` variations. Lockstep variations run `workers` at a time. Keeps one
+    /// run for each set of violated checks, and another if the same checks fail with a different
+    /// signature.
     pub fn measure(
         &self,
         count: u32,
@@ -139,7 +140,8 @@ impl Variations {
     }
 }
 
-/// The violated checks. Another failure of a recorded check is set apart, so that it is kept too.
+/// The key under which a run is kept: its violated checks. A suffix marks a different failure of a
+/// recorded check, so that such a run is kept too.
 fn example_name(verdict: &RunVerdict, recorded: &[Signature]) -> String {
     let violated = violations(verdict);
     let shares_check = recorded.iter().any(|it| violated.iter().any(|check| it.is_of(check)));
@@ -151,7 +153,8 @@ fn scripts_sites(scenario: &Settings) -> bool {
     scenario.fault.iter().flat_map(|it| &it.when).any(|when| when.site.is_some())
 }
 
-/// Lets any node trigger a drawn stall and its rivals, since roles differ between seeds.
+/// Lets any node trigger a drawn stall and the faults injected during it, because the nodes' roles
+/// differ between seeds.
 fn unpin_site(script: &mut ScriptedFault) {
     if let Some(when) = script.when.as_mut().filter(|it| it.site.is_some()) {
         when.node = None;
@@ -159,8 +162,8 @@ fn unpin_site(script: &mut ScriptedFault) {
     }
 }
 
-/// Keeps a fault that destroys data on its recorded node. Following the leader or the node of a
-/// trigger, a series of them could reach a majority.
+/// Pins a fault that destroys data to its recorded node. If such faults followed the leader or the
+/// node of a trigger, a series of them could destroy the data of a majority.
 fn pin_data_loss(script: &mut ScriptedFault) {
     if ["restart-empty", "restart-stale", "damage-"].iter().any(|it| script.kind.starts_with(it)) {
         script.roles = Roles { leader: None, node: None };
@@ -193,7 +196,8 @@ impl VariationResults {
                 return self.undecide(exit_code::HARNESS_FAILURE, failure.reason.clone());
             }
             let with = |wanted| verdict.checks.iter().filter(move |it| it.verdict == wanted);
-            // Other seeds skip some of the recorded faults.
+            // Under another seed, some of the recorded faults may not fire. That alone does not
+            // make the run undecided, unless the scenario itself scripts sites.
             let is_unreached = |reason: &str| reason.contains(stall::UNREACHED_SITE);
             let is_open = |it: &&Check| {
                 it.name != REGRESSION && (needs_sites || !it.reason.split("; ").all(is_unreached))

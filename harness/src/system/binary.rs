@@ -95,7 +95,8 @@ impl System {
             is_found |= mark(command, product);
         }
         for command in others {
-            // As an argument, a bare name may mean something else: `initdb -U postgres`.
+            // Replace a bare name only in the program position. As an argument it may mean
+            // something else, as in `initdb -U postgres`.
             let parts = if is_path { command.len() } else { command.len().min(1) };
             is_found |= mark(&mut command[..parts], product);
         }

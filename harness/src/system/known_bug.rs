@@ -11,7 +11,8 @@ use super::versions::release;
 pub struct KnownBug {
     /// The signature of its failures.
     pub signature: String,
-    /// Other checks that it may violate in the same run. `plan.json` keeps the released key.
+    /// Other checks that the bug may violate in the same run. The field is serialised as `checks`,
+    /// for compatibility with released `plan.json` files.
     #[serde(default, rename = "checks", alias = "may_violate")]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub may_violate: Vec<String>,

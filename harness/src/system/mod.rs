@@ -390,8 +390,8 @@ impl System {
                  [\"./my-node\", \"--config\", \"{{config}}\"]"
             )));
         }
-        // A recorded scenario stores `gst` as a `[[fault]]`, so a replay would apply a default
-        // twice.
+        // A recorded scenario stores `gst` as a `[[fault]]`. If `gst` were also a default, a replay
+        // would inject that fault twice.
         if system.defaults.iter().chain(&system.search_defaults).any(|it| it.gst.is_some()) {
             return Err(SystemError::Malformed(format!(
                 "{origin}: `gst` cannot be a default: give it in a scenario, or as --gst"
@@ -494,7 +494,8 @@ impl System {
         if self.ports.has_others() { Framing::Opaque } else { self.peer_framing }
     }
 
-    /// Whether nodes write traces when asked to. A system that declares nothing is assumed to.
+    /// Whether nodes write traces when asked to. A system that declares no features is assumed to
+    /// write them.
     pub fn writes_traces(&self, describe: Option<&Describe>) -> bool {
         let is_undeclared = describe.is_none() && self.features.is_none() && self.client.is_none();
         is_undeclared || self.offers(describe, "trace") || self.is_observed()
@@ -528,9 +529,9 @@ impl System {
             || (feature == "trace" && !self.trace_events.is_empty())
     }
 
-    /// The extensions that may be sent. If the system file has `features`, they decide. Nodes that
-    /// support only `stdio` and declare nothing get none: many plain Maelstrom nodes exit on an
-    /// unknown message.
+    /// The extensions that may be sent. If the system file has `features`, that list selects them.
+    /// Nodes that support only `stdio` and declare no features get no extensions, because many
+    /// plain Maelstrom nodes exit on an unknown message.
     pub fn extensions(&self) -> Extensions {
         if let Some(client) = &self.client {
             let (status, setup) = (client.offers("status"), client.offers("setup"));

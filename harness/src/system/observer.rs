@@ -108,7 +108,7 @@ impl Observers {
         self.log.is_empty() && self.decoder.is_none()
     }
 
-    /// Checks the constraints that deserialisation cannot.
+    /// Checks the constraints that deserialisation cannot enforce.
     pub(super) fn validate(&self, ports: &Ports) -> Result<(), String> {
         for (number, pattern) in (1..).zip(&self.log) {
             let event = &pattern.event;

@@ -67,11 +67,11 @@ pub struct Role {
     pub clients: Option<bool>,
     /// Whether its nodes get no faults.
     pub spared: bool,
-    /// The keys below need an image.
+    /// The container image. The keys below are valid only with an image.
     pub image: Option<String>,
     pub user: Option<super::User>,
     pub workdir: Option<String>,
-    /// The first is the hostname.
+    /// The node's host names. The first is its hostname, and the others are aliases.
     pub hostnames: Vec<String>,
     pub volumes: Vec<super::Volume>,
     /// An empty list disables the image's health check.

@@ -12,7 +12,7 @@ use crate::support::whitewater;
 const FLAGS: &str =
     "--system ./s.toml --binary own --mode lockstep --nodes 3 --time-limit 1s --min-ok 1";
 
-/// The system's build fails, and `own` reports the conditions `$SAFE` and `$RARE`.
+/// A system whose build fails, and a script `own` that reports the conditions `$SAFE` and `$RARE`.
 fn scene(name: &str, modes: &str) -> Scene {
     let scene = Scene::new(name);
     let system = format!(

@@ -86,7 +86,7 @@ const TRIGGERS: [&str; 4] = [
     "when = { message = '*', link = 'c0->*' }",
 ];
 
-/// Real-time runs mostly wait.
+/// Real-time runs are mostly idle, so several can run in parallel.
 const PARALLEL_RUNS: usize = 3;
 
 struct Case {
@@ -121,11 +121,12 @@ fn cases(backend: Backend, faults: &Json, moments: &Json) -> Vec<Case> {
     let mut cases = vec![case("control", vec![], None, true)];
     for kind in faults.as_array().unwrap() {
         let name = kind["name"].as_str().unwrap();
-        // These need `[processes]`; `system_files` observes them on both backends that have them.
+        // Process faults need `[processes]`. The `system_files` tests cover them on both backends
+        // that support them.
         if name.starts_with("process-") {
             continue;
         }
-        // It needs a compiled node; see `sites`.
+        // A stall needs a compiled node; see the `sites` tests.
         if name == "stall" {
             continue;
         }

@@ -5,7 +5,7 @@ use serde_json::{Value as Json, json};
 
 use crate::scene::{Scene, check, read_json};
 
-/// n1 and its twin n4 give both n2 and n3 a majority.
+/// n1 forms a majority with n2, while its twin n4 forms another majority with n3.
 const SPLIT_BRAIN: &str = "mode = 'lockstep'\nnodes = 3\nbyzantine = ['n1']\nfaults = []\n\
     time_limit = '2s'\nrate = 30.0\nrecovery_limit = '1s'\n\
     [[fault]]\nkind = 'twins'\nfor = '2s'\nparams = { rounds = [[['n1', 'n2'], ['n3', 'n4']]] }\n";

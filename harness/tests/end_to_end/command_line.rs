@@ -37,7 +37,7 @@ fn doctor_prints_json() {
         assert!(capability["name"].is_string(), "{capability}");
         assert!(capability["available"].is_boolean(), "{capability}");
     }
-    // Both need the same kernel features.
+    // `traced-programs` and `clocks` need the same kernel features.
     let named = |name: &str| found.iter().find(|one| one["name"] == name).expect(name);
     if named("traced-programs")["available"] == true {
         assert_eq!(named("clocks")["available"], true, "{}", named("clocks"));
@@ -100,7 +100,8 @@ fn an_interrupted_range_still_prints_an_array() {
 #[test]
 fn help_lists_every_command_once_in_a_group() {
     let scene = Scene::new("help-groups");
-    // The manual page is generated independently of the groups.
+    // Take the list of commands from the manual page, which is generated independently of the
+    // groups.
     let man = scene.whitewater("man").expect(VALID).stdout.to_lowercase().replace('"', "");
     let sections = man.lines().filter_map(|line| line.strip_prefix(".sh whitewater "));
     let all: Vec<&str> = sections.filter(|name| !name.contains(' ')).collect();

@@ -1,5 +1,5 @@
-//! Disaster recovery rewrites the log by design, and may reset terms. So it is not observed, and
-//! the cluster that it creates has its own Raft groups.
+//! Disaster recovery rewrites the log by design, and may reset terms. Nodes are therefore not
+//! observed during a recovery, and the recovered cluster counts as a new set of Raft groups.
 
 use protocol::NodeId;
 
@@ -8,7 +8,8 @@ use super::{Observer, Record};
 #[derive(Default)]
 pub(super) struct Recoveries {
     pub is_active: bool,
-    /// Each incarnation, with the number of earlier recoveries; `None` during one.
+    /// Each incarnation, with the number of recoveries before its start; `None` if it started
+    /// during a recovery.
     starts: Vec<(NodeId, u32, Option<usize>)>,
     /// The number of Raft groups at each recovery.
     groups: Vec<usize>,

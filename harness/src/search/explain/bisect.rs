@@ -27,8 +27,8 @@ struct Sampler<M> {
 }
 
 impl<M: FnMut(u64, Range<u32>) -> Option<Rate>> Sampler<M> {
-    /// Runs the branches that start at `time`: all of them, or only until the rest cannot move
-    /// their rate across `threshold`.
+    /// Runs the branches that start at `time`, and returns their failure rate. With a `threshold`,
+    /// stops once the remaining branches cannot move the rate across it.
     fn probe(&mut self, time: u64, threshold: Option<f64>) -> Option<Rate> {
         loop {
             let (rate, tried) = self.probes.get(&time).copied().unwrap_or_default();
@@ -61,8 +61,8 @@ impl<M: FnMut(u64, Range<u32>) -> Option<Rate>> Sampler<M> {
             let is_below = self.probe(middle * RESOLUTION, Some(threshold))?.share() < threshold;
             *(if is_below { &mut low } else { &mut high }) = middle;
         }
-        // A curtailed sample is biased, so the reported rise and its significance use only complete
-        // samples.
+        // A sample that was stopped early is biased. Complete the samples on which the reported
+        // rise and its significance are based.
         loop {
             let probes = self.probes();
             let cited = [rise(&probes)?, significant_rise(&probes)?];
@@ -106,7 +106,8 @@ fn pairs(probes: &[Probe]) -> impl Iterator<Item = (Probe, Probe)> {
     all.filter(|(from, to)| from.time < to.time)
 }
 
-/// With few samples, even a large rise is not significant.
+/// Whether a rise is significant or at least 50 percentage points. The second condition is needed
+/// because, with few samples, even a large rise is not significant.
 fn is_clear(low: Rate, high: Rate) -> bool {
     is_significant(low, high) || high.share() - low.share() >= 0.5
 }

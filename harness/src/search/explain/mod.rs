@@ -25,10 +25,11 @@ use crate::manifest::Manifest;
 use crate::run::RunResult;
 pub use bisect::{Probe, is_significant};
 
-/// A branch heals this long plus a client timeout after the time of the finding. Otherwise an
-/// unrelated later occurrence of the bug would count as this failure.
+/// A branch heals its faults at the time of the finding, plus a client timeout, plus this margin.
+/// If it ran longer, an unrelated later occurrence of the bug would count as this failure.
 const MARGIN: Duration = Duration::from_millis(500);
-/// Events listed after the rise: draws made in it take effect slightly later.
+/// The number of events listed after the rise in the failure rate. Random draws made during the
+/// rise take effect slightly later.
 const EVENTS_AFTER: usize = 6;
 
 /// The result of `explain`.
@@ -109,7 +110,8 @@ pub fn explain(
         let finding = check.find(verdict);
         let run = &finding.map_or_else(|| run.clone(), |it| Evidence::of(&it).traces_in(run));
         before = timeline::outline_between(run, &(0..=from.time.saturating_sub(1)));
-        // Completions are described with their invocations, which may be earlier.
+        // Read a wider interval, because describing a completion needs its invocation, which may
+        // precede the rise.
         let context = base.op_timeout.0.as_nanos() as u64;
         events = timeline::between(run, &(from.time.saturating_sub(context)..=to.time + context));
         events.retain(|step| step.time >= from.time);

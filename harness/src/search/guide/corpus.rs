@@ -41,7 +41,8 @@ impl Site {
         Site { run: 0, time, ready, node, halt_after }
     }
 
-    /// A branch executes its prefix again, so early sites are strongly preferred.
+    /// The weight for choosing this site. A branch must re-execute the run up to its site, so early
+    /// sites are strongly preferred.
     fn weight(&self, overhead: u64) -> f64 {
         (self.time as f64 + overhead as f64 + 1.0).powi(-3)
     }
@@ -58,11 +59,12 @@ struct State {
 }
 
 impl State {
-    /// Rare states are preferred until they have been tried often.
+    /// The weight for choosing this state. Rare states are preferred until they have been tried
+    /// often.
     fn weight(&self, signal: Signal, overhead: u64) -> f64 {
         let earliest = self.sites.iter().map(|site| site.weight(overhead)).fold(0.0, f64::max);
-        // Sites that are reached early lie on the path of every request, where fresh runs stall
-        // anyway.
+        // Do not prefer code sites that are reached early. They lie on the path of every request,
+        // so fresh runs already stall threads there.
         let earliest = if signal == Signal::Site { f64::from(earliest > 0.0) } else { earliest };
         earliest / (self.runs.max(1) as f64 + self.picks as f64).powi(2)
     }
@@ -142,8 +144,8 @@ impl Corpus {
         self.runs_max = self.runs.len() + GARBAGE_MAX;
     }
 
-    /// Chooses a site to branch from. The signal is drawn first, so that a noisy one cannot take
-    /// over. `overhead` is the cost of a branch apart from its prefix, in virtual ns.
+    /// Chooses a site to branch from. The signal is drawn first, so that a signal with many states
+    /// cannot dominate. `overhead` is the cost of a branch apart from its prefix, in virtual ns.
     pub(super) fn pick(&mut self, overhead: u64, draw: &mut Draw) -> Option<(Pick, Site, Origin)> {
         let crash_points = self.states.get(&Signal::CrashPoint).into_iter().flatten();
         let untried = crash_points.filter(|(_, it)| it.picks == 0 && !it.sites.is_empty());
@@ -177,8 +179,8 @@ impl Corpus {
         }
     }
 
-    /// Merges another corpus of the same scenario. Shards inherit the same counts, so it takes
-    /// their maximum, not their sum.
+    /// Merges another corpus of the same scenario. Shards start from the same inherited counts, so
+    /// the merge takes the maximum of two counts, not their sum.
     pub fn merge(&mut self, other: Corpus) {
         self.runs.extend(other.runs);
         for (signal, states) in other.states {

@@ -121,8 +121,8 @@ pub fn obstacle(prepared: &Prepared) -> Option<&'static str> {
     }
 }
 
-/// The states of a finished run. Only a valid or vacuous run has any: branches of another would
-/// inherit its failure.
+/// The states of a finished run. Only valid and vacuous runs contribute states, because a branch of
+/// any other run would inherit its failure.
 pub fn reached(finished: &Finished, prepared: &Prepared) -> Option<Reached> {
     let mut heuristics = prepared.heuristics;
     for (fault, heuristic) in [("kill-one", Heuristic::CrashPoints), ("stall", Heuristic::Sites)] {
@@ -165,7 +165,8 @@ impl Guide {
         }
     }
 
-    /// A fresh run of this seed, or a branch that continues with it.
+    /// Proposes either a fresh run with this seed, or a branch that uses this seed after its branch
+    /// point.
     pub fn propose(&mut self, seed: u64) -> Proposal {
         let mut draw = Stream::new(seed, "guide").at(0);
         let fresh_share = FRESH_SHARE.max(1.0 - self.corpus.breadth() as f64 / WARM_RUNS);
@@ -196,7 +197,7 @@ impl Guide {
         let at = at.max(site.ready.saturating_add(1));
         let paces = |count: f64| Duration::from_nanos((nanos(self.pace) as f64 * count) as u64);
         let suffix = log_uniform(paces(SUFFIX_PACES.0), paces(SUFFIX_PACES.1), draw);
-        // A stall must be able to end, and to show its effect.
+        // A branch with a stall must last long enough for the stall to end and show its effect.
         let suffix = suffix.max(if name.is_some() { self.pace } else { Duration::ZERO });
         let end = at.saturating_add(nanos(suffix)).max(site.ready.saturating_add(self.shortest));
         let strikes = self.heuristics.has(Heuristic::Strikes) && draw.chance(STRIKE_SHARE);
@@ -210,8 +211,9 @@ impl Guide {
     /// Adds the [`reached`] states of a proposed run, and returns the number of new ones.
     pub fn learn(&mut self, proposal: &Proposal, reached: Option<&Reached>) -> u64 {
         let branched_at = proposal.origin.branches.last().map_or(0, |it| nanos(it.at.0));
-        // Forget a site whose branch failed, so that the failure is not found repeatedly, or missed
-        // its state, as it may on another version.
+        // Forget the site if its branch failed, so that the same failure is not found repeatedly.
+        // Also forget it if the branch did not reach the state, which can happen on another version
+        // of the system.
         if let Some(pick) = &proposal.pick {
             let is_expected = pick.time < branched_at || pick.signal == Signal::CrashPoint;
             let is_missed = reached.map(|it| is_expected && !it.has(pick.signal, &pick.state));

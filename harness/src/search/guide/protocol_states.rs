@@ -181,7 +181,8 @@ pub(super) struct Cluster {
     nodes: Vec<Node>,
     /// The last known state of the latest leader. Other logs are compared with its log.
     leader: Node,
-    /// Each event with all of its conditions, so that the steady state costs one lookup.
+    /// The combinations of an event and all its conditions that were already reported. A repeated
+    /// event then costs only one lookup.
     reported: HashSet<(String, Vec<&'static str>, Option<String>)>,
 }
 

@@ -34,7 +34,8 @@ pub struct Occurrence {
 pub struct Reached {
     /// When its workload began.
     pub(super) ready: u64,
-    /// The first occurrence of each state before the last branch, and its first after it.
+    /// For each state, its first occurrence before the run's last branch point, and its first
+    /// occurrence after that point.
     pub(super) states: Vec<Occurrence>,
 }
 
@@ -76,7 +77,8 @@ impl Collector {
     }
 }
 
-/// The states of a judged run. Unreadable records contribute none: they only guide the search.
+/// The states of a judged run. Unreadable records are skipped, because states only guide the
+/// search.
 pub(super) fn read(run: &RunDir, verdict: &RunVerdict, heuristics: Heuristics) -> Option<Reached> {
     let manifest = Manifest::read(&run.manifest()).ok()?;
     let ready = manifest.times.ready?;
@@ -194,8 +196,8 @@ fn messages(run: &RunDir, manifest: &Manifest, found: &mut Collector) {
     });
 }
 
-/// A line's template. Absolute paths may name a temporary directory of the run, so they are
-/// variable too.
+/// The template of a log line. Absolute paths are masked too, because they may name a temporary
+/// directory of the run.
 fn log_template(line: &[u8]) -> String {
     let text = String::from_utf8_lossy(line);
     let words =

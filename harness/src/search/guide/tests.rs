@@ -100,7 +100,8 @@ fn every_crash_point_is_tried_exactly_and_the_rarest_first() {
         assert_eq!((nanos(branch.at.0), branch.strike), (point(at).time, Some(2)));
         tried.extend((!tried.contains(&at)).then_some(at));
     }
-    // The weighted choice may pick one of them earlier.
+    // The weighted choice may pick a crash point out of order, so check only the first and the
+    // last.
     assert_eq!((tried.len(), tried[0], tried[5]), (6, 0, 5), "{tried:?}");
 }
 

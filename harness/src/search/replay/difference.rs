@@ -47,10 +47,11 @@ pub fn first_difference(
     let (one, other) = lines_of_both(&history, &now.history())?;
     compare("history".into(), history, one, other);
     let logged = messages(recorded)?;
-    // Traced runs logged no messages before manifests named their backend.
+    // Versions whose manifests do not name the backend did not log the messages of traced runs.
     let predates_log = || Manifest::read(&recorded.manifest()).is_ok_and(|it| it.backend.is_none());
     let again = messages(now)?;
-    // Decoded messages join the log at each flush, and real time decides when that is.
+    // Compare regardless of order: decoded messages are appended to the log at each flush, and the
+    // time of a flush depends on the wall clock.
     let sorted = |lines: &[String]| {
         let mut lines = lines.to_vec();
         lines.sort_unstable();

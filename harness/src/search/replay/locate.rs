@@ -89,7 +89,8 @@ struct Locator<'a> {
 
 impl Locator<'_> {
     fn system(&mut self, recorded: &str, given: Option<&str>) -> String {
-        // The path of a missing file may contain an `@`.
+        // Do not split a recorded path at `@`: the `@` may be part of the name of a file that is
+        // now missing.
         let is_path = self.bundles.iter().any(|it| it.name == recorded);
         let (name, version) = if is_path { (recorded, None) } else { split_version(recorded) };
         if let Some(given) = given {
@@ -115,7 +116,7 @@ impl Locator<'_> {
             Some(path) => path.display().to_string(),
             None => self.file("workload file", name.trim(), "restore it"),
         };
-        // The path from `inputs` may itself be a list.
+        // The path from `inputs` may itself be a comma-separated list, so check each element.
         found.split(',').for_each(|it| self.guard("workload file", it.trim()));
         found
     }
@@ -169,7 +170,8 @@ impl Locator<'_> {
         }
     }
 
-    /// Guards the recorded `binary`, `upgrade_to`, environment and options that remain in effect.
+    /// Applies `guard` to the recorded `binary`, `upgrade_to`, environment and options that remain
+    /// in effect.
     fn settings(&mut self, scenario: &Settings, overrides: &Overrides) {
         let recorded = |value: &'_ Option<String>, given: &Option<String>| {
             value.clone().filter(|_| given.is_none())
@@ -195,7 +197,7 @@ impl Locator<'_> {
         }
     }
 
-    /// Guards the recorded arguments of the nodes.
+    /// Applies `guard` to the recorded arguments of the nodes.
     fn args(&mut self, system: &str, args: &[String]) {
         args.iter().for_each(|it| self.guard("argument", it));
         if args.is_empty() {

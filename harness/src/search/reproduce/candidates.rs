@@ -27,7 +27,8 @@ const LEADS: [Seconds; 4] = [3.0, 1.0, 6.0, 15.0];
 const TAIL: Seconds = 0.5;
 /// Factors on recorded times: the system's timeouts may differ from those of the recording.
 const SCALES: [f64; 5] = [1.0, 1.0, 0.5, 0.5, 2.0];
-/// A window that needs more compression is cut instead.
+/// The smallest factor on recorded times. A window that would need a smaller factor is truncated
+/// instead.
 const SCALE_MIN: f64 = 0.2;
 /// The largest random shift of a fault.
 const JITTERS: [Seconds; 3] = [0.0, 0.02, 0.2];
@@ -65,7 +66,7 @@ pub struct Candidates {
     pub scriptable: usize,
     pub faults: Vec<Fault>,
     pub outages: Vec<Outage>,
-    /// Those of [`GUESSES`] that the system admits.
+    /// The faults in [`GUESSES`] that the system admits.
     pub guesses: Vec<&'static str>,
     /// The groups of the recorded faults.
     pub groups: Vec<String>,
@@ -141,7 +142,7 @@ impl Candidates {
             scenario.op = self.operations(tactic, &window, choices);
             let clients = scenario.op.iter().map(|op| op.client + 1).max();
             scenario.clients = clients.unwrap_or(scenario.clients);
-            // A scenario with scripted operations does not draw options itself.
+            // A scenario with scripted operations does not draw node options, so draw them here.
             let sets_clocks = scenario.fault.iter().any(|fault| fault.kind.starts_with("clock"));
             let draws = if sets_clocks { Draws::NoTrustInClocks } else { Draws::All };
             scenario.options.extend(self.options.settle(&self.base.options, seed, draws));
@@ -227,7 +228,8 @@ impl Candidates {
             timed.push((script, fault.start, end));
         }
         for outage in self.outages.iter().filter(|it| overlaps(it.start, it.end)) {
-            // Reads that succeed hide the end of a fault.
+            // Reads may succeed while a fault is still active, so the fault may have outlasted the
+            // outage.
             let end = outage.end + choices.of(&[1.0, 0.0, 3.0]);
             timed.push((self.guess(outage, choices), outage.start, end));
         }

@@ -14,7 +14,7 @@ use serde_json::{Map, Value as Json, json};
 use super::recording::{NemesisEvent, Operation, Recording, Seconds};
 use super::reports::{Cluster, Effect, grudge, names};
 
-/// A pause in successful operations is an outage if it is this many times the mean.
+/// A gap between successful operations is an outage if it is this many times the mean gap.
 const GAP_FACTOR: f64 = 8.0;
 /// The minimum length of an outage. Outages closer than this are merged.
 const GAP_MIN: Seconds = 0.2;
@@ -259,7 +259,8 @@ impl Translation {
         for (node, reported) in &reports {
             let is_down = self.is_under("kill", Some(node));
             let nodes = std::slice::from_ref(node);
-            // `node-start-stopper` names every fault `start`, so the result decides.
+            // `node-start-stopper` names every fault `start`, so take the effect from the result,
+            // not from the name.
             let effect = match (*reported, named) {
                 (Effect::Done, _) => named,
                 (Effect::Unknown, Effect::Started | Effect::Restarted) if is_down => named,
@@ -300,7 +301,7 @@ impl Translation {
         (is_clear || has_changed).then_some(())
     }
 
-    /// An operation that succeeded on nodes that neither of its events names.
+    /// Translates an operation that succeeded, but whose request and result name no nodes.
     fn unnamed_nodes(&mut self, call: &Call<'_>, effect: Effect) -> Option<()> {
         let (at, request) = (call.result.at, call.request.value.as_str());
         let group = match effect {
@@ -328,7 +329,7 @@ impl Translation {
         Some(())
     }
 
-    /// Whether a fault of the group may be in effect on the node, or on any.
+    /// Whether a fault of this group may be in effect on `node`, or on any node if that is `None`.
     fn is_under(&self, group: &str, node: Option<&String>) -> bool {
         self.active.iter().map(|index| &self.faults[*index]).any(|fault| {
             fault.kind.starts_with(group)
@@ -342,7 +343,7 @@ impl Translation {
         self.faults.push(Fault { kind, start, targets, params, ..Fault::default() });
     }
 
-    /// Ends a group's faults on `nodes`, or on all if there are none.
+    /// Ends a group's faults on `nodes`, or on all nodes if `nodes` is empty.
     fn heal(&mut self, group: &str, at: Seconds, nodes: &[String]) {
         self.active.retain(|index| {
             let fault = &mut self.faults[*index];
@@ -353,7 +354,8 @@ impl Translation {
     }
 }
 
-/// Numbers nodes from 0: `n0` or `n1` onwards by their names, other names in natural order.
+/// Numbers the nodes from 0. If all names have the form `n0`, `n1` and so on, the number in the
+/// name decides. Otherwise the names are numbered in natural sort order.
 pub fn number_nodes(names: BTreeSet<&str>) -> BTreeMap<String, usize> {
     let first = u8::from(!names.contains("n0"));
     let numbered = |name: &&str| {

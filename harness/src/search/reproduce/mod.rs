@@ -89,7 +89,8 @@ impl Reproduction {
             |model: judge::CheckerChoice| operations::workload(model.name(), is_named, &recording);
         flags.workload = flags.workload.or(rules.model.map(|model| inferred(model).to_owned()));
         if system.promises.transactions.is_none() && flags.consistency.is_none() {
-            // A Maelstrom store names the level that its node claims.
+            // A Maelstrom store directory records the isolation level that its node claims. The
+            // violated check is named after that level.
             let mut checks = wanted.iter().filter(|it| !it.names.is_empty()).map(|it| &it.check);
             flags.consistency = checks.find(|name| name.parse::<Isolation>().is_ok()).cloned();
         }
@@ -221,8 +222,10 @@ fn check(
     let mut verdict = judge::history_file(source, rules, options).map_err(usage)?;
     if rules.model.is_none() {
         rules.model = verdict.stats.get("model").and_then(|name| name.as_str()?.parse().ok());
-        // `check` withholds a violation that a weaker model excuses. Keyed objects are linearizable
-        // in our workloads, and runs are judged by the system's promises in any case.
+        // Without an explicit model, `check` reports `unknown` for a violation that a weaker model
+        // would allow. If the history has keys, check it again with the inferred model: keyed
+        // objects are linearizable in our workloads, and runs are judged by the system's promises
+        // anyway.
         if verdict.verdict == Overall::Unknown
             && Recording::read(source, &BTreeSet::new()).is_ok_and(|it| it.has_keys())
         {
@@ -257,7 +260,8 @@ fn prepare(
     frontend: &dyn Frontend,
 ) -> Result<(Settings, Prepared), UsageError> {
     let resolve = |mode| {
-        // `budget` limits the search, and a window may hold few operations.
+        // Clear `budget`, which limits the search and not a run. Lower `min_ok`, because a window
+        // may hold few operations.
         let scenario = update!(PartialSettings {
             mode,
             budget: None,

@@ -164,9 +164,10 @@ fn test_option(log: &str, name: &str) -> Option<Json> {
     value("\n ").or_else(|| value("\n{"))
 }
 
-/// Jepsen replaces a crashed process `p` by `p + concurrency`. Unless it was logged, the
-/// concurrency is taken to be the smallest modulus under which each of a client's processes follows
-/// a crashed one, or else under which their lifetimes are disjoint.
+/// Maps Jepsen's processes to clients. Jepsen replaces a crashed process `p` by `p + concurrency`,
+/// so the client is the process modulo the concurrency. If the concurrency was not logged, it is
+/// taken to be the smallest modulus for which a client changes its process only after a crash.
+/// Failing that, it is the smallest modulus for which a client's processes do not overlap in time.
 fn assign_clients(operations: &mut [Operation], concurrency: Option<i64>) {
     let fits = |clients: i64, needs_crash: bool| {
         let mut latest: HashMap<i64, &Operation> = HashMap::new();

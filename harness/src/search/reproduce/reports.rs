@@ -13,7 +13,8 @@ use super::recording::Recording;
 /// Requests that select nodes without naming them (`jepsen.nemesis.combined/db-nodes`).
 const NODE_SPECS: &[&str] =
     &["one", "minority", "minority-third", "majority", "primaries", "all", "leader", "primary"];
-/// Fields of records whose values may look like the result of a node.
+/// Field names that must not be mistaken for node names, although their values may look like a
+/// node's result.
 const FIELDS: &[&str] = &[
     "status", "state", "result", "outcome", "action", "op", "type", "node", "target", "process",
     "leader", "primary", "follower", "error", "out", "err", "exit",
@@ -88,7 +89,7 @@ impl Cluster {
         Cluster { known, is_complete: false }
     }
 
-    /// Whether nothing rules out that all of these are nodes.
+    /// Whether all of these names could be nodes of the cluster.
     pub fn may_have<'a>(&self, mut names: impl Iterator<Item = &'a String>) -> bool {
         !self.is_complete || names.all(|name| self.known.contains(name))
     }

@@ -180,7 +180,8 @@ impl Reproduction {
         Ok(outcome)
     }
 
-    /// Refuses a scenario that leaves the fault model further than the user asked for.
+    /// Prepares a scenario. Fails if it exceeds the system's fault model in a way that the user did
+    /// not request.
     fn prepare(&self, scenario: Settings) -> Result<Prepared, UsageError> {
         scenario.check().map_err(usage)?;
         let (prepared, requested) =
@@ -198,8 +199,8 @@ impl Reproduction {
             Anomaly::all(verdict).iter().any(|it| self.wanted.iter().any(|w| w.is_same_kind(it)))
         };
         let is_checked = |wanted: &Anomaly| verdict.checks.iter().any(|it| it.name == wanted.check);
-        // After a crash, for example, the history's model may reject what the system never
-        // promised.
+        // Use the history's model only if a violation cites operations. Otherwise, for example
+        // after a crash, that model may reject behaviour that the system never promised to avoid.
         let mut violated = verdict.checks.iter().filter(|it| it.verdict == CheckVerdict::Violation);
         let cites_operations = violated.any(|it| !Evidence::of(it).lines.is_empty());
         if matches(verdict) || !cites_operations || self.wanted.iter().all(is_checked) {

@@ -170,7 +170,8 @@ impl Score<'_> {
         {
             let named = |why: &dyn std::fmt::Display| usage(format!("{}: {why}", bug.name));
             let mut scenario = arm.scenario(bug);
-            // Only a system that was prepared with traces has its decoder.
+            // A prepared system has its decoder only if it was prepared with traces, so a scenario
+            // with traces can reuse only such a system.
             let built =
                 cases.iter().rev().filter(|it| it.prepared.scenario().trace >= scenario.trace);
             let reused =
@@ -267,7 +268,8 @@ impl Score<'_> {
     }
 }
 
-/// The finished trials of all shards in a directory. A damaged line is a trial to repeat.
+/// The finished trials of all shards in a directory. A damaged line is skipped, so its trial is
+/// repeated.
 fn read(out: &Path) -> BTreeMap<String, Outcome> {
     let is_log = |path: &PathBuf| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();

@@ -179,7 +179,8 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
     drop(display);
     let confirm = |it: &Settings| confirm_once(&job.launcher, it, &check, Detail::Everything);
     let mut first = confirm(&smallest);
-    // Candidates end at the failure. In a whole run, a check may report another one in its place.
+    // Candidate runs stop at the failure. In a complete run, the check may report a different
+    // failure instead. If so, fall back to a larger scenario.
     while first.rate == (Rate { runs: 1, failed: 0 })
         && !(job.is_interrupted)()
         && let Some(next) = larger.pop()

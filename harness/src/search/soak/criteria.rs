@@ -7,7 +7,8 @@ use super::tally::Tally;
 use crate::search::statistics::Counts;
 
 /// The fraction of runs that known failures may leave untested, unless `--max-undecided` is higher.
-/// A known crash costs its runs anyway, so the usual limit would make it impossible to accept one.
+/// A known crash leaves each run that it hits untested, so under the usual limit a soak could never
+/// accept such a crash.
 const UNTESTED_MAX: f64 = 0.5;
 
 /// The overall result of a soak, which determines its exit code.

@@ -17,7 +17,7 @@ use crate::manifest::Manifest;
 
 /// The workload phase is divided into this many equal slices.
 const SLICES: u64 = 12;
-/// A run is cut short if a crash cost it more slices than this.
+/// A run counts as cut short if the system was down in more slices than this after a crash.
 const LOST_MAX: usize = 8;
 
 /// Whether a crash cut the run short. An unreadable history counts as an outage.
@@ -36,8 +36,8 @@ pub fn is_cut_short(run: &RunDir) -> bool {
     lost > LOST_MAX
 }
 
-/// Counts the slices after the first crash in which no operation was served, or all nodes were
-/// down. The latter covers a command that succeeds whatever the nodes do.
+/// Counts the slices after the first crash in which no operation succeeded, or all nodes were down.
+/// The second condition covers test commands that succeed even without the nodes.
 fn lost_slices(
     phase: Range<u64>,
     nodes: &[NodeId],

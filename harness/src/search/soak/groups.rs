@@ -71,7 +71,7 @@ pub(super) fn add_to<K: Ord>(all: &mut BTreeMap<K, RunSet>, key: K, record: &Rec
 /// Identifies a group of failures. A run is in one group for each of its signatures.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct GroupKey {
-    /// Whether an entry of the known failures matches them, expired or not.
+    /// Whether an entry of the known failures, expired or not, matches the group's failures.
     pub is_known: bool,
     pub signature: Option<Signature>,
     /// The violated checks, for older records without signatures.
@@ -103,15 +103,15 @@ pub struct Accepted {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Group {
     pub all: RunSet,
-    /// The checks that their runs violated: only the new violations in a new group, and only the
-    /// known ones in a known group.
+    /// The checks that the group's runs violated. A group of new failures lists only new
+    /// violations, and a group of known failures only known ones.
     pub checks: BTreeSet<String>,
     /// The signatures of their runs, selected like `checks`.
     pub signatures: BTreeSet<Signature>,
     /// By run number.
     pub failures: BTreeMap<u64, Failure>,
-    /// By normalised reason. Beyond [`PATTERNS_MAX`] the alphabetically last are dropped, so that
-    /// the result does not depend on the order of the runs.
+    /// The runs by normalised reason. Beyond [`PATTERNS_MAX`] reasons, the alphabetically last are
+    /// dropped, so that the result does not depend on the order of the runs.
     pub patterns: BTreeMap<String, RunSet>,
     /// The number of failures in each cell.
     pub cells: BTreeMap<usize, u64>,

@@ -102,7 +102,8 @@ impl<'a> Part<'a> {
 }
 
 /// Whether `other` can be a consequence of the failure `cause`, and so be accepted with it. A
-/// crash, alarm or assertion never can: its message identifies a separate bug.
+/// crash, alarm or assertion is never treated as a consequence, because its message identifies a
+/// separate bug.
 fn may_accompany(cause: &Signature, other: &Signature) -> bool {
     !other.is_message() && other.check() != cause.check()
 }

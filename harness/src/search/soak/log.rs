@@ -90,8 +90,8 @@ pub struct Record {
     /// The injected faults by kind; `None` in older records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub faults: Option<Faults>,
-    /// For a vacuous run: the fault groups that never took effect, if they are its only deficit,
-    /// and otherwise empty. `None` for other runs, and in older records.
+    /// For a vacuous run: the fault groups that never took effect, if they are the only reason why
+    /// it is vacuous, and otherwise empty. `None` for other runs, and in older records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ineffective_groups: Option<BTreeSet<String>>,
     /// The p99 latency of successful operations.

@@ -306,7 +306,8 @@ pub fn headline(summary: &Summary) -> String {
     }
     match summary.state {
         State::Running => {
-            // The last report of a killed soak says this forever, so it must show its age.
+            // If the soak is killed, its last report says "still running" forever, so include the
+            // time.
             let now = utc(summary.updated_unix_ms);
             let (hour, minute, day) = (now.hour(), now.minute(), now.date());
             let _ = write!(text, "; still running at {hour:02}:{minute:02} UTC on {day}");

@@ -47,8 +47,8 @@ pub struct Plan {
     /// The cells that use the guided search.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub guided: Vec<usize>,
-    /// The heuristics that this search omits. Its failed seeds must keep their schedules if the
-    /// default changes.
+    /// The heuristics that this search omits. They are recorded so that failed seeds keep their
+    /// fault schedules if the default changes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub heuristics_off: Vec<String>,
     /// The open bugs that the system files list for the tested versions.

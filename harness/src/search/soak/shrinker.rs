@@ -106,7 +106,7 @@ fn start(
     report: &Path,
     log: &Path,
 ) -> std::io::Result<Child> {
-    // An attempt of a killed soak may have left this file.
+    // A soak that was killed while shrinking may have left this file.
     let _ = std::fs::remove_file(scenario);
     let log = std::fs::File::create(log)?;
     let mut command = Command::new(std::env::current_exe()?);

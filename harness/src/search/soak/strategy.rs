@@ -154,8 +154,8 @@ pub fn run(
         problem: None,
     };
     scheduler.refresh_versions();
-    // A resumed soak must not keep its last summary, which says that all its failures were
-    // reported.
+    // Overwrite a resumed soak's previous summary at once, because that summary marks all of the
+    // soak's failures as reported.
     scheduler.report();
     scheduler.gauge = workers.is_none().then(Gauge::start);
     // The scheduler applies its own limit, which varies.
@@ -338,7 +338,8 @@ impl<D> Scheduler<'_, D> {
 
     /// Reads the versions of all cells, and schedules reruns for the failures of other versions.
     fn refresh_versions(&mut self) {
-        // Cells share systems, and a version costs a digest of the binary.
+        // Compute each system's version only once: cells share systems, and a version requires
+        // hashing the binary.
         let mut by_name = BTreeMap::new();
         self.systems.clear();
         for prepared in self.setup.prepared {

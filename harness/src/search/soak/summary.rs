@@ -159,7 +159,7 @@ pub struct GroupSummary {
     pub count: u64,
     /// Failures that are neither accepted nor fixed.
     pub counting: u64,
-    /// Failures of an earlier version whose seeds pass on the current one.
+    /// Failures of an earlier version whose seeds pass on the current version.
     pub reruns_passed: u64,
     /// Failures of an earlier version without a decided rerun.
     pub reruns_pending: u64,

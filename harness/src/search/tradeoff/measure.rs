@@ -27,7 +27,8 @@ const SETTLING_DIVISOR: u64 = 10;
 pub struct Measured {
     pub family: String,
     pub sides: Vec<Side>,
-    /// From the heal until every node has decided a slot beyond all that were decided by then.
+    /// The time from the heal until every node has decided a slot higher than any that was decided
+    /// before the heal.
     pub recovery_ms: Option<u64>,
 }
 
@@ -48,11 +49,12 @@ pub struct Side {
 pub struct Traced {
     /// Slots that the side first decided during the partition.
     pub slots: usize,
-    /// Slots whose decision one of its nodes gave up or changed since the partition began.
+    /// Slots whose decision a node of this side reverted or changed since the partition began.
     pub reverted: usize,
-    /// The depth of its deepest reorganisation since then.
+    /// The depth of the side's deepest reorganisation since the partition began.
     pub reorganised: u64,
-    /// Its undecided proposals from the partition, such as truncated entries.
+    /// The side's proposals during the partition that were never decided, such as truncated
+    /// entries.
     pub discarded: usize,
 }
 

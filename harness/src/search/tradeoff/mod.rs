@@ -33,7 +33,7 @@ const MARGIN_DIVISOR: u32 = 2;
 
 /// The partition that all systems get.
 pub struct Partition {
-    /// The number of nodes on each side. The leader, if one is known, is on the last.
+    /// The number of nodes on each side. The leader, if one is known, is on the last side.
     pub sides: Vec<u32>,
     pub duration: Duration,
     pub seed: u64,
@@ -69,7 +69,8 @@ impl Partition {
         self.duration + 2 * (self.duration / MARGIN_DIVISOR)
     }
 
-    /// Everything else, such as the workload and the timeouts, is the system's default.
+    /// The scenario for one system. Settings such as the workload and the timeouts keep the
+    /// system's defaults.
     fn scenario(&self, system: &str) -> PartialSettings {
         let count = self.sides.iter().sum();
         let nodes = node_names(system, count);

@@ -41,7 +41,7 @@ pub(super) fn apply(tree: &mut Tree, source: impl Read) -> Result<String> {
         _ => Box::new(source),
     };
     tree.upper.clear();
-    // The errors of decoders have no errno.
+    // Decompression errors have no errno, which distinguishes them from I/O errors.
     unpack(tree, source).map_err(|error| match error.downcast_ref().map(io::Error::raw_os_error) {
         Some(None) => error.context("damaged archive"),
         _ => error.context("cannot unpack into the cache"),

@@ -87,7 +87,8 @@ fn sha256(bytes: impl AsRef<[u8]>) -> String {
     hex(Sha256::new_with_prefix(bytes))
 }
 
-/// Includes the ctime, because reproducible builds give every version of a file the same mtime.
+/// Identifies a version of a source file. It includes the ctime, because reproducible builds give
+/// every version of a file the same mtime.
 fn fingerprint(path: &Path, meta: &fs::Metadata) -> String {
     let times = [meta.mtime(), meta.mtime_nsec(), meta.ctime(), meta.ctime_nsec()];
     format!("{path:?} {} {times:?}", meta.len())
@@ -127,7 +128,8 @@ impl Store {
         manifest::image(&config, root).ok().filter(|_| intact)
     }
 
-    /// `import` gets a scratch directory, and returns the hash of the image that it has published.
+    /// Returns the cached image for `key`, or else imports it. `import` gets a scratch directory,
+    /// and returns the hash of the image that it has published.
     fn get_or_import(&self, key: &str, import: impl Fn(&Path) -> Result<String>) -> Result<Image> {
         if let Some(image) = self.cached(key) {
             return Ok(image);
@@ -177,7 +179,8 @@ impl Store {
             manifest::image(config, PathBuf::new())?;
             tree.set_directory_times(&tree.root)?;
             fs::write(folder.join("config.json"), config)?;
-            // Otherwise a power loss could leave a published image with empty files.
+            // Sync before publishing. Otherwise a power loss could leave a published image with
+            // empty files.
             #[cfg(all(target_os = "linux", not(test)))]
             nix::unistd::syncfs(File::open(&folder)?)?;
             tree::remove(&self.0.join(&id))?;

@@ -124,7 +124,8 @@ impl Tree {
             Node::Fifo => nix::unistd::mkfifo(&path, nix::sys::stat::Mode::empty())?,
             Node::Device => return Ok(()),
         }
-        // The only user is the owner, who must be able to execute whatever anyone could.
+        // A container has a single uid, so the owner must be able to execute every file that any
+        // user could execute.
         chmod(&path, mode & 0o777 | if mode & 0o111 == 0 { 0o600 } else { 0o700 })?;
         touch(&path, mtime)
     }

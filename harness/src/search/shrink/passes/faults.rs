@@ -108,7 +108,9 @@ fn simplifications(fault: &ScriptedFault) -> Vec<ScriptedFault> {
         if fault.patience.is_some() {
             variants.push(update!(ScriptedFault { patience: None, ..fault.clone() }));
         }
-        // A stall needs its site, and its rivals must move with it.
+        // Keep a site trigger and move the fault to time zero instead. A stall cannot happen
+        // without its site, and the faults injected during the stall must stay tied to the same
+        // site.
         variants.push(match when.site {
             Some(_) => update!(ScriptedFault { at: Span::default(), ..fault.clone() }),
             None => update!(ScriptedFault { when: None, patience: None, ..fault.clone() }),
