@@ -204,7 +204,7 @@ async fn every_signal_has_its_evidence() {
         scene.sandbox.wait_listening(1);
         wait_until("node and grandchild run", || scene.states().len() == 2);
 
-        // Twice: overlapping pauses must both get their evidence.
+        // Send SIGSTOP twice: each of two overlapping pauses needs its own `Stopped` event.
         for _ in 0..2 {
             scene.signal(0, NodeSignal::Stop);
             let event = scene.next().await;
@@ -382,7 +382,7 @@ const SIGPIPE_BIT: u64 = 1 << 12;
 
 #[tokio::test]
 async fn a_node_inherits_no_descriptor_and_no_blocked_signal() {
-    // Without close-on-exec, as a careless parent of the harness would leave it.
+    // Leak a descriptor without close-on-exec, as the harness's parent process might.
     let leaked = nix::unistd::dup(std::io::stderr()).unwrap();
     for mode in MODES {
         let Some(mut scene) = Scene::new("inherits", mode).await else { continue };
@@ -395,7 +395,7 @@ async fn a_node_inherits_no_descriptor_and_no_blocked_signal() {
             let bits = u64::from_str_radix(line.trim_start_matches([':', '\t']), 16).unwrap();
             assert_eq!(bits & signals, 0, "{mode}: {log}");
         }
-        // The shell itself opens 3 to list the folder.
+        // The shell itself opens descriptor 3 to list the directory.
         let fds = "/proc/self/fd/0 /proc/self/fd/1 /proc/self/fd/2 /proc/self/fd/3\n";
         assert!(log.contains(fds), "{log}");
         scene.finish().await;

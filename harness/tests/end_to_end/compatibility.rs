@@ -181,7 +181,7 @@ fn a_score_directory_keeps_its_seed_and_its_trials() {
     let saved = read(&log);
     let score = "score score/bugs.toml --search random --tries 1 --cpu 5m --jobs 1 --out score";
     let done = scene.whitewater(&format!("{score} --format json")).expect(VALID);
-    // The saved trials are parsed, but they are of another bug and build.
+    // The saved trials are parsed and then ignored, because they belong to another bug and build.
     assert!(done.words().contains("ignoring 2 trials"), "{done}");
     assert_eq!(done.json()["seed"].to_string(), read(&scene.path("score/seed")).trim());
     assert_eq!(done.json()["searches"][0]["found"], 1, "{done}");
@@ -246,7 +246,8 @@ fn released_flags_are_still_accepted() {
         let help = scene.whitewater(&format!("{command} --help")).expect(VALID).stdout;
         let is_shown =
             |flag: &str| help.lines().any(|line| line.split_whitespace().next() == Some(flag));
-        // For hidden flags and for values. The parser rejects either before it prints the help.
+        // Tests the flags and values that the help does not show. The parser rejects an unknown
+        // flag or value before it prints the help.
         let is_accepted = |flag: &str| {
             let done = scene.whitewater(&format!("{command} {flag} --help"));
             let lacks_value = !flag.contains('=') && done.words().contains("a value is required");

@@ -31,8 +31,8 @@ x-whitewater:
   timing: { election_timeout_ms_min: 100, election_timeout_ms_max: 200 }
 "#;
 
-/// Writes to its layer, a volume and a bind mount without a sync, and then serves `status`. Power
-/// loss spares `/whitewater-node`.
+/// A script that writes to its container's layer, a volume and a bind mount without an fsync, and
+/// then serves `status`. Power loss does not affect `/whitewater-node`.
 const DB: &str = r#"test "$UID $HOSTNAME $(</data/setup)" = "70 primary done"
 echo began
 chown 5:5 /data

@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::own_networks::allows_with;
 use crate::scene::{Scene, report_skip};
 
-/// Defects with their rules. The first `QUICK` are in the default test run.
+/// Each defect with the rule that it breaks. The default test run covers the first `QUICK` defects.
 const LOCKSTEP: &str = "definite-timeout E5, local-20 E6, copies-hash T9, forgets L7, random S3, \
     logs-to-stdout M1, forged-src M2, wrong-step S1, past-wake S2, version-2 M10, no-halt S4, \
     seq-gap T3, no-validation E2, no-sessions M9, text-keys M7, \

@@ -14,7 +14,8 @@ use crate::support::wait_until;
 const PAUSED: &str = "run --nodes 3 --seed 3 --faults pause --fault-interval 200ms \
                       --fault-duration 1h --time-limit 1h --start-limit 10m --out out";
 
-/// Waits for a fault event with this `op`, and returns its run. `None` if the harness exits first.
+/// Waits for a fault event with this `op`, and returns the run's directory. Returns `None` if the
+/// harness exits first.
 fn wait_for_fault(scene: &Scene, running: &mut Running, op: &str) -> Option<PathBuf> {
     let wanted = format!("\"op\":\"{op}\"");
     let mut found = None;

@@ -35,7 +35,7 @@ fn a_run_in_which_nothing_succeeds_under_drawn_faults_is_vacuous() {
     let reason = check(&starved, "vacuity")["reason"].as_str().unwrap();
     assert!(reason.contains("no operation succeeded in the"), "{reason}");
     assert_eq!(starved["stats"]["ok_under_faults"], 0);
-    // A short span counts only if it has many faults.
+    // A short period without a successful operation makes a run vacuous only if it has many faults.
     assert_eq!(run("1s").expect(VALID).json()["stats"]["ok_under_faults"], 0);
 }
 

@@ -266,7 +266,8 @@ fn a_killed_shrink_leaves_its_best_scenario() {
 #[test]
 fn shrinking_scripts_the_operations_and_faults_of_a_run() {
     let scene = Scene::new("lockstep-spelt-out");
-    // With this seed, the second fault joins the first, long before its scheduled time.
+    // With this seed, the second fault is injected right after the first, long before its scheduled
+    // time.
     let bug = "--mode lockstep --bug lease-outlives-leadership --seed 18 --out out";
     scene.whitewater(&format!("run {bug}")).expect(VIOLATION);
     let (run, best) = (scene.only_run("out"), scene.path("best.toml"));

@@ -14,7 +14,8 @@ fn run(scene: &Scene, quirk: &str, mode: &str, flags: &str) -> Outcome {
          retry_safe = false\npeer_delivery = \"lossy\"\n",
         scene.mark()
     );
-    // A stdio node is plain by default; in lockstep, `features = []` must declare it.
+    // On stdio, a node is a plain Maelstrom node by default. In lockstep, the system file must
+    // declare that with `features = []`.
     let text = if mode == "stdio" { text.replace("features = []\n", "") } else { text };
     let system = scene.file(&format!("{quirk}.toml"), text);
     scene.whitewater(&format!(

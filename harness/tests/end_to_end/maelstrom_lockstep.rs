@@ -32,7 +32,7 @@ fn a_raft_passes_and_its_mistake_is_found_and_replayed() {
     }
     scene.file("my raft.py", RAFT);
     let node = format!("{} 'my raft.py'", python());
-    // This fault needs the inferred leader.
+    // This fault works only if the harness infers which node is the leader.
     let flags = "--faults partition-leader --time-limit 20s --jobs 1";
     run(&scene, &node, &format!("{flags} --seed 1")).expect(VALID);
     let (broken, flags) =

@@ -156,7 +156,7 @@ fn the_digest_covers_observed_events_and_older_runs_keep_their_format() {
     );
     assert!(repeat(&(decoder("") + LEADER), VALID).contains("every seed was deterministic"));
 
-    // The manifest of the same run in format 1.
+    // Rewrite the run's manifest in digest format 1.
     let path = scene.path("out/latest/run.json");
     let mut manifest = read_json(&path);
     assert_eq!(manifest.as_object_mut().unwrap().remove("digest_format").unwrap(), 2);

@@ -15,7 +15,8 @@ fn allows(scene: &Scene, program: Option<&str>) -> bool {
     allows_with(scene, "network-namespace", program)
 }
 
-/// Whether this machine has a capability of `doctor`, and `program`. If not, reports the skip.
+/// Whether `doctor` finds `capability` on this machine, and `program` is installed. If not, reports
+/// the skip.
 pub fn allows_with(scene: &Scene, capability: &str, program: Option<&str>) -> bool {
     let found = scene.whitewater("doctor --format json").json();
     let all = found.as_array().or(found["capabilities"].as_array()).expect("a list").clone();
@@ -150,7 +151,7 @@ fn a_dropped_syn_is_evidence_of_a_partition() {
     if !allows(&scene, None) {
         return;
     }
-    // The restarted node has no connections, so it can only dial.
+    // The restarted node has no open connections, so the partition can only block its new dials.
     let scenario = scene.file(
         "scenario.toml",
         r#"faults = []
@@ -171,7 +172,8 @@ fn a_port_that_the_system_file_omits_is_reached() {
     if !allows(&scene, Some("python3")) {
         return;
     }
-    // Each node's `init` connects to the other's port 81, and accepts a connection on its own.
+    // Each node's `init` connects to port 81 of the other node, and accepts a connection on its own
+    // port 81.
     let meet = scene.file(
         "meet.py",
         "import socket, sys, time\n\

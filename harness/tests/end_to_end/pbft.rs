@@ -30,7 +30,8 @@ fn pbft_is_valid_replays_and_shows_seeded_bugs() {
     let mut verdicts = verdicts.as_array().unwrap().iter();
     assert!(verdicts.any(|it| check(it, "pbft-view-change")["verdict"] == "violation"));
 
-    // The primary syncs its proposal and its own vote in one step.
+    // The primary syncs its proposal and its own vote in one step, so both are traced before the
+    // kill.
     let kill = "faults = []\n[[fault]]\nkind = 'kill-one'\nat = '100ms'\nfor = '200ms'\n\
                 targets = ['n1']\nwhen = { trace = 'propose', node = 'n1' }\n";
     let scenario = scene.file("kill.toml", kill);

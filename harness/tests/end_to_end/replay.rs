@@ -95,7 +95,8 @@ fn the_regression_tests_fail_only_with_their_bugs() {
     let rows = rows.as_array().unwrap();
     assert!(rows.len() >= 6, "{rows:?}");
     assert!(rows.iter().all(|row| row["ok"] == true), "{rows:?}");
-    // A reworded finding must keep the name of its anomaly. Linearizability classifies only some.
+    // Rewording a finding must not lose the name of its anomaly. Only the check `linearizable` may
+    // report the unclassified anomaly `other`.
     let signatures = rows.iter().flat_map(|row| row["signatures"].as_array().unwrap());
     let mut unnamed = signatures.filter_map(|it| it.as_str()?.strip_suffix(": other"));
     assert_eq!(unnamed.find(|check| *check != "linearizable"), None, "{rows:?}");

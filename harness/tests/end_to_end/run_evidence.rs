@@ -32,7 +32,8 @@ fn run(scene: &Scene, argument: &str, flags: &str) -> Option<Outcome> {
     )
 }
 
-/// Deletes, empties and shortens a file of the run in turn: the check must be `unknown`.
+/// Deletes, empties and truncates a file of the run in turn, and asserts each time that the check
+/// `name` is `unknown`.
 fn assert_needs(scene: &Scene, file: &str, name: &str) {
     let path = scene.only_run("out").join(file);
     let whole = std::fs::read(&path).unwrap();

@@ -143,7 +143,7 @@ fn score_compares_searches_resumes_and_merges_shards() {
         assert_eq!(row["checks"], json!(["durable-before-sent"]));
     }
     scene.whitewater("check out/found/seen").expect(VIOLATION);
-    // A violation of another check is a miss, which is charged the whole CPU limit.
+    // A trial that violates a different check counts as a miss, and is charged the whole CPU limit.
     let missed = score("--bug other --tries 1 --cpu 1s --search random --out other");
     assert_eq!(
         (&missed["bugs"][0]["found"], &missed["bugs"][0]["cpu_s"]),

@@ -49,7 +49,7 @@ fn an_interrupted_real_time_shrink_leaves_its_best_scenario() {
     let scene = Scene::new("shrink-ended");
     let run = lying_run(&scene);
     for (signal, code) in [(Signal::SIGKILL, None), (Signal::SIGINT, Some(VALID.into()))] {
-        // Its directory does not exist yet.
+        // The directory of the output file does not exist yet.
         let best = scene.path(&format!("{signal}/best.toml"));
         let mut running = scene.start_with(&format!("shrink {run} --out {}", best.display()), &[]);
         wait_until("a scenario is saved", || best.exists() || running.has_exited());

@@ -52,7 +52,8 @@ struct Server {
     file: &'static str,
     /// The racy function, and any that it calls within the window.
     functions: &'static [&'static str],
-    /// The operation that a scripted stall holds, unless it holds a background thread.
+    /// The operation that the scripts send. The stall holds this operation's thread, unless the
+    /// site is in a background thread.
     victim: &'static str,
     built: OnceLock<PathBuf>,
 }
@@ -367,7 +368,7 @@ fn a_kill_at_a_site_precedes_the_next_instruction() {
 #[test]
 fn a_scripted_site_that_is_missing_or_never_reached_makes_the_run_unknown() {
     let Some(bench) = Bench::new(&C) else { return };
-    // The only CAS precedes the arming of the trigger.
+    // The only CAS runs before the trigger is armed, so the trigger never fires.
     for site in ["store_swap", "store_cas+lock.2"] {
         let when = format!("at = '200ms'\nwhen = {{ site = '{site}' }}");
         for table in [

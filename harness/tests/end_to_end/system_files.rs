@@ -62,7 +62,8 @@ fn roles_run_init_once_as_their_user_and_keep_rewritten_files() {
 #[test]
 fn an_interrupted_init_starts_again_and_a_complete_one_survives_power_loss() {
     let scene = Scene::new("system-files-interrupted");
-    // A node's second `init` hangs. If its files were kept, the next `mkdir` would fail.
+    // A node's second run of `init` hangs. If the files of an interrupted `init` were kept, the
+    // next `mkdir` would fail.
     let init = "mkdir data/store && echo >> runs && sync runs && \
                 seq 16 | split -l 1 - data/store/ && \
                 { [ $(wc -l < runs) != 2 ] || sleep 1000; } && echo panic";

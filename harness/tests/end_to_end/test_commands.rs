@@ -89,7 +89,8 @@ fn commands_that_hang_or_do_no_work_never_pass() {
         let verdict = run(&scene, "--commands test", UNKNOWN);
         assert!(reason(&verdict, name).contains(expected), "{verdict}");
     }
-    // A driver that `eventually_` kills has not hung. It counts if it used a node under faults.
+    // A driver that is killed to start an `eventually_` command is not reported as hung. The run is
+    // valid only if that driver used a node while faults were active.
     script(&scene, "t/eventually_b", ASK);
     for (then, code) in [("", UNKNOWN), (ASK, VALID)] {
         script(&scene, "t/singleton_driver_a", &format!("{ASK}\nsleep 1\n{then}\nsleep 1000"));

@@ -40,7 +40,7 @@ fn transactions_are_judged_by_the_level_that_is_asked_for() {
         (&"strict-serializable".into(), &"list-append".into())
     );
     assert_eq!(check["evidence"]["lines"][0], json!([1, 3]));
-    // Registers are judged by a level if one is named.
+    // A history of registers is checked against an isolation level if `--consistency` names one.
     let of_registers = WRITE_SKEW.replace("append", "w").replace("[1]", "1").replace("[]", "null");
     let file = scene.file("registers.jsonl", of_registers);
     let level = |level: &str| scene.whitewater(&format!("check {file} --consistency {level}"));
@@ -177,7 +177,8 @@ fn registers_with_one_initial_value_may_repeat_values() {
         let history = [2, 1, 2].map(write).concat() + &read;
         let file = scene.file("repeats.jsonl", &history);
         scene.whitewater(&format!("check {file} --init 0")).expect(code);
-        // Jepsen names a transaction after its only kind of micro-operation.
+        // Jepsen names a transaction `read` or `write` if all its micro-operations are of that
+        // kind.
         let named = history
             .replace(r#""txn","value":[["w""#, r#""write","value":[["w""#)
             .replace("txn", "read");

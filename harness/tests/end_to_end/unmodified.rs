@@ -57,7 +57,7 @@ fn a_branch_kills_a_node_at_a_sighted_file_operation() {
     let scene = Scene::new("unmodified-crash-point");
     let Some(system) = system(&scene) else { return };
     let run = |out: &str, branch: &str| {
-        // No fault is due within this run, except the branch's.
+        // The fault interval exceeds the run, so any fault comes from the branch.
         let file = scene.file("s.toml", format!("heuristics = [\"feedback\"]\n{branch}"));
         let flags = "--mode lockstep --nodes 3 --faults kill-one --fault-interval 1m --min-ok 1";
         let args = format!("run {file} --system {system} {flags} --time-limit 2s --seed 1");
@@ -83,7 +83,7 @@ fn a_traced_run_prints_its_cpu_time_and_has_the_defaults_in_the_help() {
     if !allows_with(&scene, "traced-programs", Some("python3")) {
         return;
     }
-    // The node's own work far exceeds that of the harness.
+    // This `init` makes the node use far more CPU time than the harness.
     let system = raft(&scene, r#"init = ["python3", "-c", "sum(range(2 * 10**8))"]"#);
     let args = format!("run --system {system} --mode lockstep --nodes 1 --faults none --out out");
     let done = scene.whitewater(&args).expect(VALID);
@@ -99,7 +99,7 @@ fn the_cpu_time_of_a_soak_includes_its_traced_nodes() {
     if !allows_with(&scene, "traced-programs", Some("python3")) {
         return;
     }
-    // The nodes' own work far exceeds that of the harness.
+    // This `init` makes the nodes use far more CPU time than the harness.
     let system = raft(&scene, r#"init = ["python3", "-c", "sum(range(3 * 10**7))"]"#);
     let soak = format!("soak --system {system} {SHORT} --faults none --time-limit 2s --runs 1");
     scene.whitewater(&format!("{soak} --out out")).expect(VALID);
@@ -191,7 +191,7 @@ fn nothing_outlives_a_harness_that_is_killed() {
     let Some(system) = system(&scene) else { return };
     let running =
         scene.start_with(&format!("run --system {system} {SHORT} --time-limit 1h --out out"), &[]);
-    // Three nodes and the client program, beside the harness's own processes.
+    // Expect three nodes and the client program, in addition to the harness's own processes.
     wait_until("the nodes run", || scene.living().len() > 4);
     kill(running.pid(), Signal::SIGKILL).unwrap();
     running.finish();

@@ -64,7 +64,7 @@ const TABLE: &[Row] = &[
           ("unexpected-exit", "valid"), ("completed", "valid"), ("vacuity", "valid"),
           ("election-safety", "skipped")],
         &["valid "]),
-    // Faults that need other nodes are skipped, and then nothing has been tested.
+    // Partitions need more than one node, so all are skipped and the run is vacuous.
     row("well", "--recovery-limit 10m --faults partition --fault-interval 100ms --verbose", &[UNKNOWN],
         &[("vacuity", "unknown")], &["faults skipped as not applicable: partition-bridge"]),
     row("forks", LONG_RECOVERY, &[VALID], &[("unexpected-exit", "valid")], &[]),

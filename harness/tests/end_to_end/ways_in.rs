@@ -18,7 +18,8 @@ const FLAWS: [(&str, &[u8], &[&str]); 13] = [
     ("late", &[VALID], &[]),
     ("slower-restart", &[UNKNOWN], &["liveness"]),
     ("dead", &[VIOLATION], &["liveness"]),
-    // A user's workload or command may block, or be refused, by design.
+    // These flaws may yield `unknown`, because a user's workload or command may block or be refused
+    // by design.
     ("wedged", &[VIOLATION, UNKNOWN], &["liveness"]),
     ("loses-a-key", &[VIOLATION, UNKNOWN], &["liveness"]),
     ("read-only", &[VIOLATION, UNKNOWN], &["liveness"]),

@@ -116,8 +116,9 @@ fn crates_have_only_the_allowed_dependencies() {
     }
 }
 
-/// Otherwise alternating `cargo run` and `cargo test --workspace` recompiles nearly everything. A
-/// feature that only tests need belongs in the workspace's table of dependencies.
+/// If the features differed, alternating `cargo run` and `cargo test --workspace` would recompile
+/// nearly everything. A feature that only tests need belongs in the workspace's table of
+/// dependencies.
 #[test]
 fn the_program_uses_its_dependencies_with_the_features_that_tests_use() {
     let crates = |selection: &[&str]| -> BTreeSet<String> {

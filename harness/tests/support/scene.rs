@@ -15,7 +15,7 @@ use crate::support::{MARK, example, marked, wait_until, whitewater};
 /// The values of `WHITEWATER_GUARDIAN`.
 pub const GUARDIAN_MODES: [&str; 2] = ["subreaper", "namespace"];
 
-/// Retries of a real-time run that machine load left undecided.
+/// The retry limit for a real-time run that is undecided because of machine load.
 const RETRIES_MAX: u32 = 3;
 
 /// A test's temporary directory, and the processes started in it.
@@ -59,7 +59,8 @@ impl Scene {
         }
     }
 
-    /// For tests that provoke a harness failure. In any other scene, one fails the test.
+    /// For tests that provoke a harness failure. In any other scene, a harness failure fails the
+    /// test.
     pub fn allowing_harness_failure(mut self) -> Scene {
         self.allows_harness_failure = true;
         self
@@ -219,7 +220,7 @@ impl Running {
         nix::unistd::Pid::from_raw(self.child.id().cast_signed())
     }
 
-    /// Its stdout so far.
+    /// The command's stdout so far.
     pub fn printed(&self) -> String {
         std::fs::read_to_string(&self.stdout).unwrap()
     }
@@ -251,7 +252,8 @@ impl Running {
 }
 
 impl Outcome {
-    /// Also reads the verdicts, because one run's violation determines the exit code of a series.
+    /// Checks the verdicts as well as the exit code: in a series of runs, a violation in one run
+    /// determines the exit code and hides a harness failure in another.
     fn has_harness_failure(&self) -> bool {
         let is_verdict = |line: &str| {
             line.starts_with("harness-failure ") || line.contains(r#""verdict": "harness-failure""#)

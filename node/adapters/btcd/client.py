@@ -79,7 +79,8 @@ def chain(node: str) -> Body:
 
 def answer(node: str, request: Body) -> Body:
     if request["type"] == "setup":
-        # Every node dials every other. A failed dial is retried only after 5 s.
+        # Every node dials every other, so each has two connections per peer. btcd retries a failed dial only
+        # after 5 s.
         if node not in CONNECTED and call(node, "getconnectioncount") < 2 * (NODES - 1):
             return refusal(11, "not all peers are connected")
         CONNECTED.add(node)

@@ -2,7 +2,7 @@
 """Traces the best chain of each btcd node: decoder.py CONFIRMATIONS. See docs/reference/observers.md.
 
 The log says what a node did with each block (blockchain/process.go and chain.go of btcd 0.26.2). The
-`block` messages of the Bitcoin wire protocol give each block's parent, and check that reading.
+`block` messages of the Bitcoin wire protocol give each block's parent, and cross-check the log.
 """
 
 import base64
@@ -26,7 +26,7 @@ HEADER = struct.Struct("<4x32s32x4xI4x")
 # The target of the first 4032 blocks. Such a block takes two hashes on average.
 SIMNET_BITS = 0x207FFFFF
 BLOCK_WORK = 2
-# Beyond this number btcd evicts orphans, without a log line.
+# With more orphans than this, btcd evicts some without logging it.
 ORPHANS_MAX = 100
 
 HASH = "([0-9a-f]{64})"
@@ -143,7 +143,8 @@ class Decoder:
         while node.lines:
             kind, (block, *parent) = node.lines[0]
             try:
-                # Raises before anything has changed.
+                # If a parent is unknown, this raises before any state has changed, so the line can be
+                # retried.
                 chain = self.chain_of(block) if kind in ("state", "reorganise") else []
             except UnknownParent:
                 return

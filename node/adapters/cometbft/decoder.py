@@ -4,7 +4,8 @@ One goroutine writes all these lines but `Receive`, and logs a vote or proposal 
 it. So a crash loses no line of anything that a peer has seen.
 
 The signer renames its state file without syncing the directory. So a power loss can undo a signature until the WAL is
-synced, which precedes counting and sending it. With power loss, a signature is therefore traced once a node counts it.
+synced. A node syncs the WAL before it counts or sends the signed message. In runs with power loss, a signature is
+therefore traced only once a node counts it.
 """
 
 import collections
@@ -73,7 +74,7 @@ class Node:
 
     def __init__(self, validators: dict[str, str]) -> None:
         self.validators = validators
-        # The votes that its latest line has counted.
+        # The votes that the node's latest log line counted.
         self.just_counted: list[Vote] = []
         # The blocks of all precommits that it signed or received, by height, round, validator and timestamp. The
         # line that counts a precommit omits the block, and after a restart it may count one from the WAL.

@@ -50,7 +50,7 @@ Point = tuple[int, int, int]
 
 
 def add(one: Point, other: Point) -> Point:
-    """Adds two points in projective coordinates. The formula also doubles."""
+    """Adds two points in projective coordinates. The formula also holds for equal points."""
     (x1, y1, z1), (x2, y2, z2) = one, other
     z, x, y = z1 * z2 % P, x1 * x2 % P, y1 * y2 % P
     minus, plus = (z * z - D * x * y) % P, (z * z + D * x * y) % P
@@ -119,7 +119,7 @@ def main(home: str, number: str, validator: str, count: str, peers: str, timeout
     others = (peer.split("@") for peer in peers.split(",") if peer)
     addresses = ",".join(f"{Key('node', int(peer)).address.lower()}@{ip}:26656" for peer, ip in others)
     config = CONFIG.format(number=number, peers=addresses, timeout_propose=timeout_propose, timeout_vote=timeout_vote)
-    # The last file: it marks the directory as complete.
+    # This file is written last, because its existence marks the directory as complete.
     create(f"{home}/config/config.toml", config)
 
 

@@ -84,8 +84,8 @@ func (e *events) received(message *raftpb.Message) {
 	}
 }
 
-// ready traces the in-memory changes of a Ready. Call the result once its record is durable,
-// with the messages that waited for it.
+// ready traces the in-memory changes of a Ready. Once the Ready's record is durable, call the
+// returned function with the messages that waited for the sync.
 func (e *events) ready(record *raftpb.Message) (durable func(messageList)) {
 	status := e.node.raft.BasicStatus()
 	term, vote := get(status.Term), get(status.Vote)

@@ -43,7 +43,7 @@ type node struct {
 	// waiting holds proposals and reads by a name that is unique in the run.
 	waiting  map[string]*ww.Request
 	requests uint64
-	// reads have a read index that is not yet applied.
+	// reads holds the confirmed reads that wait for their read index to be applied.
 	reads []confirmedRead
 	// The pending change_members and transfer_leader, if any.
 	change, transfer *ww.Request

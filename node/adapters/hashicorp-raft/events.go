@@ -96,7 +96,8 @@ func (e *events) stored(entries []*entry) {
 	defer e.mutex.Unlock()
 	e.logTerm = max(e.logTerm, entries[len(entries)-1].Log.Term)
 	if e.role == "leader" && entries[0].Log.Type == raft.LogConfiguration {
-		// The change depends on commits that the state machine may not have seen.
+		// A configuration change depends on commits that the state machine may not have seen yet,
+		// so trace the library's commit index first.
 		e.committed(e.library.Load().CommitIndex())
 	}
 	e.trace.Event(e.now(), "append", ww.Fields{"src": e.leader, "ents": entriesOf(entries)})

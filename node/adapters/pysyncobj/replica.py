@@ -80,7 +80,8 @@ class Replica(SyncObj):  # type: ignore[misc]
         if len(journal) == 0:
             return []
         overlap = self.log[0].idx + 1 - journal[0][1]
-        # Negative if the library installs an old snapshot, then compacts for a newer one that it had taken before.
+        # `overlap` is negative if the library installs an old snapshot, and then compacts the log for a newer
+        # snapshot that it had taken earlier.
         return list(journal[overlap:] if overlap >= 0 else self.records[:-overlap] + journal[:])
 
     def extend(self, records: list[Record]) -> list[Any]:
@@ -154,8 +155,9 @@ class Replica(SyncObj):  # type: ignore[misc]
         if message["type"] == "next_node_idx" and message["success"]:
             self.trace("ack", idx=message["next_node_idx"] - 1, to=peer)
         if message.get("serialized", True) is None:
-            # While its snapshot is not ready, a leader repeats this message until a heartbeat interval has passed.
-            # Virtual time stands still within a step, so that loop needs its own progress.
+            # While its snapshot is not ready, a leader repeats this message until a heartbeat interval has
+            # passed. Virtual time does not advance within a step, so advance the library's clock to end that
+            # loop.
             self.spin_time += self.conf.appendEntriesPeriod / 2
 
     def trace_snapshot(self, op: str) -> None:

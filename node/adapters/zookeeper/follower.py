@@ -38,7 +38,7 @@ class Follower:
         elif packet.kind == "ping" and self._at_ping:
             read = self._at_ping.popleft()
         elif packet.kind == "ack" and counter_of(packet.zxid) == 0:
-            # It acknowledges NEWLEADER, and then UPTODATE, with the same zxid.
+            # The follower acknowledges NEWLEADER, and then UPTODATE, with the same zxid.
             self._newleader_acks += 1
             read = self._at_uptodate if self._newleader_acks == 2 else None
         elif packet.kind == "ack":

@@ -55,7 +55,7 @@ class Epoch:
 
 @dataclass
 class Server:
-    # Each history that it was sent or has proposed, by its last zxid. It may have received fewer.
+    # Each history that the server was sent or has proposed, by its last zxid. Some may never have arrived.
     offered: dict[int, History] = field(default_factory=dict)
     # The delivered histories by slot, each with its epoch.
     delivered: list[tuple[History, int]] = field(default_factory=list)
@@ -70,7 +70,8 @@ class Cluster:
         self._histories: dict[tuple[History, str], History] = {}
         self._initial: dict[int, History] = {0: self._empty}
         self._proposed: set[str] = set()
-        # Transactions that became known by their zxid alone, and the first content that was seen later.
+        # The transactions that were first known only by their zxid. The value is the first content seen
+        # later, or None.
         self._unsent: dict[int, str | None] = {}
 
     def emit(self, node: str, event: str, **fields: object) -> None:
@@ -91,7 +92,8 @@ class Cluster:
     def history_of(self, node: str, zxid: int) -> History:
         """The history of a server that reports this last zxid."""
         server = self.servers[node]
-        # An established leader, and a snapshot of it, name the initial history by the counter 0.
+        # An established leader and its snapshots refer to the epoch's initial history by a zxid with counter
+        # 0.
         if counter_of(zxid) == 0 and epoch_of(zxid) in self._initial:
             return self._initial[epoch_of(zxid)]
         if epoch := server.epochs_led.get(epoch_of(zxid)):

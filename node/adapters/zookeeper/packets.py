@@ -47,7 +47,7 @@ class Packet(NamedTuple):
 
 
 class Stream:
-    """Its parsers are generators, which yield the number of bytes that they need next."""
+    """One direction of a connection. Its parsers are generators that yield how many bytes they need next."""
 
     def __init__(self) -> None:
         self._unread = bytearray()
@@ -101,7 +101,10 @@ def _identity() -> Generator[int, bytes, None]:
 
 
 def _snapshot() -> Generator[int, bytes, None]:
-    """Sessions, ACLs and znodes. It has no length, so it must be parsed to find the next packet."""
+    """Skips a snapshot: sessions, ACLs and znodes.
+
+    A snapshot has no length prefix, so it must be parsed to find the next packet.
+    """
     for _ in range((yield from _length())):
         yield SESSION_BYTES
     for _ in range((yield from _length())):

@@ -175,8 +175,8 @@ pub struct Status {
 
 /// The optional field `raft` of `status_ok`: the state of the node's log, for sampled invariants.
 ///
-/// It may be stale, and need not be read atomically. A value that differs from the previous one of
-/// the incarnation must have been read after it.
+/// The state may be stale, and need not be read atomically. If a value differs from the one that
+/// this incarnation reported before, it must have been read later than that earlier value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct RaftStatus {

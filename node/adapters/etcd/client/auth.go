@@ -23,7 +23,7 @@ var (
 	rootTokens    sync.Map // By node. A node forgets its tokens when it restarts.
 )
 
-// Marks a context that has its credentials.
+// credentialsKey marks a context to which asRoot must not add root's token.
 type credentialsKey struct{}
 
 func anonymous(ctx context.Context) context.Context {
@@ -77,7 +77,7 @@ func setup(ctx context.Context, node string, _ struct{}) (Fields, error) {
 		if err == nil {
 			_, err = at(node).AuthEnable(ctx)
 		}
-		// Credentials are needed only if an earlier attempt has succeeded.
+		// ErrUserEmpty means that an earlier attempt has already enabled authentication.
 		if err != nil && !is(err, rpctypes.ErrUserEmpty) {
 			return nil, err
 		}
@@ -86,8 +86,8 @@ func setup(ctx context.Context, node string, _ struct{}) (Fields, error) {
 	return nil, errorOf(connect(ctx, node))
 }
 
-// A guest may read the key of its own name until that is revoked. It is never granted again, so
-// late requests cannot change a known outcome.
+// A guest may read the key that has its name, until that access is revoked. Access is never granted
+// again, so a delayed request cannot change a known outcome.
 type guest struct {
 	name    string
 	mayRead bool

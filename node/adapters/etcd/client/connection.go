@@ -20,7 +20,8 @@ import (
 )
 
 const (
-	// Constant: gRPC's exponential backoff would miss a restarted node for seconds.
+	// The delay is constant, because gRPC's exponential backoff would miss a restarted node for
+	// seconds.
 	reconnectDelay = 100 * time.Millisecond
 	// How long a request waits for a connection. A node accepts connections before it serves them.
 	connectTimeout = 500 * time.Millisecond

@@ -99,14 +99,15 @@ func pair(kv *mvccpb.KeyValue) Fields {
 	}
 }
 
-// rangeResult checks `more` against the count, which the model checks in turn.
+// rangeResult asserts that `more` agrees with `count`. The checker's model validates `count`.
 func rangeResult(get *pb.RangeResponse) Fields {
 	Always(get.More == (get.Count > int64(len(get.Kvs))), "a range reports whether it omitted keys",
 		Fields{"more": get.More, "count": get.Count, "returned": len(get.Kvs)})
 	return Fields{"kvs": each(get.Kvs, pair), "count": get.Count}
 }
 
-// revisioned adapts a request. The refusal of a revision that it names is an observation, not an error.
+// revisioned adapts a handler. If the request names a revision that is compacted or in the future,
+// etcd's refusal is reported as a result, not as an error.
 func revisioned(answer func(context.Context, string, kvRequest) (Fields, error)) Handler {
 	return Handle(func(ctx context.Context, node string, r kvRequest) (Fields, error) {
 		compactions.allow(r.Compactable)
@@ -168,7 +169,8 @@ func txn(ctx context.Context, node string, r kvRequest) (Fields, error) {
 	return Fields{"revision": response.Header.Revision, "succeeded": response.Succeeded, "results": results}, nil
 }
 
-// compact without a revision is the action of that name.
+// compact compacts at the requested revision. A request without a revision is the operator action
+// `compact`, for which this program chooses one.
 func compact(ctx context.Context, node string, r kvRequest) (Fields, error) {
 	if r.Revision == 0 {
 		current, err := localRange(ctx, node, 0, clientv3.WithCountOnly())
@@ -185,7 +187,8 @@ func compact(ctx context.Context, node string, r kvRequest) (Fields, error) {
 // The revisions of all compactions that may have taken effect.
 var requestedCompactions sync.Map
 
-// externalCompactions are those of the action, which the history does not record.
+// externalCompactions tracks the compactions of the operator action, which the history does not
+// record.
 type externalCompactions struct {
 	sync.Mutex
 	limit, highest int64

@@ -19,21 +19,21 @@ import (
 
 const (
 	foreverTTL = 100_000_000 // Seconds: three years.
-	// A lease must last only this much of each second of its TTL, because random clock faults speed
-	// a node up by at most 60%.
+	// The real time for which a lease must last, per second of its TTL. It is below a second
+	// because random clock faults speed a node's clock up by at most 60%.
 	ttlSecond = 600 * time.Millisecond
 	// The end of a run waits for the expiry of leases up to this TTL, in seconds.
 	awaitedTTL = 4
-	// By how much etcd's own count of a TTL may fall below zero, in seconds.
+	// The number of seconds by which the remaining TTL that etcd reports may fall below zero.
 	expirySlack = 5
 )
 
 // lifetime holds the bounds on a lease's life that follow from the requests so far.
 type lifetime struct {
-	until           time.Time // It must exist until then, unless a revocation begins.
+	until           time.Time // The lease must exist until then, unless a revocation begins.
 	grants, revokes int       // The requests that may take effect.
 	isGranted       bool      // A grant has completed.
-	isRevoked       bool      // A revocation that began after that has completed.
+	isRevoked       bool      // A revocation that began after the grant has completed.
 }
 
 type lifetimes struct {
@@ -65,7 +65,8 @@ func (l *lifetimes) all() map[clientv3.LeaseID]lifetime {
 	return maps.Clone(l.byID)
 }
 
-// mustExist and mustBeGone apply to a request that has just completed. The receiver is from its invocation.
+// mustExist and mustBeGone apply to a request that has just completed. `before` is the lease's
+// lifetime at the time the request was invoked.
 func (before lifetime) mustExist(id clientv3.LeaseID) bool {
 	return time.Until(before.until) > 0 && leases.get(id).revokes == before.revokes
 }
@@ -171,13 +172,15 @@ func isLatestTerm(ctx context.Context, node string, term uint64) bool {
 	return err == nil && term > 0 && current.Header.RaftTerm == term
 }
 
-// checkAttachedKeys compares leases with the keys, which were read before them.
+// checkAttachedKeys asserts that each lease lists exactly the keys that are attached to it. The
+// keys must have been read before the leases.
 func checkAttachedKeys(ctx context.Context, node string, keys *clientv3.GetResponse, found []*clientv3.LeaseTimeToLiveResponse) {
 	after, err := at(node).Get(ctx, "barrier")
 	if err != nil || after.Header.Revision != keys.Header.Revision {
 		return
 	}
-	// Only the leader describes leases from its own state. Diverged replicas are another check's finding.
+	// Only the leader answers TimeToLive from its own state. A follower's keys could disagree with
+	// that answer if the replicas have diverged, which another check reports.
 	if status, _ := nodeStatus(ctx, node, struct{}{}); status["role"] != "leader" {
 		return
 	}
@@ -198,7 +201,8 @@ func awaitExpiry(id clientv3.LeaseID, lease *clientv3.LeaseTimeToLiveResponse) e
 	if lease.GrantedTTL > awaitedTTL {
 		return nil
 	}
-	// The leader retries a revocation that faults have delayed, so the slack starts now at the earliest.
+	// Faults may have delayed the leader's revocation, which it retries. So if the TTL is already
+	// negative when first seen, expirySlack counts from that value.
 	first, _ := firstTTL.LoadOrStore(id, min(lease.TTL, 0))
 	isOverdue := lease.TTL < first.(int64)-expirySlack
 	Always(!isOverdue, "a lease expires without keep-alives", Fields{"lease": id, "ttl": lease.TTL})

@@ -10,7 +10,7 @@ import (
 
 const (
 	requestTimeout = 10 * time.Second
-	// Below the operator's own timeout, so that it gets an answer.
+	// This is shorter than the operator's own timeout, so that the operator gets an answer.
 	operatorTimeout = 1800 * time.Millisecond
 	operatorBackoff = 150 * time.Millisecond
 )

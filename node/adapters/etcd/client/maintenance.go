@@ -46,10 +46,12 @@ var roles = map[string]string{
 	"StateLeader": "leader", "StateFollower": "follower", "StateCandidate": "candidate", "StatePreCandidate": "candidate",
 }
 
-// nodeStatus reads Raft's own status, which is atomic, unlike that of the API.
+// nodeStatus reads the Raft library's status, which is an atomic snapshot. The response of the
+// Status RPC is not.
 func nodeStatus(ctx context.Context, node string, _ struct{}) (Fields, error) {
 	if os.Getenv("STATUS_RPC") == "true" {
-		// Only its effect on the node matters. Logging in would need a quorum.
+		// The call only exercises the node, so its result is ignored. It is anonymous because
+		// logging in would need a quorum.
 		_, _ = maintenance(node).Status(anonymous(ctx), &pb.StatusRequest{})
 	}
 	var vars struct {
@@ -142,7 +144,8 @@ var mayBeDowngrading bool
 
 // toggleDowngrade enables a downgrade, which migrates each node's storage, or cancels it.
 func toggleDowngrade(ctx context.Context, via string, _ struct{}) (Fields, error) {
-	// Status can panic on a removed member, which fails this read.
+	// The Status RPC can panic on a removed member. Listing the members first fails on such a
+	// member.
 	if _, err := listMembers(ctx, via); err != nil {
 		return nil, err
 	}
@@ -157,7 +160,8 @@ func toggleDowngrade(ctx context.Context, via string, _ struct{}) (Fields, error
 	return nil, enableDowngrade(ctx, via, minor(current.Server)-1)
 }
 
-// cancelDowngrade undoes the action, and reports whether that was needed.
+// cancelDowngrade cancels a downgrade that toggleDowngrade enabled, and reports whether there was
+// one.
 func cancelDowngrade(ctx context.Context, via string) (bool, error) {
 	if !mayBeDowngrading {
 		return false, nil

@@ -17,9 +17,10 @@ import (
 )
 
 const (
-	// Short, so that the operator soon tries another node.
+	// This timeout is short, so that the operator soon tries another node.
 	stepTimeout = 700 * time.Millisecond
-	// A learner that has not announced itself by then is replaced: it may have got its former ID from a restarting peer.
+	// A learner that has not announced itself within this time is replaced, because a restarting
+	// peer may have given it its former member ID.
 	joinTimeout = 12 * time.Second
 )
 
@@ -62,7 +63,8 @@ func listMembers(ctx context.Context, via string) ([]*pb.Member, error) {
 	}
 	for _, member := range response.Members {
 		state, details := stateOf(member), Fields{"node": via, "member": describe(member)}
-		// A restored member may have the ID of a removed one, until the end of the recovery resets the states.
+		// After a restore, a member may have the ID of a removed member. The assertion is therefore
+		// waived until endRecovery resets memberStates.
 		Always(!state.isRemoved || survivor != "", "a removed member is never listed again", details)
 		if member.IsLearner {
 			Always(!state.wasVoter, "a voter never becomes a learner", details)
@@ -189,7 +191,8 @@ func (r membersRequest) join(ctx context.Context, via, node string, members []*p
 		state.isRemoving = true
 		return nil, nil
 	}
-	// A joining node takes its ID from any peer. With its former ID it would be a voter that lost its log.
+	// A joining node takes its member ID from any peer, so all peers must know the new ID first.
+	// With its former ID, the node would be a voter that has lost its log.
 	var cluster []string
 	for _, peer := range r.Nodes {
 		if memberOf(members, peer) == nil {

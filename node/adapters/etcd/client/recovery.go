@@ -66,8 +66,8 @@ type recoveryRequest struct {
 var (
 	// The node of a prepared recovery; "" if there is none.
 	survivor string
-	// The latest request that opened or closed the fence. Earlier ones were abandoned, and must not
-	// change it.
+	// The latest request that opened or closed the fence. Earlier requests were abandoned, and must
+	// not change the fence.
 	latestRequest uint64
 )
 
@@ -100,9 +100,9 @@ func prepare(ctx context.Context, node string, r recoveryRequest, persist func()
 	return err
 }
 
-// prepareForce persists the commit index, beyond which --force-new-cluster discards the log. etcd
-// syncs it only with a later entry, so two requests follow. Neither creates a revision, and the
-// first is synced before the second is applied.
+// prepareForce makes the commit index durable, because --force-new-cluster discards the log beyond
+// it. etcd syncs the commit index only together with a later entry, so this function sends two
+// requests. Neither creates a revision, and the first is synced before the second is applied.
 func prepareForce(ctx context.Context, node string, r recoveryRequest) (Fields, error) {
 	return nil, prepare(ctx, node, r, func() error {
 		lease, err := at(node).Grant(ctx, awaitedTTL)
@@ -145,7 +145,8 @@ func endRecovery(ctx context.Context, r membersRequest) error {
 		return err
 	}
 	if survivor != "" && len(r.Stopped) > 0 {
-		// A token names a Raft index, for which a restored cluster would wait. IDs may recur too.
+		// An auth token contains a Raft index, and a restored cluster would wait to reach that
+		// index. The restored cluster may also reuse member IDs.
 		rootTokens.Clear()
 		clear(memberStates)
 		members, err := listMembers(ctx, survivor)

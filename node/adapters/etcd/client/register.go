@@ -14,7 +14,7 @@ var serializableReads = os.Getenv("SERIALIZABLE_READS") == "true"
 
 type registerRequest struct{ Key, Value, From, To json.RawMessage }
 
-// decoded returns a stored value. The checker must also see a corrupt one.
+// decoded returns a stored value, even if it is corrupt, so that the checker sees the corruption.
 func decoded(stored []byte) any {
 	if json.Valid(stored) {
 		return json.RawMessage(stored)

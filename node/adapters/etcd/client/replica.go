@@ -40,7 +40,7 @@ func localRead(ctx context.Context, node string, r localRequest) (Fields, error)
 		return localKVs(ctx, node, r.Version)
 	case key.Store == "hash":
 		return localHash(ctx, node, r.Version)
-	case r.Versioned: // The other parts change without a revision.
+	case r.Versioned: // The remaining stores change without a new revision.
 		return nil, nil
 	case key.Store == "leases":
 		return localLeases(ctx, node)
@@ -86,7 +86,8 @@ func localHash(ctx context.Context, node string, v version) (Fields, error) {
 
 func localLeases(ctx context.Context, node string) (Fields, error) {
 	before := leases.all()
-	// The list is local, and this linearizable read makes it current.
+	// A node lists leases from its local state. This linearizable read brings that state up to
+	// date.
 	keys, err := at(node).Get(ctx, "", clientv3.WithPrefix())
 	if err != nil {
 		return nil, err

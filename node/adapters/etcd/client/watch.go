@@ -18,20 +18,23 @@ import (
 const (
 	// etcd sends past events to new watchers every 100 ms.
 	catchUp = 250 * time.Millisecond
-	// Responses that are read ahead of the polls. Beyond them, flow control blocks the server.
+	// The number of responses that are buffered between polls. Once the buffer is full, flow
+	// control blocks the server.
 	readAhead = 256
 	// A poll of a slow watch ends after this pause, and any poll after this many responses.
 	backlogPause  = 2 * time.Millisecond
 	pollResponses = 20_000
-	// The watchers that a slow watch adds to its stream. One event overflows etcd's buffer of 128.
+	// The number of extra watchers that a slow watch adds to its stream. With this many, a single
+	// event overflows etcd's buffer of 128 responses.
 	slowCopies = 140
-	// Polls of a live and idle stream, each of at least catchUp, within which progress must arrive.
+	// On a live and idle stream, a progress notification must arrive within this many polls. Each
+	// poll lasts at least catchUp.
 	settlePolls = 16
 	// The ID of the watcher whose events are reported. etcd counts from 0.
 	reportedID = 0
 )
 
-// watchSpec identifies a watch: a request with the same one polls it.
+// watchSpec identifies a watch. A request with the same watchSpec polls the existing watch.
 type watchSpec struct {
 	span
 	Node           string
@@ -174,7 +177,7 @@ func (w *watcher) open() error {
 	return nil
 }
 
-// send ignores errors: read notices a broken stream.
+// send ignores errors, because the method read detects a broken stream.
 func (w *watcher) send(request pb.WatchRequest) { _ = w.stream.Send(&request) }
 
 func (w *watcher) create(request pb.WatchCreateRequest) {

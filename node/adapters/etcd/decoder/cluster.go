@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// The `always` assertions: rules whose evidence no other event carries.
+// The names of the `always` assertions. They cover rules that cannot be checked from other events.
 const (
 	commitAnnounced  = "a follower commits only what a leader announced"
 	commitMonotonic  = "the stored commit index never decreases"
@@ -34,7 +34,7 @@ type cluster struct {
 	members   *members
 	powerLoss bool
 	nodes     map[string]*node
-	// The next start is that of a recovered cluster, whose snapshot is taken on trust.
+	// The next node to start is the survivor of a disaster recovery. Its snapshot is not validated.
 	awaitsSurvivor bool
 
 	entries     map[position]*entry // The last seen, to continue hash chains after snapshots.

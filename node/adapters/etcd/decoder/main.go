@@ -14,11 +14,12 @@ func main() { Main(new(decoder).handle) }
 
 // observer turns decoded input into events: complete traces in traced runs, otherwise partial ones.
 type observer interface {
-	// isStale: the sender has restarted since, and the message waited in its socket buffer.
+	// isStale is set if the message waited in a socket buffer while its sender restarted.
 	sent(from, to string, message *raftpb.Message, isStale bool)
 	delivered(to string, message *raftpb.Message)
 	logged(node string, line logLine)
-	// recover forgets the cluster: a new one follows, from a log whose history is unknown.
+	// recover discards the cluster's state at a disaster recovery. The new cluster starts from a
+	// log whose history is unknown.
 	recover()
 	// record handles the records that concern neither connections nor logs.
 	record(record *Record) error

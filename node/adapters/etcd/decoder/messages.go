@@ -72,7 +72,8 @@ func (n *node) sentAsLeader(to *node, message *raftpb.Message, isStale bool) {
 	case message.Type == raftpb.MsgApp:
 		n.observeCommit(message.Commit)
 	case message.Type == raftpb.MsgHeartbeat:
-		// Its Commit is capped by the follower's match index, so it is not the leader's own.
+		// A heartbeat's Commit is capped by the follower's match index, so it does not reveal the
+		// leader's commit index.
 		match := n.lead.match[message.To]
 		n.always(heartbeatMatched, message.Commit <= match, "index %d; %s acknowledged %d", message.Commit, to.name, match)
 		if len(message.Context) > 0 {
@@ -83,7 +84,8 @@ func (n *node) sentAsLeader(to *node, message *raftpb.Message, isStale bool) {
 	}
 }
 
-// delivered notes a message that reached the node's socket: an upper bound of what it processed.
+// delivered records a message that reached the node's socket. The node may not have processed it
+// yet.
 func (n *node) delivered(message *raftpb.Message) {
 	switch from := message.From; {
 	case message.Reject:

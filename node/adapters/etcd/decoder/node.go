@@ -8,8 +8,9 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// node is the model of one etcd in a traced run. Its log is the WAL: a leader sends entries before
-// writing them, but reveals their commit only in a later Ready.
+// node models one etcd process in a traced run. Its log mirrors the WAL. That is sufficient because
+// a leader, although it sends entries before writing them, reveals their commit only in a later
+// Ready.
 type node struct {
 	cluster *cluster
 	name    string
@@ -21,7 +22,7 @@ type node struct {
 	lostID     uint64            // The member whose WAL disappeared.
 	announced  uint64            // The highest commit index sent to this node.
 	offered    map[position]bool // The snapshots sent to it.
-	recoveries []recovery        // Of the starts whose log line is outstanding.
+	recoveries []recovery        // One for each start that has not yet logged its state.
 }
 
 // incarnation is the state that a restart resets.
@@ -43,7 +44,8 @@ type incarnation struct {
 	grants map[uint64][]uint64 // Delivered votes, by term.
 	reads  map[string]readRequest
 	lead   *leadership // Of the current term.
-	// The voters that the node last logged. It decided nothing beyond loggedAt before that.
+	// The voters that the node last logged. Until that log line, the node had decided no index
+	// beyond loggedAt.
 	loggedVoters []uint64
 	loggedAt     uint64
 }

@@ -19,7 +19,8 @@ type partial struct {
 	campaigns map[candidacy]*campaign
 	elected   []*campaign
 	ballots   map[ballotKey]*ballot
-	// The lowest index and the lowest term of any membership change. Earlier quorums are the founders'.
+	// The lowest index and the lowest term of any membership change. Before these, quorums consist
+	// of the founding members.
 	firstChange position
 	// By leader, the index of the change that it will apply next. The log line has no index.
 	proposed map[string]uint64
@@ -42,10 +43,10 @@ type campaign struct {
 
 type ballotKey struct{ term, voter, candidate uint64 }
 
-// ballot joins a granted vote on the wire, which is binding, with its log line, which is not but
-// names the voter's last entry.
+// ballot joins a granted vote on the wire with the voter's log line. Only the message is binding,
+// but only the log line names the voter's last entry.
 type ballot struct {
-	candidate string // Set once it is sent.
+	candidate string // Set once the vote is sent.
 	logged    Fields
 }
 
@@ -280,7 +281,8 @@ func (p *partial) countQuorums() {
 			continue
 		}
 		p.traceLeader(c, Fields{"granted_by": slices.Sorted(maps.Keys(c.granted)), "voters": voters})
-		// A commit index within the log that it was elected with may be inherited.
+		// A commit index within the log that the leader had at its election may come from an
+		// earlier leader, so its quorum is not checked.
 		if index := c.foundersCommit; c.last != nil && c.last.index < index && index < p.firstChange.index {
 			c.match[c.leader] = index
 			p.traceCommit(c, index, Fields{"match": c.match, "voters": voters})

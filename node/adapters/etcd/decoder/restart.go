@@ -54,8 +54,9 @@ type inheritance struct {
 	end  walPosition
 }
 
-// relyOnInherited counts the recovered state as durable once a message vouches for it. etcd does
-// not fsync the WAL at startup; that is a violation only if a power loss then drops the state.
+// relyOnInherited counts the recovered state as durable once the node sends a message that depends
+// on it. etcd does not fsync the WAL at startup; that is a violation only if a power loss then
+// drops the state.
 func (n *node) relyOnInherited() {
 	if it := n.inherited; it != nil {
 		n.syncedTo, n.inherited = it.end, nil

@@ -123,8 +123,8 @@ func (n *node) save(entries []*raftpb.Entry, hard raftpb.HardState) error {
 	return nil
 }
 
-// isOwn reports whether the node created the entry as the leader of its current term. Any other
-// author would have been seen sending it.
+// isOwn reports whether the node created the entry as the leader of its current term. If another
+// node had created it, the decoder would have seen that node send it.
 func (n *node) isOwn(raw *raftpb.Entry, hard raftpb.HardState) bool {
 	isCandidate := hard.Term == n.term && hard.Vote == n.id && !n.replaying
 	return raw.Term == n.term && (n.lead != nil || isCandidate && n.cluster.leaders[n.term] == "")

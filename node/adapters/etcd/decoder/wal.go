@@ -68,7 +68,8 @@ func decodeRecord(raw walpb.Record, at walPosition) (record walRecord, err error
 	record.at = at
 	switch raw.Type {
 	case metadataType:
-		// NodeID is field 1 of etcdserverpb.Metadata, whose package would link all of gRPC.
+		// NodeID is field 1 of etcdserverpb.Metadata. It is decoded by hand, because importing that
+		// package would link all of gRPC.
 		if len(raw.Data) > 0 && raw.Data[0] == 1<<3 {
 			record.member, _ = binary.Uvarint(raw.Data[1:])
 		}

@@ -65,7 +65,8 @@ func (c *connection) stepDown(subject, to string) {
 	}
 }
 
-// transferLeader moves the leaders of all groups, and waits for that of the meta group.
+// transferLeader moves the leadership of all groups, but waits only for the meta group's new
+// leader.
 func (c *connection) transferLeader(ctx context.Context, request struct{ To string }) (Fields, error) {
 	system, err := connect(c.node, true)
 	if err != nil {
@@ -99,7 +100,8 @@ func (c *connection) newStream(ctx context.Context, _ struct{}) (Fields, error) 
 	number := aggregates.Load()
 	config := jetstream.StreamConfig{Name: fmt.Sprint("aggregate", number+1), Replicas: fullReplicas(), MaxMsgs: 20}
 	for _, s := range active {
-		// Sourcing consumes messages under the other retention policies, so a successor must not have this name.
+		// Under other retention policies, sourcing consumes messages. Retire the name, so that the
+		// aggregate never sources from a later stream that reuses it.
 		if s.Retention == "" {
 			s.retire()
 			config.Sources = append(config.Sources, &jetstream.StreamSource{Name: s.text})
@@ -113,7 +115,8 @@ func (c *connection) newStream(ctx context.Context, _ struct{}) (Fields, error) 
 	return nil, nil
 }
 
-// healthy describes a group whose replicas are all current. Removing a peer of any other may lose data by design.
+// healthy returns a group's description, or an error unless all its replicas are current. Removing
+// a peer from a group with a lagging replica may lose data by design.
 func (c *connection) healthy(ctx context.Context, subject string) (group, error) {
 	if fullReplicas() < 3 {
 		return group{}, Refuse(Unavailable, "this action needs 3 nodes")
@@ -135,7 +138,7 @@ func (c *connection) healthyStream(ctx context.Context, s *stream) (group, error
 		if g, err := c.healthy(ctx, "CONSUMER.INFO."+s.text+"."+o.text); err != nil {
 			return g, err
 		} else if string(g.Config["num_replicas"]) == "1" {
-			// Its only replica may be on the peer that leaves.
+			// The consumer's only replica may be on the peer that leaves.
 			return g, errors.Join(errors.New("a consumer had to be scaled up"), c.resizeConsumer(ctx, s, o, 0))
 		}
 	}
@@ -143,7 +146,8 @@ func (c *connection) healthyStream(ctx context.Context, s *stream) (group, error
 }
 
 func (c *connection) resize(ctx context.Context, s *stream, g group, replicas int) error {
-	// A stale sole replica needs no quorum, and could answer for a successor.
+	// Retire the name: a stale sole replica needs no quorum, so it could answer requests for a
+	// later stream of the same name.
 	s.retire()
 	g.Config["num_replicas"] = marshal(replicas)
 	return c.api(ctx, "STREAM.UPDATE."+s.text, g.Config, nil)

@@ -38,7 +38,8 @@ func (c *connection) localRead(ctx context.Context, request localRead) (Fields, 
 	} else if !slices.Contains(g.peers(), c.node) {
 		return Fields{"replica": false}, nil
 	} else if request.Versioned {
-		// Acks and timers remove messages outside the stream's log, so its index does not determine them.
+		// Acks and timers remove messages without an entry in the stream's Raft log, so the applied
+		// index does not determine the stream's contents.
 		if key.Consumer == "" && (s.Retention != "" && s.Retention != "limits" || s.TTL > 0 || s.hasExpiring.Load()) {
 			return nil, nil
 		}
@@ -78,7 +79,8 @@ func (c *connection) version(group string) string {
 
 func (c *connection) localMessages(ctx context.Context, s *stream, local *replica, isFinal bool) (any, error) {
 	value := []any{Fields{"last_sequence": local.State.LastSeq}}
-	// A replica may defer the removal of messages without interest. Scans check that it has the others.
+	// A replica may defer the removal of messages that no consumer is interested in, so messages
+	// are not compared here. Scans check that the replica has the remaining messages.
 	if s.Retention == "interest" {
 		return value, nil
 	}
@@ -95,7 +97,8 @@ func (o *consumer) localState(_ context.Context, s *stream, local *replica, isFi
 			continue
 		}
 		state := Fields{"deliveries": it.Delivered.Consumer}
-		// These change with the log of the meta group.
+		// Filter subjects change through the meta group's log, so only the final read compares
+		// them.
 		if isFinal {
 			state["subjects"] = it.Config.FilterSubjects
 		}

@@ -36,7 +36,8 @@ type slot struct {
 
 var slots sync.Map // By endpoint.
 
-// dial connects to this node only. If a handshake fails after the greeting, the library tries the peers that it names.
+// dial connects to this node only. It checks the server's name because, if a handshake fails after
+// the greeting, the library tries the peers that the greeting lists.
 func dial(node, address string, options ...nats.Option) (*nats.Conn, error) {
 	conn, err := nats.Connect(address, options...)
 	if err == nil && conn.ConnectedServerName() != node {
@@ -59,7 +60,8 @@ func connect(node string, isSystem bool) (*connection, error) {
 	if isSystem {
 		options = append(options, nats.UserInfo("admin", "admin"))
 	}
-	// Without the lock, or requests to a paused node would queue up behind each other's timeouts.
+	// Dial without holding the lock. Otherwise requests to a paused node would queue behind each
+	// other's timeouts.
 	conn, err := dial(node, node+":4222", options...)
 	if err != nil {
 		return nil, err
@@ -112,7 +114,7 @@ func (c *connection) api(ctx context.Context, subject string, request, response 
 func marshal(value any) []byte {
 	data, err := json.Marshal(value)
 	if err != nil {
-		panic(err) // The values are ours.
+		panic(err) // Only values that this program built are marshalled.
 	}
 	return data
 }

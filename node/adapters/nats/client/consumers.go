@@ -27,7 +27,8 @@ type consumer struct {
 	// Held during an update, so that scaling writes back the latest requested filter.
 	updating sync.Mutex
 	config   jetstream.ConsumerConfig
-	// A scaling timed out, and may restore its filter at any time.
+	// Set if a scaling request timed out. That request may still take effect at any time, and
+	// restore the filter that it carried.
 	mayRevert  atomic.Bool
 	maxPending int
 	// The reply subject of each sequence number's latest delivery.
@@ -84,8 +85,9 @@ func (c *connection) subscribe(ctx context.Context, s *stream, request consumerR
 	return nil, err
 }
 
-// awaitReplicas waits until each replica of a stream has a consumer's filter. Until then it discards the messages
-// of that consumer, which is a known defect: https://github.com/nats-io/nats-server/pull/7440.
+// awaitReplicas waits until each replica of a stream has a consumer's filter. A replica without the
+// filter discards that consumer's messages, which is a known defect:
+// https://github.com/nats-io/nats-server/pull/7440.
 func (c *connection) awaitReplicas(ctx context.Context, s *stream, wanted jetstream.ConsumerConfig) error {
 	g, err := c.group(ctx, "STREAM.INFO."+s.text)
 	if err != nil {
@@ -134,7 +136,7 @@ func (c *connection) unsubscribe(ctx context.Context, s *stream, request consume
 		return o.remove(&s.consumerNames, func() error {
 			err := c.js.DeleteConsumer(ctx, s.text, o.text)
 			if errors.Is(err, jetstream.ErrConsumerNotFound) {
-				o.retire() // A deposed meta leader may report this wrongly.
+				o.retire() // A deposed meta leader may wrongly report "not found".
 				return nil
 			}
 			return err
@@ -153,7 +155,8 @@ func (c *connection) fetch(ctx context.Context, s *stream, request consumerReque
 	}
 	wait := fetchWait
 	if request.Drain {
-		// A batch that cannot fill would wait for the whole time.
+		// Cap the batch size, because a fetch that cannot fill its batch waits for the whole
+		// timeout.
 		wait, request.Limit = drainWait, min(request.Limit, cmp.Or(o.maxPending, request.Limit))
 	}
 	batch, err := opened.Fetch(max(request.Limit, 1), jetstream.FetchMaxWait(wait))
@@ -186,7 +189,8 @@ func (c *connection) fetch(ctx context.Context, s *stream, request consumerReque
 	return Fields{"messages": messages, "pending": info.NumPending + uint64(info.NumAckPending)}, nil
 }
 
-// checkFlowControl skips streams that remove messages: a new leader may still count the deliveries of those.
+// checkFlowControl asserts the limit MaxAckPending. It skips streams that remove messages, because
+// a new leader may still count the deliveries of removed messages.
 func (s *stream) checkFlowControl(o *consumer, info *jetstream.ConsumerInfo) {
 	if o.maxPending > 0 && s.keepsDeliveries() {
 		Always(info.NumAckPending <= o.maxPending, "a consumer has at most MaxAckPending unacknowledged messages",
@@ -194,7 +198,8 @@ func (s *stream) checkFlowControl(o *consumer, info *jetstream.ConsumerInfo) {
 	}
 }
 
-// ack waits for each confirmation, as DoubleAck does. That method is bound to the connection of the delivery.
+// ack waits for the server to confirm each acknowledgement. It cannot use the library's DoubleAck,
+// which is bound to the connection that delivered the message.
 func (c *connection) ack(ctx context.Context, s *stream, request consumerRequest) (Fields, error) {
 	return nil, c.respond(ctx, s, request, "+ACK", "+ACK", "+ACK", "+TERM")
 }

@@ -1,4 +1,5 @@
-// The history never reuses the name of a stream or a consumer, but the server should see them recreated.
+// The history never reuses the name of a stream or a consumer. This file maps its names to reusable
+// server-side names, so that runs test deleting and recreating an object.
 
 package main
 
@@ -10,7 +11,8 @@ var registry sync.Mutex
 // A name is the server's name for one stream or consumer of the history.
 type name struct {
 	text string
-	// Requests that may still take effect. They would hit a successor of the same name.
+	// The number of requests that may still take effect. If the name were reused, they would affect
+	// the new object.
 	unsettled int
 	isClosed  bool // Its deletion has begun.
 	isDeleted bool
@@ -19,7 +21,7 @@ type name struct {
 // A pool holds the names that are safe to use again.
 type pool []string
 
-// take needs the lock of the registry.
+// take returns a name from the pool, or `unused` if the pool is empty. The caller holds `registry`.
 func (p *pool) take(unused string) *name {
 	if len(*p) > 0 {
 		unused, *p = (*p)[0], (*p)[1:]

@@ -39,7 +39,8 @@ type selection struct {
 	Subject string
 	From    *uint64
 	Limit   int
-	// If set, only this replica may answer. Otherwise the node's mirror of the stream also does, at random.
+	// If set, only this replica may answer. Otherwise the server picks at random between the
+	// replica and the node's mirror of the stream.
 	only *replica
 }
 
@@ -127,7 +128,7 @@ func (c *connection) readDirect(ctx context.Context, s *stream, wanted selection
 			}
 			switch status := reply.Header.Get("Status"); status {
 			case "404":
-				// It does not name its stream, and may be from a lagging mirror.
+				// A 404 reply does not name its stream, so it may come from a lagging mirror.
 				if !s.Mirror || wanted.only == nil || len(found) == int(wanted.only.State.Msgs) {
 					return found, nil
 				}

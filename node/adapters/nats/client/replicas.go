@@ -84,7 +84,7 @@ func replicaAt(node string, s *stream, name string, hasConsumers bool) (*replica
 	}
 	for _, account := range state.Accounts {
 		for _, it := range account.Streams {
-			// A predecessor of the same name has other subjects.
+			// An earlier stream of the same name is recognised by its different subjects.
 			if it.Name == name && (name != s.text || slices.Contains(it.Config.Subjects, s.prefix+">")) {
 				return &it, nil
 			}
@@ -117,7 +117,7 @@ func (g group) peers() []string {
 	return peers
 }
 
-// contents returns a replica's messages. `isExact` is false if it changed meanwhile.
+// contents returns a replica's messages. `isExact` is false if the replica changed during the read.
 func (c *connection) contents(ctx context.Context, s *stream, before *replica, isFinal bool) (_ []message, isExact bool, _ error) {
 	all := selection{From: new(uint64), Limit: math.MaxInt, only: before}
 	if before.Name != s.text {

@@ -26,7 +26,7 @@ type settings struct {
 type stream struct {
 	*name
 	settings
-	prefix        string // Of its subjects. A successor of the same name has another.
+	prefix        string // The subject prefix. It differs between streams of the same name.
 	isCreated     bool
 	hasExpiring   atomic.Bool // Some message has a TTL of its own.
 	hasRemovals   atomic.Bool // Some request may have removed a message.
@@ -55,7 +55,8 @@ func register(wanted settings) *stream {
 	key := wanted.Stream
 	if streams[key] == nil {
 		s := &stream{settings: wanted, prefix: key + ".", consumers: map[string]*consumer{}}
-		// A bucket's subjects and a mirror's origin follow from the name, so these need an unused one.
+		// A bucket's subjects and a mirror's origin derive from the stream's name, so buckets and
+		// mirrored streams need a name that was never used.
 		switch {
 		case s.Bucket:
 			s.name, s.prefix = &name{text: "KV_" + key, unsettled: 1}, "$KV."+key+"."
@@ -157,7 +158,7 @@ func (c *connection) drop(ctx context.Context, target settings) (Fields, error) 
 		}
 		err := c.js.DeleteStream(ctx, s.text)
 		if errors.Is(err, jetstream.ErrStreamNotFound) {
-			s.retire() // A deposed meta leader may report this wrongly.
+			s.retire() // A deposed meta leader may wrongly report "not found".
 			return nil
 		}
 		return err

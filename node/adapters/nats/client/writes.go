@@ -43,7 +43,8 @@ func (s *stream) payload(value []byte) []byte {
 	return fmt.Appendf(nil, "%s\n%s", value, strings.Repeat(fmt.Sprintf("%08x", sum), count))
 }
 
-// value is the inverse of payload. For a damaged one it returns a value that was never published.
+// value is the inverse of payload. For a damaged payload it returns a value that was never
+// published.
 func (s *stream) value(payload []byte) json.RawMessage {
 	if value, _, _ := bytes.Cut(payload, []byte("\n")); json.Valid(value) && bytes.Equal(s.payload(value), payload) {
 		return value
@@ -70,7 +71,8 @@ func (c *connection) publish(ctx context.Context, s *stream, p publication) (Fie
 		return Fields{"sequence": ack.Sequence, "duplicate": true}, nil
 	}
 	if *snapshotMessages > 0 && published.Add(1)%*snapshotMessages == 0 && !c.has(*snapshotBelow) {
-		// Each replica takes a snapshot after rejecting this message. If it is lost, there is one snapshot fewer.
+		// Each replica rejects this message and then takes a snapshot. Errors are ignored, because
+		// losing the message only skips one snapshot.
 		_ = c.PublishMsg(&nats.Msg{Subject: s.prefix + "rejected", Header: nats.Header{jetstream.ExpectedLastMsgIDHeader: {"none"}}})
 	}
 	return Fields{"sequence": ack.Sequence}, nil

@@ -11,7 +11,8 @@ import (
 
 const maxFileBytes = 1 << 28
 
-// livePath matches the files that a server reads at startup. Others matter once they are renamed.
+// livePath matches the files that a server reads at startup. Any other file matters only once it is
+// renamed to such a path.
 var livePath = regexp.MustCompile(`(?:^|/)_js_/([^./][^/]*)/(?:(tav\.idx)|msgs/(\d{1,9})\.blk|snapshots/snap\.(\d{1,19})\.(\d{1,19}))$`)
 
 // disk holds a node's files, by path.
@@ -21,7 +22,8 @@ type file struct {
 	data    []byte
 	durable int // The length of the durable prefix.
 
-	// With a live path, a file has an owner, and is a block, a snapshot or else tav.idx.
+	// These fields are set if the path matches livePath. If block and snapshot are both nil, the
+	// file is tav.idx.
 	owner    *replica
 	block    *block
 	snapshot *position

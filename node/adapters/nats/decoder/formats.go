@@ -95,7 +95,8 @@ func parseAppendEntry(data []byte) (*appendEntry, error) {
 		sum.Write(rest[:end])
 		rest = rest[end:]
 	}
-	// The rest is the term of the leader that runs a catch-up. It differs between copies of an entry.
+	// The remaining bytes hold the term of the leader that runs a catch-up. They differ between
+	// copies of an entry, so they are not hashed.
 	ae.content = sum.Sum64()
 	return ae, nil
 }

@@ -13,8 +13,9 @@ const metaGroup = "_meta_"
 // inMemory matches the groups whose log is not durable, such as that of a temporary consumer while it moves.
 var inMemory = regexp.MustCompile(`^[SC]-R\d+M-`)
 
-// soleReplica matches an assignment of the meta log that leaves a group one peer. That peer runs without Raft. Older
-// servers give a later scale-up the same name and a new log, while a lagging replica may still use the old one.
+// soleReplica matches an assignment in the meta log that reduces a group to one peer. That peer
+// runs without Raft. When the group is scaled up again, older servers reuse its name with a new
+// log, while a lagging replica may still use the old log.
 var soleReplica = regexp.MustCompile(`"group":\{"name":"([^"]+)","peers":\["[^"]+"\]`)
 
 type group struct {
@@ -216,7 +217,8 @@ func (r *replica) lead(ae *appendEntry) error {
 			return err
 		}
 	}
-	// The term's first entry is the peer state that the election was counted in. A heartbeat may precede it.
+	// The term's first entry holds the peer state against which the votes were counted. A heartbeat
+	// may precede that entry.
 	if elected || isNew && ae.prev.term < ae.term {
 		r.emitLeader(c, ae)
 	}
@@ -270,10 +272,12 @@ func (r *replica) emitCommit(c *candidacy, ae *appendEntry) {
 	r.emit("commit", ae.term, fields)
 }
 
-// voters returns nodes of which every quorum of this term is a majority, or nil. The moment at which
-// a configuration takes effect is not visible, and NATS also counts the responses of non-members.
+// voters returns a set of nodes such that every quorum of this term is a majority of the set, or
+// nil if no such set is known. The configuration cannot serve as that set: the moment at which it
+// takes effect is not visible, and NATS also counts the responses of non-members.
 func (g *group) voters(c *candidacy) []string {
-	// The removal of a peer, which the client requests only of a reduced group, may bypass the log.
+	// The removal of a peer may bypass the log. The client program removes peers only from groups
+	// that it has scaled down.
 	isReduced := g.name != metaGroup && c.minSize < min(5, len(g.decoder.nodes))
 	if c.minSize == 0 || c.minSize/2 < len(g.seen)/2 || isReduced {
 		return nil

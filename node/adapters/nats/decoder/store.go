@@ -82,7 +82,7 @@ func (r *replica) changed(f *file, unchanged int) error {
 	switch {
 	case f.block != nil:
 		r.cut(f.block, unchanged)
-		// A sync or truncation may leave the damage that recovery found.
+		// After a sync or truncation, the block may still contain the damage that recovery found.
 		err := r.parse(f.block, false)
 		if err != nil && !r.group.decoder.damaged[r.node] && unchanged <= f.block.parsed && unchanged < len(f.data) {
 			return err
@@ -148,7 +148,8 @@ func (r *replica) cut(b *block, offset int) {
 func (r *replica) emitTrunc(from uint64) {
 	r.unlinkedFrom, r.synced = 0, min(r.synced, from-1)
 	r.emit("trunc", r.term, Fields{"from_idx": from})
-	// Partial traces have no rule for this, since they do not order commits and truncations.
+	// The checker has no such rule for partial traces, because they do not order commits and
+	// truncations. The decoder therefore asserts it.
 	r.emit("assert", r.term, Fields{
 		"kind": "always", "name": "A truncation keeps committed entries", "holds": from > r.commit,
 		"details": Fields{"from_idx": from, "commit": r.commit},
@@ -223,7 +224,8 @@ func (r *replica) removed(f *file) {
 	switch b := f.block; {
 	case b != nil:
 		r.dropBlock(b)
-		// The next entry shows that this was a truncation, and not the deletion of the replica.
+		// The unlink may be a truncation or the deletion of the replica. It is traced as a
+		// truncation only once another entry is stored.
 		if i := b.search(r.snapshot.index + 1); i < len(b.entries) && r.group.stored[r.node] {
 			if from := b.entries[i].index; r.unlinkedFrom <= r.snapshot.index || from < r.unlinkedFrom {
 				r.unlinkedFrom = from

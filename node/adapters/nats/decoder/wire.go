@@ -21,14 +21,15 @@ type route struct {
 	starts          int // How often its sender had started when it first sent.
 }
 
-// arrival is the effect of a response on its receiver, which cannot precede the delivery of byte
-// start.
+// arrival is the effect of a response on its receiver. The effect is deferred until the byte at
+// offset `start` has been delivered.
 type arrival struct {
 	start  int64
 	effect func()
 }
 
-// inbox is a reply subject. Responses name no group, so the request that introduced the subject does.
+// inbox is a reply subject. Responses name no group, so the group is taken from the request that
+// introduced the subject.
 type inbox struct {
 	group   *group
 	expects string // The kind of message.
@@ -115,7 +116,7 @@ func (d *decoder) dispatch(m rpc) (string, error) {
 	return "", errors.New("unknown subject")
 }
 
-// register notes a reply subject and returns its group, which is the first that used it.
+// register records a reply subject, and returns the first group that used the subject.
 func (d *decoder) register(subject string, g *group, expects string) *group {
 	// A restarted server can draw the same subject again, for another purpose.
 	if old := d.inboxes[subject]; old.expects == expects && old.group.name == g.name {

@@ -35,7 +35,8 @@ impl Disk {
             let call: Call = serde_json::from_value(record).or_exit("read the journal");
             call.iter().for_each(|write| durable.apply(write));
         }
-        // A crash may have separated a sync from its events, unless a later promise is stored.
+        // A crash may have come between a sync and its `accept` events, so undecided slots are
+        // traced again, unless a later promise is stored.
         let is_current = durable.accepted_round == durable.promise;
         let untraced = if is_current { durable.decided } else { durable.end() };
         let store = Store { state: durable.clone(), unsynced: Rc::default() };
@@ -59,7 +60,9 @@ impl Disk {
             io.sync();
             for write in &call {
                 match write {
-                    // Sequence Paxos accepts the whole log again. Decided slots were chosen before.
+                    // In a new round, Sequence Paxos accepts the whole log again. Only undecided
+                    // slots are traced again, because decided slots were chosen in an earlier
+                    // round.
                     Write::AcceptedRound(_) => {
                         self.untraced = self.untraced.min(self.durable.decided);
                     }

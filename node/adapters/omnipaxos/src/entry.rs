@@ -14,7 +14,7 @@ pub static USES_SNAPSHOTS: AtomicBool = AtomicBool::new(false);
 pub struct Command(pub Json);
 
 impl Command {
-    /// Its `value` in the trace, which is unique to the request.
+    /// The command's `value` in the trace, which is unique to the request.
     pub fn digest(&self) -> String {
         hash(self.0.to_string().as_bytes())
     }

@@ -143,7 +143,7 @@ impl Replica {
         term(self.paxos.get_promise())
     }
 
-    /// Whether it is in the accept phase of its own ballot.
+    /// Whether this node is in the accept phase of its own ballot.
     fn leads(&self) -> bool {
         self.disk.won == Some(self.paxos.get_promise())
     }

@@ -20,8 +20,8 @@ pub struct Contents {
     pub saved: Saved,
     pub state: State,
     pub events: Events,
-    /// Appended entries that are neither durable nor read. A restarted leader keeps its term and
-    /// reuses the log ids of such entries, which is harmless, so they are not yet traced.
+    /// Appended entries that are not yet durable and that the library has not read. They are not
+    /// traced yet, because a restarted leader keeps its term and harmlessly reuses their log ids.
     untraced: Vec<Chained>,
     appends: u64,
     unsynced: VecDeque<Append>,
@@ -158,7 +158,8 @@ impl Contents {
     pub fn apply(&mut self, entry: Entry) -> Json {
         let state = &mut self.state;
         state.last_applied = Some(entry.log_id);
-        // Not from the log, where a snapshot install may already have purged the entry.
+        // Compute the hash instead of reading it from the log, because a snapshot install may
+        // already have purged the entry.
         state.chain = chain(&state.chain, &entry);
         self.events.applied(&entry, &state.chain);
         match entry.payload {

@@ -158,7 +158,8 @@ impl Events {
         self.event("apply", fields);
     }
 
-    /// A read was confirmed at this entry, in its term. The node may have lost leadership since.
+    /// Traces a read that was confirmed at entry `at`. The event has that entry's term, because the
+    /// node may have lost leadership since.
     pub fn read(&self, at: &Option<LogId>) {
         self.trace.event(term(at), "read", json!({"mode": "index", "idx": index(at)}));
     }

@@ -15,14 +15,14 @@ use crate::state::State;
 /// Requests that wait for a reply.
 #[derive(Default)]
 pub struct Clients {
-    /// By the index and term of their entry.
+    /// Pending writes, by the index and term of their entry.
     writes: BTreeMap<(u64, u64), Request>,
     /// Reads that wait for a read index, by context.
     reads: BTreeMap<Vec<u8>, Request>,
     reads_started: u64,
     /// Reads that wait until their read index is applied, with that index and its term.
     confirmed: Vec<(u64, u64, Request)>,
-    /// With their deadlines.
+    /// Pending leadership transfers, with their deadlines.
     transfers: Vec<(Duration, Request)>,
     change: Option<Request>,
 }

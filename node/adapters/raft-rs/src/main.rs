@@ -33,7 +33,7 @@ struct Replica {
     events: Events,
     snapshot_entries: u64,
     election_ticks: usize,
-    /// Messages that wait for a snapshot install, or in `next_message`.
+    /// Received messages that wait for a snapshot install, or that `next_message` holds back.
     inbox: VecDeque<Message>,
     pending: VecDeque<Pending>,
     sync_started: u64,
@@ -225,7 +225,7 @@ impl Replica {
         }
     }
 
-    /// Applies committed entries. If it then takes a snapshot, returns that event.
+    /// Applies committed entries, and may then take a snapshot. Returns the snapshot's trace event.
     fn apply(&mut self, io: &mut Io, entries: &[Entry]) -> Option<Event> {
         let last = entries.last()?.index;
         for entry in entries {

@@ -27,7 +27,8 @@ func put(ctx context.Context, node, key string, value []byte, options Fields) er
 }
 
 func get(ctx context.Context, node, key string) (secret, error) {
-	// The active node reads locally, even if it was deposed during a pause.
+	// The active node serves reads locally, even if it was deposed during a pause. A preceding
+	// write confirms that it still leads.
 	if *fenceReads {
 		if _, err := exchange(ctx, node, "cubbyhole/fence", Fields{"value": 0}); err != nil {
 			return secret{}, Refuse(Unavailable, "%v", err)

@@ -215,8 +215,8 @@ impl Casper {
         }
     }
 
-    /// Applies the effects of a link that recovery also replays. Returns whether it finalises a
-    /// checkpoint, and the heights that the chain loses.
+    /// Applies a link, in normal operation and in recovery. Returns whether the link finalises a
+    /// checkpoint, and the heights of the blocks that leave the chosen chain.
     fn apply(&mut self, cx: &mut Cx, votes: Certificate<Link>) -> (bool, Range<u64>) {
         let Link { source, target } = votes.statement;
         let finalises = self.finality.accept(cx, &self.tree, votes);

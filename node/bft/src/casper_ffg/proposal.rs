@@ -1,7 +1,8 @@
 //! The proposal mechanism, which the paper leaves open. It needs no synchronised clocks.
 //!
-//! Each height ranks the validators. One of rank r extends its head r+1 slots after it adopted that
-//! head, unless another block arrives first. So any connected group of validators keeps building.
+//! Each height ranks the validators. A validator of rank r extends its head r+1 slots after it
+//! adopted that head, unless another block arrives first. So any connected group of validators
+//! keeps extending the chain.
 
 use std::time::Duration;
 
@@ -11,14 +12,16 @@ use crate::shell::{Cluster, Digest, Id, Signed, json};
 
 pub const TIMER: &str = "propose";
 
-/// The speed-up while this validator has voted for a checkpoint above its head.
+/// The proposal delay is divided by this factor while this validator has voted for a checkpoint
+/// above its head.
 const HASTE: u32 = 8;
 
 pub fn slot(cx: &Cx) -> Duration {
     cx.heartbeat / 2
 }
 
-/// The validator of rank 0. It is pseudo-random, so that none is the first for all checkpoints.
+/// The validator of rank 0 at this height. The choice is pseudo-random, so that no validator has
+/// rank 0 at every checkpoint.
 pub fn first(cluster: &Cluster, height: u64) -> Id {
     let [a, b, ..] = Digest::of(&height).0;
     cluster.leader(u16::from_le_bytes([a, b]).into())
@@ -26,8 +29,8 @@ pub fn first(cluster: &Cluster, height: u64) -> Id {
 
 impl Casper {
     pub(super) fn schedule_proposal(&self, cx: &mut Cx) {
-        // After a move to a shorter branch, a validator cannot vote until that branch outgrows its
-        // votes (Theorem 2).
+        // After switching to a shorter branch, a validator cannot vote until that branch grows past
+        // its earlier votes (Theorem 2), so it proposes faster.
         let haste = if self.guard.has_voted_above(self.epoch()) { HASTE } else { 1 };
         let (first, size) = (first(&cx.cluster, self.tree.height() + 1), cx.cluster.size());
         let rank = (cx.cluster.me.0 + size - first.0) % size;

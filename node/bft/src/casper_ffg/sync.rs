@@ -5,7 +5,7 @@ use super::messages::{Block, EPOCH_LENGTH, Link, Message};
 use super::{Casper, Cx, proposal};
 use crate::shell::{Certificate, Digest, Id, Signed};
 
-/// Expires while nothing is finalised.
+/// The timer that fires periodically while no checkpoint is being finalised.
 pub const TIMER: &str = "stalled";
 
 /// The most blocks in a `chain` message.
@@ -16,7 +16,7 @@ pub fn set_timer(cx: &mut Cx) {
 }
 
 impl Casper {
-    /// Repeats the last vote, and asks the peers in turn.
+    /// Broadcasts the last vote again, and asks the next peer, round-robin, for its chain.
     pub(super) fn stalled(&mut self, cx: &mut Cx) {
         if let Some(vote) = self.last_vote.clone() {
             cx.broadcast(Message::Attestation { vote });

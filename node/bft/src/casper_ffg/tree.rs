@@ -7,7 +7,7 @@ use super::messages::{Block, Checkpoint, EPOCH_LENGTH};
 use crate::shell::{Digest, Signed};
 
 pub struct Tree {
-    /// All but the root. Finalised blocks stay, for peers that lag.
+    /// All blocks except the root. Finalised blocks are kept for lagging peers.
     blocks: BTreeMap<Digest, Signed<Block>>,
     /// The blocks without children that descend from the finalised checkpoint.
     tips: BTreeSet<Digest>,
@@ -89,8 +89,9 @@ impl Tree {
         self.tips = self.tips.iter().copied().filter(|it| self.descends(*it, finalised)).collect();
     }
 
-    /// "Follow the chain containing the justified checkpoint of the greatest height." Among those
-    /// the longest wins, then the greater digest. Returns the heights that the old chain loses.
+    /// "Follow the chain containing the justified checkpoint of the greatest height." Among such
+    /// chains the longest wins, and the greater digest breaks a tie. Returns the heights of the
+    /// blocks that leave the chosen chain.
     pub fn choose(&mut self, justified: Checkpoint) -> Range<u64> {
         let candidates = self.tips.iter().copied().filter(|tip| self.descends(*tip, justified));
         let head = candidates.max_by_key(|tip| (self.height_of(*tip), *tip));

@@ -15,7 +15,7 @@ pub struct Vote {
 }
 
 impl Vote {
-    /// Its certificate needs no signatures.
+    /// The vote for the genesis block, whose certificate needs no signatures.
     pub const GENESIS: Vote = Vote { view: 0, block: GENESIS };
 }
 
@@ -46,7 +46,7 @@ pub enum Message {
     NewView { wish: u64, high_qc: Qc },
     /// Asks for the block of `qc` and its ancestors above a height.
     Fetch { qc: Qc, above: u64 },
-    /// The oldest of those blocks, in order.
+    /// The reply to `Fetch`: the oldest of the requested blocks, in order.
     Blocks { qc: Qc, blocks: Vec<Block> },
 }
 

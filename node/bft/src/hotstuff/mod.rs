@@ -51,7 +51,7 @@ struct HotStuff {
     high_qc: Qc,
     /// The height of `b_exec`.
     committed: u64,
-    /// As the leader, the votes of this view.
+    /// The votes that this replica has collected as the leader of this view.
     votes: Votes<Vote>,
     wishes: Wishes,
     /// True during journal replay. Earlier incarnations have already traced its events.
@@ -132,7 +132,8 @@ impl Core for HotStuff {
 
 /// Safety: proposals, votes, locks and commits.
 impl HotStuff {
-    /// The leader votes for its block in the same step, so its durable vote prevents a second one.
+    /// The leader votes for its block in the same step, so its durable vote prevents a second
+    /// proposal in that view.
     fn propose(&mut self, cx: &mut Context<Self>) {
         let block = if self.voted.view == self.view {
             self.tree.node(self.voted.block).block.clone()
@@ -149,7 +150,8 @@ impl HotStuff {
         cx.set_timer(BEAT_TIMER, cx.heartbeat);
     }
 
-    /// A proposal that comes before its parent or its view gets a vote when it is repeated.
+    /// A proposal that arrives before its parent or before its view gets a vote only when the
+    /// leader retransmits it.
     fn on_proposal(&mut self, cx: &mut Context<Self>, from: Id, block: Block) {
         let (view, justify) = (block.view, block.justify.clone());
         if view < self.view || from != leader(&cx.cluster, view) {
@@ -221,8 +223,8 @@ impl HotStuff {
         Some(digest)
     }
 
-    /// Takes a QC from outside a block. If its block is missing, asks `from` for the branch above a
-    /// height.
+    /// Handles a QC that did not arrive inside a block. If the certified block is missing, asks
+    /// `from` for that block and its ancestors above the height `above`.
     fn on_qc(&mut self, cx: &mut Context<Self>, from: Id, qc: Qc, above: u64) {
         if qc.statement.view <= self.high_qc.statement.view || !is_valid(cx, &qc) {
             return;

@@ -1,8 +1,9 @@
 //! View synchronisation and the leader schedule, which the paper leaves open (section 6).
 //!
 //! A leader has a turn of several views. With a new leader in each view, one crashed replica of
-//! four would spoil every three-chain. A QC moves a replica to the next view. After a timeout it
-//! wishes for the next turn; it joins a wish of f+1 replicas, and follows that of a quorum.
+//! four would spoil every three-chain. A QC moves a replica to the next view. After a timeout,
+//! a replica sends a *wish*: a request to enter the first view of the next turn. A replica also
+//! wishes for a view once f+1 replicas have, and enters the view once a quorum has wished for it.
 //!
 //! Source of the wishes: M. Bravo, G. Chockler and A. Gotsman, "Making Byzantine Consensus Live"
 //! (DISC 2020). Only each replica's highest wish counts, so repeating it makes up for any loss.
@@ -29,7 +30,7 @@ pub fn backoff(view: u64, certified_view: u64) -> u32 {
     1 << (view.saturating_sub(certified_view + 1) / TURN).min(DOUBLINGS_MAX)
 }
 
-/// Each replica's highest wish.
+/// The highest view that each replica has wished to enter.
 pub struct Wishes(Vec<u64>);
 
 impl Wishes {
@@ -48,7 +49,7 @@ impl Wishes {
         is_higher
     }
 
-    /// The highest view that the wishes of `count` replicas reach.
+    /// The highest view v such that `count` replicas have wished for v or a later view.
     pub fn reached_by(&self, count: usize) -> u64 {
         let mut views = self.0.clone();
         views.sort_unstable();

@@ -19,7 +19,7 @@ pub struct Node {
 }
 
 impl Tree {
-    /// Only genesis, which justifies itself.
+    /// A tree with only the genesis block, which justifies itself.
     pub fn new() -> Tree {
         let justify = Qc { statement: Vote::GENESIS, signatures: Vec::new() };
         let block = Block { view: 0, justify, commands: Vec::new() };

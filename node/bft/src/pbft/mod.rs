@@ -29,7 +29,7 @@ use crate::shell::{
 use messages::{Certified, Checkpoint, Message, NewView, Phase, Proposal, ViewChange, Vote};
 use view_change::Plan;
 
-/// The slots between checkpoints. Few, so that short runs take many.
+/// The number of slots between checkpoints. It is small, so that short runs take many checkpoints.
 const CHECKPOINT_INTERVAL: u64 = 4;
 
 /// The distance between the low and the high water mark, which bounds a view-change message.
@@ -50,7 +50,7 @@ pub fn run(args: &[String]) {
 struct Pbft {
     // Durable: changed only by `apply`, except for the votes in `log`.
     view: u64,
-    /// Between the view-change and the new-view message of `view`.
+    /// Set from sending the view-change message for `view` until accepting its new-view message.
     is_changing: bool,
     /// The NEW-VIEW message of the latest view that this replica entered; `None` in view 0.
     new_view: Option<Signed<NewView>>,
@@ -65,10 +65,11 @@ struct Pbft {
 
     /// Each replica's latest checkpoint message.
     checkpoints: BTreeMap<Id, Signed<Checkpoint>>,
-    /// Each replica's latest view-change message, and for its primary the prepared batches.
+    /// Each replica's latest view-change message. The prepared batches are present only if this
+    /// replica is the primary of the requested view.
     view_changes: BTreeMap<Id, (Signed<ViewChange>, Vec<Batch>)>,
-    /// The view timer's condition: the execution of a command in a view, or else the start of the
-    /// view.
+    /// The event that the view timer waits for, with its view: the execution of the command with
+    /// this signature or, with `None`, the start of the view.
     awaited: Option<(u64, Option<Signature>)>,
     /// View changes since the last execution.
     failed_views: u32,

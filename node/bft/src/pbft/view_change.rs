@@ -112,7 +112,8 @@ impl Pbft {
         }
     }
 
-    /// Joins a view change that a correct replica has begun; as its primary, completes it.
+    /// Joins a view change once f+1 replicas, and so at least one correct replica, have begun it.
+    /// The primary of the new view also completes the change.
     pub(super) fn follow_view_changes(&mut self, cx: &mut Cx) {
         let mut views = Vec::from_iter(self.view_changes.values().map(|it| it.0.statement.view));
         views.sort_unstable();
@@ -144,7 +145,8 @@ impl Pbft {
             }
         }
         cx.broadcast(Message::NewView { signed, proposals });
-        // A pre-prepare that overtook the new-view message would be dropped.
+        // Delay the next proposal: backups would drop a pre-prepare that overtook the new-view
+        // message.
         self.start_batching(cx);
     }
 

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A replica's position in the cluster, from 0. One in a message may be out of range.
+/// A replica's position in the cluster, from 0. An id in a received message may be out of range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Id(pub usize);
 
@@ -41,8 +41,8 @@ impl Cluster {
         (0..self.size()).map(Id).filter(move |id| *id != me)
     }
 
-    /// A replica's node id, for traces. Panics if `id` is out of range, which no verified signer
-    /// is.
+    /// A replica's node id, for traces. Panics if `id` is out of range. The id of a verified signer
+    /// is always in range.
     pub fn name(&self, id: Id) -> &str {
         &self.names[id.0]
     }

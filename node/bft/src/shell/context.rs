@@ -38,11 +38,11 @@ pub(super) struct Config {
 pub(super) struct Outputs<C: Core> {
     pub records: Vec<C::Record>,
     pub events: Vec<Event>,
-    /// With their receivers.
+    /// The messages to send, with their receivers.
     pub messages: Vec<(Vec<Id>, C::Message)>,
     pub loopback: Vec<C::Message>,
     pub replies: Vec<(CommandId, Json)>,
-    /// `None` cancels.
+    /// The timers to set. A delay of `None` cancels the timer.
     pub timers: Vec<(&'static str, Option<Duration>)>,
 }
 
@@ -80,7 +80,7 @@ impl<C: Core> Context<C> {
     }
 
     /// Whether the signer is a replica and has signed the statement. Valid signatures are cached.
-    /// A new one costs about 50 µs, so discard stale messages first.
+    /// Verifying an uncached signature takes about 50 µs, so discard stale messages first.
     pub fn verify<T: Statement>(&mut self, signed: &Signed<T>) -> bool {
         self.keys.verify(&signed.statement, &[(signed.signer, signed.signature)])
     }
@@ -135,7 +135,8 @@ impl<C: Core> Context<C> {
         self.outputs.events.push(Event { term, name: name.to_owned(), fields });
     }
 
-    /// Sends a message. One to this replica is handled in the same step, after the current handler.
+    /// Sends a message. A message to this replica itself is handled in the same step, after the
+    /// current handler.
     pub fn send(&mut self, to: Id, message: C::Message) {
         match to == self.cluster.me {
             true => self.outputs.loopback.push(message),

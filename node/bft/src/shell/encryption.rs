@@ -26,9 +26,10 @@ pub const UNAUTHENTICATED_KEY_EXCHANGE: Bug = Bug::new(
     &["mitm"],
 );
 
-/// Recent keys, own and of each peer, that still open delayed messages.
+/// The number of recent keys that are kept, for this replica and for each peer, to decrypt delayed
+/// messages.
 const KEYS_MAX: usize = 64;
-/// Messages that wait for a peer's first key. Further ones are lost.
+/// The limit on messages that wait for a peer's first key. Further messages are dropped.
 const WAITING_MAX: usize = 64;
 /// The cache of shared secrets is emptied at this size.
 const SECRETS_MAX: usize = 1024;
@@ -63,7 +64,7 @@ struct KeyPair {
 
 struct Peer {
     id: Id,
-    /// Its accepted keys, latest first.
+    /// The peer's accepted keys, latest first.
     keys: VecDeque<Key>,
     waiting: Vec<Json>,
     next_ask: Duration,
@@ -77,12 +78,12 @@ pub(super) struct Encryption {
     verifies: bool,
     seed: u64,
     ask_interval: Duration,
-    /// Latest first, and never empty.
+    /// This replica's key pairs, latest first. Never empty.
     own: VecDeque<KeyPair>,
     generated: u64,
     sealed: u64,
     peers: BTreeMap<String, Peer>,
-    /// By the own key and the peer's.
+    /// The shared secrets, by this replica's key and the peer's key.
     secrets: BTreeMap<(Key, Key), [u8; 32]>,
 }
 
@@ -218,7 +219,8 @@ impl Encryption {
     }
 }
 
-/// XChaCha20 derives its subkey from the first 16 bytes, so each direction has its own.
+/// The nonce begins with the sender's key. XChaCha20 derives its subkey from the first 16 bytes, so
+/// each direction has its own subkey.
 fn nonce(sender: Key, counter: u64) -> XNonce {
     let mut nonce = XNonce::default();
     nonce[..16].copy_from_slice(&sender.0.0[..16]);

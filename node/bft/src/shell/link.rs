@@ -60,7 +60,7 @@ impl Links {
         mac(from, &io.launch.id, &body).verify_slice(&tag).ok().map(|()| body)
     }
 
-    /// If links are encrypted, takes this step and sends its messages.
+    /// If links are encrypted, runs `step` and sends the messages that it queued.
     fn encrypted<T>(&mut self, io: &mut Io, step: impl FnOnce(&mut Encryption) -> T) -> Option<T> {
         let encryption = self.encryption.as_mut()?;
         let result = step(encryption);

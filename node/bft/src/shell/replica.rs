@@ -30,7 +30,7 @@ pub(super) struct Replica<C: Core> {
 /// The effects of a step, in the order in which they must happen.
 #[derive(Default)]
 pub(super) struct Effects {
-    /// To write and sync.
+    /// The journal entry to write and sync.
     pub entry: Option<Json>,
     pub events: Vec<Event>,
     pub messages: Vec<(Vec<Id>, Json)>,

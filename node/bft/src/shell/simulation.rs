@@ -120,7 +120,7 @@ impl<C: Core> Simulation<C> {
         self.end_step(id)
     }
 
-    /// One millisecond.
+    /// Advances the simulation by one millisecond.
     fn advance(&mut self) -> Result<(), String> {
         self.now_ms += 1;
         for id in (0..self.size).map(Id) {

@@ -75,7 +75,7 @@ pub(super) enum Saving {
 }
 
 impl Raft {
-    /// Takes a snapshot if enough has been applied since the last.
+    /// Takes a snapshot if enough entries and bytes have been applied since the last snapshot.
     pub(super) fn take_snapshot_if_due(&mut self) {
         let last = self.snapshot.as_ref().map(|snapshot| snapshot.last.index).unwrap_or_default();
         let size = self.snapshot.as_ref().map_or(0, |snapshot| snapshot.state.len());

@@ -169,7 +169,7 @@ impl Io {
         Some(name)
     }
 
-    /// Sets the crash point. At 0, blocks until SIGKILL or EOF.
+    /// Sets the number of effects before the crash point. If it is 0, blocks until SIGKILL or EOF.
     pub(crate) fn halt_after(&mut self, effects: Option<u64>) {
         self.effects_left = effects;
         if effects == Some(0) {
