@@ -205,7 +205,8 @@ function showWhole(place, data, cells, operations) {
       }
       return;
     }
-    // Too many to draw: each bucket shows how busy the client was, and the outcome of highest rank.
+    // There are too many operations to draw individually. Each bucket shows how busy the client
+    // was, and the outcome of highest rank.
     const BUCKET = 2;
     const buckets = Math.ceil((width - GUTTER) / BUCKET);
     const [busy, ranks] = [new Float64Array(buckets), new Uint8Array(buckets)];

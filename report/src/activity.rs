@@ -172,7 +172,7 @@ fn leaderships(
 }
 
 /// The leaderships in a trace that an observer derived. The observer may miss the end of a
-/// leadership, so a span ends at the last event of its term.
+/// leadership, so each span ends at the last event of the leader's term.
 fn observed_leaderships(lines: impl Iterator<Item = (u64, Vec<u8>)>) -> impl Iterator<Item = Span> {
     let mut terms: BTreeMap<u64, (Span, bool)> = BTreeMap::new();
     for (time, line) in lines {
@@ -218,7 +218,7 @@ fn traced_leaderships(lines: impl Iterator<Item = (u64, Vec<u8>)>, spans: &mut V
             _ => {}
         }
     }
-    // The incarnation ended as leader.
+    // The node was still leader when this incarnation ended.
     spans.extend(leads.map(|span| Span { to: ended.max(span.from), ..span }));
 }
 

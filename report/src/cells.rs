@@ -115,8 +115,8 @@ mod tests {
         assert_eq!(begun, [2, 1, 2, 0]);
         assert_eq!(outcomes, [2, 3, 3, 0, 1, 1, 2, 0]);
         assert_eq!(busy, [230, 255, 128, 0, 128, 255, 153, 0]);
-        // The bins of 900, 100 and 500 microseconds. A browser test expects the same from the
-        // script.
+        // Expect the bins of 900, 100 and 500 microseconds. A browser test checks that the script
+        // computes the same bins.
         let bins: Vec<usize> = (0..latencies.len()).filter(|&at| latencies[at] > 0).collect();
         assert_eq!(bins, [24, 2 * BINS + 16, 2 * BINS + 22]);
     }

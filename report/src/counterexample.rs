@@ -12,7 +12,7 @@ use crate::operation::Outcome;
 use crate::overview::CitedOp;
 use crate::shown::{Shown, seconds, truncate};
 
-/// The maximum number of bars. Of a longer counterexample, only the last operations are drawn.
+/// The maximum number of bars. If a counterexample is longer, only its last operations are drawn.
 const BARS_MAX: usize = 40;
 /// Sizes in SVG user units, which are pixels unless the diagram is scaled.
 const ROW: usize = 46;

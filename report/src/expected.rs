@@ -1,4 +1,4 @@
-//! The "expected, was" sentence of a finding.
+//! The sentence of a finding that contrasts the expected behaviour with the actual behaviour.
 
 use maud::{Markup, html};
 use results::Check;
@@ -44,7 +44,7 @@ fn overwritten_by(read: &CitedOp, cited: &[&CitedOp]) -> Option<String> {
         .map(|op| written(op).map(|value| (*op, value)))
         .collect::<Option<_>>()?;
     let began = read.positions[0]?;
-    // Of the writes that completed before the read, the one that was invoked last.
+    // Among the writes that completed before the read, find the one that was invoked last.
     let completed = writes.iter().filter(|(op, _)| {
         op.outcome == Outcome::Ok && op.positions[1].is_some_and(|ended| ended < began)
     });

@@ -21,9 +21,9 @@ pub fn section(run: &RunDir, manifest: &RunManifest, finding_time: u64, check: &
     let clock = RunTimes::read(run);
     let times = finding_time.saturating_sub(BEFORE_NS)..=finding_time.saturating_add(AFTER_NS);
     let mut filter = Filter::new(&manifest.nodes, times);
-    // Test commands log and run there.
+    // Include the client program, under whose name the output of test commands is recorded.
     filter.nodes.push(results::assertions::CLIENT_PROGRAM.into());
-    // The sequence diagram shows the trace events.
+    // Omit trace events, because the sequence diagram already shows them.
     filter.kinds.retain(|kind| *kind != Kind::Trace);
     let mut entries = merged::entries(run, &clock, &filter).enumerate().peekable();
     let mut latest: BTreeMap<&str, VecDeque<(usize, Entry)>> = BTreeMap::new();

@@ -23,8 +23,8 @@ struct Damage {
 pub struct Missing(Vec<Damage>);
 
 impl Missing {
-    /// Checks the files of a run. Truncation of the message log is also detected by the sequence
-    /// diagram, which reads that log anyway.
+    /// Finds the missing and truncated files of a run. The sequence diagram also detects a
+    /// truncated message log, because it reads that log anyway.
     pub fn of_run(run: &RunDir, is_running: bool) -> Missing {
         let mut missing = Missing::default();
         let lengths = Lengths::read(run);

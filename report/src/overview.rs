@@ -18,12 +18,12 @@ use crate::operation::{Operation, Outcome};
 use crate::packed::{Packer, zigzag};
 use crate::shown::truncate;
 
-/// The most operations in a page, so that browsers open it quickly.
+/// The maximum number of operations in a page. The limit keeps the page quick to open.
 pub const OPERATIONS_MAX: u64 = 1_500_000;
 /// Limits on the characters of one value, and on the bytes of all non-numeric values.
 const VALUE_CHARS: usize = 60;
 const VALUE_BYTES_MAX: usize = 14 << 20;
-/// The most values that are interned.
+/// The maximum number of interned values.
 const INTERNED_MAX: usize = 1 << 16;
 /// A history that lasts less than this keeps nanosecond precision.
 const SHORT_NS: u64 = 1_000_000_000;
@@ -131,7 +131,8 @@ pub fn read(
     match read {
         Ok(()) => Ok(builder.finish(false)),
         Err(Error::Stopped { .. }) => {
-            // A diagram of half a counterexample would mislead.
+            // If any cited operation was not read to its completion, drop them all: a diagram of a
+            // partial counterexample would mislead.
             let has_ended = |id| builder.cited.get(id).is_some_and(|it| it.positions[1].is_some());
             if !builder.cited_ids.iter().all(has_ended) {
                 builder.cited.clear();
@@ -145,7 +146,8 @@ pub fn read(
 struct Builder {
     cited_ids: FxHashSet<u64>,
     by_position: bool,
-    /// Cited lines that hold more than one operation. None of these operations is shown.
+    /// Cited lines that hold more than one operation. Such a line identifies no operation, so none
+    /// is shown for it.
     ambiguous: FxHashSet<u64>,
     /// The index of the first operation to keep.
     first: u64,
@@ -290,7 +292,8 @@ impl Builder {
             cited.value = value_text(&pending.input, output);
         }
         if let Some(at) = pending.at {
-            // Most results only repeat the input.
+            // Most results only repeat the input, so encode a result only if it differs from the
+            // input or belongs to a read.
             let is_read = self.is_read[self.operations[at].name as usize];
             let value = output.filter(|output| **output != pending.input || is_read);
             let value = value.map(|output| self.value(&pending.input, Some(output)));

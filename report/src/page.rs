@@ -122,14 +122,15 @@ pub fn of_history(
     verdict: &RunVerdict,
     should_stop: &ShouldStop,
 ) -> Result<String, Error> {
-    // A line does not identify an operation if the whole history is on one line.
+    // Prefer event positions to line numbers, because the whole history may be on one line.
     let by_position = violations(verdict).all(|check| Evidence::of(check).order.is_some());
     let events =
         violations(verdict).flat_map(|check| events_of(check, by_position)).collect::<Vec<_>>();
     let operations = operations(verdict);
     let selection = Selection { clients: None, operations, events: &events, by_position };
     let overview = overview::read(source, &selection, should_stop)?;
-    // The verdict counts all operations only if every check was decided.
+    // Detect a file that changed after it was checked, by comparing operation counts. The verdict's
+    // count is complete only if every check was decided.
     let was_read = !overview.is_partial
         && verdict.checks.iter().all(|check| check.verdict != CheckVerdict::Unknown);
     let [before, after] = overview.omitted;
@@ -197,10 +198,12 @@ impl Page<'_> {
         let data = script_json(&self.data());
         let packed = self.overview.as_ref().map_or("", |overview| &overview.packed);
         let cells = self.overview.as_ref().map_or("", |overview| &overview.cells.packed);
-        // The CSP nonce is a hash of the page's data. Text injected into that data cannot predict
-        // the nonce, so it cannot run a script.
+        // The CSP nonce is a hash of the page's data. An attacker who injects text into that data
+        // cannot predict the nonce, and so cannot run a script.
         let nonce = blake3::hash(format!("{}{packed}", data.0).as_bytes()).to_hex();
-        // An embedded page inherits this policy. Its own precedes all of its data.
+        // An embedded page inherits this policy, so the policy must also allow that page's nonce.
+        // The first `script-src` in an embedded page is safe to copy, because it precedes all
+        // untrusted data.
         let inner =
             self.embedded.iter().filter_map(|it| it.split_once("script-src")?.1.split(';').next());
         let inner: String = inner.collect();
@@ -498,7 +501,7 @@ impl Page<'_> {
         }
     }
 
-    /// The faults at sites before the first violation.
+    /// Lists the latest faults that were injected at code sites before the first violation.
     fn stalls(&self) -> Markup {
         let Some(Json::Array(stalls)) = self.verdict.stats.get(RunVerdict::SITES) else {
             return html! {};

@@ -127,7 +127,8 @@ fn of_message(message: &MessageRecord, column: &dyn Fn(&str) -> usize, clients: 
     };
     let is_of_client = column(src).max(column(dest)) == clients;
     let class = match message.fate {
-        // The timeline's steps already describe the clients' operations.
+        // De-emphasise client messages, because other steps already describe the clients'
+        // operations.
         Fate::Delivered if is_routine(message) || is_of_client => "quiet",
         Fate::Delivered => "sent",
         Fate::Dropped | Fate::Lost => "lost",
@@ -199,7 +200,7 @@ fn states(
         let state = known.entry(at).or_default();
         let old = state.text();
         let before = std::mem::replace(&mut state.term, event["term"].as_u64());
-        // A partial trace may not show that a leader steps down.
+        // A partial trace may not show that a leader steps down, so infer it from a higher term.
         state.role.take_if(|role| role == "leader" && state.term > before);
         match event["ev"].as_str() {
             Some("start") => {

@@ -42,8 +42,9 @@ pub fn list(
     let times = begin.saturating_sub(BEFORE_NS)..=last;
     let carried = EntryOps::of_run(run, &times);
     for step in &mut steps {
-        // Annotate log entries with the client operations that they carry. The step of an operation
-        // already names that operation, so it gets a note only if its log entry is duplicated.
+        // Annotate log entries with the client operations that they carry. A step that describes an
+        // operation already names it, so such a step is annotated only if the log entry is a
+        // duplicate.
         step.text = match step.is_event {
             true => carried.named(&step.text),
             false => carried.named_again(&step.text),
@@ -162,7 +163,8 @@ fn two_leaders(activity: &Activity, times: &RangeInclusive<u64>) -> Vec<Step> {
                     other.what,
                     seconds(other.to * 1_000)
                 );
-                // Spans are in microseconds: round up, to sort after the step of the election.
+                // Span times are in microseconds. Round up, so that this step sorts after the
+                // election.
                 steps.push(Step {
                     time: span.from * 1_000 + 999,
                     text,

@@ -63,7 +63,7 @@ fn the_finding_can_be_selected_and_the_messages_stepped_through() {
     assert_eq!(browser.errors, [""; 0]);
 }
 
-/// A history of two writers. The writes of one fail in the second half.
+/// A history of two writers. The writes of one writer fail in the second half of the history.
 fn long_history(operations: u64) -> String {
     let mut text = String::new();
     for at in 0..operations {

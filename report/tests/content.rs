@@ -73,7 +73,8 @@ fn arrows_point_from_sender_to_recipient() {
         let line = messages.split("<li ").find(|line| line.contains(text));
         line.unwrap_or_else(|| panic!("{text} is missing")).to_owned()
     };
-    // Columns are 100 wide, with the nodes at their centres. The arrowhead ends the path.
+    // Columns are 100 units wide, with the nodes at their centres. The arrowhead is at the end of
+    // the SVG path.
     let sent = line("n3 → n1: request_vote<");
     assert!(
         sent.starts_with("class=\"sent\"") && sent.contains("d=\"M250 8H50M62 3L50 8L62 13\""),

@@ -1,5 +1,5 @@
-//! The page of a run with incomplete records names them, both at the top and in the affected
-//! section.
+//! If a run's records are incomplete, its page names the missing files, both at the top and in the
+//! affected section.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -12,7 +12,7 @@ use serde_json::Value as Json;
 pub use crate::manifest::compat::ANTITHESIS;
 use crate::{RunDir, compressed};
 
-/// The name of the client program, where records expect a node.
+/// The name that stands for the client program in records that expect a node id.
 pub const CLIENT_PROGRAM: &str = "client program";
 /// The directory of the [`sdk_files`], within a node's directory.
 pub const SDK_DIR: &str = "antithesis";
@@ -129,7 +129,8 @@ fn field<'a, T: Deserialize<'a>>(body: &'a Json, name: &str) -> Result<T, String
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct Failure {
-    /// The node that reported it, or that an observer reported it about, or [`CLIENT_PROGRAM`].
+    /// The node that the failure is about, whether the node or an observer reported it; or
+    /// [`CLIENT_PROGRAM`].
     pub node: NodeId,
     /// `decoder` or `log pattern`, if the assertion is not the node's own.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -151,7 +152,7 @@ pub struct Assertions {
     pub known: BTreeSet<String>,
     /// Whether each `sometimes` ever held.
     pub sometimes: BTreeMap<String, bool>,
-    /// Whether each `always` that must be evaluated ever was.
+    /// For each `always` assertion that must be evaluated, whether it ever was evaluated.
     pub always: BTreeMap<String, bool>,
     /// One failure per message, for at most 20 messages.
     pub failures: Vec<Failure>,

@@ -106,7 +106,8 @@ impl CheckpointWriter {
         write_atomically(&self.path, &line)?;
         let file = File::options().append(true).open(&self.path);
         self.file = file.map_err(Error::io("open", &self.path))?;
-        // The cap keeps a very long line from triggering a compaction at every write.
+        // Cap the recorded size. Otherwise a very long line would trigger a compaction at every
+        // write.
         self.bytes = (line.len() as u64).min(FILE_BYTES_MAX / 2);
         Ok(())
     }
@@ -134,7 +135,7 @@ pub struct Lengths {
 pub struct Shortened {
     /// Its path within the run directory.
     pub name: String,
-    /// Its length now, in bytes; `None`: it is missing.
+    /// Its current length in bytes, or `None` if the file is missing.
     pub bytes: Option<u64>,
     /// Its length at the last checkpoint.
     pub expected: u64,

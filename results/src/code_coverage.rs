@@ -1,8 +1,8 @@
 //! `coverage.json.zst`: the functions of each binary, and how many runs reached each of them.
 //!
 //! A run and a soak use the same format. Binaries are the same build if their names and function
-//! tables are equal. Counts of different builds are never mixed, so that a function that exists in
-//! one build only is not held against another.
+//! tables are equal. Counts of different builds are never mixed, so a function that exists in only
+//! one build does not lower the coverage of another build.
 
 mod lcov;
 mod report;
@@ -23,7 +23,7 @@ pub use report::{Binary, File, Package, Part, Report, Totals};
 pub const FILE_NAME: &str = "coverage.json.zst";
 
 const FORMAT: u32 = 1;
-/// The limit of the uncompressed file. A function takes about 100 bytes.
+/// The maximum size of the uncompressed file. A function takes about 100 bytes.
 const BYTES_MAX: u64 = 128 << 20;
 /// Every traced run writes the file, so speed matters more than size.
 const ZSTD_LEVEL: i32 = 1;
@@ -42,7 +42,7 @@ pub struct Function {
     pub line: u32,
     /// The size of its machine code.
     pub bytes: u32,
-    /// The runs that reached it.
+    /// The number of runs that reached it.
     pub runs: u64,
 }
 
@@ -72,9 +72,9 @@ struct SourceFile {
 /// The counts of a build.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Hits {
-    /// The runs that executed the build.
+    /// The number of runs that executed the build.
     runs: u64,
-    /// The runs that reached each function, in the order of the table.
+    /// The number of runs that reached each function, in the order of the function table.
     reached: Vec<u64>,
     /// The number of builds of the same name that a run added before this one.
     position: usize,
@@ -96,7 +96,7 @@ impl HasFormat for Stored<Build, Hits> {
 }
 
 impl Build {
-    /// Each file, with the runs that reached each of its functions.
+    /// Each file, with the number of runs that reached each of its functions.
     fn files_with<'a>(
         &'a self,
         hits: &'a Hits,
@@ -123,8 +123,9 @@ impl Function {
 }
 
 impl CodeCoverage {
-    /// Adds a binary to a single run, with all its functions in scope. `name` is its file name.
-    /// Different builds of one name, as in an upgrade, are reported in the order of these calls.
+    /// Adds a binary to the coverage of a single run. `name` is the binary's file name, and
+    /// `functions` must list all its functions that are in scope, reached or not. Builds that share
+    /// a name, as in an upgrade, are reported in the order of these calls.
     pub fn add_binary(&mut self, name: &str, mut functions: Vec<Function>) {
         fn key(it: &Function) -> (&str, &str, u32, &str, u32) {
             (&it.package, &it.file, it.line, &it.name, it.bytes)
@@ -147,7 +148,7 @@ impl CodeCoverage {
         }
     }
 
-    /// Records why a program has no sites.
+    /// Records why a program has no instrumented sites, and therefore no coverage.
     pub fn add_unsupported(&mut self, sentence: String) {
         self.unsupported.insert(sentence);
     }
@@ -168,7 +169,7 @@ impl CodeCoverage {
         self.combine(other, u64::max);
     }
 
-    /// Records that all its builds belong to this version of the system.
+    /// Records that all builds in `self` belong to this version of the system.
     pub fn add_version(&mut self, version: &str) {
         self.builds.values_mut().for_each(|hits| _ = hits.versions.insert(version.to_owned()));
     }
@@ -181,7 +182,8 @@ impl CodeCoverage {
         });
     }
 
-    /// The builds by name. Those of one name are in the order of an upgrade, or else of their versions.
+    /// The builds, sorted by name. Builds that share a name are sorted by the order in which a run
+    /// added them, and then by version.
     fn in_order(&self) -> Vec<(&Build, &Hits)> {
         let mut builds = Vec::from_iter(&self.builds);
         builds.sort_by_key(|(build, hits)| (&build.name, hits.position, hits.versions.last()));
@@ -232,7 +234,8 @@ impl CodeCoverage {
         write_atomically(&path, &compress().map_err(Error::io("compress", &path))?)
     }
 
-    /// Reads the file in the directory of a run or a soak. Without one, the coverage is empty.
+    /// Reads the file in the directory of a run or a soak. If the file is absent, the coverage is
+    /// empty.
     ///
     /// # Errors
     /// The file is unreadable, damaged, too large or of a newer format.

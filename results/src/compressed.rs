@@ -38,7 +38,7 @@ pub fn compress(path: &Path) -> Result<(), Error> {
     fs::remove_file(path).map_err(Error::io("remove", path))
 }
 
-/// `path` if it exists, or else its compressed form if that does.
+/// Returns `path` if it exists, or else the path of the compressed file if that file exists.
 #[must_use]
 pub fn find(path: &Path) -> PathBuf {
     let compressed = with_suffix(path);
@@ -107,7 +107,8 @@ mod tests {
                 (length(&path).unwrap(), read(&path).unwrap()),
                 (content.len() as u64, content.clone())
             );
-            // Without the length in its header, as from a pipe.
+            // Compress without the length in the header, as a compressor that reads from a pipe
+            // does.
             let piped = zstd::stream::encode_all(io::Cursor::new(&content), 0).unwrap();
             fs::write(find(&path), piped).unwrap();
             assert_eq!(length(&path).unwrap(), content.len() as u64);

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::RunVerdict;
 pub use scan::{Scanned, scan};
 
-/// The count of decided slots. Only families other than Raft have it.
+/// The name of the count of decided slots. Only protocol families other than Raft have this count.
 const DECISIONS: &str = "decisions";
 const ELECTIONS: &str = "elections";
 const TRUNCATIONS: &str = "truncations";
@@ -46,7 +46,7 @@ pub struct Coverage {
     pub patterns: BTreeMap<String, bool>,
 }
 
-/// A [`Coverage`] with lists of everything that was not covered.
+/// A [`Coverage`] with lists of everything that was not exercised.
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
 pub struct Report {
@@ -94,8 +94,8 @@ impl Coverage {
         }
     }
 
-    /// The assertions and patterns that `known` lacks or has not seen happen, each as a separate
-    /// `Coverage`.
+    /// The assertions and patterns that are new relative to `known`: absent from it, or exercised
+    /// here but not there. Each is returned as a separate `Coverage`.
     pub fn news(self, known: &Coverage) -> Vec<Coverage> {
         let sometimes =
             self.sometimes.into_iter().filter(|(name, it)| known.sometimes.get(name) < Some(it));
@@ -117,7 +117,7 @@ impl Coverage {
         }
     }
 
-    /// Lists everything that was not covered.
+    /// Lists everything that was not exercised.
     pub fn report(&self) -> Report {
         let kinds = |count: Option<&u64>| {
             let names = self.kinds().into_iter().map(str::to_owned);

@@ -17,9 +17,11 @@ pub struct CoverageEvent {
     pub time: u64,
     /// The node.
     pub node: NodeId,
-    /// A file operation with the [`template`] of its path, or the sizes of consecutive segments.
+    /// A file operation with the [`template`] of its path, or the sizes of consecutive network
+    /// segments.
     pub what: String,
-    /// For a file operation: the number of the node's file operations between `time` and this one.
+    /// For a file operation: the number of other file operations that the node made between `time`
+    /// and this operation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub halt_after: Option<u32>,
     /// Whether `what` is the name of a site that the workload reached for the first time.
@@ -52,8 +54,8 @@ pub fn read(run: &RunDir) -> Vec<CoverageEvent> {
     read_json_log(&run.sightings(), "a coverage event").map(|log| log.records).unwrap_or_default()
 }
 
-/// The constant part of a log line or a path. Each run of words that contain a digit or look like
-/// an identifier is replaced by `#`.
+/// The constant part of a log line or a path. Words that contain a digit or look like an identifier
+/// are variable, and each sequence of such words is replaced by one `#`.
 pub fn template(text: &str) -> String {
     let is_variable = |word: &str| {
         let changes_case = word

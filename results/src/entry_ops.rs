@@ -11,13 +11,13 @@ use serde_json::Value as Json;
 use crate::message_log::{self, Fate};
 use crate::{RunDir, window};
 
-/// At most this much of an interval is read, counted from its end. Otherwise reading a long run
+/// Only the last part of an interval, of at most this length, is read. Otherwise reading a long run
 /// would dominate the time to render its report.
 const LOOK_BACK_NS: u64 = 10_000_000_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Operation {
-    /// Such as `write k0 7`.
+    /// The operation's label, such as `write k0 7`.
     name: String,
     /// The completion time in nanoseconds, if it completed.
     ended: Option<u64>,
@@ -135,7 +135,7 @@ impl EntryOps {
                 named += " (";
                 named += &entry.name;
                 match rest.strip_prefix(" (") {
-                    // Merges with an existing parenthesis.
+                    // The text already has a parenthesis here, so the name shares it.
                     Some(more) => (named, rest) = (named + "; ", more),
                     None => named.push(')'),
                 }
@@ -220,8 +220,8 @@ mod tests {
 
     use super::*;
 
-    /// Client `c0` writes 7 with request 1, and completes at `ended`. Two entries carry `requests`,
-    /// and the second is appended at time 50.
+    /// Client `c0` writes 7 with request 1, and the write completes at `ended`. Two log entries
+    /// carry the message ids in `requests`, and the second entry is appended at time 50.
     fn second_entry(requests: [u64; 2], ended: Option<u64>, duplicated: Option<bool>) -> EntryOps {
         let mut history = vec![
             json!({"time": 10, "process": 0, "type": "invoke", "f": "write", "key": "k0", "value": 7, "client": "c0", "msg_ids": [1]}),

@@ -80,7 +80,8 @@ pub enum Error {
 }
 
 impl Error {
-    /// For `map_err` on an operation on `path`; `doing` as in "cannot …".
+    /// Returns a `map_err` adapter for an operation on `path`. `doing` completes the phrase "cannot
+    /// …".
     pub(crate) fn io(doing: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> Error {
         let path = path.to_path_buf();
         move |source| Error::Io { doing, path, source }

@@ -7,7 +7,8 @@ use crate::RunVerdict;
 /// The key in a verdict's `stats`.
 pub const STAT: &str = "gst";
 
-/// An asynchronous period: from the injection of an `adversary` until none is active.
+/// An asynchronous period. It lasts from the injection of an `adversary` fault until no such fault
+/// is active.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Period {

@@ -203,9 +203,9 @@ impl<R: Read> Read for TruncationTolerant<R> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Line<'a> {
-    /// From 1.
+    /// The line number, from 1.
     pub number: u64,
-    /// Without its newline.
+    /// The line's content, without the newline.
     pub bytes: &'a [u8],
     /// Whether it ends with a newline. If not, it is the last line and may be torn.
     pub is_complete: bool,

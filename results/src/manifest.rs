@@ -117,7 +117,8 @@ pub struct SystemModel {
     pub forwards: bool,
     /// The delivery guarantee that the system needs from its peer links.
     pub peer_delivery: PeerDelivery,
-    /// Largest clock error that leases allow for, as text such as `100ms`; null: no leases.
+    /// The largest clock error that leases tolerate, as text such as `100ms`; null if the system
+    /// has no leases.
     #[serde(default)]
     pub clock_bound: Option<Span>,
     /// A node detects a flipped bit in its files at startup, and repairs it or refuses to start.
@@ -212,13 +213,13 @@ pub struct TimeMarks {
 
 /// The harness's own knowledge of one incarnation of a node.
 ///
-/// The trace checks use it: an incarnation that sent nothing needs no trace, and a torn last line
-/// of a killed one is ignored.
+/// The trace checks use this record: an incarnation that sent nothing needs no trace, and a torn
+/// last line is ignored if the incarnation was killed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Incarnation {
-    /// Whether it sent any byte to a peer or a client; null if unknown, which makes a missing
-    /// trace a gap.
+    /// Whether it sent any byte to a peer or a client; null if unknown. If it is unknown, a missing
+    /// trace counts as a gap.
     pub sent: Option<bool>,
     /// Whether the harness killed it, or it was still running at the end. It is `false` only
     /// for an incarnation that exited by itself.
@@ -362,7 +363,7 @@ pub struct RunManifest {
     /// The events that are checked, if the nodes write partial traces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trace_events: Option<Vec<String>>,
-    /// Each twin among the nodes, with the node whose identity and keys it has.
+    /// Maps each twin to the node whose identity and keys it shares.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub twins: BTreeMap<NodeId, NodeId>,
     /// The nodes that are exempt from all checks: twins, their originals, and lying nodes.
@@ -384,7 +385,8 @@ pub struct RunManifest {
     /// Optional operation types that the system does not support.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub untested: Vec<String>,
-    /// Unsupported syscalls that traced programs made, and reasons why the run may not repeat.
+    /// Unsupported syscalls that traced programs made, and reasons why the run may not be
+    /// reproducible.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub caveats: Vec<String>,
     /// The CPU time of traced programs, which time(1) does not attribute to the harness.
@@ -508,7 +510,7 @@ impl HasFormat for RunSummary {
 }
 
 impl RunSummary {
-    /// Reads it from `run.json`.
+    /// Reads the summary from `run.json`.
     ///
     /// # Errors
     /// As for [`RunManifest::read`], but other fields are not validated.

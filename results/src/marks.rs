@@ -33,8 +33,8 @@ pub enum Mark {
     Exit(u32),
     /// The log has grown to this length.
     Log(u64),
-    /// The current trace grew from the first offset to the second, within this many nanoseconds
-    /// before the mark.
+    /// The current trace file grew. The fields are its old length, its new length, and the window
+    /// in nanoseconds before the mark within which it grew.
     Trace(u64, u64, u64),
 }
 
@@ -60,7 +60,7 @@ impl Incarnation {
 #[derive(Debug, Default)]
 struct Node {
     incarnations: BTreeMap<u32, Incarnation>,
-    /// Lengths of the log, and when it had reached them.
+    /// Lengths of the log, each with the time by which the log had reached that length.
     log: Vec<(u64, u64)>,
 }
 
@@ -72,8 +72,8 @@ pub struct RunTimes {
 }
 
 impl RunTimes {
-    /// Reads the marks, skipping malformed ones. Without any, estimates them from the other
-    /// records.
+    /// Reads the marks, skipping malformed ones. If the run has no marks, they are estimated from
+    /// its other records.
     pub fn read(run: &RunDir) -> RunTimes {
         let manifest = RunManifest::read(&run.manifest()).ok();
         // Trace marks are ignored in an observed run: the harness timestamps observed events
@@ -95,8 +95,8 @@ impl RunTimes {
         let node = self.nodes.entry(node).or_default();
         match (mark, node.incarnations.values_mut().next_back()) {
             (Mark::Start(number), previous) => {
-                // Exits sort last among simultaneous events. To keep the previous exit before this
-                // restart, move it to at least 1 ns earlier.
+                // Exits sort last among simultaneous events. Move the previous exit to at least 1
+                // ns before this restart, so that it still sorts first.
                 if let Some(exit) = previous.and_then(|it| it.exit.as_mut()) {
                     *exit = time.saturating_sub(1).min(*exit);
                     let late = node.log.iter_mut().rev().take_while(|(_, at)| *at > *exit);
@@ -154,7 +154,7 @@ impl RunTimes {
             it.start > *times.end() || it.exit.is_some_and(|exit| exit < *times.start())
         });
         let time = move |offset, line: &[u8]| {
-            // A clock that was set back may read less than zero.
+            // A clock that was set back may give a negative timestamp, which counts as 0.
             let own = time_of(line, "t_ns").unwrap_or(0);
             Some(known.map_or(own, |it| it.time(offset, own)))
         };

@@ -17,9 +17,9 @@ pub const FORMAT: u32 = 1;
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Durability {
-    /// Possibly before: a crash can undo the event.
+    /// The event may be seen before the fsync, so a crash can undo it.
     Early,
-    /// After.
+    /// The event is seen after the fsync.
     Durable,
 }
 
@@ -33,7 +33,7 @@ pub struct PatternMatches {
     pub pattern: String,
     /// Its constant fields.
     pub fields: serde_json::Map<String, serde_json::Value>,
-    /// Whether some pattern of this event must match.
+    /// Whether at least one of the patterns that emit this event must match.
     pub required: bool,
     /// Matching lines, on all nodes.
     pub matches: u64,
@@ -57,8 +57,8 @@ pub struct Observed {
     pub not_covered: BTreeMap<String, String>,
     /// The names of Raft groups. The index is the argument of [`RunDir::of_group`].
     pub groups: Vec<String>,
-    /// The groups, nodes and incarnations that have no trace, because a disaster recovery separates
-    /// the incarnation from the group.
+    /// The combinations of group, node and incarnation that have no trace. A disaster recovery
+    /// starts a new cluster, and an incarnation has traces only for the groups of its own cluster.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub absent: BTreeSet<(Option<usize>, NodeId, u32)>,
     /// The log patterns in use.
@@ -93,7 +93,7 @@ impl Observed {
         write_atomically(&run.observers(), format!("{text:#}\n").as_bytes())
     }
 
-    /// Why the traces may lack events that happened; `None` if they do not.
+    /// Why the traces may lack events that happened; `None` if no events are missing.
     pub fn gap(&self) -> Option<String> {
         let matched =
             |event: &str| self.patterns.iter().any(|it| it.event == event && it.matches > 0);

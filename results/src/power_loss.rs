@@ -19,7 +19,7 @@ pub enum DiskModel {
     /// The crash states of ext4 or XFS with default mount options.
     #[default]
     Ext4Xfs,
-    /// Also reordered metadata, and garbage in unsynced appends.
+    /// The states of `Ext4Xfs`, plus reordered metadata and garbage in unsynced appends.
     Posix,
 }
 

@@ -29,7 +29,7 @@ use crate::{Error, RunId, compressed};
 /// The default output directory, relative to the working directory.
 pub const DEFAULT_OUT: &str = "results/runs";
 
-/// Attempts to draw an unused id.
+/// The maximum number of attempts to draw an unused id.
 const CREATE_ATTEMPTS_MAX: u32 = 64;
 
 /// The directory of one run.
@@ -54,7 +54,8 @@ impl RunDir {
         Ok(run)
     }
 
-    /// Like [`RunDir::create`], but leaves `latest` unchanged, for one of many concurrent runs.
+    /// Like [`RunDir::create`], but leaves `latest` unchanged. Use it for each of many concurrent
+    /// runs.
     ///
     /// # Errors
     /// [`Error::Io`] when a directory cannot be made.
@@ -359,7 +360,8 @@ mod tests {
         assert_eq!(fs::read_link(out.join("latest")).unwrap(), Path::new(second.id()));
         assert_eq!(RunDir::open(&out.join("latest")).unwrap(), second);
 
-        // A run that began earlier but was created later does not hide the newer one.
+        // `latest` stays on the run with the latest start time, even if an older run is created
+        // later.
         RunDir::create(&out, NOON_MS - 1, bits(&[9])).unwrap();
         assert_eq!(RunDir::open(&out.join("latest")).unwrap(), second);
         assert_eq!(fs::read_dir(&out).unwrap().count(), 4, "no link is left behind");

@@ -193,8 +193,8 @@ scenario_keys! {
         fault: Vec<ScriptedFault>,
         /// Scripted operations. If there are any, clients issue no others.
         op: Vec<ScriptedOp>,
-        /// The failure that the scenario is known to reproduce. Its signature is not stored in
-        /// runs.
+        /// The failure that the scenario is known to reproduce. A run does not store the expected
+        /// signature.
         expect: Option<Expectation>,
         /// The outcome that the scenario must have as a regression test.
         mark: Option<Mark>,

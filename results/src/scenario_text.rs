@@ -28,7 +28,8 @@ impl Settings {
             let text = with_keys(self, comments, &keys);
             let Ok(read) = parse_toml(&text, Path::new("")).and_then(resolve) else { return text };
             let read = object(&read);
-            // Defaults depend on other keys, so keys are added one at a time.
+            // A key's default may depend on other keys, so add one differing key at a time and
+            // resolve again.
             let mut missing = ["mode"].iter().chain(KEYS).filter(|key| !keys.contains(*key));
             match missing.find(|key| read.get(**key) != all.get(**key)) {
                 Some(key) => keys.push(*key),
@@ -50,14 +51,15 @@ fn with_keys(scenario: &Settings, comments: &[String], keys: &[&str]) -> String 
     // The mode is compared with the global default, since the other defaults depend on it.
     defaults["mode"] = object(&Settings::default())["mode"].clone();
     for key in KEYS.iter().filter(|key| **key != "timing") {
-        // `availability` raises the defaults of these keys, so they are always written.
+        // `availability` raises the defaults of these keys, so they are always written when it is
+        // true.
         let is_raised =
             matches!(*key, "op_timeout" | "time_limit") && scenario.availability == Some(true);
         if all.get(*key) == defaults.get(*key) && !is_raised && !keys.contains(key) {
             continue;
         }
         match (*key, all.get(*key).unwrap_or(&Json::Null)) {
-            // Removes the default rate.
+            // `rate = inf` overrides a default rate with no limit.
             ("rate", Json::Null) => out += "rate = inf\n",
             (key, value) => line(&mut out, key, value),
         }

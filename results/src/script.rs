@@ -1,7 +1,7 @@
 //! Scripted faults and operations, which a scenario lists instead of drawing them from the seed.
 //!
-//! A [`ScriptedFault`] is a `[[fault]]` of a scenario file, and an [`ScriptedOp`] is an `[[op]]`. Each
-//! is self-contained: removing one does not change the others, so failing runs shrink well.
+//! A [`ScriptedFault`] is a `[[fault]]` of a scenario file, and a [`ScriptedOp`] is an `[[op]]`.
+//! Each is self-contained: removing one does not change the others, so failing runs shrink well.
 //! [`scripted_faults`] converts a run's `faults.jsonl` to scripts for replay.
 
 mod compat;
@@ -34,8 +34,8 @@ pub struct ScriptedFault {
     pub id: Option<u32>,
     /// A kind that `whitewater list faults` names.
     pub kind: String,
-    /// The time since the start of the workload. With `when`, earlier events are ignored. Default:
-    /// 0s.
+    /// The injection time, since the start of the workload. With `when`, the trigger is armed at
+    /// this time instead. Default: 0s.
     #[serde(default, skip_serializing_if = "is_zero_span")]
     pub at: Span,
     /// The trigger that the fault waits for.
@@ -84,7 +84,7 @@ fn is_zero_span(span: &Span) -> bool {
     span.0.is_zero()
 }
 
-/// A condition on trace events, messages or sites, which fires at a matching one.
+/// A condition on trace events, messages or sites. The trigger fires at an event that matches it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
@@ -140,7 +140,7 @@ pub struct ScriptedOp {
     /// The client, from 0. Each client's operations must be in time order.
     pub client: u32,
     /// The invocation time, since the start of the workload. The invocation also waits for the
-    /// client's previous operation to complete. With `when`, earlier events are ignored.
+    /// client's previous operation to complete. With `when`, the trigger is armed at this time.
     pub at: Span,
     /// The trigger that the operation waits for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -153,12 +153,13 @@ pub struct ScriptedOp {
     /// The argument; absent: null.
     #[serde(default, skip_serializing_if = "Json::is_null")]
     pub value: Json,
-    /// The node to try first, or `@node` for that of the trigger. Default: the node that served the client's last operation.
+    /// The node to try first, or `@node` for the node of the triggering event. Default: the node
+    /// that served the client's last operation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
 }
 
-/// The file representation of an [`ScriptedOp`].
+/// The file representation of a [`ScriptedOp`].
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RawOp {
@@ -234,7 +235,8 @@ impl ScriptedFault {
 }
 
 impl EventTrigger {
-    /// Checks that it names exactly one type of event, and only fields that apply to that type.
+    /// Checks that the trigger names exactly one type of event, and sets only fields that apply to
+    /// that type.
     ///
     /// # Errors
     /// [`Error::Setting`].

@@ -35,8 +35,8 @@ func On(name string) bool { return on[name] }
 """
 
 RAFT = "raft/raft.go"
-# For each mistake its places: file, function, a pattern of the line before which to insert (None: the function's
-# first line), and the line. ON asks the switch.
+# The insertions for each mutant: the file, the function, a regex for the line before which to insert (None: the start
+# of the function), and the line to insert. ON expands to a call that tests whether the mutant is enabled.
 MUTANTS: dict[str, list[tuple[str, str, str | None, str]]] = {
     "vote-no-log-check": [
         ("raft/log.go", "isUpToDate", "return",

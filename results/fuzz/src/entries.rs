@@ -151,7 +151,8 @@ pub fn trace(bytes: &[u8]) {
         };
         let again = TraceEvent::parse(event.to_line().as_bytes());
         let again = again.expect("what was written can be read");
-        // This also holds for an unknown event type, of which the parser keeps only the name.
+        // The round trip also holds for an unknown event type, of which the parser keeps only the
+        // name.
         assert_eq!(event, again, "what was written is read as it was");
         invariants.push(TraceItem::Event(event));
     }

@@ -8,8 +8,9 @@ use super::CodeCoverage;
 use crate::shown;
 
 impl CodeCoverage {
-    /// The tracefile, in which a count is the number of runs that reached a function. Entry lines
-    /// are the only instrumented lines, and functions without a source position are omitted.
+    /// The tracefile, in which a count is the number of runs that reached a function. Only the
+    /// entry line of each function counts as instrumented. Functions without a source position are
+    /// omitted.
     ///
     /// A tracefile describes one source tree, so it has only the last build of each name.
     pub fn lcov(&self) -> String {
@@ -18,7 +19,8 @@ impl CodeCoverage {
         for (file, runs) in last.values().flat_map(|(build, hits)| build.files_with(hits)) {
             for ((line, name, _), runs) in file.functions.iter().zip(runs) {
                 if !file.path.is_empty() && *line > 0 {
-                    // One run may reach several copies of a function, so counts do not add up.
+                    // Take the maximum, not the sum: a run that reached several copies of a
+                    // function must count once.
                     let most =
                         files.entry(&file.path).or_default().entry((*line, name)).or_default();
                     *most = (*runs).max(*most);
@@ -29,7 +31,7 @@ impl CodeCoverage {
     }
 }
 
-/// The record of a source file, given the runs by line and name.
+/// The record of a source file. `functions` maps a line and a name to a number of runs.
 fn record(path: &str, functions: &BTreeMap<(u32, &str), u64>) -> String {
     let mut out = format!("TN:\nSF:{}\n", shown(Path::new(path)));
     let (mut counts, mut names) = (String::new(), BTreeSet::new());

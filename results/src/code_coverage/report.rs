@@ -8,12 +8,13 @@ use serde::Serialize;
 
 use super::{Build, CodeCoverage, Function, Hits};
 
-/// The most binaries, and the most reasons for missing sites.
+/// The maximum number of binaries in a report, and of reasons why programs have no coverage.
 const BINARIES_MAX: usize = 10;
-/// The most files and functions that are listed per binary. Totals include the others.
+/// The maximum numbers of files and functions listed per binary. Totals include unlisted ones.
 const FILES_MAX: usize = 2_000;
 const FUNCTIONS_MAX: usize = 20_000;
-/// The most unreached packages and files per binary, and the most unreached functions.
+/// The maximum number of unreached packages and files listed per binary. Unreached functions have a
+/// separate limit of the same size.
 const PARTS_MAX: usize = 15;
 /// The bytes that are kept at each end of a long name, such as that of a C++ template.
 const NAME_END_BYTES: usize = 150;
@@ -24,9 +25,9 @@ const NAME_END_BYTES: usize = 150;
 pub struct Report {
     /// One entry per build.
     pub binaries: Vec<Binary>,
-    /// The number of further builds, which are smaller.
+    /// The number of builds that are not listed. The smallest binaries are omitted first.
     pub omitted_binaries: usize,
-    /// Why programs have no sites, in sentences.
+    /// Sentences that explain why some programs have no instrumented sites.
     pub unsupported: Vec<String>,
 }
 
@@ -36,9 +37,9 @@ pub struct Report {
 pub struct Totals {
     /// The number of functions.
     pub functions: u64,
-    /// The functions that some run reached.
+    /// The number of functions that some run reached.
     pub reached: u64,
-    /// The machine code of the other functions.
+    /// The size of the unreached functions' machine code.
     pub unreached_bytes: u64,
 }
 
@@ -48,7 +49,7 @@ pub struct Totals {
 pub struct Binary {
     /// Its file name, followed by a version or a number if several builds have that name.
     pub name: String,
-    /// The runs that executed it.
+    /// The number of runs that executed it.
     pub runs: u64,
     /// Its totals.
     #[serde(flatten)]
@@ -97,7 +98,8 @@ pub struct File {
     /// Its totals.
     #[serde(flatten)]
     pub totals: Totals,
-    /// Its listed functions: the rarest first, then the largest. Their `package` and `file` are empty.
+    /// Its listed functions, sorted by fewest runs and then by largest size. Their `package` and
+    /// `file` fields are empty.
     #[serde(skip)]
     pub listed: Vec<Function>,
 }
@@ -154,7 +156,7 @@ impl Report {
 }
 
 impl CodeCoverage {
-    /// Aggregates it; `None` if it is empty.
+    /// Aggregates the coverage into a report; `None` if the coverage is empty.
     pub fn report(&self) -> Option<Report> {
         let builds = self.in_order();
         let mut labelled = Vec::new();
@@ -169,7 +171,8 @@ impl CodeCoverage {
                 labelled.push((name, *build, *hits));
             }
         }
-        // The product comes before its libraries; builds of one name stay in order.
+        // Sort by number of functions, so that the system's main binary precedes its libraries.
+        // Builds that share a name keep their order.
         let mut sizes: BTreeMap<&str, usize> = BTreeMap::new();
         for (build, hits) in &builds {
             *sizes.entry(&build.name).or_default() += hits.reached.len();
@@ -260,7 +263,7 @@ fn largest(mut parts: Vec<((&'static str, &str), Totals)>) -> impl Iterator<Item
     })
 }
 
-/// A name without its middle, if it is long.
+/// Elides the middle of a long name.
 fn elided(name: &str) -> String {
     if name.len() <= 2 * NAME_END_BYTES {
         return name.to_owned();

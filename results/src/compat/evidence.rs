@@ -126,7 +126,7 @@ pub fn in_group(run: &RunDir, evidence: &Json) -> RunDir {
     read(evidence).traces_in(run)
 }
 
-/// The position that the sentence of a trace event begins with.
+/// Parses the event position at the start of a trace event's sentence.
 #[deprecated(note = "use `places` and `around_places` of `Evidence`")]
 pub fn place_in(sentence: &str) -> Option<EventPlace> {
     parse_place(sentence)

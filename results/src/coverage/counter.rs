@@ -17,8 +17,8 @@ pub(super) struct Counter {
     counts: BTreeMap<String, u64>,
     terms: BTreeSet<u64>,
     /// When each configuration was first seen, and its members. Every node reports each
-    /// configuration, and again after a restart. To count it once, the key is its log index, or
-    /// else its fields.
+    /// configuration, and reports it again after a restart. To deduplicate the reports, a
+    /// configuration is keyed by its log index, or by its fields if it has no index.
     configurations: BTreeMap<Result<u64, String>, (u64, Option<Members>)>,
 }
 
@@ -39,7 +39,7 @@ impl Counter {
         let set = |field: &str| -> BTreeSet<String> {
             event[field].as_array().into_iter().flatten().map(Json::to_string).collect()
         };
-        // A joint configuration is the first half of a change.
+        // Skip a joint configuration, which is only the first half of a membership change.
         if !set("voters_old").is_empty() {
             return;
         }

@@ -77,7 +77,8 @@ pub fn scan(run: &RunDir, manifest: &impl AsRunManifest) -> Scanned {
         scanned.count_family(run, manifest, family);
     }
     if !scanned.has_assertions {
-        // Gaps in traces without assertions concern only the invariants.
+        // The run has no source of assertions, so a gap in its traces cannot hide one. Such gaps
+        // affect only the invariant checks.
         (scanned.gap, scanned.files) = (None, Vec::new());
     }
     if manifest.antithesis {
@@ -117,9 +118,9 @@ impl Scanned {
         }
     }
 
-    /// Replaces Raft's counts by those of decided slots and of the family's rare events. Events
-    /// with the same term and slot count once. The counts of `trunc` and `snap` are kept if the
-    /// family has these events too.
+    /// For a protocol family other than Raft, replaces Raft's counts by the counts of decided slots
+    /// and of the family's rare events. Events with the same term and slot count once. The counts
+    /// of `trunc` and `snap` are kept if the family has these events too.
     fn count_family(&mut self, run: &RunDir, manifest: &RunManifest, family: &Family) {
         let kinds = family.event_kinds().filter_map(|kind| Some((kind.name, kind.counted_as?)));
         let kinds: BTreeMap<&str, &str> = kinds.chain([("decide", DECISIONS)]).collect();
@@ -136,8 +137,8 @@ impl Scanned {
                 self.read(run, &run.node_trace(node, incarnation), |_| true, count);
             }
         }
-        // Keep Raft's counts if the traces have leaders but no decisions, because they may consist
-        // of Raft's events.
+        // Traces that have leaders but no decisions may consist of Raft's events. In that case,
+        // keep Raft's counts.
         let has_leaders = self.coverage.counts.get(ELECTIONS) > Some(&0);
         if !has_leaders || seen.iter().any(|it| it.0 == DECISIONS) {
             // Reverts are not a coverage goal: they occur only if a chain's confirmation depth is
@@ -219,7 +220,8 @@ impl Scanned {
         }
     }
 
-    /// Only the first `judged` records can fail.
+    /// Reads the assertions in an SDK output file. Failures after the first `judged` records are
+    /// ignored.
     fn read_sdk_file(
         &mut self,
         run: &RunDir,
@@ -277,7 +279,7 @@ fn started(manifest: &RunManifest, node: &NodeId) -> u32 {
     manifest.incarnations.get(node).map_or(0, |all| all.len() as u32)
 }
 
-/// False only if the line is certainly an event of another type.
+/// A cheap prefilter. Returns false only if the line is certainly an event of an unwanted type.
 fn is_wanted(key: &Finder<'_>, line: &[u8]) -> bool {
     let event = key.find(line).and_then(|at| {
         // The key may belong to a nested object.

@@ -17,7 +17,8 @@ const VALUE_CHARS: usize = 400;
 const TERSE_BYTES: usize = 40;
 
 /// Defines a struct that can be read from any JSON: a field that is absent or has another type
-/// takes its default. A field at its default is written only if `is_required` says so.
+/// takes its default. A field that has its default value is written only if `is_required` returns
+/// true for it.
 macro_rules! lenient {
     (
         $(#[$meta:meta])*
@@ -107,7 +108,8 @@ lenient! {
         pub edges: Vec<String>,
         /// Further anomalies of the same history.
         pub others: Option<Vec<Evidence>>,
-        /// For an item of `others`, the reason that its check would give for it alone.
+        /// For an item of `others`: the reason that the check would report if this were the only
+        /// anomaly.
         pub reason: Option<String>,
         /// Anomalies that were found and waived.
         pub waived: Vec<Evidence>,
@@ -339,7 +341,7 @@ impl Evidence {
         Evidence { records: parsed(json), ..Evidence::of_fields(json) }
     }
 
-    /// Whether the format has this field even if it is null or empty.
+    /// Whether this field must be written even if it is null or empty.
     fn is_required(&self, field: &str) -> bool {
         match field {
             "key" => self.method.is_some() || self.guarantee.is_some(),

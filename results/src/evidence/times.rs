@@ -32,7 +32,8 @@ impl Evidence {
         self.times(run).into_iter().max()
     }
 
-    /// The time of the first of [`Evidence::records`], each of which is a failure by itself, as in a crash loop.
+    /// The earliest time in [`Evidence::records`]. Each record is a failure by itself, like each
+    /// exit of a crash loop, so the earliest record marks the failure.
     pub fn first_record_time(&self) -> Option<u64> {
         self.records().iter().filter_map(|record| record.time).min()
     }

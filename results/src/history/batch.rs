@@ -111,8 +111,8 @@ fn plain(bytes: &[u8], plain: &mut PlainEvents) -> Option<u64> {
         lines += 1;
         fast::transaction(line, lines, &mut intern, plain)?;
     }
-    // A chunk without invocations needs the general parser, because they cannot be inferred from
-    // the compact form.
+    // A chunk without invocations needs the general parser, because missing invocations cannot be
+    // inferred from the compact form.
     (plain.count(EventKind::Invoke) > 0).then_some(lines)
 }
 

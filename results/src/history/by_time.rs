@@ -178,7 +178,7 @@ struct Packed {
     line: u64,
     f: String,
     key: Option<Value>,
-    /// Null in a completion.
+    /// The client id. It is null in a completion.
     client: Value,
     kind: EventKind,
     value: Value,

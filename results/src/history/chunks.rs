@@ -26,7 +26,7 @@ impl<R: Read> Chunks<R> {
     }
 
     /// Reads the next chunk, reusing `buffer`; `None` at the end. An overlong line is cut just past
-    /// the limit and ends the file, so that the parser rejects it.
+    /// the length limit, so that the parser rejects it, and nothing after it is read.
     pub fn next(&mut self, mut buffer: Vec<u8>) -> io::Result<Option<Chunk>> {
         if self.is_done {
             return Ok(None);

@@ -30,7 +30,8 @@ impl BatchReader for ReadAhead {
     }
 }
 
-/// Reads up to the first invocation. If there is none, infers all of them, and returns `true`.
+/// Reads up to the first invocation. If the history has no invocations, infers them and returns
+/// `true`.
 pub(super) fn with_invocations(mut rest: Box<dyn BatchReader>) -> (Box<dyn BatchReader>, bool) {
     let mut held = VecDeque::new();
     let mut has_outcome = false;
@@ -101,8 +102,9 @@ fn infer(mut completions: Vec<Timed>) -> Result<Vec<Batch>, End> {
     Ok(std::iter::repeat_with(batch).take_while(|batch| !batch.events.is_empty()).collect())
 }
 
-/// The argument of a completion's invocation; `None` if a result or an error may have replaced it.
-/// `has_words` means that some successful operation has a string or keyword as its value.
+/// Infers the argument of the invocation from its completion. Returns `None` if the completion's
+/// value may be a result or an error instead of the argument. `has_words` means that some
+/// successful operation has a string or keyword as its value.
 fn argument(event: &Event, has_words: bool) -> Option<Value> {
     let Event { kind, value, .. } = event;
     if is_transaction(value) {
@@ -114,8 +116,8 @@ fn argument(event: &Event, has_words: bool) -> Option<Value> {
         };
         return Some(Value::list(value.as_list()?.iter().map(unread)));
     }
-    // The `key` field may be the operation's key, or part of a stored document. Only an invocation
-    // could tell which.
+    // The `key` field may be the operation's key, or part of a stored document. Without an
+    // invocation, the two cases are indistinguishable.
     if event.key.is_none() && value.field("key").or_else(|| value.field("k")).is_some() {
         return None;
     }

@@ -6,7 +6,7 @@
 
 use checker::value::Value;
 
-/// Numbers that need more padding than this are written with an exponent.
+/// A number that would need more padding zeros than this is written with an exponent.
 const ZEROS_MAX: i64 = 40;
 
 /// `digits * 10^exponent`, where `digits` has no leading or trailing zeros.

@@ -35,7 +35,8 @@ pub(super) trait EventReader: Send {
     fn next(&mut self) -> Result<Parsed, ReadError>;
 }
 
-/// The error for an unclosed value in a file that ends with a newline, and so was not torn.
+/// The error for a value that is still open at the end of a file. It applies if the file ends with
+/// a newline, which rules out a torn write.
 pub(super) fn not_closed(began: u64) -> ReadError {
     ReadError::Malformed(
         began,

@@ -4,8 +4,8 @@
 //! escape, a float, a large number, a nested object, a duplicate field, a possible error) it
 //! returns [`Fast::Fallback`], and serde_json parses the line instead.
 //!
-//! Invariant: a line that it accepts yields the same event as with serde_json. A property test in
-//! `tests/parsing.rs` checks this.
+//! Invariant: every line that the fast path accepts yields the same event as with serde_json. A
+//! property test in `tests/parsing.rs` checks this.
 
 use std::borrow::Cow;
 
@@ -378,7 +378,8 @@ impl<'a> Parser<'a, '_> {
         self.any_integer()
     }
 
-    /// Also handles long and negative integers, and those near the end of the line.
+    /// The slow path of `integer`. It also handles long and negative integers, and integers near
+    /// the end of the line.
     fn any_integer(&mut self) -> Option<i64> {
         let digits = match self.rest {
             [b'-', digits @ ..] => digits,

@@ -40,7 +40,7 @@ impl<'a> ParsedEvent<'a> {
     /// An event of the process with this name.
     pub fn named(name: &[u8], kind: Option<EventKind>) -> ParsedEvent<'a> {
         let is_nemesis = name.windows(7).any(|word| word.eq_ignore_ascii_case(b"nemesis"));
-        // Without its late reply, an operation is merely indeterminate.
+        // Skipping a late reply is safe: its operation then merely stays indeterminate.
         let is_late_reply =
             kind != Some(EventKind::Invoke) && super::late_replies::number(name).is_some();
         ParsedEvent::Named { kind: kind.filter(|_| !is_nemesis && !is_late_reply) }
@@ -96,8 +96,8 @@ pub(super) fn process_of_client(name: &str) -> Option<i64> {
     name.strip_prefix('c')?.parse().ok()
 }
 
-/// The placeholder for the missing process of a transaction. In a history with invocations it
-/// becomes process 0; otherwise each such transaction gets its own process.
+/// The placeholder for the missing process of a transaction. If the history has invocations, the
+/// placeholder becomes process 0. Otherwise each such transaction gets its own process.
 pub(super) const ANONYMOUS: i64 = i64::MIN;
 
 /// The default `f`, because Elle's histories omit it.

@@ -33,7 +33,8 @@ impl Format for JsonSequence {
 /// Classifies a JSON file by its first object.
 pub(super) fn content(start: &[u8]) -> Content {
     match layout(start).1 {
-        // One field name suffices. Invalid values are reported when the file is read.
+        // One known field name identifies a history. Invalid values are reported when the file is
+        // read.
         Some(first) if ["process", "type", "f"].iter().any(|it| first.get(it).is_some()) => {
             Content::History
         }

@@ -124,8 +124,8 @@ fn takes_no_argument(f: &str) -> bool {
     )
 }
 
-/// After this many keyless invocations the history is assumed to have no keys, although a later one
-/// might have one.
+/// After this many keyless invocations, the history is assumed to have no keys, although a later
+/// invocation might have a key.
 const PLAIN_MAX: u32 = 1_024;
 
 /// Evidence of the key layout, collected from invocations.

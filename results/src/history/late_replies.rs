@@ -1,4 +1,4 @@
-//! Gives operations that timed out the outcomes of their late replies.
+//! Completes timed-out operations with the outcomes of their late replies.
 //!
 //! The history is append-only, so it has both the `info` completion and the late reply. A checker
 //! gets a copy in which the reply is the completion. Line numbers are preserved.
@@ -11,18 +11,20 @@ use std::path::Path;
 
 use memchr::memmem::{Finder, find};
 
-/// The process of a late reply is this prefix and the number of the process that timed out.
+/// A late reply is recorded under a process name that consists of this prefix and the number of the
+/// process that timed out.
 pub const LATE_PROCESS: &str = "late-";
 
-/// How every history begins that [`HistoryWriter`](super::HistoryWriter) wrote.
+/// The first bytes of every history that [`HistoryWriter`](super::HistoryWriter) writes.
 const START: &[u8] = br#"{"index":0,"time":"#;
 
-/// Replaces an `info` completion. Users' checkers already skip the events of `nemesis`.
+/// The line that replaces the `info` completion of a timed-out operation. It is a `nemesis` event,
+/// because users' checkers already skip such events.
 const TIMEOUT: &[u8] =
     b"{\"process\":\"nemesis\",\"type\":\"info\",\"f\":\"timeout\",\"value\":null}\n";
 
-/// Opens a `history.jsonl`, or if it has late replies, an anonymous copy in which they are the
-/// completions.
+/// Opens a `history.jsonl`. If it has late replies, opens an anonymous copy instead, in which each
+/// late reply completes its operation.
 ///
 /// # Errors
 /// The file cannot be read, or the copy cannot be written.
@@ -59,7 +61,8 @@ pub(super) fn copy(path: &Path) -> io::Result<Option<File>> {
     Ok(Some(copy))
 }
 
-/// Rewrites one line, if it ends the last operation of one of the `late` processes.
+/// Rewrites a line if it belongs to one of the `late` processes: a late reply becomes the process's
+/// completion, and the `info` completion becomes `TIMEOUT`.
 fn rewrite(line: &mut Vec<u8>, late: &BTreeSet<Vec<u8>>) {
     let Some(at) = process(line) else { return };
     if let Some(process) = late_process(&line[at.clone()]).filter(|it| late.contains(it)) {
@@ -69,7 +72,8 @@ fn rewrite(line: &mut Vec<u8>, late: &BTreeSet<Vec<u8>>) {
     }
 }
 
-/// The position of the process in a line. The writer puts it before all data of the workload.
+/// The byte range of the process id in a line. The first match is the right one, because the writer
+/// puts the process before any workload data.
 fn process(line: &[u8]) -> Option<Range<usize>> {
     const KEY: &[u8] = br#""process":"#;
     let start = find(line, KEY)? + KEY.len();

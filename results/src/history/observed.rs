@@ -1,7 +1,8 @@
 //! Recognises errors that reveal the state: a missing key, a failed comparison, an empty queue.
 //!
-//! Jepsen and Maelstrom clients record them as a name, a code or a message, either alone, first in
-//! a vector, or in a map: `:key-does-not-exist`, `[:key-does-not-exist "…"]`, `20`, `{:code 20}`.
+//! Jepsen and Maelstrom clients record such an error as a name, a code or a message. It may stand
+//! alone, come first in a vector, or be a field of a map: `:key-does-not-exist`,
+//! `[:key-does-not-exist "…"]`, `20`, `{:code 20}`.
 
 use checker::history::Failure;
 use checker::value::Value;

@@ -147,8 +147,9 @@ fn is_read(f: &str) -> bool {
     matches!(f, "get" | "read")
 }
 
-/// Tracks which essential fields occur in a file. If such a field occurs in no operation, the file
-/// must use an unknown name for it, and checking the history would report false violations.
+/// Tracks which essential fields occur in a file. If no operation has such a field, the file
+/// presumably uses an unknown name for the field, and checking the history would report false
+/// violations.
 #[derive(Debug, Default)]
 struct FieldCensus {
     /// The line of the first operation.

@@ -123,7 +123,7 @@ impl<R: Read> Pipeline<R> {
             bytes,
         });
         self.in_flight_bytes += bytes;
-        // The consumer parses the head of the queue itself.
+        // The consumer parses the head of the queue itself, so only later chunks go to the pool.
         if !self.queue.is_empty() {
             let shared = Arc::clone(&slot);
             rayon::spawn_fifo(move || shared.try_parse());

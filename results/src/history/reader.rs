@@ -183,7 +183,7 @@ impl HistoryReader {
         path: &Path,
         open: &dyn Fn() -> Result<Opened, Error>,
     ) -> Result<HistoryReader, Error> {
-        // The main pass reports any error.
+        // Ignore errors in this pass, because the main pass reports them.
         let keys = probe::keys(open()?.source).map_or(KeyLayout::Fields, |detected| detected.keys);
         HistoryReader::from_opened(path, open()?, Purpose::Events { keys })
     }

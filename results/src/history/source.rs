@@ -14,7 +14,8 @@ use super::{detect, etcd, late_replies, probe};
 use crate::Error;
 use crate::lines::{self, Opened, ShouldStop, Stoppable};
 
-/// Bytes of a pipe that are read ahead. A shorter pipe can then be read repeatedly, like a file.
+/// The number of bytes that are read ahead from a pipe. If the pipe's whole content fits, it can be
+/// read repeatedly, like a file.
 const PEEKED_BYTES: u64 = 16 << 20;
 
 /// The bytes of a history, and its name in messages.
@@ -66,7 +67,8 @@ impl HistorySource {
         HistorySource { name: name.to_path_buf(), backing, unread: Vec::new(), log: None }
     }
 
-    /// If this is a `history.jsonl` with late replies, a copy in which they are the completions.
+    /// If this is a `history.jsonl` with late replies, returns a copy in which each late reply
+    /// completes its operation.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -95,8 +97,8 @@ impl HistorySource {
         HistorySource { log: log.map(Arc::new), ..self }
     }
 
-    /// The first bytes of the attached `jepsen.log`, or else of the one beside the history. For a
-    /// JSON log, only the message texts are returned.
+    /// The first bytes of the attached `jepsen.log`, or else of the `jepsen.log` in the history's
+    /// directory. For a JSON log, only the message texts are returned.
     pub fn jepsen_log(&self, bytes_max: u64) -> Option<Vec<u8>> {
         let beside = HistorySource::path(&self.name.with_file_name("jepsen.log"));
         let log = Some(self.log.as_deref().unwrap_or(&beside)).filter(|log| log.is_lasting())?;
@@ -105,8 +107,8 @@ impl HistorySource {
         Some(super::json_log::as_text(start))
     }
 
-    /// Maps a line number of concatenated files to the file, relative to the history's name, and
-    /// the line number within that file.
+    /// Maps a line number in concatenated files to a file and a line number within that file. The
+    /// file's path is relative to the history's name.
     pub fn locate(&self, mut line: u64) -> Option<(&Path, u64)> {
         let Backing::Concatenation(parts) = &self.backing else { return None };
         for part in parts.iter() {
@@ -154,12 +156,12 @@ impl HistorySource {
         })
     }
 
-    /// Whether it has no content.
+    /// Whether the source has no content.
     pub fn is_empty(&self) -> bool {
         self.start(&(Arc::new(|| false) as ShouldStop)).is_some_and(|start| start.is_empty())
     }
 
-    /// Whether it starts with a record of etcd's robustness suite. A pipe must have been
+    /// Whether the source starts with a record of etcd's robustness suite. A pipe must have been
     /// [peeked](HistorySource::peeked) first.
     pub fn is_etcd_report(&self, should_stop: &ShouldStop) -> bool {
         self.start(should_stop).is_some_and(|start| etcd::is_report(&start))
@@ -186,7 +188,7 @@ impl HistorySource {
         &self.name
     }
 
-    /// Whether it can be read more than once, unlike a pipe.
+    /// Whether the source can be read more than once, unlike a pipe.
     pub fn is_lasting(&self) -> bool {
         match &self.backing {
             Backing::Path => std::fs::metadata(&self.name).is_ok_and(|file| file.is_file()),
@@ -195,7 +197,7 @@ impl HistorySource {
         }
     }
 
-    /// Classifies it by its first bytes.
+    /// Classifies the source by its first bytes.
     pub fn content(&self) -> Content {
         let never: ShouldStop = Arc::new(|| false);
         self.start(&never).map_or(Content::Unclear, |start| detect::content(&start))
@@ -209,7 +211,7 @@ impl HistorySource {
         has_same_bytes(one.source, other.source).unwrap_or(false)
     }
 
-    /// Opens it at the start, decompressed and decoded to UTF-8.
+    /// Opens the source at its start, decompressed and decoded to UTF-8.
     pub(super) fn open(&self, should_stop: &ShouldStop) -> Result<Opened, Error> {
         decoded(self.open_undecoded()?.until(Arc::clone(should_stop))).map_err(|error| {
             if lines::is_stopped(&error) {
@@ -219,7 +221,7 @@ impl HistorySource {
         })
     }
 
-    /// Opens it decompressed, but in its original encoding.
+    /// Opens the source decompressed, but in its original encoding.
     fn open_undecoded(&self) -> Result<Opened, Error> {
         match &self.backing {
             Backing::Path => lines::open(&self.name),
@@ -291,7 +293,8 @@ impl Read for Concatenated {
                 }
                 self.cut.fetch_or(opened.cut.load(Ordering::Relaxed), Ordering::Relaxed);
                 self.current = None;
-                // A last line without a newline would merge with the next file.
+                // Add a newline, so that an unterminated last line does not merge with the next
+                // file.
                 buffer[0] = b'\n';
                 return Ok(1);
             }

@@ -38,8 +38,8 @@ fn fixed_point(number: &str) -> Option<i128> {
 
 /// Nanoseconds since 1970 of a timestamp such as `2026-01-02T03:04:05.678+01:00`; UTC by default.
 fn of_date(text: &str) -> Option<i128> {
-    // jiff rejects more than nine decimals and clamps a leap second, which would reorder events. So
-    // the seconds are parsed here.
+    // The seconds are parsed here, because jiff rejects more than nine decimals, and because it
+    // clamps a leap second, which would reorder events.
     let (minute, rest) = text.split_at_checked("2026-01-02T03:04:".len())?;
     let zone = rest.trim_start_matches(|it: char| it.is_ascii_digit() || it == '.');
     let seconds = fixed_point(rest.strip_suffix(zone)?).filter(|it| *it < 61 * UNIT)?;

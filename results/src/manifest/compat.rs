@@ -256,7 +256,7 @@ mod tests {
         let limit = RunManifest::read(&path).unwrap().stopped_at_wall_limit;
         assert_eq!(limit, Some(Span(Duration::from_secs(90))));
 
-        // Only the successor rejects a field of the wrong type.
+        // Only `RunManifest` rejects a field of the wrong type.
         old.more.insert("twins".into(), 7.into());
         assert!(Box::new(old.clone()).as_run_manifest().observed);
         old.write(&path).unwrap();

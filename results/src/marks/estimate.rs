@@ -19,8 +19,8 @@ pub(super) fn marks(run: &RunDir, manifest: &RunManifest) -> Vec<Line> {
     marks
 }
 
-/// Pairs the kills in the fault log with the killed incarnations, for each node on which the two
-/// counts agree.
+/// Pairs the kills in the fault log with the killed incarnations. A node is skipped if its numbers
+/// of kills and of killed incarnations disagree.
 fn lifetimes(run: &RunDir, manifest: &RunManifest) -> Vec<Line> {
     let faults = read_fault_log(&run.faults()).map(|log| log.records).unwrap_or_default();
     let heals = faults

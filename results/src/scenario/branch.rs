@@ -36,8 +36,8 @@ pub struct Branch {
     /// that the run still reaches that crash point.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub halt_after: Option<u32>,
-    /// Turns the `strike` fault into a stall at this site, with rivals. The nodes and the network
-    /// keep their previous seed here too.
+    /// Turns the `strike` fault into a stall at this site, with rivals (events that are injected
+    /// during the stall). As with `halt_after`, the nodes and the network keep their previous seed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub site: Option<SiteName>,
 }
@@ -47,7 +47,7 @@ pub struct Branch {
 pub struct SiteName(&'static str);
 
 impl SiteName {
-    /// Each distinct name stays allocated until the process exits.
+    /// Interns a name. Each distinct name stays allocated until the process exits.
     pub fn new(name: &str) -> SiteName {
         static NAMES: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
         let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
@@ -75,7 +75,8 @@ impl Branch {
         Branch { at, seed, keep_faults: false, heal_at, strike, halt_after, site }
     }
 
-    /// Whether it strikes at a crash point or a site, which the run must still reach.
+    /// Whether the branch injects its fault at a crash point or a site. The run must then still
+    /// reach that point after the branch time.
     pub fn has_point(&self) -> bool {
         self.halt_after.is_some() || self.site.is_some()
     }
@@ -92,8 +93,8 @@ impl FromStr for Branch {
 }
 
 impl Settings {
-    /// These settings with `branch` added. Branches at or after its time are removed, unless it has
-    /// `keep_faults`.
+    /// These settings with `branch` added. Existing branches at or after `branch.at` are removed,
+    /// unless `branch.keep_faults` is set.
     #[must_use]
     pub fn branched(&self, branch: Branch) -> Settings {
         let mut this = self.clone();

@@ -3,8 +3,8 @@
 //! The two structs were released without `#[non_exhaustive]`, so they cannot gain fields. They
 //! store 13 newer keys in `options` instead, under reserved names such as `@binary` and
 //! `@env.NAME`. Format 1 of `run.json` and of a soak's files has the same layout, so [`Settings`]
-//! is stored as a [`Resolved`] with today's scripts ([`Stored`]). The lists below are frozen: add a
-//! new key to `later_keys!`.
+//! is stored as a [`Resolved`] with the current script types ([`Stored`]). The lists below are
+//! frozen: add a new key to `later_keys!`.
 
 #![expect(deprecated, reason = "defines the deprecated items")]
 #![expect(missing_docs, reason = "the successors document the fields and methods")]
@@ -195,7 +195,7 @@ macro_rules! later_keys {
             }
         }
 
-        /// Converts to a [`Scenario`] and back, and keeps the keys that it cannot hold.
+        /// Converts to a [`Scenario`] and back, preserving the keys that a `Scenario` cannot hold.
         fn round_trip(keys: PartialSettings) -> PartialSettings {
             let PartialSettings { expect, fault, op, $($key,)* .. } = keys.clone();
             PartialSettings { expect, fault, op, $($key,)* ..Scenario::from(keys).into() }

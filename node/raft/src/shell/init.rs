@@ -18,10 +18,11 @@ pub struct Init {
     pub answer: Envelope<Body<AnyReply>>,
 }
 
-/// Decodes `init`. Maelstrom's carries only node ids, so `data_dir` and defaults supply the rest.
+/// Decodes `init`. Maelstrom's `init` carries only node ids, so `data_dir` and the defaults supply
+/// the rest of the configuration.
 ///
 /// # Errors
-/// The line is not `init`, or its launch is missing, invalid or for other nodes.
+/// The line is not `init`, or its launch configuration is missing, invalid or for other nodes.
 pub fn decode(line: &[u8], data_dir: Option<&Path>) -> Result<Init, LaunchError> {
     let wrong = |text: String| LaunchError::Value(text);
     let message: Envelope<Body<Request>> = serde_json::from_slice(line)?;

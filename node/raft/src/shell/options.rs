@@ -28,8 +28,8 @@ const STEADY_TIMEOUTS: &str = "steady_timeouts";
 const CHUNK_BYTES_MIN: u64 = 64;
 
 impl Options {
-    /// The options as `describe` lists them. `draw` includes small values, so that short runs take
-    /// snapshots.
+    /// The options as `describe` lists them. `draw` holds the values from which the harness picks
+    /// at random. It includes small values, so that even short runs take snapshots.
     pub fn described() -> BTreeMap<String, NodeOption> {
         let default = Compaction::default();
         let plain = |summary: &str, default: Json, draw: Json| NodeOption {

@@ -162,7 +162,7 @@ fn decode_body(body: &Body<'_>) -> Result<Message, PeerLineError> {
     Ok(Message { term: Term(body.term), body: decoded })
 }
 
-/// Decodes a snapshot's metadata. Its state arrives in chunks.
+/// Decodes a snapshot's metadata. The snapshot's state arrives separately, in chunks.
 fn decode_snapshot(body: &Body<'_>) -> Result<Snapshot, PeerLineError> {
     let configuration = body.need("cfg", body.cfg)?;
     Ok(Snapshot {

@@ -113,7 +113,7 @@ pub(super) async fn run(started: Started) -> Result<(), NodeError> {
         }
         if wake_at.elapsed() > LATE {
             // The process was paused or starved of CPU. Read the messages that arrived meanwhile
-            // before a timer mistakes the gap for silence.
+            // before running the timers, which would otherwise treat the peers as unresponsive.
             tokio::time::sleep(GRACE).await;
         }
         for _ in 0..INPUTS_PER_TURN_MAX {

@@ -17,7 +17,7 @@ use super::pipes::{Lines, Output};
 use super::real_time::{self, Started, Transport};
 
 /// Runs a node until EOF on stdin, SIGTERM or SIGINT. `data_dir` is used if `init` carries no
-/// launch.
+/// launch configuration.
 ///
 /// # Errors
 /// Any fatal error, at startup or later.

@@ -27,8 +27,9 @@ impl AppendFile {
         AppendFile { file, disk, unsynced: Vec::new() }
     }
 
-    /// Ensures that `bytes` more fit without growing the file. If they do not, zero-fills them plus
-    /// the file's current length, clamped to `ahead`. [`super::log_files`] explains why.
+    /// Preallocates space for `bytes` more bytes, unless they already fit. The file is extended
+    /// with zeros, and gets a reserve equal to its current length, clamped to the range `ahead`.
+    /// [`super::log_files`] explains why the log is preallocated.
     ///
     /// # Errors
     /// A system call failed.

@@ -210,8 +210,8 @@ fn frame_crc(length: u32, sequence: u64, body: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// The intact frame at `offset`, if its sequence number is plausible. Testing the number first
-/// saves most checksums when scanning a corrupt file.
+/// The intact frame at `offset`, if its sequence number is plausible. The number is tested first,
+/// which avoids most checksum computations during the scan of a corrupt file.
 fn frame_at(
     bytes: &[u8],
     offset: usize,
@@ -240,8 +240,8 @@ fn valid_frame_after(bytes: &[u8], damaged: usize, sequence: u64) -> Option<usiz
         .find(|&offset| frame_at(bytes, offset, plausible, Bugs::NONE).is_some())
 }
 
-/// Replays a frame's records. Entry terms are not validated: a buggy leader that forgot its term
-/// may send any, and this node stores them.
+/// Replays a frame's records. Entry terms are not validated, because a buggy leader that forgot its
+/// term may send entries with arbitrary terms, and this node stores them.
 fn replay(state: &mut Restored, body: &[u8]) -> Result<(), String> {
     let mut reader = Reader { bytes: body };
     while !reader.bytes.is_empty() {

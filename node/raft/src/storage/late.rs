@@ -45,7 +45,8 @@ impl LateSyncs {
     }
 
     /// Completes syncs until `count` have completed in total, and returns them for writing, oldest
-    /// first. Returns none if `count` is stale or exceeds the number started.
+    /// first. The result is empty if `count` was already reached, or exceeds the number of syncs
+    /// that were started.
     pub fn end(&mut self, count: u64) -> Vec<LateSync> {
         let fresh = count.checked_sub(self.done).and_then(|fresh| usize::try_from(fresh).ok());
         let Some(fresh) = fresh.filter(|&fresh| fresh <= self.pending.len()) else {

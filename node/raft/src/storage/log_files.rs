@@ -92,8 +92,8 @@ impl LogFiles {
         path(&self.dir, self.number)
     }
 
-    /// Switches to the next file, and opens it after its header. It supersedes the previous file
-    /// once its first frame is durable.
+    /// Switches to the next file, and opens it for writing after the header. The new file
+    /// supersedes the previous one once its first frame is durable.
     ///
     /// # Errors
     /// A system call failed.

@@ -160,8 +160,8 @@ impl Wal {
         Ok(())
     }
 
-    /// If `records`, already replayed, contain a rebase, rewrites the log to the next file and
-    /// returns the bytes written.
+    /// Rotates the log if `records` contain a rebase: rewrites the log to the next file, and
+    /// returns the bytes written. `records` must already have been replayed into `self.state`.
     fn rotate_if_due(&mut self, records: &[Record]) -> Result<Option<u64>, WalError> {
         if !records.iter().any(|record| matches!(record, Record::Rebase(_))) {
             return Ok(None);
@@ -390,7 +390,7 @@ mod tests {
         assert!(error.contains("raft-3.wal") && error.contains("no file before it"), "{error}");
     }
 
-    /// A crash between saving a received snapshot and rebasing the log.
+    /// Simulates a crash between saving a received snapshot and rebasing the log.
     #[test]
     fn a_log_that_conflicts_with_the_snapshot_is_discarded() {
         let state = |snapshot, entries: &[u64]| Restored {

@@ -148,7 +148,7 @@ pub struct Cluster {
     admin: BTreeSet<u64>,
     /// Commands that a client may retry.
     retries: Vec<(u64, Change)>,
-    /// The latest value proposed, which a compare-and-set is most likely to find.
+    /// The latest value proposed. A compare-and-set that expects it is the most likely to succeed.
     latest: u64,
 }
 
@@ -522,7 +522,8 @@ impl Cluster {
                 assert!(host.disk.saving.is_none(), "one at a time");
                 host.disk.saving = Some(draft.finish().unwrap());
                 let node = node.clone();
-                // Slower than a sync, so that log writes overlap with it.
+                // Saving a snapshot takes longer than a sync, so that log writes overlap with the
+                // save.
                 self.schedule(delay * 5, Event::Saved { node, incarnation });
             }
             Effect::Trace { term, kind } => {

@@ -27,7 +27,8 @@ use whitewater_raft::bugs::Bug;
 #[test]
 fn every_seeded_bug_is_shown_by_a_script() {
     let scripted: BTreeSet<Bug> = scripts::scripted_bugs().into_iter().collect();
-    // These need object workloads, whose end-to-end tests find each of them.
+    // These bugs show only under the transaction, queue, counter and lock workloads. The end-to-end
+    // tests of those workloads find them.
     let seen_by_clients =
         [Bug::TxnInTwoSteps, Bug::QueueDeliversAgain, Bug::CounterAddsAgain, Bug::ReleaseByAnyone];
     let is_unscripted = |bug: &&Bug| !scripted.contains(bug) && !seen_by_clients.contains(bug);

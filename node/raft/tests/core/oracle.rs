@@ -1,8 +1,8 @@
 //! Checks Raft's properties on a simulated cluster, independently of the `checker` crate.
 //!
-//! It trusts disks, messages and entry contents, but not a node's commit index. An entry is
-//! committed once it is durable, in its own term, on a quorum of every configuration that the log
-//! has had since that entry.
+//! The oracle trusts disks, messages and entry contents, but not a node's commit index. It counts
+//! an entry as committed once a quorum has made the entry durable during the entry's own term. This
+//! must hold in every configuration that the log has had since that entry.
 
 use std::collections::BTreeMap;
 
@@ -60,7 +60,7 @@ struct Invocation {
     open: u32,
 }
 
-/// A quorum is a majority of each set.
+/// The voter sets of a configuration. A quorum is a majority of each set.
 type Sets = Vec<Vec<NodeId>>;
 
 #[derive(Debug)]
@@ -145,8 +145,9 @@ impl Oracle {
             }
             TraceKind::Leader(_) => self.on_leader(node, term),
             TraceKind::Append(append) => {
-                // A node can drop entries without tracing it, and then appends before the end of
-                // our view. Only a buggy node appends beyond the end.
+                // The appended index need not follow the end of our copy of the log. It is lower if
+                // the node dropped entries without tracing that, and higher only if the node is
+                // buggy.
                 let mut log = std::mem::take(&mut view.log);
                 for entry in &append.ents {
                     log.truncate(entry.0 as usize - 1);
@@ -221,7 +222,8 @@ impl Oracle {
         let last = (snap.snap_term, snap.ch);
         let holds = |log: &Entries| log.get(snap.idx as usize - 1) == Some(&last);
         if !holds(&log) {
-            // By Log Matching, any log with the snapshot's last entry has its prefix.
+            // By Log Matching, any log that holds the snapshot's last entry also holds all the
+            // entries that the snapshot covers.
             let other = self.views.values().map(|view| &view.log).find(|log| holds(log));
             log = other.map_or(Vec::new(), |log| log[..snap.idx as usize].to_vec());
         }

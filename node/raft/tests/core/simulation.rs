@@ -15,7 +15,7 @@ use super::cluster::{Cluster, FaultRates, Features};
 use super::oracle::Property;
 use super::traces::Judged;
 
-/// The schedules run on the correct core. `SIMULATION_SCHEDULES` overrides it.
+/// The number of schedules run on the correct core. `SIMULATION_SCHEDULES` overrides it.
 const SCHEDULES: u64 = 1_000;
 /// The schedules that [`find_bugs`] searches per bug.
 const SCHEDULES_PER_BUG: u64 = 1_000;
@@ -69,7 +69,8 @@ struct RunResult {
     broken: BTreeMap<Property, String>,
     /// The checker's findings on the traces.
     judged: Judged,
-    /// False positives on correct nodes' traces with gaps.
+    /// The checker's findings on correct nodes' traces after events were removed at random. Each is
+    /// a false positive.
     damaged: BTreeMap<Invariant, String>,
     /// How many requests were answered with a result.
     answered: usize,
@@ -140,12 +141,12 @@ fn the_correct_core_violates_no_property() {
         }
     });
     assert!(failures.is_empty(), "by seed: {failures:#?}");
-    // A cluster that serves nothing is vacuously safe.
+    // Require progress, because a cluster that serves nothing is vacuously safe.
     assert!(answered as u64 > schedules * 15, "only {answered} requests were answered");
 }
 
-/// For each bug, a seed on which it violates its registered check. The simulation finds the other
-/// bugs rarely or never; scripts reproduce those.
+/// For each bug, a seed on which the bug violates its registered check. The simulation rarely or
+/// never finds the bugs that are not listed, so scripts reproduce them.
 #[rustfmt::skip]
 const BUG_SEEDS: &[(Bug, u64)] = &[
     (Bug::VoteByLastIndex, 136),

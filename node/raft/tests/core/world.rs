@@ -267,7 +267,7 @@ impl World {
         self.input(id, Input::Tick);
     }
 
-    /// The value is also the request id, so proposing it again is a retry.
+    /// Proposes a write. The value is also the request id, so proposing it again is a retry.
     fn propose(&mut self, id: &NodeId, value: u64) {
         let token = self.clients.write(value);
         let change = Change::Write { key: "x".into(), value: value.into() };
@@ -430,7 +430,7 @@ impl World {
         leaders.max_by_key(|(_, raft)| raft.status().term).map(|(id, _)| id.clone())
     }
 
-    /// Whether there is a leader, and all its members have its applied index.
+    /// Whether there is a leader, and every member has caught up with the leader's applied index.
     fn all_caught_up(&self) -> bool {
         let Some(leader) = self.leader().map(|id| &self.rafts[&id]) else { return false };
         let has_all = |id: &NodeId| self.rafts[id].status().applied == leader.status().applied;

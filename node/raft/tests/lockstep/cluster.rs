@@ -76,7 +76,7 @@ enum Event {
 /// A cluster, its network and its client.
 pub struct Cluster {
     plan: Plan,
-    /// On tmpfs if available, where syncs are cheap.
+    /// The temporary directory. It is on tmpfs if available, because syncs are cheap there.
     dir: tempfile::TempDir,
     nodes: BTreeMap<String, Node>,
     events: BTreeMap<(u64, u64), Event>,
@@ -139,7 +139,7 @@ impl Cluster {
                 peers: others.map(|other| (NodeId::new(other), String::new())).collect(),
                 trace: plan.trace.then(|| "in-band".into()),
                 timing: Timing::default(),
-                // Snapshot often, so that many kills interrupt one.
+                // Take snapshots often, so that many kills interrupt a snapshot.
                 options: [("snapshot_entries", 10), ("snapshot_growth", 0), ("snapshot_keep", 3)]
                     .map(|(name, value)| (name.to_owned(), value.into()))
                     .into(),

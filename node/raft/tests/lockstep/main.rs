@@ -142,8 +142,8 @@ fn a_halt_is_equivalent_to_a_crash_at_that_effect() {
                     check_restart(&mut node, disk, &effects, &messages);
                     halts += 1;
                     if halted.is_some() {
-                        // The step ended with `idle` before effect k + 1, so all crash points are
-                        // done.
+                        // The step finished before effect k + 1, so every crash point has been
+                        // tested.
                         break;
                     }
                 }
@@ -153,8 +153,8 @@ fn a_halt_is_equivalent_to_a_crash_at_that_effect() {
     assert!(halts > 60, "only {halts} points to halt at");
 }
 
-/// Restarts a node that was killed after `effects`. It must recover exactly the surviving writes,
-/// including all that its messages acknowledged.
+/// Restarts a node that was killed after `effects`. The node must recover exactly the writes that
+/// survived, and these must include every write that it acknowledged in a message.
 fn check_restart(
     node: &mut SingleNode,
     disk: Disk,
@@ -239,7 +239,8 @@ fn a_node_that_acknowledges_too_early_is_caught_by_a_kill_of_all() {
 #[test]
 fn a_late_sync_persists_its_records_and_a_halt_tears_it() {
     let appended = r#"{"src":"n1","dest":"n2","body":{"type":"append_entries","term":5,"prev_index":0,"prev_term":0,"commit":0,"round":0,"entries":[[5,"noop"],[5,"noop"]]}}"#;
-    // (Effects of the second sync before the kill, entries recovered.)
+    // Each case gives the number of effects of the second sync that run before the kill, and the
+    // number of entries that the node must recover.
     for (effects, entries) in [(None, 0), (Some(0), 0), (Some(1), 1), (Some(9), 2)] {
         let mut node = SingleNode::new(&["n1", "n3"], Disk::LateSync, &[]);
         let (mut process, _) = node.launch(0);
@@ -271,7 +272,7 @@ fn an_unsynced_write_is_in_the_file_only_on_a_real_disk() {
         let before = node.wal_bytes().len();
         let (_, steps) = &scenarios()[0];
         let output = process.step(steps[0].0, &steps[0].1, Some(1)).unwrap();
-        // A vote's first effect is its write.
+        // The first effect of granting a vote is the write that persists the vote.
         let write = output.effects.iter().position(|&effect| effect == "write").unwrap();
         assert_eq!(output.effects.len(), 1);
         (write, node.wal_bytes().len() > before)

@@ -80,7 +80,7 @@ fn acknowledged_writes_survive_killing_the_leader_and_all_nodes() {
             (status["applied"].as_u64() >= commit).then_some(())
         });
     }
-    // Stop nodes only after all have caught up, which requires a quorum.
+    // Stop the nodes only after all have caught up, because catching up requires a quorum.
     for id in cluster.ids() {
         assert_eq!(cluster.terminate(&id).code(), Some(0), "{id} after SIGTERM");
     }
@@ -119,11 +119,12 @@ fn check_traces(cluster: &Cluster) {
     assert!(hashes.len() > 60, "every write is an entry");
 }
 
-/// A transfer on SIGTERM saves clients an election timeout.
+/// A leader transfers its leadership on SIGTERM, so clients need not wait for an election timeout.
 #[test]
 fn a_leader_transfers_on_sigterm() {
     let mut cluster = Cluster::start(3);
-    // Retry, because on a busy machine the shutdown deadline can precede the transfer.
+    // Retry, because on a busy machine the shutdown deadline can expire before the transfer
+    // completes.
     wait_for("a leader to hand over", || {
         cluster.ask(&write("k", 1));
         let leader = cluster.leader().node;

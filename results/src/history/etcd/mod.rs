@@ -1,7 +1,7 @@
 //! Translates the records of an etcd robustness report (`operations.json`, `watch.json`) into
 //! operations of [`checker::revisioned`].
 //!
-//! Fields that the translation does not know are passed on, so that the verdict names them.
+//! Unknown fields are passed on to the checker, so that the verdict can name them.
 //!
 //! The types: <https://github.com/etcd-io/etcd/blob/main/tests/robustness/model/types.go>, and its
 //! earlier versions back to May 2023.

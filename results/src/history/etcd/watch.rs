@@ -15,7 +15,8 @@ pub(super) fn translate(
 ) -> (Translated, RangeInclusive<i128>) {
     omit("times and header revisions of watch responses");
     let mut request = Record::from(record.take("Request"));
-    // `IsCreate` was added together with `WithPrevKV`. Later versions omit `IsCreate` when it is
+    // The suite added `IsCreate` together with `WithPrevKV`, and later versions omit `IsCreate`
+    // when it is false. If the request has `WithPrevKV`, an absent `IsCreate` therefore means
     // false.
     let has_is_create = !request.take("WithPrevKV").is_null();
     request.take("WithProgressNotify");
