@@ -99,8 +99,8 @@ pub fn read_samples(path: &Path) -> Result<Samples, Error> {
 /// # Errors
 /// As for [`read_samples`].
 pub fn read_samples_under(path: &Path, faults: &[FaultEvent]) -> Result<Samples, Error> {
-    // The process restarts only once the fault has healed and its exit has been seen. Either may
-    // come last, so every event of the fault resets the comparison.
+    // The process restarts only once the fault has healed and the exit has been observed. These can
+    // happen in either order, so every event of the fault resets the index comparison.
     let mut kills =
         faults.iter().filter(|it| it.fault == "process-kill" && it.op != FaultOp::Skip).peekable();
     let (mut samples, mut resets) = (Samples::default(), BTreeMap::new());

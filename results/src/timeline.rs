@@ -371,7 +371,7 @@ fn push_trace_events(events: &[Json], entry_ops: &EntryOps, steps: &mut Vec<Step
                 format!("{node} truncates its log from index {}", number(event, "from_idx"))
             }
             "synced" => {
-                // A sync at the time of its append is merged into that step.
+                // A sync with the same timestamp as its append is merged into the append's step.
                 let at = written.remove(node);
                 match at.filter(|(_, inc, t)| (*inc, *t) == (number(event, "inc"), time)) {
                     Some((step, ..)) => {

@@ -292,7 +292,8 @@ pub struct RunVerdict {
 impl RunVerdict {
     /// The key of [`RunVerdict::caveats`] in `stats`.
     pub const CAVEATS: &str = "caveats";
-    /// The key in `stats` of the sentences about the faults at sites before the first violation.
+    /// The key in `stats` for descriptions of the site-triggered faults that preceded the first
+    /// violation.
     pub const SITES: &str = "faults_at_sites";
 
     /// Unsupported syscalls that traced programs made, and reasons why the run may not repeat.

@@ -23,7 +23,7 @@ pub(crate) fn traces(run: &RunDir, clock: &RunTimes, times: &RangeInclusive<u64>
     let event = |node: &NodeId, (time, line): (u64, Vec<u8>)| {
         let mut event: Json = serde_json::from_slice(&line).ok()?;
         event.as_object_mut()?.insert("t_ns".to_owned(), time.into());
-        // A twin traces under the id of its original.
+        // A twin's trace events carry the id of its original.
         event["node"] = node.as_str().into();
         Some(event)
     };

@@ -134,12 +134,12 @@ fn tuples_in_json_lines_are_keys_if_a_read_is_unambiguous() {
     let keyed = events(&(pairs.clone() + &read));
     assert!(keyed.iter().all(|event| event.key == Some(Value::from("x"))), "{keyed:?}");
     assert_eq!(keyed[5].value, Value::Int(2));
-    // Without that read, or with a keyless one, a pair is an ordinary value.
+    // Without a read of `["x",null]`, pairs are ordinary values and not (key, value) tuples.
     let plain = [line("invoke", "read", "null"), line("ok", "read", "[\"x\",2]")].concat();
     for text in [pairs.clone(), pairs + &plain] {
         assert!(events(&text).iter().all(|event| event.key.is_none()), "{text}");
     }
-    // Other operations without an argument also reveal tuples.
+    // Other operations that take no argument also show that the history uses key tuples.
     for (f, answer) in [("acquire", "[\"x\",null]"), ("dequeue", "[\"x\",3]")] {
         let text = line("invoke", f, "[\"x\",null]") + &line("ok", f, answer);
         let keyed = events(&text);

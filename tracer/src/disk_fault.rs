@@ -25,7 +25,7 @@ pub enum DiskEffect {
 pub struct DiskFault {
     /// What it does.
     pub effect: DiskEffect,
-    /// Matching operations that succeed first.
+    /// The number of matching operations that succeed before the fault takes effect.
     pub skip: u64,
     /// It affects only one operation. A disk stall ignores this.
     pub once: bool,

@@ -7,7 +7,8 @@ pub const SPIN_TIME: Duration = Duration::from_millis(100);
 /// Maximum number of instructions single-stepped to detect a spin loop.
 pub const STEPS_MAX: usize = 10_000;
 
-/// The limit at the first interrupt, when the thread is usually just computing.
+/// The single-step limit at the first watchdog interrupt, when the thread is usually just
+/// computing.
 pub(crate) const STEPS_FIRST: usize = 2_500;
 /// Watchdog interrupts after which a CPU-bound thread is preempted.
 pub const WORK_INTERRUPTS_MAX: u32 = 20;
@@ -32,8 +33,8 @@ pub const LOOKS_MAX: u64 = 1_000;
 pub const SLEEP_NS_MIN: u64 = 1_000_000;
 /// Syscalls per time slice after which a thread is preempted.
 pub const TURN_CALLS_MAX: u32 = 10_000;
-/// The same limit for `close`. Some programs close every descriptor up to `RLIMIT_NOFILE`, which
-/// differs between machines.
+/// `close` calls per time slice after which a thread is preempted. The limit is high because some
+/// programs close every descriptor up to `RLIMIT_NOFILE`, which differs between machines.
 pub const TURN_CHANGES_MAX: u32 = 1_000_000;
 /// Delay of a thread that has exhausted its time slice: about the real cost of its syscalls, so that
 /// a busy loop of some virtual seconds ends in reasonable time.
@@ -54,7 +55,8 @@ pub const PORT_FIRST: u16 = 40_000;
 pub const AIO_NS: u64 = 50_000;
 /// Size of a file's undo records beyond which power loss leaves the file intact.
 pub const UNSYNCED_BYTES_MAX: u64 = 256 << 20;
-/// The same limit for the data in a file with a writable shared mapping, which each sync compares.
+/// Bytes of data in a file with a writable shared mapping beyond which power loss leaves the file
+/// intact. Each sync has to compare all of that data.
 pub const MAPPED_BYTES_MAX: u64 = 64 << 20;
 /// Files with unsynced data or shared mappings per program. Each holds a descriptor open.
 pub const UNSYNCED_FILES_MAX: usize = 1_000;
@@ -62,7 +64,8 @@ pub const UNSYNCED_FILES_MAX: usize = 1_000;
 pub const ENTRY_CHANGES_MAX: usize = 200;
 /// Bytes of a read or write that the journal compares.
 pub const HASHED_BYTES_MAX: usize = 64 << 10;
-/// Distinct caveats per machine that may break determinism, and as many others.
+/// Maximum distinct caveats per machine. The limit applies separately to caveats that may break
+/// determinism and to all others.
 pub const CAVEATS_MAX: usize = 100;
 /// Files outside its directories that are reported per host and kind of access.
 pub const OUTSIDE_PATHS_MAX: usize = 8;

@@ -26,7 +26,7 @@ pub fn unshare_as_allowed(wanted: CloneFlags) -> Result<(), [Errno; 2]> {
         let written = std::fs::write(file, text);
         written.map_err(|error| [errno, Errno::from_raw(error.raw_os_error().unwrap_or(0))])
     };
-    // The kernel demands that groups cannot be dropped before an unprivileged gid map is written.
+    // The kernel lets an unprivileged process write `gid_map` only after setgroups(2) is denied.
     write("/proc/self/setgroups", "deny".to_owned())?;
     write("/proc/self/uid_map", format!("{uid} {uid} 1"))?;
     write("/proc/self/gid_map", format!("{gid} {gid} 1"))

@@ -11,7 +11,7 @@ pub enum SiteWatch {
     New {
         /// Draws the sample.
         seed: u64,
-        /// The inverse of the share of sites in the sample.
+        /// The sample contains about one in this many sites.
         one_in: u32,
     },
     /// Every hit of one site, drawn uniformly from those that the census has counted.

@@ -26,7 +26,7 @@ pub(crate) enum Stop {
     Seccomp,
     /// Entry of an `mmap` that is only recorded, and that the scheduler does not see.
     Mapping,
-    /// The trap of a breakpoint at a site, and the byte that it replaces. The scheduler does not see it.
+    /// A breakpoint trap at a site, with the original byte. The scheduler does not see this stop.
     Breakpoint(Visit, u8),
     /// The thread stays at a breakpoint.
     Held,
@@ -48,7 +48,8 @@ pub(crate) enum Stop {
 
 /// A thread that has hit a breakpoint, and has not executed the instruction there.
 ///
-/// The stack pointer identifies it, also after a signal handler, or as a goroutine on another thread.
+/// The stack pointer identifies the visit, even after a signal handler has run or the goroutine has
+/// moved to another thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Visit {
     /// Its index in the process table.
@@ -261,7 +262,7 @@ pub(crate) fn poke(thread: Pid, address: u64, byte: u8) -> Result<(), TraceError
     change_code(thread, address, |_| byte)
 }
 
-/// The same with a function of the present byte.
+/// Like `poke`, but computes the new byte from the current one.
 pub(crate) fn change_code(
     thread: Pid,
     address: u64,

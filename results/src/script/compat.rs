@@ -1,5 +1,5 @@
-//! The exhaustive predecessors of the types of scripts. They lack site triggers and the triggers of
-//! operations, which a conversion drops.
+//! The deprecated, exhaustive versions of the script types. They cannot express site triggers or
+//! operation triggers, so converting to them drops those triggers.
 
 #![expect(deprecated, reason = "defines the deprecated items")]
 #![expect(missing_docs, reason = "the successors document the fields and methods")]
@@ -14,7 +14,8 @@ use super::{EventTrigger, Expectation, Point, Roles, ScriptedFault, ScriptedOp};
 use crate::toml_file::parse_toml;
 use crate::{Error, FaultEvent, Span};
 
-/// Defines a struct that is stored as its successor is. `when` is a trigger in both.
+/// Defines a deprecated struct that is serialised in the same form as its successor. Both types
+/// have a trigger in the optional `when` field.
 macro_rules! predecessor {
     (
         $old:ident, $new:ident, $name:literal, $note:literal,
@@ -78,7 +79,8 @@ impl FaultScript {
 
 #[deprecated(note = "use `scripted_faults`")]
 pub fn fault_scripts(events: &[FaultEvent], ready_ns: u64) -> Vec<FaultScript> {
-    // Without site triggers, a stall cannot be scripted, and its rivals come at their times.
+    // The old types have no site triggers. Stalls are therefore left out, and other faults that a
+    // site triggered are scripted at their recorded times.
     let mut events = Vec::from_iter(events.iter().filter(|it| it.fault != "stall").cloned());
     for event in events.iter_mut().filter(|it| it.trigger["when"].get("site").is_some()) {
         event.trigger = Json::Null;

@@ -62,7 +62,7 @@ fn injected(event: &FaultEvent, group: Option<Group>) -> String {
     let field = |key: &str| hit[key].as_str().filter(|it| !it.is_empty()).map(shown);
     let Some(site) = field("site") else { return effect };
     let source = field("file").map_or(String::new(), |file| format!(" ({file}:{})", hit["line"]));
-    // The name of a line does not include its function.
+    // A site named `FILE:LINE` does not show its function, so the function is appended.
     let function = field("function").filter(|it| !site.starts_with(&**it));
     let function = function.map_or(String::new(), |it| format!(" in {it}"));
     match (group, event.trigger["when"].get("after")) {

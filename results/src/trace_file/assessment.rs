@@ -19,7 +19,7 @@ use crate::{Error, RunDir};
 pub struct Assessment {
     /// For each invariant, the most severe finding of any group.
     pub findings: Vec<GroupFinding>,
-    /// The violations of further groups.
+    /// Violations in groups other than those that `findings` reports.
     pub others: Vec<GroupFinding>,
     /// Protocol timings; `None` if no complete trace shows a leader.
     pub timing: Option<Timing>,
@@ -195,8 +195,8 @@ pub fn assess(
     Ok(assessment)
 }
 
-/// Makes election safety unknown if no election was observed. An individual group need not have
-/// one, but an observer that sees no election in any group may be broken.
+/// Makes election safety unknown if no election was observed. A single group may well have no
+/// election, but an observer that sees none in any group may be broken.
 fn require_election(assessment: &mut Assessment) {
     for GroupFinding { finding, .. } in &mut assessment.findings {
         if let (Invariant::ElectionSafety, Outcome::Skipped { .. }) =

@@ -23,7 +23,7 @@ use crate::{Error, RunDir, compressed};
 pub(super) struct NodeTrace<'a> {
     run: &'a RunDir,
     node: &'a NodeId,
-    /// For a twin, the other id that its events may have.
+    /// For a twin, the id of its original, which the twin's events may carry.
     original: Option<&'a NodeId>,
     known: &'a [Incarnation],
     ends: &'a TraceEnds,

@@ -1,9 +1,10 @@
 //! Preempts a stalled goroutine when Go's runtime asks for it.
 //!
-//! A stalled thread keeps its P, so the garbage collector could not stop the world, and with one CPU
-//! no other goroutine would run. The runtime normally takes a P back with SIGURG, which the tracer
-//! disables. This does what that signal's handler does (`doSigPreempt` in `runtime/signal_unix.go`).
-//! The goroutine later resumes at its breakpoint, on any thread, and stalls again.
+//! A stalled thread keeps its P (Go's logical processor), so the garbage collector could not stop
+//! the world, and with one CPU no other goroutine would run. The runtime normally reclaims a P with
+//! SIGURG, which the tracer disables. This module emulates the SIGURG handler (`doSigPreempt` in
+//! `runtime/signal_unix.go`). The goroutine later resumes at its breakpoint, on any thread, and
+//! stalls again.
 
 use nix::unistd::Pid;
 
@@ -19,8 +20,9 @@ const STACK_PREEMPT: u64 = 0xffff_ffff_ffff_fade;
 /// `StackNosplitBase`, which bounds the stack that `asyncPreempt` needs.
 const STACK_NOSPLIT: u64 = 800;
 
-/// The registers with which a goroutine at a safe point calls `asyncPreempt`, after its return
-/// address was pushed. `None` if it need not or must not yield. `base` is the address of offset 0.
+/// Pushes a return address for a goroutine at a safe point, and returns the registers that make it
+/// call `asyncPreempt`. Returns `None` if the goroutine need not or must not yield. `base` is the
+/// address that corresponds to file offset 0.
 pub(crate) fn preempt(thread: Pid, r: Registers, go: GoRuntime, base: u64) -> Option<Registers> {
     // Go's internal ABI reserves R14 for the current goroutine.
     let (g, sp) = (r.r14, r.sp());

@@ -20,8 +20,8 @@ impl Memory {
         OpenOptions::new().read(true).write(true).open(format!("/proc/{thread}/mem")).map(Memory)
     }
 
-    /// Replaces the bytes at these sorted offsets of the mapped file. `change` gets the byte in
-    /// memory, and that in the file. Each run of adjacent pages takes one write.
+    /// Replaces the bytes at these sorted offsets of the mapped file. `change` receives the byte in
+    /// memory and the original byte in the file. Adjacent pages are patched with a single write.
     pub(super) fn patch(
         &self,
         (mapping, file): (&Mapping, &File),

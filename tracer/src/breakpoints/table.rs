@@ -28,11 +28,11 @@ pub struct SiteHit {
 /// A visit that has been counted.
 struct Hold {
     visit: Visit,
-    /// The stalls that hold it. Without any, it passes.
+    /// The ids of the stalls that hold the thread. If there are none, the thread steps over.
     stalls: Vec<u32>,
     /// The number of the thread that hit the breakpoint last.
     thread: u32,
-    /// How often a stalled goroutine has waited for its runtime.
+    /// The number of times that a stalled goroutine has polled for a preemption request.
     polls: u64,
 }
 
@@ -43,21 +43,21 @@ pub(crate) enum Verdict {
     Remove,
     /// It continues, and the breakpoint stays.
     StepOver,
-    /// The caller of the machine decides.
+    /// The hit is reported to the machine's caller, which decides whether to stall the thread.
     Report,
     Stall,
 }
 
 #[derive(Clone, Copy, Default)]
 struct Marks {
-    /// A thread has reached it in this run.
+    /// A thread has reached the site in this run.
     is_reached: bool,
-    /// The census awaits its first hit.
+    /// The census is still waiting for the site's first hit.
     is_uncounted: bool,
-    /// It was reached before the census restarted.
+    /// The site was reached during startup, before the census restarted.
     is_startup: bool,
-    /// The hosts on which it is still new to a [`SiteWatch::New`], one bit each. There are none if
-    /// the census counted it before the first such watch.
+    /// A bit mask of the hosts on which a hit of the site can still fire a [`SiteWatch::New`]. It
+    /// is 0 if the census counted the site before the first such watch was set.
     new_on: u64,
 }
 
@@ -65,14 +65,15 @@ struct Marks {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Census {
     None,
-    /// For a new process on this host, whose startup would otherwise look like rare code.
+    /// The breakpoints for a new process on this host. Startup sites are omitted, because they
+    /// would otherwise look like rarely executed code.
     AfterStartup(usize),
     All,
 }
 
 struct Loaded {
     image: Arc<Image>,
-    /// By file offset.
+    /// The indices of the sites at each file offset.
     sites_at: FxHashMap<u64, Vec<usize>>,
     marks: Vec<Marks>,
 }
@@ -80,9 +81,9 @@ struct Loaded {
 #[derive(Default)]
 pub(crate) struct Table {
     images: Vec<Loaded>,
-    /// Each with its sites, which a [`SiteWatch::New`] does not list.
+    /// The watches and their resolved sites. The list is empty for a [`SiteWatch::New`].
     watches: Vec<(SiteWatch, Vec<SiteId>)>,
-    /// There has been a [`SiteWatch::New`].
+    /// Whether a [`SiteWatch::New`] has ever been set.
     has_sampled: bool,
     holds: Vec<Hold>,
     /// The first hits of the census, with their hosts.
@@ -90,7 +91,7 @@ pub(crate) struct Table {
     /// The length of the prefix of `counted` that the caller has taken.
     taken: usize,
     pub(crate) hit: Option<SiteHit>,
-    /// The visit and the host of the latest such hit.
+    /// The visit and the host of the most recently reported hit.
     reported: Option<(Visit, usize)>,
 }
 
@@ -103,7 +104,8 @@ fn bit(host: usize) -> u64 {
     1_u64.checked_shl(host as u32).unwrap_or(0)
 }
 
-/// A goroutine that cannot be preempted would block its whole node.
+/// Whether a random watch may select the site. In Go, the site must be preemptible: otherwise a
+/// goroutine that is stalled there would block its whole node.
 fn may_be_drawn(image: &Image, site: &Site) -> bool {
     image.go.is_none() || site.points.iter().all(|it| it.is_preemptible)
 }
@@ -285,14 +287,14 @@ impl Table {
         Verdict::Report
     }
 
-    /// Counts a poll of a stalled goroutine, and returns the time until its next.
+    /// Counts a poll by a stalled goroutine, and returns the time until its next poll.
     pub(crate) fn poll(&mut self, visit: Visit) -> u64 {
         self.holds.iter_mut().filter(|it| it.visit == visit).for_each(|it| it.polls += 1);
         self.poll_interval(visit.process).unwrap_or(limits::GO_STALL_POLL_NS)
     }
 
-    /// The interval of those polls in a process, if it has a stalled goroutine. It grows, because a
-    /// long stall would otherwise cost more CPU time than the rest of the run.
+    /// The polling interval of a process's stalled goroutines, if it has any. The interval grows,
+    /// because a long stall would otherwise cost more CPU time than the rest of the run.
     pub(crate) fn poll_interval(&self, process: ProcessIndex) -> Option<u64> {
         let is_polled =
             |it: &&Hold| it.visit.process == process && it.polls > 0 && !it.stalls.is_empty();
@@ -300,7 +302,7 @@ impl Table {
         Some((limits::GO_STALL_POLL_NS * (1 + polls / 8)).min(limits::GO_STALL_POLL_NS_MAX))
     }
 
-    /// The thread has executed the instruction.
+    /// Ends a visit, after the thread has executed the instruction at the breakpoint.
     pub(crate) fn leave(&mut self, visit: Visit) {
         self.holds.retain(|it| it.visit != visit);
     }

@@ -35,20 +35,21 @@ pub(crate) struct Breakpoints {
     pub(crate) scope: Scope,
     /// Only hosts below this number have breakpoints.
     pub(crate) hosts: usize,
-    /// Sentences about the mapped files that have no sites.
+    /// Messages that explain why mapped files have no sites.
     pub(crate) unsupported: Vec<String>,
-    /// The index of a file's image, by its inode as `/proc/PID/maps` has it.
+    /// The index of each file's image, keyed by the inode that `/proc/PID/maps` shows.
     images: FxHashMap<Inode, usize>,
-    /// By image.
+    /// The open file of each image, by image index.
     files: Vec<File>,
     readings: Vec<Arc<Image>>,
-    /// Caches the executable mappings of those files.
+    /// For each process, its cached executable mappings of files that have sites.
     mappings: FxHashMap<ProcessIndex, Vec<(Mapping, usize)>>,
-    /// The code of each process that has called `execve`. Unlike a library, it stays mapped.
+    /// The mappings of the main executable of each process that has called `execve`. Unlike a
+    /// library, the executable is never unmapped.
     executables: FxHashMap<ProcessIndex, Vec<(Mapping, usize)>>,
 }
 
-/// The runs of a soak share the cached analyses.
+/// Reads a file's sites through a process-wide cache, which the runs of a soak share.
 fn read(file: &File, path: &Path, scope: &Scope) -> Reading {
     // The caller's executable runs in hosts only as a supervisor or a wrapper.
     if File::open("/proc/self/exe").and_then(|own| inode_of(&own)).ok() == inode_of(file).ok()
@@ -62,7 +63,7 @@ fn read(file: &File, path: &Path, scope: &Scope) -> Reading {
     if let Some((_, reading)) = known.iter().find(|it| it.0 == *scope) {
         return reading.clone();
     }
-    // Reading moves the offset, which a duplicate shares with the tracee.
+    // Reopen the file: reading through a duplicate would move the tracee's file offset.
     let own = File::open(proc_path(file)).map_err(NoSites::Io);
     let reading = match own.and_then(|own| Image::read(&own, path, scope)) {
         Err(NoSites::Foreign) => Err(None),
@@ -97,7 +98,7 @@ impl Breakpoints {
     fn note_unsupported(&mut self, path: &Path, why: &str) {
         let name = PathBuf::from(path.file_name().unwrap_or_default());
         let sentence = format!("{} {why}", name.to_string_lossy().escape_debug());
-        // A language runtime's libraries would only repeat the reason of its executable.
+        // An interpreter's libraries have the same reason as its executable, so report it once.
         let is_repeated = |it: &String| {
             *it == sentence || (it.ends_with(why) && why == NoSites::Interpreter.to_string())
         };
@@ -120,10 +121,10 @@ impl Breakpoints {
         };
         let memory = Memory::of(thread.id)?;
         if !self.images.contains_key(&mapping.inode) {
-            // A file of a container image has another inode in each mount.
+            // A file in a container image has a different inode in each mount.
             let known = self.readings.iter().position(|it| Arc::ptr_eq(it, &image));
             if known.is_none() {
-                // A duplicate would share the tracee's file locks, and keep them.
+                // Reopen the file: a duplicate descriptor would keep the tracee's locks held.
                 self.files.push(File::open(proc_path(file))?);
                 self.readings.push(Arc::clone(&image));
             }
@@ -174,8 +175,9 @@ impl Breakpoints {
         self.patch(thread, |image| self.table.offsets(image), remove);
     }
 
-    /// Reads the mappings again, since a library may have been unloaded. The memory was writable when
-    /// the file was mapped, so a failure means that the process has died.
+    /// Patches every image of a process. The mappings are read afresh, because a library may have
+    /// been unloaded. Write errors are ignored: patching worked when the file was mapped, so an
+    /// error means that the process has died.
     fn patch(&self, thread: Pid, offsets: impl Fn(usize) -> Vec<u64>, change: fn(u8, u8) -> u8) {
         let Ok(memory) = Memory::of(thread) else { return };
         for (mapping, image) in self.mappings_of(thread) {
@@ -183,8 +185,8 @@ impl Breakpoints {
         }
     }
 
-    /// The visit of a thread that has executed an `int3` at `address`, and the byte that this
-    /// replaces. `None` if the instruction is the program's own.
+    /// For a thread that has executed an `int3` at `address`, returns its visit and the original
+    /// byte there. Returns `None` if the `int3` is the program's own.
     pub(crate) fn visit_at(
         &mut self,
         (process, thread): (ProcessIndex, Pid),

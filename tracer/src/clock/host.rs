@@ -10,7 +10,8 @@ const SINCE_BOOT_NS: u64 = 10_000_000_000;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HostClock {
     skew: Skew,
-    /// Whether drift is corrected after a fault. A bounded clock would otherwise stay at its bound.
+    /// Whether drift is corrected after a fault. Without correction, a clock with a bounded offset
+    /// would stay at its maximum offset.
     slews: bool,
     /// CLOCK_REALTIME at virtual time 0, relative to [`EPOCH_NS`].
     epoch_offset_ns: i64,

@@ -7,10 +7,10 @@ use crate::time::Nanos;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TimerId {
-    /// By `which` of setitimer(2).
+    /// An interval timer, identified by the `which` argument of setitimer(2).
     Interval(ProcessIndex, i32),
     Posix(ProcessIndex, i32),
-    /// By the `eventfd-id` of the eventfd that stands for the timerfd.
+    /// A timerfd, identified by the `eventfd-id` of the eventfd that emulates it.
     Descriptor(u64),
 }
 
@@ -24,7 +24,7 @@ pub(crate) enum Notify {
         value: u64,
         thread: Option<u32>,
     },
-    /// The number under which the process last used the descriptor.
+    /// Signals a timerfd. Holds the descriptor number by which the process last used it.
     Descriptor(u64),
 }
 
@@ -34,9 +34,9 @@ pub(crate) struct Timer {
     pub(crate) process: ProcessIndex,
     pub(crate) host: usize,
     pub(crate) notify: Notify,
-    /// `None` for CPU time, which does not pass.
+    /// `None` for a CPU-time clock, on which timers never expire.
     clock: Option<ClockKind>,
-    /// A reading of the clock, so that it follows clock faults.
+    /// The expiry is stored as a clock reading, so that clock faults affect it.
     expiry: Option<(ClockKind, u64)>,
     interval: u64,
     /// The earliest next notification of a periodic timer.

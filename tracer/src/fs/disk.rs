@@ -136,14 +136,16 @@ impl Disk {
     /// After a failed fsync, as on ext4: the file's dirty pages stay readable, but no sync makes
     /// them durable unless they are written again.
     ///
-    /// The syncs in flight will report success, so those of this file take effect first.
+    /// The syncs in flight will still report success, so any that cover this file are completed
+    /// before the pages are dropped.
     pub(crate) fn drop_dirty(&mut self, inode: Inode, in_flight: Vec<Barrier>) {
         for barrier in in_flight {
             if barrier.ranges.as_ref().is_none_or(|all| all.iter().any(|it| it.0 == inode)) {
                 self.finish_sync(barrier);
             }
         }
-        // A store of identical bytes dirties a mapped page again, and no scan can detect it.
+        // Skip files with a writable mapping: storing identical bytes would dirty a page again, and
+        // a scan could not detect that.
         if let Some(file) = self.files.get_mut(&inode).filter(|it| !it.has_shadow()) {
             file.unsynced.drop_dirty();
         }
@@ -160,7 +162,7 @@ impl Disk {
             let Some(file) = self.files.get_mut(&inode) else { continue };
             file.scan(seq, &bytes)?;
             if file.has_shadow() || file.not_covered.is_some() {
-                // Unseen writes may have allocated blocks.
+                // Writes that the model did not observe may have allocated blocks.
                 self.journal.touch(seq, inode, true);
             }
         }

@@ -37,7 +37,7 @@ pub(crate) enum Edit {
 pub(super) struct TrackedFile {
     pub(super) file: File,
     pub(super) unsynced: Unsynced,
-    /// Its latest change, which unlike the inode number is deterministic.
+    /// The sequence number of the latest change. Unlike the inode number, it is deterministic.
     pub(super) changed: Seq,
     /// It has had a shared mapping, so `msync` can refer to it.
     pub(super) is_mapped: bool,
@@ -45,7 +45,7 @@ pub(super) struct TrackedFile {
     pub(super) not_covered: Option<&'static str>,
     /// With a writable mapping: the non-zero sectors as of their last scan.
     shadow: Option<BTreeMap<u64, Box<[u8]>>>,
-    /// The sizes that the latest change can have left, even if it failed.
+    /// The range of sizes that the file can have after the latest change, which may have failed.
     sizes: RangeInclusive<u64>,
 }
 
@@ -53,7 +53,8 @@ pub(crate) fn proc_path(file: &impl AsFd) -> String {
     format!("/proc/self/fd/{}", file.as_fd().as_raw_fd())
 }
 
-/// Reads the link [`proc_path`]. Most of its cost would be the lookup of the directory.
+/// Reads the symbolic link [`proc_path`]. The directory is kept open, because looking it up would
+/// dominate the cost.
 pub(crate) fn link_of(file: &impl AsFd) -> io::Result<PathBuf> {
     static LINKS: LazyLock<Option<File>> = LazyLock::new(|| File::open("/proc/self/fd").ok());
     let Some(links) = &*LINKS else { return std::fs::read_link(proc_path(file)) };
@@ -139,7 +140,7 @@ impl TrackedFile {
         if is_journaled {
             self.discard(seq, &bytes, sectors)?;
         } else if self.shadow.is_none() {
-            // With a shadow, the next scan finds the write.
+            // A file with a shadow copy needs no record here: the next scan finds the write.
             let mut is_hole = BTreeMap::new();
             read_sectors(&self.file, sectors, before, &mut |sector, old| {
                 let page = page_sectors(&(sector * SECTOR..sector * SECTOR)).start;
@@ -175,7 +176,7 @@ impl TrackedFile {
         if self.shadow.is_some() || self.not_covered.is_some() {
             return Ok(());
         }
-        // From now on, dropped pages can be rewritten unnoticed.
+        // A store could now dirty a dropped page unnoticed, so treat all such pages as dirty.
         self.unsynced.redirty(self.changed, &WHOLE);
         let shadow = self.shadow.insert(BTreeMap::new());
         let copy = |sector, now: &[u8]| shadow.extend(content(now).map(|now| (sector, now)));
@@ -265,8 +266,9 @@ fn read_sectors(
     Ok(())
 }
 
-/// Visits the sectors outside holes. Returns false if the non-zero ones exceed `bytes_max`: which
-/// zeros are holes depends on the host's file system, and must not affect a run.
+/// Visits the sectors outside holes. Returns false if the non-zero sectors exceed `bytes_max`. Zero
+/// sectors are not counted: whether they are holes depends on the host's file system, which must
+/// not affect a run.
 fn read_data(
     file: &File,
     mut sectors: Range<u64>,

@@ -101,8 +101,9 @@ impl Inodes {
         *self.entries.entry((dir.0, number)).or_default().number.get_or_insert(fresh)
     }
 
-    /// The virtual times of a file whose real ones are `real`. A regular file with data keeps them
-    /// if the run has not changed it, because caches such as Python's bytecode depend on them.
+    /// Maps a file's `real` timestamps to virtual ones. A non-empty regular file that the run has
+    /// not changed keeps its real timestamps, because caches such as Python's bytecode depend on
+    /// them.
     pub(crate) fn times(
         &mut self,
         inode: Inode,

@@ -33,7 +33,7 @@ pub(super) struct Journal {
 }
 
 impl Journal {
-    /// Notes a change to an inode. `is_structural`: to more than its timestamps.
+    /// Notes a change to an inode. `is_structural` means that more than its timestamps changed.
     pub(super) fn touch(&mut self, seq: Seq, inode: Inode, is_structural: bool) {
         let (any, structural) = self.dirty.entry(inode).or_default();
         (*any, *structural) = (seq, is_structural.then_some(seq).or(*structural));
@@ -95,7 +95,7 @@ impl Journal {
         random: &mut Random,
         loss: &mut PowerLoss,
     ) -> io::Result<()> {
-        // An operation that persists needs the earlier ones on the same names.
+        // If an operation persists, all earlier operations on the same names must persist too.
         let mut pinned = BTreeSet::new();
         for Record { seq, change, is_dir_synced, .. } in self.records.drain(..).rev() {
             let names: Vec<_> = change.names().collect();
@@ -110,7 +110,8 @@ impl Journal {
                     }
                     Err(error) if error.kind() == io::ErrorKind::StorageFull => return Err(error),
                     Err(_) if seq < end => {}
-                    // An untraced change conflicts: this and all earlier operations persist.
+                    // An untraced change prevents the undo, so this and all earlier operations
+                    // persist.
                     Err(_) => break,
                 }
             }

@@ -81,7 +81,8 @@ struct Writer {
 struct FileState {
     /// The earliest write of each host whose data the file may hold.
     writers: Vec<Writer>,
-    /// The creator of a file that was closed empty: its existence is the data.
+    /// The creator of a file that was closed while empty. Such a marker file stores state merely by
+    /// existing.
     marker: Option<Writer>,
     /// The hosts with a shared mapping, which see later writes without a syscall.
     mappers: Vec<usize>,
@@ -93,7 +94,7 @@ struct FileState {
 
 #[derive(Debug, Default)]
 pub(crate) struct Outside {
-    /// By program. Others are not tracked.
+    /// The layout of each tracked program. Programs without an entry are not tracked.
     pub(crate) layouts: FxHashMap<usize, Layout>,
     /// Files and directories that are not tracked.
     pub(crate) allowed: Vec<PathBuf>,
@@ -225,7 +226,7 @@ impl Outside {
         }
     }
 
-    /// After sync(2), power loss would not change a host's private files.
+    /// Records a sync(2), which makes the host's writes to its private files survive power loss.
     pub(crate) fn sync(&mut self, by: Actor) {
         let current = self.writer(by);
         for state in self.files.values_mut().filter(|it| it.is_private && it.mappers.is_empty()) {
@@ -243,7 +244,8 @@ impl Outside {
         Writer { host: by.host, losses: self.losses.get(&by.host).copied().unwrap_or(0) }
     }
 
-    /// Adds a writer to a file, and reports the earlier reads that the change concerns.
+    /// Adds a writer to a file, and reports earlier reads and mappings that conflict with the
+    /// write.
     fn change(&mut self, by: Actor, inode: Inode, location: &Location) {
         let writer = self.writer(by);
         let state = self.files.entry(inode).or_default();
@@ -296,7 +298,7 @@ fn conflict(writer: Writer, host: usize, losses: u32) -> Option<AccessKind> {
     }
 }
 
-/// Names entries of the real `/tmp` as users do.
+/// Translates a tracee's path of an entry in the real `/tmp` to the path that the user knows.
 fn real_path(path: PathBuf) -> PathBuf {
     match path.strip_prefix(REAL_TMP) {
         Ok(inside) => Path::new("/tmp").join(inside),
@@ -304,7 +306,7 @@ fn real_path(path: PathBuf) -> PathBuf {
     }
 }
 
-/// Kernel interfaces, files without a name, and the caches and statistics of runtimes.
+/// Whether a path is a kernel interface, an unnamed file, or a runtime's cache or statistics.
 fn holds_no_state(path: &Path) -> bool {
     let is_of_runtime = |name: &[u8]| name == b"__pycache__" || name.starts_with(b"hsperfdata_");
     ["/proc", "/sys", "/dev/mqueue"].iter().any(|it| path.starts_with(it))

@@ -59,11 +59,11 @@ pub(crate) struct Rollback {
 enum Persists {
     Nothing,
     All,
-    /// All but this page: the likeliest way to expose a missing barrier.
+    /// Everything except this page persists, which is likeliest to expose a missing barrier.
     AllBut(u64),
-    /// All before this sector of this write.
+    /// Everything that was written before this sector of this write persists.
     Prefix(Seq, u64),
-    /// An independent version of each aligned group of this many sectors.
+    /// For each aligned group of this many sectors, an independently drawn version persists.
     Scattered(u64),
 }
 

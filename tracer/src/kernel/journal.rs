@@ -64,9 +64,9 @@ pub struct Journal {
     /// The thread that ran last, by host.
     latest: FxHashMap<usize, u32>,
     inputs: Vec<Input>,
-    /// An aspect of a file, and its path.
+    /// Interns the sources of inputs. A source is an aspect of a file, and the file's path.
     sources: FxHashMap<(&'static str, PathBuf), u32>,
-    /// Each with the number of steps before it.
+    /// The caveats, each with the number of steps that preceded it.
     caveats: Vec<(usize, Caveat)>,
 }
 
@@ -124,7 +124,8 @@ impl Journal {
                 other.describe(again)
             ),
         };
-        // If only the next thread differs, suspect the previous one: it blocked in just one run.
+        // If the runs differ only in which thread ran next, the previous thread is a suspect too:
+        // it may have blocked in only one of the runs.
         let previous = self.entries[..same].last().filter(|it| it.step != Step::Block);
         let suspects = [one.map(|it| self.actor(it)), again.map(|it| other.actor(it))];
         let suspects: Vec<&Actor> =
@@ -159,7 +160,8 @@ impl Journal {
         let pairs =
             self.inputs.iter().zip(&other.inputs).take_while(|(it, _)| it.position <= steps);
         let differing = pairs.filter(|(one, again)| one.hash != again.hash).map(|(one, _)| one);
-        // Another host can have an effect only through a step, and all earlier steps are equal.
+        // Only inputs on the suspects' hosts matter. Another host can affect them only through a
+        // step, and all earlier steps are equal.
         let mut named: Vec<&Input> = Vec::new();
         for input in differing.filter(|it| is_suspect(&self.actors[it.actor as usize].host_name)) {
             if named.len() < NAMED_MAX && named.iter().all(|it| it.source != input.source) {

@@ -48,7 +48,7 @@ impl Kernel {
         }
     }
 
-    /// The kernel maps the executable itself, without an `mmap`.
+    /// Patches the main executable, which the kernel maps without an `mmap` syscall.
     fn patch_executable(&mut self, at: usize) {
         let (id, link) = (self.scheduler[at].id, format!("/proc/{}/exe", self.scheduler[at].id));
         let (Ok(file), Ok(path)) = (File::open(&link), std::fs::read_link(&link)) else { return };
@@ -193,7 +193,7 @@ impl Kernel {
         self.scheduler[at].mark_exited();
         if self.scheduler[at].is_exiting && self.scheduler.threads_of(process).next().is_some() {
             self.scheduler.wake_after_exit(process, host);
-            // Another thread must take a signal that this one has left.
+            // If this thread exited with a signal pending, another thread must take the signal.
             return if is_signalled { self.notice_signals_of(process) } else { Ok(()) };
         }
         let exit = self.reap_process(process).unwrap_or(Exit::of(status));

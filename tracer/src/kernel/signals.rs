@@ -19,7 +19,7 @@ use crate::scheduler::watchdog::INTERRUPT;
 use crate::time::{Nanos, SECOND};
 use crate::tracee::{self, Stop, Until};
 
-/// The kernel's internal results: restart with `SA_RESTART`, and restart always.
+/// Kernel-internal errnos: the first restarts a syscall under `SA_RESTART`, the second always.
 const ERESTARTSYS: i64 = -512;
 const ERESTARTNOINTR: i64 = -513;
 const EINTR: i64 = -(Errno::EINTR as i64);
@@ -38,7 +38,7 @@ impl Kernel {
             if signals.pending() & bit(libc::SIGKILL) != 0
                 || !(signals.is_in_ptrace_stop || thread.is_in_vfork())
             {
-                // Waiting for its exit now keeps real time out of the schedule.
+                // The process is dying. Reap it now, so that real time cannot affect the schedule.
                 self.scheduler[at].is_exiting = false;
                 return self.on_thread_exit(at, libc::SIGKILL);
             }
@@ -47,7 +47,7 @@ impl Kernel {
             }
             threads.push((at, signals));
         }
-        // SIGSTOP is never dequeued, so SIGCONT discards it.
+        // SIGSTOP is left pending while the process is stopped, so that SIGCONT discards it.
         let is_stopped = threads.iter().any(|(_, it)| it.pending() & bit(libc::SIGSTOP) != 0);
         self.scheduler.threads_of(process).for_each(|thread| thread.is_stopped = is_stopped);
         // As on Linux, the main thread is the first choice.
@@ -107,8 +107,8 @@ impl Kernel {
         Ok(native)
     }
 
-    /// Ends a blocking syscall, and runs the thread to its signal-delivery-stop. Having dequeued the
-    /// signal, it cannot lose it to a thread that is scheduled earlier.
+    /// Ends a blocking syscall, and runs the thread to its signal-delivery-stop. This dequeues the
+    /// signal, so that a thread that is scheduled earlier cannot take it.
     fn interrupt(&mut self, at: usize, r: &Registers) -> Result<(), TraceError> {
         let deadline = self.scheduler[at].unblock();
         let result = self.interrupted_result(at, r, deadline);
@@ -168,8 +168,9 @@ impl Kernel {
         }
     }
 
-    /// Brings a thread from either end of a syscall to a new entry of it. Returns false if a signal
-    /// handler must run first; the thread is then runnable, and an attempted syscall is interrupted.
+    /// Restarts a syscall from its entry or exit stop, and runs the thread to the new entry stop.
+    /// Returns false if a signal handler must run first. The thread is then runnable, and a syscall
+    /// that was already attempted counts as interrupted.
     pub(crate) fn reenter(&mut self, at: usize, r: &Registers) -> Result<bool, TraceError> {
         let was_attempted = !self.scheduler[at].at_syscall_entry;
         let again = r.calling(r.ip() - SYSCALL_BYTES, r.number()).with_number(-1);
@@ -215,7 +216,7 @@ impl Kernel {
         self.log(at, |log, id, now| log.on_signal(id, now, signal));
     }
 
-    /// Handles a stop in place of the expected one, which only an outside signal can cause.
+    /// Handles an unexpected stop. Only a signal from outside the machine can cause such a stop.
     fn defer_stop(&mut self, at: usize, stop: Stop) -> Result<(), TraceError> {
         match stop {
             Stop::Exited(status) => self.on_thread_exit(at, status),

@@ -69,7 +69,7 @@ pub(crate) struct Kernel {
     pub(crate) outside: Outside,
     /// Directories, and prefixes of the names that their listings omit.
     pub(crate) hidden: Vec<(PathBuf, String)>,
-    /// The number of the thread that read from `/proc` last, the path, and the normalized text.
+    /// The latest read from `/proc`: the thread's number, the path, and the normalized text.
     pub(crate) proc_text: Option<(u32, PathBuf, String)>,
     /// A tracee has made a FIFO, so an `open` may block.
     pub(crate) has_fifos: bool,
@@ -79,7 +79,7 @@ pub(crate) struct Kernel {
     /// Stops that waitpid reported while another thread was awaited.
     pub(super) pending_stops: BTreeMap<Pid, Stop>,
     page: SharedPage,
-    /// The running thread's clock reads are in the page, and not yet in virtual time.
+    /// The shared page may hold clock reads that have not yet been added to virtual time.
     is_page_ahead: bool,
     patched_calls: u64,
     /// The ptrace stops of all kinds so far.
@@ -268,7 +268,7 @@ impl Kernel {
             Stop::Exited(_) if let Some(state) = self.watchdog.killed_in() => {
                 return Err(self.stuck(at, state));
             }
-            // Real time decides where these stops are, so they must leave the clocks alone.
+            // These stops occur at nondeterministic points, so they must not advance the clocks.
             Stop::Interrupt | Stop::Group => {}
             _ if is_step => {}
             _ => self.account_clock_reads(at),
@@ -300,7 +300,8 @@ impl Kernel {
             .map(|kind| clock.read(kind, self.scheduler.now()));
         self.page.set_time(monotonic, real);
         if self.patcher.has_trampolines(self.scheduler[at].process) {
-            // Each stop rounds the cost of clock reads on a drifting clock, so none may be left out.
+            // On a drifting clock, each stop rounds the cost of clock reads. Bypassing a stop would
+            // change the rounding, so the budget is 0.
             let drifts = clock.drifts(self.scheduler.now());
             self.page.allow(if drifts { 0 } else { self.scheduler.budget(at) });
         }

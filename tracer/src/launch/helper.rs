@@ -251,7 +251,8 @@ fn exec_in_namespaces(
     }
     let routes_udp = args.datagrams.as_bytes() == DATAGRAMS.as_bytes();
     let _peer_namespace = set_up_namespaces(args, command, routes_udp)?;
-    // The kernel then reaps orphans at once. PID 1 would do so in real time.
+    // With SIGCHLD ignored, the kernel reaps orphans at once. If PID 1 reaped them, the timing
+    // would be nondeterministic.
     let on_child_exit = |action| {
         // SAFETY: neither action is a handler.
         unsafe { signal(Signal::SIGCHLD, action) }.map_err(failed("set the action of SIGCHLD"))

@@ -95,8 +95,9 @@ fn change_root(root: &Path) -> Result<(), String> {
 
 /// Makes the entries of the real `/tmp` visible in the host's own.
 ///
-/// Named directories and programs are mounted, and so keep their canonical paths. The others become
-/// symbolic links, because the mount table must not depend on them.
+/// Directories and executables that the program's arguments or environment name are bind-mounted,
+/// and so keep their canonical paths. Other entries become symbolic links, because the mount table
+/// must not depend on unrelated files in `/tmp`.
 fn fill_tmp(real: &Source, named: &NamedPaths) -> io::Result<()> {
     real.bind_creating(REAL_TMP.as_ref())?;
     fs::create_dir_all(TMP)?;
@@ -125,7 +126,7 @@ fn is_private(name: &OsStr) -> bool {
         .any(|it| name.as_encoded_bytes().starts_with(it.as_bytes()))
 }
 
-/// Creates a symbolic link, unless an earlier program of the host has left this name.
+/// Creates a symbolic link, unless an earlier program on the host has already created the name.
 fn link(target: &Path, name: &Path) -> io::Result<()> {
     match symlink(target, name) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),

@@ -38,7 +38,7 @@ fn compile() -> Result<BpfProgram, BackendError> {
     Ok(filter)
 }
 
-/// No rule means that the syscall always stops.
+/// The conditions under which a syscall stops. An empty list means that it always stops.
 fn rules_of(call: i64) -> Result<Vec<SeccompRule>, BackendError> {
     let condition = |argument, comparison, value: u32| {
         SeccompCondition::new(argument, SeccompCmpArgLen::Dword, comparison, value.into())

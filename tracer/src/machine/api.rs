@@ -117,8 +117,8 @@ impl Machine {
         &self.kernel.outside.accesses
     }
 
-    /// Omits the names with this prefix from listings of `dir`, as programs see it. That is for
-    /// files which the caller creates there in real time.
+    /// Omits the names with this prefix from listings of `dir`, named as programs see it. Use this
+    /// for files that the caller creates there at nondeterministic times.
     pub fn hide_entries(&mut self, dir: PathBuf, prefix: &str) {
         self.kernel.hidden.push((dir, prefix.to_owned()));
     }
@@ -279,7 +279,8 @@ impl Machine {
         self.kernel.inspected = Some((host, SyscallLog::new(request)));
     }
 
-    /// Whether the moment of [`Machine::inspect`] has come. A frozen machine never runs again.
+    /// Whether the freeze point of [`Machine::inspect`] has been reached. A frozen machine never
+    /// runs again.
     pub fn is_frozen(&self) -> bool {
         self.kernel.is_frozen()
     }
@@ -377,8 +378,8 @@ impl Machine {
         self.signal(program, Signal::SIGTERM as i32);
     }
 
-    /// As [`Machine::terminate`], with another standard signal that the program handles. Any other
-    /// number sends nothing.
+    /// Like [`Machine::terminate`], but sends the standard signal `number`, which the program
+    /// should handle. Nothing is sent if `number` is not a standard signal.
     pub fn signal(&mut self, program: ProcessId, number: i32) {
         let _guard = block_spawns();
         for process in self.kernel.processes.live(program) {

@@ -1,4 +1,4 @@
-//! The public interface for commands that run to their end: streams, delays and deadlocks.
+//! The public interface for running commands to completion: streams, delays and deadlocks.
 
 use std::io::{self, PipeReader, PipeWriter};
 

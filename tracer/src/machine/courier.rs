@@ -26,7 +26,7 @@ pub struct Courier {
 }
 
 impl Courier {
-    /// With this latency between hosts.
+    /// Creates a courier with this latency between hosts.
     pub fn new(latency: Nanos) -> Courier {
         let times = BinaryHeap::new();
         Courier { latency, times, in_flight: BTreeMap::new(), sent: 0 }

@@ -13,7 +13,8 @@ impl Machine {
         (self.kernel.breakpoints.scope, self.kernel.breakpoints.hosts) = (scope, hosts);
     }
 
-    /// Ends the startup: the census counts its sites once more, but not in later processes.
+    /// Ends the startup phase. The census counts the sites reached so far once more if a running
+    /// process hits them again, but ignores them in processes that start later.
     pub fn restart_census(&mut self) {
         self.kernel.breakpoints.table.restart_census();
         self.plant(Census::All);
@@ -47,13 +48,14 @@ impl Machine {
         self.kernel.breakpoints.table.hit.take()
     }
 
-    /// Holds the thread of that hit until [`Machine::end_stall`]. Its signal handlers still run.
-    /// Returns false if it is not on this host, or has been killed.
+    /// Holds the thread of the latest site hit until [`Machine::end_stall`]. Its signal handlers
+    /// still run. Returns false if the thread is not on this host, or has been killed.
     pub fn stall(&mut self, id: u32, host: usize) -> bool {
         self.kernel.breakpoints.table.stall(id, host)
     }
 
-    /// Freezes the machine at that hit, ahead of the moment of [`Machine::inspect`], which it requires.
+    /// Freezes the machine at the latest site hit, before the freeze point that was requested. Does
+    /// nothing unless [`Machine::inspect`] has been called.
     pub fn freeze_at(&mut self, site: &Site) {
         let Kernel { inspected, scheduler, .. } = &mut self.kernel;
         if let (Some((_, log)), Some(thread)) = (inspected, scheduler.current()) {

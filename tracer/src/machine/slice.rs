@@ -168,7 +168,8 @@ fn pass_breakpoint(
     Ok(Some(Err(Stop::Held)))
 }
 
-/// Removes a spent breakpoint from the other processes of its executable, which saves each a stop.
+/// Removes a breakpoint that is no longer needed from the other processes of the same executable.
+/// This saves each of them a ptrace stop.
 fn remove_from_others(kernel: &mut Kernel, visit: Visit, original: u8) {
     let Kernel { breakpoints, processes, .. } = kernel;
     // A program may have patched its own code.

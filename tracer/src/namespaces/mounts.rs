@@ -37,7 +37,7 @@ impl NamedPaths {
         NamedPaths(texts)
     }
 
-    /// The entries of `/dev/shm` that they lead into.
+    /// The entries of `/dev/shm` that are, or contain, one of these paths.
     pub fn in_shm(&self) -> Vec<PathBuf> {
         let Ok(shm) = fs::canonicalize(SHM) else { return Vec::new() };
         if !self.reach(&shm) {
@@ -47,7 +47,7 @@ impl NamedPaths {
         paths.filter(|path| self.reach(path)).collect()
     }
 
-    /// Whether one of them is `path` or lies below it.
+    /// Whether one of these paths is `path` or lies below it.
     pub(crate) fn reach(&self, path: &Path) -> bool {
         let path = path.to_string_lossy();
         let ends_name =
@@ -103,7 +103,7 @@ impl Source {
         format!("/proc/self/fd/{}", self.0.as_raw_fd()).into()
     }
 
-    /// Mounts it with its submounts, which a user namespace cannot separate from it.
+    /// Bind-mounts the source recursively: a user namespace may not separate it from its submounts.
     pub(crate) fn bind(&self, target: &Path) -> io::Result<()> {
         Ok(mount(Some(&self.path()), target, NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE)?)
     }

@@ -28,7 +28,7 @@ const NONE: Option<&str> = None;
 pub enum Access {
     /// Subject to power loss and disk faults.
     Storage,
-    /// Writable, and exempt from them.
+    /// Writable, and exempt from power loss and disk faults.
     Records,
     /// Writes fail with EROFS.
     ReadOnly,
@@ -50,7 +50,7 @@ pub struct Rootfs {
 }
 
 impl Rootfs {
-    /// As command-line arguments.
+    /// Encodes the fields as command-line arguments.
     pub fn to_args(&self) -> Vec<String> {
         let text = |path: &PathBuf| path.display().to_string();
         let mounts =
@@ -73,14 +73,16 @@ impl Rootfs {
         Some(Rootfs { image, layer, hostname, mounts: mounts.collect::<Option<_>>()? })
     }
 
-    /// Makes it the root of the caller, who must own its mount and UTS namespaces.
+    /// Makes this file system the caller's root. The caller must have its own mount and UTS
+    /// namespaces.
     pub fn enter(&self) -> Result<(), String> {
         umask(Mode::from_bits_truncate(0o022));
         make_private().map_err(failed("make mounts private"))?;
         let devices = DEVICES.iter().map(|it| Path::new("/dev").join(it)).filter(|it| it.exists());
         let memory = ["/dev", "/dev/shm"].map(|it| (Access::Memory, PathBuf::new(), it.into()));
         let devices = devices.map(|it| (Access::Records, it.clone(), it));
-        // Entrypoints tune these, which would change the machine if the caller is root.
+        // Mount these sysctls read-only. Container entrypoints tune them, which would affect the
+        // real host if the caller is root.
         let global = ["fs", "kernel", "vm"]
             .into_iter()
             .map(|it| Path::new("/proc/sys").join(it))
@@ -112,7 +114,7 @@ impl Rootfs {
             symlink(format!("/proc/self/fd{fd}"), format!("/dev/{name}"))
                 .map_err(failed("fill /dev"))?;
         }
-        // Both are optional. Docker lets every user bind low ports too.
+        // Both writes may fail harmlessly. The second lets any user bind low ports, as in Docker.
         let _ = fs::write("/etc/hostname", format!("{}\n", self.hostname));
         let _ = fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0");
         nix::unistd::sethostname(&self.hostname).map_err(|it| failed("set the hostname")(it.into()))
@@ -141,7 +143,8 @@ fn attach(source: Option<&Source>, target: &Path) -> io::Result<()> {
     }
 }
 
-/// A user namespace may not clear the other flags of a mount. They have the same bits in both calls.
+/// Remounts `target` read-only. Its other flags are passed again, because a user namespace may not
+/// clear them. statvfs(3) and mount(2) use the same bits for these flags.
 fn make_read_only(target: &Path) -> io::Result<()> {
     let kept =
         statvfs(target)?.flags() & (FsFlags::ST_NOSUID | FsFlags::ST_NODEV | FsFlags::ST_NOEXEC);

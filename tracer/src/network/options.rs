@@ -11,7 +11,7 @@ pub(crate) struct Options {
     pub(crate) keep_idle_s: u32,
     pub(crate) keep_interval_s: u32,
     pub(crate) keep_count: u32,
-    /// 0: none.
+    /// `TCP_USER_TIMEOUT`; 0 disables it.
     pub(crate) user_timeout_ms: u32,
     pub(crate) syn_count: u32,
     pub(crate) reuse_address: u32,

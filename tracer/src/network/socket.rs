@@ -61,7 +61,7 @@ impl Socket {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Renewal {
     Create,
-    /// Moves this new descriptor over the old one.
+    /// Duplicates this new descriptor onto the old descriptor's number.
     Replace(u64),
     Close(u64),
 }

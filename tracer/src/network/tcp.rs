@@ -54,7 +54,7 @@ struct Connection {
     /// Filler bytes, which keep the caller's socket unwritable during the handshake.
     filled: usize,
     is_open: bool,
-    /// While set, counts the segments for a closed endpoint, which then trigger no RST.
+    /// Set while segments to a closed endpoint are dropped without an RST. Counts those segments.
     black_hole: Option<u64>,
     ends: [End; 2],
 }

@@ -38,7 +38,8 @@ pub(crate) fn is_patchable(r: &Registers) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Patches {
     VdsoOnly,
-    /// Trampolines whose bitmap must not gain bits: it is shared by different descriptor tables.
+    /// The process has trampolines, but no further descriptor may be marked non-blocking, because
+    /// processes with different descriptor tables share the bitmap.
     Frozen,
     Active,
 }

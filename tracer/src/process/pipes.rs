@@ -48,7 +48,7 @@ impl Pipes {
         Ok(reader)
     }
 
-    /// Must precede each read from a pipe.
+    /// Fills an input pipe from its source on first use. Call this before each read from a pipe.
     pub(crate) fn before_read(&mut self, pipe: Inode) {
         let Some(at) = self.unread.iter().position(|it| it.inode == pipe) else { return };
         let Unread { mut ends, source, .. } = self.unread.remove(at);
@@ -68,7 +68,7 @@ impl Pipes {
         });
     }
 
-    /// Passes output to the sinks. Before each write, this keeps the order between pipes.
+    /// Passes output to the sinks. Calling this before each write preserves the order across pipes.
     pub(crate) fn drain(&mut self) {
         self.outputs.retain_mut(|(reader, sink)| {
             let mut bytes = Vec::new();

@@ -30,7 +30,7 @@ pub(crate) struct Signals {
     /// Pending for the process.
     pub(crate) shared: u64,
     pub(crate) blocked: u64,
-    /// The kernel queues even these for a tracee.
+    /// Ignored signals. The kernel still queues them for a traced process.
     ignored: u64,
     pub(crate) is_in_ptrace_stop: bool,
 }

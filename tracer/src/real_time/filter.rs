@@ -46,8 +46,8 @@ const fn call_with(number: i64, argument: u32, value: u32) -> [sock_filter; 5] {
     ]
 }
 
-/// `brk(0)` or `arch_prctl(ARCH_SET_FS)` precedes a new program's vDSO lookup. The other syscalls
-/// read a clock or take an absolute timeout.
+/// The BPF program. It intercepts `brk(0)` and `arch_prctl(ARCH_SET_FS)`, one of which precedes a
+/// new program's vDSO lookup, and the syscalls that read a clock or take an absolute timeout.
 fn instructions() -> Vec<sock_filter> {
     const fn number(number: i64, others: u8) -> sock_filter {
         skip_unless(number as u32, others)

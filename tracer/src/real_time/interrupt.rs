@@ -16,7 +16,7 @@ pub(super) fn restart_syscall(thread: i32, address: u64) -> bool {
     let thread = Pid::from_raw(thread);
     match ptrace::seize(thread, Options::empty()) {
         Ok(()) => {}
-        // Under another tracer it keeps its old deadline.
+        // If another tracer is attached, the thread keeps its old deadline.
         Err(errno) => return errno != nix::errno::Errno::ESRCH,
     }
     let stop = match ptrace::interrupt(thread) {
@@ -39,7 +39,7 @@ pub(super) fn restart_syscall(thread: i32, address: u64) -> bool {
     {
         let again =
             registers.calling(registers.ip() - SYSCALL_BYTES, registers.number()).with_number(-1);
-        // On failure it keeps its old deadline.
+        // If this fails, the thread keeps its old deadline.
         let _ = tracee::set_registers(thread, again);
     }
     ptrace::detach(thread, signal).is_ok()

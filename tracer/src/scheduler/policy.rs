@@ -30,7 +30,8 @@ enum Strategy {
     /// Deschedules a thread at random syscalls while virtual time advances, as on an overloaded
     /// machine. Holds the inverse rate and the maximum delay.
     Delay(usize, u64),
-    /// Runs the highest priority. At these syscall counts the running thread drops to the lowest.
+    /// Runs the thread with the highest priority. At each of these syscall counts, the running
+    /// thread drops to the lowest priority.
     Pct(Vec<u64>),
 }
 
@@ -72,7 +73,7 @@ impl Policy {
         Policy { rule, random, lowest: 1 << 32 }
     }
 
-    /// Keeps delays below `most`, or below twice the minimum.
+    /// Caps delays at `most`, or at twice the minimum delay if that is greater.
     pub(crate) fn limit_delays(&mut self, most: Nanos) {
         if let Strategy::Delay(_, longest) = &mut self.rule {
             *longest = (most / 2).clamp(DELAY_NS_MIN, *longest);
@@ -115,7 +116,8 @@ impl Policy {
         if preempts { Decision::Preempt } else { Decision::Continue }
     }
 
-    /// A lower bound on the syscalls from `call` on for which [`Policy::before_call`] continues.
+    /// A lower bound on the number of syscalls, starting at `call`, that [`Policy::before_call`]
+    /// will let through without a preemption or delay.
     pub(crate) fn calls_until_preemption(&self, call: u64) -> u64 {
         let one_in = match &self.rule {
             Strategy::RunUntilBlocked => return u64::MAX,

@@ -28,7 +28,7 @@ pub(crate) struct Scheduler {
     slice_other_calls: u32,
     /// Emulated instructions in the current slice.
     slice_traps: u64,
-    /// The value of `calls` when no thread was runnable.
+    /// The value of `calls` when the machine was last idle, or was last charged for being busy.
     busy_since: u64,
     /// A thread may be waiting for a [`Condition::Release`].
     pub(super) has_contenders: bool,
@@ -182,7 +182,8 @@ impl Scheduler {
         true
     }
 
-    /// Exempts a syscall that is not a preemption point, up to a limit per slice.
+    /// Counts a syscall that is not a preemption point. Returns false once the time slice's limit
+    /// for such syscalls is exceeded.
     pub(crate) fn exempts_call(&mut self, is_close: bool) -> bool {
         let share = if is_close { 1 } else { limits::TURN_CHANGES_MAX / limits::TURN_CALLS_MAX };
         self.slice_other_calls += share;

@@ -62,13 +62,14 @@ impl SpinState {
 /// spinner yields at that `FUTEX_WAKE`, where the mutex is free.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Starvation {
-    /// The state in which the thread was last parked.
+    /// The registers at the loop head where the thread was last parked.
     head: Option<Snapshot>,
-    /// Syscalls since then.
+    /// The number of syscalls since the thread was last parked.
     pub(super) calls: u64,
-    /// One of them was a `FUTEX_WAKE` that woke a thread.
+    /// Whether one of those syscalls was a `FUTEX_WAKE` that woke a thread.
     pub(super) has_woken: bool,
-    /// Consecutive rounds. At the limit, only another head resets it.
+    /// Consecutive rounds. Once the count reaches the limit, it is reset only when the thread is
+    /// parked at a different loop head.
     rounds: u32,
 }
 
@@ -144,14 +145,15 @@ pub(crate) struct LoopFinder {
     /// The state that later ones are compared with. It moves on each time the number of states has
     /// doubled (Brent's algorithm).
     anchor: usize,
-    /// A possible length of the loop, and how many states since have repeated the one that many
-    /// steps before.
+    /// A candidate loop length, and the number of consecutive states that have confirmed it by
+    /// matching the state one loop length earlier.
     candidate: Option<(usize, usize)>,
 }
 
 impl LoopFinder {
-    /// Adds a state. Returns the states of one iteration once three were alike. A single recurrence
-    /// is not enough: a function that is called from two places looks the same until it returns.
+    /// Adds a state. Once three iterations are identical, returns the states of one iteration. A
+    /// single recurrence is not enough: a function that is called from two places looks the same
+    /// until it returns.
     pub(crate) fn add(&mut self, state: Snapshot) -> Option<&[Snapshot]> {
         let last = self.states.len();
         self.states.push(state);
@@ -212,7 +214,8 @@ mod tests {
         }
         assert!((0..limits::STARVED_ROUNDS_MAX).all(|_| !yields(1, 1, true)));
         assert!(yields(1, 1, true));
-        // The next waiter is served at once, also after a time without waiters.
+        // After detection, the spinner yields to the next waiter at once, even after a round
+        // without waiters.
         assert!(!yields(1, 0, false) && yields(1, 1, true));
         assert!(!yields(2, 1, true));
     }

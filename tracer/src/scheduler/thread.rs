@@ -170,7 +170,7 @@ impl Thread {
         }
     }
 
-    /// Ends a wait after which the thread continues where it is.
+    /// Ends a scheduler delay or a wait for a FIFO's writer. The thread resumes where it stopped.
     pub(crate) fn end_delay(&mut self) {
         if let Some(Condition::Descheduled | Condition::Writer(_)) = self.condition() {
             self.state = State::Runnable;

@@ -88,7 +88,7 @@ impl Scheduler {
                 it == 0 && is_sibling || it & !libc::FUTEX_WAITERS == libc::FUTEX_OWNER_DIED
             };
             if value.is_some_and(|it| it != expected && is_freed(it)) {
-                // A waiter for a priority-inheritance futex has yet to take it.
+                // A waiter on a priority-inheritance futex must retry, to acquire the lock.
                 let operation = thread.registers().map_or(0, |r| r.arg(1) as i32);
                 match operation & libc::FUTEX_CMD_MASK {
                     libc::FUTEX_LOCK_PI | libc::FUTEX_LOCK_PI2 => thread.retry(),

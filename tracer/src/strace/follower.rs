@@ -16,7 +16,7 @@ use crate::inspect::request::{Hit, Request};
 use crate::time::Nanos;
 use crate::tracee::{self, Stop, Until};
 
-/// A blocking waitpid could not be cancelled.
+/// The follower polls at this interval, because a blocking waitpid could not be cancelled.
 const POLL_INTERVAL: Duration = Duration::from_micros(50);
 
 #[derive(Default)]

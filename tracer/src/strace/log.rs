@@ -9,7 +9,7 @@ use crate::inspect::request::{Hit, Line, Request};
 use crate::time::Nanos;
 use crate::tracee::{self, Phase};
 
-/// It only reads from tracees, which must be in a ptrace stop.
+/// A syscall log. It never modifies tracees, but they must be in a ptrace stop to be read.
 pub(crate) struct SyscallLog {
     pub(crate) request: Request,
     pub(crate) hit: Option<Hit>,

@@ -13,10 +13,10 @@ use crate::tracee::{self, Phase};
 pub(crate) fn release(thread: Pid) -> Result<(), TraceError> {
     let mut r = tracee::registers(thread)?;
     if tracee::phase(thread) == Some(Phase::Entry) {
-        // Detaching would execute the syscall.
+        // Cancel and rewind the pending syscall, which the kernel would execute on detach.
         r = r.calling(r.ip() - SYSCALL_BYTES, r.number()).with_number(-1);
     }
-    // The vDSO stubs have no unwind tables, and no frames: show their caller.
+    // The vDSO stubs have no unwind tables or stack frames, so return to the stub's caller.
     if (PAGE..PAGE + PAGE_BYTES).contains(&r.ip())
         && let Some(rip) = tracee::read_u64(thread, r.sp())
     {

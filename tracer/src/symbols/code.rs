@@ -74,7 +74,7 @@ impl<'a> Code<'a> {
             pc = instruction.end();
             code.0.push(instruction);
         }
-        // Other targets are tail calls, or cold parts.
+        // Targets outside the function are tail calls, or jumps to its cold parts.
         for target in targets.into_iter().filter(|it| (0..size.into()).contains(it)) {
             let index = code.index_of(target)?;
             code.0[index].jumps += 1;

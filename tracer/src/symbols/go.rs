@@ -97,7 +97,8 @@ impl Reader<'_, '_> {
                 _ => {}
             }
         }
-        // Without inlining, only `runtime.procPin` has the increment.
+        // Find the offset of `m.locks` from the instruction that increments it. In a build without
+        // inlining, only `runtime.procPin` contains that instruction.
         let field = |func: &&Func<'_>| {
             let code = table.code(func, &table.lines(func)?)?;
             code.0.iter().find_map(|it| it.incremented_field())
@@ -109,7 +110,8 @@ impl Reader<'_, '_> {
     }
 
     fn is_in_scope(&self, symbol: &Symbol, file: &str) -> bool {
-        // A closure in an inlined function is named after the caller.
+        // A closure in an inlined function is named after the caller, so the name alone can make
+        // standard library code look like the product's. Check the source file too.
         let is_standard = self.standard_root.as_ref().is_some_and(|it| file.starts_with(it));
         let is_own = symbol.is_own && !is_standard;
         self.filter.is_in_scope(&symbol.function, &symbol.package, file, is_own)

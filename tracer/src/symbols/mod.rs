@@ -22,7 +22,7 @@ use object::{Architecture, LittleEndian, Object, ReadCache};
 pub struct Scope {
     /// Prefixes of packages, functions or source paths that count besides the product's own code.
     pub include: Vec<String>,
-    /// The same for code that does not count. It takes precedence.
+    /// Prefixes of code to exclude, in the same form. They take precedence over `include`.
     pub exclude: Vec<String>,
     /// Names of sites that are needed wherever they are, as for [`Image::find`].
     pub named: Vec<String>,
@@ -72,7 +72,7 @@ pub struct Site {
 /// The first byte of an instruction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Point {
-    /// In the file.
+    /// The instruction's offset in the file.
     pub(crate) offset: u64,
     /// Go's runtime could preempt a goroutine here (an asynchronous safe point).
     pub(crate) is_preemptible: bool,
@@ -254,7 +254,8 @@ impl Image {
             return Err(NoSites::Format);
         }
         let filter = Filter::new(scope);
-        // As native code, Go's runtime would count as the product, and goroutines as threads.
+        // A Go binary must never reach the native reader, which would treat Go's runtime as product
+        // code and goroutines as threads.
         let is_go =
             [".go.buildinfo", ".gopclntab"].iter().any(|it| elf.section_by_name(it).is_some());
         let (candidates, go) = if is_go {

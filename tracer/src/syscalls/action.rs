@@ -14,7 +14,7 @@ pub(crate) enum Action {
     Done,
     /// The thread blocks until the deadline or the condition.
     Block(Option<Nanos>, Condition),
-    /// The same after a non-blocking attempt: the syscall is entered again.
+    /// Like `Block`, but after a non-blocking attempt. On wakeup the syscall is entered again.
     Retry(Option<Nanos>, Condition),
     Exited,
 }

@@ -195,7 +195,8 @@ pub(super) fn sys_submit(
         let (result, flush) = perform(kernel, at, &iocb)?;
         let result = result.map_or_else(|errno| -(errno as i64), |bytes| bytes as i64);
         let latency = flush.as_ref().and_then(|_| sync::latency(kernel, at));
-        // No later sync may report success before the error that dropped its pages.
+        // A failed request completes at once. Otherwise a later sync could report success before
+        // the program has seen the error that dropped the dirty pages.
         let latency = if result < 0 { 0 } else { latency.unwrap_or(limits::AIO_NS) };
         let done = kernel.scheduler.now() + latency;
         let event = [iocb.data, iocb.address, result.cast_unsigned(), 0];
@@ -256,7 +257,7 @@ pub(super) fn sys_getevents(
     at: usize,
     r: &Registers,
 ) -> Result<Action, TraceError> {
-    // A thread that polls may keep the machine from going idle.
+    // Complete due requests here too, because a polling thread may keep the machine from idling.
     complete_due(kernel)?;
     let (id, least, most) = (kernel.scheduler[at].id, r.arg(1), r.arg(2));
     let ring = Ring::read(id, r.arg(0)).filter(|_| least <= most && most.cast_signed() >= 0);

@@ -121,8 +121,9 @@ fn drop_dirty_pages(kernel: &mut Kernel, at: usize, file: &OpenFile) {
         let thread = kernel.scheduler.threads_of(process).next();
         writers += thread.map_or(0, |it| writable_descriptors(it.id, inode));
     }
-    // Direct writes leave no dirty pages. Linux reports a writeback error to every open file
-    // description (fsync(2)), but the fault only to this one.
+    // Keep the pages if the file uses direct I/O, which leaves none dirty, or has other writers.
+    // Linux would report the writeback error to every open file description (fsync(2)), but the
+    // injected fault is reported only through this descriptor.
     if file.is_direct() || writers > usize::from(file.is_writable()) {
         return;
     }

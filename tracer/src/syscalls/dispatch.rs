@@ -254,7 +254,8 @@ fn invalidate_fds(kernel: &mut Kernel, at: usize, r: &Registers) {
         kernel.processes[kernel.scheduler[at].process].forget(closed);
         return kernel.patcher.forget(&kernel.scheduler[at], closed);
     }
-    // Go sets and clears O_NONBLOCK on every file that it opens. The bitmap holds no such file.
+    // Go sets and clears O_NONBLOCK on every file that it opens. Regular files and directories are
+    // never in the bitmap, so these calls need no invalidation.
     if r.number() == libc::SYS_fcntl
         && (r.arg(2) as i32 & libc::O_NONBLOCK != 0 || OpenFile::of(kernel, at, r.arg(0)).is_some())
     {

@@ -139,7 +139,7 @@ fn allocate(
     match mode & !libc::FALLOC_FL_KEEP_SIZE {
         0 => record(kernel, at, &fd, Edit::Allocate(0..0, size))?,
         libc::FALLOC_FL_PUNCH_HOLE => record(kernel, at, &fd, Edit::Allocate(bytes, size))?,
-        // tmpfs refuses it, so it cannot be assumed to discard anything.
+        // tmpfs rejects this mode, so the model must not assume that the range is zeroed.
         libc::FALLOC_FL_ZERO_RANGE if !supports_zero_range(&fd) => {}
         libc::FALLOC_FL_ZERO_RANGE => record(kernel, at, &fd, Edit::Allocate(bytes, size))?,
         _ => leave_intact(kernel, at, &fd, "an unmodelled mode of fallocate")?,

@@ -73,7 +73,8 @@ fn operate(kernel: &mut Kernel, at: usize, r: &Registers) -> Result<Action, Errn
     Ok(Action::Return(result))
 }
 
-/// Processes may map a shared futex at different addresses.
+/// The key of a futex. An address is not enough, because processes may map a shared futex at
+/// different addresses.
 fn key(kernel: &Kernel, at: usize, r: &Registers, address: u64) -> FutexKey {
     let thread = &kernel.scheduler[at];
     let is_private = r.arg(1) as i32 & libc::FUTEX_PRIVATE_FLAG != 0;

@@ -42,7 +42,7 @@ pub(super) fn sys_ipc(kernel: &mut Kernel, at: usize, r: &Registers) -> Result<A
     try_call(kernel, at, r, attempt, busy, None)
 }
 
-/// Lets a call that cannot block pass. Waiters run only after it.
+/// Passes a non-blocking call to the kernel, and wakes the waiters. They run only after the call.
 fn release(kernel: &mut Kernel) -> Action {
     kernel.scheduler.wake_contenders();
     Action::Passthrough

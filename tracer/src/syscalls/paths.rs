@@ -68,7 +68,7 @@ pub(super) fn sys_open(kernel: &mut Kernel, at: usize, r: Registers) -> Result<A
     Ok(Action::Done)
 }
 
-/// Opens without blocking. A writer is tried again whenever a FIFO is opened.
+/// Opens a FIFO without blocking. A writer that finds no reader retries whenever a FIFO is opened.
 fn open_fifo(
     kernel: &mut Kernel,
     at: usize,
@@ -85,7 +85,7 @@ fn open_fifo(
         return Ok(Action::Done);
     };
     let inode = inode_of(&fifo).map_err(|error| TraceError::own("identify a FIFO", &error))?;
-    // It fails only with O_PATH, which ignores the flag.
+    // Restore the requested flags. This fails only with O_PATH, which ignores O_NONBLOCK.
     let _ = fcntl(&fifo, FcntlArg::F_SETFL(OFlag::from_bits_retain(flags)));
     kernel.scheduler.wake_contenders();
     Ok(match flags & (libc::O_ACCMODE | libc::O_NONBLOCK | libc::O_PATH) {
@@ -99,7 +99,7 @@ fn open_fifo(
     })
 }
 
-/// tee(2) consumes nothing, and returns 0 only at end-of-file.
+/// Probes a FIFO with tee(2), which consumes nothing and returns 0 only at end-of-file.
 fn has_writer(fifo: &OwnedFd) -> bool {
     let Ok((_reader, writer)) = io::pipe() else { return true };
     tee(fifo, writer, 1, SpliceFFlags::SPLICE_F_NONBLOCK) != Ok(0)

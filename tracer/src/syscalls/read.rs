@@ -28,7 +28,7 @@ use crate::tracee;
 /// Device numbers of `/dev/random` and `/dev/urandom`.
 pub(super) const RANDOM_DEVICES: [u64; 2] = [libc::makedev(1, 8), libc::makedev(1, 9)];
 
-/// A longer read from them is short.
+/// Longer reads from the random devices return a short count.
 const RANDOM_BYTES_MAX: u64 = 32 << 20;
 
 const READABLE: PollFlags = PollFlags::POLLIN.union(ERR_OR_HUP);
@@ -80,7 +80,7 @@ pub(super) fn sys_read(kernel: &mut Kernel, at: usize, r: Registers) -> Result<A
             kernel.random_of(at).fill(&mut bytes);
             Ok(copied(scatter(id, &r, &bytes)))
         }
-        // It fails with ESPIPE, or reads from a device that does not block.
+        // A positional read either fails with ESPIPE, or reads from a device that does not block.
         _ if offset(&r).is_some() => Ok(Action::Passthrough),
         _ => {
             kernel.pipes.before_read((file.st_dev, file.st_ino));
@@ -136,7 +136,7 @@ fn read_proc(kernel: &mut Kernel, at: usize, r: &Registers, file: &OwnedFd) -> O
     }
     let Thread { number, host, .. } = kernel.scheduler[at];
     let from = offset(r).or_else(|| Some(lseek(file, 0, Whence::SeekCur).ok()?.cast_unsigned()))?;
-    // Offsets refer to the normalized text, which must not change between its parts.
+    // Offsets refer to the normalized text, so successive partial reads must see the same text.
     let begun = kernel.proc_text.take_if(|it| from > 0 && (it.0, &it.1) == (number, &path));
     let read = || std::fs::read_to_string(proc_path(file)).ok();
     let text = match (begun, path.to_str()?) {

@@ -39,7 +39,7 @@ pub(super) fn sys_wait(kernel: &mut Kernel, at: usize, r: Registers) -> Result<A
     let id = kernel.scheduler[at].id;
     let names_child = || tracee::read_u32(id, about + SI_PID_OFFSET) != Some(0);
     if found > 0 || found == 0 && !is_wait4 && names_child() {
-        // The child's CPU time is real.
+        // Zero the child's CPU time, which is measured in real time and so is nondeterministic.
         tracee::write(id, r.arg(if is_wait4 { 3 } else { 4 }), &[0; RUSAGE_BYTES]);
         if !is_wait4 {
             tracee::write_pair(id, about + SI_UTIME_OFFSET, 0, 0);

@@ -48,7 +48,7 @@ pub(super) fn sys_stat(
 ) -> Result<Action, TraceError> {
     let is_statx = r.number() == libc::SYS_statx;
     let (call, path, address) = match r.number() {
-        // The times decide whether the file is older than the run.
+        // Always request the timestamps, which show whether the file predates the run.
         libc::SYS_statx => {
             (r.with_arg(3, r.arg(3) | u64::from(libc::STATX_BASIC_STATS)), r.arg(1), r.arg(4))
         }
@@ -102,7 +102,8 @@ fn virtualize(
     // For a file of an image, these times only record when it was unpacked.
     let is_unpacked = is_in_image(kernel, at) && real.is_some_and(|it| it.change == change);
     let (change, birth) = if is_unpacked { (modify, modify) } else { (change, birth) };
-    // `struct stat` has no birth time: its ctime is written last.
+    // `struct stat` has no birth time, and its layout uses the ctime offset for both. Write in
+    // reverse order, so that the ctime wins.
     for (at, (seconds, nanos)) in
         layout.times.into_iter().zip([access, modify, change, birth]).rev()
     {
@@ -164,7 +165,8 @@ fn virtualize_entries(kernel: &mut Kernel, at: usize, r: &Registers, mut rest: &
         let name = record[name_at..].split(|byte| *byte == 0).next().unwrap_or_default();
         records.push((name, record));
     }
-    // `d_off` belongs to the position, so that a seek to the last one continues the listing.
+    // Keep the `d_off` values in their original order when sorting, so that a seek to the last
+    // `d_off` still continues the listing.
     let offsets = Vec::from_iter(records.iter().map(|(_, record)| &record[8..16]));
     if is_in_image(kernel, at) {
         // The order of a directory depends on the file system that holds the image.

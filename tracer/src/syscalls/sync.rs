@@ -91,7 +91,8 @@ pub(super) fn latency(kernel: &mut Kernel, at: usize) -> Option<Nanos> {
     let Process { host, program, .. } = *kernel.process(at);
     let program = &mut kernel.programs[program];
     let drawn = kernel.in_flight.latency(host, program.random())?;
-    // The last sync before a crash is slow, so that premature acknowledgements get out.
+    // Make the last sync before a crash slow, so that a node that acknowledges too early has time
+    // to send the acknowledgement.
     Some(if program.is_at_crash_point() { SLOW_SYNC_NS } else { drawn })
 }
 
@@ -109,7 +110,8 @@ pub(super) fn wait(kernel: &mut Kernel, at: usize, flush: Flush) -> Result<Actio
     })
 }
 
-/// Completes the thread's sync, if any, after a crash point. Returns whether the thread lives.
+/// Completes the thread's pending sync, if any. A crash point precedes the completion. Returns
+/// false if the program was killed there.
 pub(crate) fn resume(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
     let thread = &kernel.scheduler[at];
     let Some(mut flush) = kernel.in_flight.syncs.remove(&thread.number) else { return Ok(true) };

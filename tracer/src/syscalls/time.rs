@@ -114,7 +114,8 @@ pub(super) fn absolute_deadline(
 pub(super) fn sys_nanosleep(kernel: &mut Kernel, at: usize, duration: u64) -> Action {
     match read_duration(kernel.scheduler[at].id, duration, 1) {
         Ok(duration) => {
-            // Go's sysmon never parks while a stalled goroutine holds a P.
+            // Go's sysmon thread keeps waking while a stalled goroutine holds a P. To save CPU
+            // time, make it sleep for at least the stall's polling interval.
             let least = kernel.breakpoints.table.poll_interval(kernel.scheduler[at].process);
             let least = kernel.scheduler.now() + least.unwrap_or(limits::SLEEP_NS_MIN);
             let deadline = relative_deadline(kernel, at, duration).max(least);

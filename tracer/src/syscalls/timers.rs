@@ -1,7 +1,8 @@
 //! Timer syscalls, and the notifications of timers that expire.
 //!
-//! An eventfd stands for a timerfd: both are readable while a counter is positive, and a read
-//! resets it. The tracer keeps no duplicate, which would keep a closed timer in its epoll sets.
+//! A timerfd is emulated with an eventfd: both are readable while a counter is positive, and a read
+//! resets the counter. The tracer keeps no duplicate of the descriptor, because that would keep a
+//! closed timer registered in epoll sets.
 
 use std::os::fd::{AsRawFd as _, OwnedFd};
 
@@ -25,7 +26,7 @@ use crate::tracee;
 const MICROSECOND: u64 = 1_000;
 const SIGRTMAX: i32 = 64;
 
-/// Handles the syscalls that the kernel never sees.
+/// Handles the timer syscalls that are fully emulated and never reach the kernel.
 pub(super) fn sys_timer(kernel: &mut Kernel, at: usize, r: &Registers) -> Action {
     let done = match r.number() {
         libc::SYS_alarm => Ok(alarm(kernel, at, r.arg(0) as u32)),

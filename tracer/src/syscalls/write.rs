@@ -66,7 +66,7 @@ pub(super) fn sys_write(
         SFlag::S_IFSOCK => {}
         _ => return Ok(Action::Passthrough),
     }
-    // A write that has made progress returns its count, and leaves the error to the next.
+    // A partial write returns its byte count, and leaves the error for the next write.
     if kernel.scheduler[at].transferred == 0
         && let Some(next) = pending_error(kernel, at, &descriptor, Timeout::Send)
     {
@@ -141,7 +141,7 @@ fn rest_of(thread: Pid, r: &Registers, sent: u64, kind: SFlag) -> Registers {
     }
     let [address, length] = buffers::rest(thread, r, sent);
     let call = if kind == SFlag::S_IFSOCK { libc::SYS_sendto } else { libc::SYS_write };
-    // Linux raises no SIGPIPE for a socket after progress.
+    // Linux raises no SIGPIPE if part of a socket write has already been sent.
     let flags = send_flags(r) | libc::MSG_NOSIGNAL as u64;
     r.with_number(call).with_args([r.arg(0), address, length, flags, 0, 0])
 }

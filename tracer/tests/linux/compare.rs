@@ -113,7 +113,8 @@ struct Traced {
 impl Case {
     fn native(&self) -> String {
         let dir = tempfile::tempdir().unwrap();
-        // `spawn` stops the child briefly, which would interrupt a syscall of the case.
+        // `spawn` stops the child briefly, which would interrupt a syscall of the case. A shell
+        // therefore waits on stdin before it execs the case.
         let mut shell = Command::new("sh");
         shell.args(["-c", r#"read _; exec "$0" "$1""#]).arg(&self.program).arg(&self.name);
         stdout_of(shell.stdin(Stdio::piped()).current_dir(&dir))

@@ -80,7 +80,7 @@ CASE(timerfd_wakes_epoll_and_counts) {
     arm(timer, MS / 10, MS), usleep(30000);
     OK(read(timer, &count, 8)), SHOW(count > 200);
     OK(timerfd_gettime(timer, &left)), SHOW(left.it_interval.tv_nsec);
-    // Setting it discards the expirations.
+    // Setting the timer discards its pending expirations.
     usleep(5000), arm(timer, 0, 0), SHOW(epoll_wait(set, &event, 1, 10));
     SHOW(timerfd_gettime(OK(eventfd(0, 0)), &left));
 }
@@ -91,7 +91,7 @@ CASE(timerfd_follows_dup_and_close) {
     arm(timer, 0, 10 * MS), close(timer);
     SHOW(read(copy, &count, 8));
     arm(copy, MS, MS), close(copy);
-    // The next descriptors reuse the numbers and the ID.
+    // These eventfds reuse the closed timer's descriptor numbers and its eventfd ID.
     struct pollfd others[] = {{OK(eventfd(0, 0)), POLLIN, 0}, {OK(eventfd(0, 0)), POLLIN, 0}};
     SHOW(poll(others, 2, 10));
 }

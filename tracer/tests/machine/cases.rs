@@ -372,7 +372,8 @@ fn a_locking_loop_is_preempted_repeatably() {
 fn a_spinner_does_not_starve_a_mutex_waiter() {
     let run = || {
         let mut cluster = Cluster::new(1, &[&["relock"]]);
-        // Under starvation, each virtual millisecond costs a watchdog interrupt.
+        // Keep the run short: under starvation, each virtual millisecond costs a watchdog
+        // interrupt.
         cluster.run(SECOND / 50);
         assert_eq!(cluster.printed(0), "seen\n");
         cluster.digest()

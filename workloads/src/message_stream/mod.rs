@@ -1,8 +1,8 @@
 //! `stream`: message streams with retention rules and consumers. See
 //! `docs/reference/models.md#stream`.
 //!
-//! An operation's key is its stream, and its value the rest of the request. The final operations
-//! depend on completions alone, so they also follow a script.
+//! An operation's key is its stream, and its value is the rest of the request. The final operations
+//! depend only on completions, so they can also be run after a script.
 
 mod requests;
 mod view;
@@ -74,8 +74,8 @@ impl Generator for MessageStreams {
             self.streams.insert(format!("s{}", self.created), view);
             self.created += 1;
         }
-        // Creation and deletion may need every node, and must not occupy the clients during a
-        // fault.
+        // Prefer live streams. Creating or deleting a stream may need every node, so during a fault
+        // such requests could otherwise tie up all clients.
         let picks = [(); 3].map(|()| draw.below(self.streams.len() as u64) as usize);
         let is_live =
             |at: &usize| self.streams.values().nth(*at).is_some_and(|it| it.stage == Stage::Live);
@@ -101,7 +101,8 @@ impl Generator for MessageStreams {
         operation: &Operation,
         reply: &AnyReply,
     ) -> Option<ReplyOutcome> {
-        // The checker follows consumers and stream settings in the order of their operations.
+        // Accept late replies only for publishes. The checker tracks consumers and stream settings
+        // in the order of their operations, which a late reply would disturb.
         (operation.f == "publish").then(|| self.interpret(client, operation, reply))
     }
 
@@ -151,7 +152,7 @@ impl Generator for MessageStreams {
         self.turn += 1;
         // A stream's final operations are sequential, so one client makes them all.
         let own = self.live().skip(client).step_by(self.draws.clients());
-        // Ordinary values are positive.
+        // Use a negative value, which cannot collide with the main phase's positive values.
         let fresh = -(self.turn as i64);
         let due = |(name, view): (&String, &StreamView)| {
             Some(operation(name, view.final_request(&self.nodes, fresh)?))

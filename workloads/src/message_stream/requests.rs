@@ -25,8 +25,8 @@ enum Kind {
     Drop,
 }
 
-/// Each run draws one weight for each kind. Most may draw 0, as in swarm testing: a run that purges
-/// often cannot show a loss.
+/// Each run draws one weight for each kind of request. Most kinds can draw 0, as in swarm testing,
+/// because a run that purges often cannot reveal a lost message.
 const WEIGHTS: [(Kind, [usize; 4]); 14] = [
     (Kind::Publish, [60, 100, 100, 200]),
     (Kind::Conditional, [0, 0, 30, 100]),
@@ -91,7 +91,8 @@ impl Mix {
             _ if config["bucket"] == true => {}
             0 | 1 => config["max_messages"] = one_of(&[5, 40], draw).into(),
             2 => config["max_per_subject"] = one_of(&[1, 8], draw).into(),
-            // A mirror may miss a message that expires, and so never reach the fence.
+            // No TTL with a mirror: it may miss an expired message, and so never catch up with the
+            // final `fence` message.
             3 if config["mirror"].is_null() => config["ttl"] = TTL_S.into(),
             _ => {}
         }
@@ -111,7 +112,7 @@ impl Mix {
             return ("create", view.config.clone());
         }
         if kind == Kind::Drop || view.age >= self.age_max || view.parting_scans.is_some() {
-            // The replicas are scanned first, or the drop would hide their losses.
+            // Scan the replicas first, because dropping the stream would hide any lost messages.
             if let Some(node) =
                 draw.pick(view.parting_scans.get_or_insert_with(|| [nodes; 3].concat()))
             {
@@ -218,7 +219,7 @@ fn purge(view: &StreamView, subject: String, draw: &mut Draw) -> Json {
 fn read(view: &StreamView, subject: String, draw: &mut Draw) -> Json {
     let via = match draw.below(8) {
         0 | 1 if view.config["mirror"] == true => "mirror",
-        // Under other rules, a temporary consumer would change what the stream retains.
+        // Under other retention rules, a temporary consumer would change what is retained.
         2 if view.config["retention"].is_null() => "consumer",
         3 | 4 => "leader",
         _ => "replica",

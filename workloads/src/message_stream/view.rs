@@ -40,11 +40,12 @@ pub(super) struct StreamView {
     /// The highest acknowledged sequence number, overall and by subject.
     pub last: u64,
     pub last_of: BTreeMap<String, u64>,
-    /// Publishes with `deduplicate` that have not succeeded, and the latest that has.
+    /// Deduplicated publishes that have not succeeded. `deduplicated` is the latest successful one.
     pub retries: Vec<Json>,
     pub deduplicated: Option<Json>,
     pub consumers: BTreeMap<String, ConsumerView>,
-    /// The number of publishes and subscribes, by which it retires.
+    /// The number of publishes and subscribes so far. The stream is dropped when this reaches a
+    /// limit.
     pub age: u64,
     /// Once it is due to be dropped: the nodes that are still to be scanned, once for each attempt.
     pub parting_scans: Option<Vec<NodeId>>,
@@ -115,7 +116,8 @@ impl StreamView {
                 it.held.extend(messages.iter().filter_map(|it| it["sequence"].as_u64()));
                 it.is_drained = messages.is_empty() && reply["pending"] == 0;
             }
-            // If it had no effect, the messages are delivered again.
+            // Forget the messages whatever the outcome: if the request failed, they are
+            // redelivered.
             ("ack" | "nak", _) => {
                 let sequences = request["sequences"].as_array().into_iter().flatten();
                 for sequence in sequences.filter_map(Json::as_u64) {

@@ -50,8 +50,9 @@ const WEIGHTS: [(Kind, [usize; 4]); 10] = [
     (Kind::OldTxn, [0, 2, 4, 8]),
 ];
 
-/// The share of runs in which a transaction that writes may read at an explicit revision.
-/// It is low because a refusal makes etcd's replicas diverge before 3.7, which masks other bugs.
+/// The share of runs in which a transaction that writes may read at an explicit revision. The share
+/// is low because, before etcd 3.7, rejecting such a transaction makes the replicas diverge, which
+/// masks other bugs.
 const REFUSED_WRITES: f64 = 0.1;
 
 /// The share of runs that keep renewing and using a lease after its revocation.

@@ -83,7 +83,8 @@ impl Keyspace {
     }
 
     /// A transaction that reads at `revision`, and perhaps puts a value. No other request writes
-    /// its prefix, so that reads have time to see a put that should have been refused.
+    /// under the put's prefix, so a put that should have been rejected stays visible to later
+    /// reads.
     pub fn old_txn(self, revision: u64, value: Option<u64>, draw: &mut Draw) -> Json {
         let mut steps = self.branch(false, "", draw);
         steps[0]["revision"] = revision.into();

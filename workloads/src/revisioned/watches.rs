@@ -78,7 +78,8 @@ impl Watches {
             request["stream"] = at.into();
             request["prev_kv"] = draw.chance(0.5).into();
             request["progress"] = (self.wants_progress && draw.chance(0.8)).into();
-            // Periodic notifications would hide a request that is not answered.
+            // Sometimes ask for progress only on request, because periodic notifications would mask
+            // an unanswered progress request.
             request["on_request"] = draw.chance(0.5).into();
             if self.has_slow && at == SLOW {
                 request["slow"] = true.into();
@@ -125,7 +126,8 @@ impl Watches {
 fn fresh(keys: Keyspace, known: &StoreView, draw: &mut Draw) -> Json {
     let mut request = if draw.chance(0.2) { json!({ "key": IDLE }) } else { keys.span(draw) };
     if draw.chance(0.7) {
-        // A distant revision is still in the future when a fault hits the node.
+        // Sometimes start far ahead, so that the revision is still in the future when a fault hits
+        // the node.
         let ahead = if draw.chance(0.15) { draw.range(20..200) } else { 0 };
         request["revision"] = known.any_revision(draw).saturating_add(ahead).into();
     }

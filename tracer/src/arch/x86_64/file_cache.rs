@@ -25,7 +25,7 @@ impl<T> FileCache<T> {
     ) -> io::Result<Arc<T>> {
         let metadata = file.metadata()?;
         let time = [metadata.mtime(), metadata.mtime_nsec()].map(i64::cast_unsigned);
-        // Each mount of an image has another device.
+        // Each overlayfs mount of an image has its own device number, so ignore that number.
         let is_overlay =
             fstatfs(file).is_ok_and(|it| it.filesystem_type() == OVERLAYFS_SUPER_MAGIC);
         let device = if is_overlay { 0 } else { metadata.dev() };

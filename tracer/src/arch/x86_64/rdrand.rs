@@ -1,7 +1,8 @@
 //! Finds and emulates `rdrand`, `rdseed` and `rdpid`.
 //!
-//! No user-space mechanism traps them, and CPUID faulting, which could hide them, is missing on many
-//! virtual machines. One byte of each is therefore patched in memory, which makes it `ud0`.
+//! No user-space mechanism traps these instructions. CPUID faulting could hide them, but many
+//! virtual machines lack it. The tracer therefore patches one byte of each instruction in memory,
+//! turning it into `ud0`.
 
 use std::fs::File;
 use std::io;
@@ -36,7 +37,7 @@ const STATUS_FLAGS: u64 = 0x8d5;
 pub(crate) struct Sites {
     /// The file offsets of the bytes to patch.
     pub(crate) offsets: Vec<u64>,
-    /// The file would detect a patch, and abort.
+    /// The file checks its own code, and would abort if it were patched.
     pub(crate) verifies_itself: bool,
 }
 
@@ -54,7 +55,8 @@ pub(crate) fn sites_in(file: &File) -> io::Result<Arc<Sites>> {
     })
 }
 
-/// Reads at most to the end of the file, so that a corrupt header allocates no more.
+/// Reads no further than the end of the file, so that a corrupt header cannot cause a huge
+/// allocation.
 fn read(file: &File, start: u64, length: u64) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; length.min(file.metadata()?.len().saturating_sub(start)) as usize];
     file.read_exact_at(&mut bytes, start)?;
@@ -81,9 +83,10 @@ fn code_ranges(file: &File) -> Option<Vec<(u64, u64)>> {
     Some(code.map(|it| it.file_range(LE)).collect())
 }
 
-/// The offsets of the opcodes. The same bytes occur in operands and in tables among the code, where
-/// a patch would corrupt the program. x86 decoding resynchronises within a few instructions, and
-/// soon fails on data: so a candidate counts if every valid decoding of the bytes before it agrees.
+/// Finds the offsets of the opcodes. The same bytes also occur in operands and in embedded data
+/// tables, where a patch would corrupt the program. x86 decoding resynchronises within a few
+/// instructions, and soon fails on data. A candidate is therefore accepted only if every valid
+/// decoding of the preceding bytes finds an opcode at that offset.
 fn find_in(code: &[u8]) -> impl Iterator<Item = usize> {
     let reaches = |mut at: usize, candidate: usize| loop {
         let (opcode, length) = decode(&code[at..])?;
@@ -173,7 +176,7 @@ mod tests {
             data[200..203].copy_from_slice(&[0x0f, 0xc7, 0xf0]);
             find_in(&data).count() > 0
         });
-        // A table has such a candidate once per MiB.
+        // Random data has only about one candidate per MiB, so this error rate is acceptable.
         assert!(mistaken.count() < 10);
     }
 }

@@ -97,7 +97,7 @@ mod tests {
         code.extend([MOV_EAX, 202, 0, 0, 0]);
         code.extend(SYSCALL);
         code.extend([0x89, 0x44, 0x24, 0x20, RET]);
-        // Followed by something else, or cut off.
+        // These are not sites: one is followed by other instructions, and one ends the code.
         code.extend(SYSCALL);
         code.extend([0x89, 0x44, 0x24, 0x20, 0x90]);
         code.extend(SYSCALL);

@@ -15,11 +15,11 @@ pub(crate) const IO_PGETEVENTS: i64 = 333;
 pub(crate) enum Class {
     /// A handler decides the result or the time of the call, which is a preemption point.
     Emulated,
-    /// Like `Emulated`, but too frequent and too uneventful to be a preemption point.
+    /// Like `Emulated`, but not a preemption point: the call is frequent and seldom matters.
     Filtered,
     /// Deterministic while one thread runs at a time, so the filter lets it pass.
     Native,
-    /// Reported. It fails with this error, or else runs natively.
+    /// The call is reported as a caveat. It fails with this errno, or runs natively if `None`.
     Unsupported(Option<Errno>),
 }
 
@@ -205,7 +205,7 @@ const GROUPS: &[Group] = &[
     ),
 ];
 
-/// By number.
+/// The class of each syscall, indexed by syscall number.
 static CLASSES: LazyLock<Vec<Option<Class>>> = LazyLock::new(|| {
     let mut classes = Vec::new();
     for (class, names, _) in GROUPS {
@@ -238,7 +238,8 @@ pub(crate) const LOCK_COMMANDS: [i32; 4] =
 /// `SIOCOUTQ` and `SIOCOUTQNSD`.
 pub(crate) const OUTQ_REQUESTS: [i32; 2] = [libc::TIOCOUTQ as i32, libc::SIOCOUTQNSD as i32];
 
-/// The syscalls that stop only if all tests of one alternative hold.
+/// For a syscall that stops conditionally, its alternative conditions. The syscall stops if all
+/// tests of any one alternative hold.
 pub(crate) fn stops_only_if(call: i64) -> Option<Vec<Vec<Test>>> {
     let is = |argument, value: i32| vec![(argument, u32::MAX, value.cast_unsigned())];
     Some(match call {

@@ -85,7 +85,8 @@ impl Network {
         }
     }
 
-    /// Queues an endpoint's timer. A deadline that moved later is corrected when it fires.
+    /// Queues an endpoint's timer. If the deadline has moved later, the old entry stays queued, and
+    /// is corrected when it fires.
     pub(super) fn arm(&mut self, id: ConnectionId, side: Side) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let Some((at, _)) = connection.next_expiry(side) else { return };

@@ -31,14 +31,15 @@ pub(super) struct Binding {
 }
 
 impl Binding {
-    /// Connecting a datagram socket distinguishes a bound stream socket from a stale path, without
-    /// the tracee noticing.
+    /// Whether the tracee's socket is still open. Connecting a datagram socket to the path fails
+    /// with `EPROTOTYPE` only if a stream socket is bound there, and the tracee does not notice.
     fn is_open(&self) -> bool {
         let probe = UnixDatagram::unbound().and_then(|probe| probe.connect(&self.path));
         probe.is_err_and(|error| error.raw_os_error() == Some(Errno::EPROTOTYPE as i32))
     }
 
-    /// Whether it keeps another socket of its port from binding or listening, by socket(7).
+    /// Whether this binding prevents another socket on the same port from binding or listening,
+    /// according to socket(7).
     fn excludes(&self, address: IpAddr, options: Options) -> bool {
         let own = self.address.ip();
         let overlaps = covers(own, self.options, address) || covers(address, options, own);

@@ -35,7 +35,7 @@ impl Network {
         }
     }
 
-    /// Notes `SHUT_WR`, after which the end of the stream is a FIN whatever `SO_LINGER` says.
+    /// Records a `SHUT_WR`. The stream then ends with a FIN, regardless of `SO_LINGER`.
     pub(crate) fn shut_down(&mut self, end: (ConnectionId, Side)) {
         if let Some(end) = self.end_mut(end) {
             end.is_shut_down = true;

@@ -17,14 +17,14 @@ pub(super) struct Frame {
     parent: usize,
     /// The innermost frame, from this one outwards, that is neither standard library nor wrapper.
     owner: usize,
-    /// The operation that this frame is part of, below its owner.
+    /// The synchronisation operation, called by the owner, that this frame is part of.
     operation: Option<Kind>,
     /// An instruction of the owner, at the call that leads to this frame.
     call_pc: Option<u32>,
-    /// The instruction with the position of the call.
+    /// The index of the inline mark: the instruction that has the source position of the call.
     mark: usize,
     pub(super) start_line: Option<u32>,
-    /// The start of its code, without and with that of its callees.
+    /// The first pc of the frame's own code. `first_pc` also considers its inlined callees.
     own_pc: Option<u32>,
     first_pc: u32,
     pub(super) bytes: u32,
@@ -36,7 +36,7 @@ pub(super) struct Position {
     pub(super) frame: usize,
     /// The index of its instruction.
     pub(super) at: usize,
-    /// The pc that has its file and line.
+    /// The pc from which the site's file and line are taken.
     pub(super) source: u32,
 }
 
@@ -61,7 +61,8 @@ impl<'a> Body<'a> {
         };
         let inlining = table.pcdata(func, PCDATA_INL_TREE_INDEX)?;
         let calls = inlining.0.iter().map(|it| frame_of(it.1)).max().unwrap_or(0);
-        // Every call has a mark, and few share one.
+        // Reject an implausible count: every inlined call has a mark instruction, and few calls
+        // share a mark.
         (calls <= 8 * code.0.len()).then_some(())?;
         let mut frames = vec![new(func.name, func.id)?];
         for index in 1..=calls {
@@ -119,7 +120,8 @@ impl<'a> Body<'a> {
         let (kind, frame) = match instruction.op {
             Op::Call(Some(target)) => (callee(target)?, self.frame_at(instruction.pc)),
             Op::Atomic => {
-                // It may have the position of the call, unlike the branch to the slow path.
+                // The atomic instruction may be attributed to the caller instead of the inlined
+                // operation, so also try the frame of the branch to the slow path.
                 let next = code.next_control(index + 1).map(|it| &code.0[it]);
                 let branch = next.filter(|it| matches!(it.op, Op::Branch(..)));
                 let mut both =
@@ -137,7 +139,8 @@ impl<'a> Body<'a> {
         Some(Position { kind, frame: frame.owner, at, source })
     }
 
-    /// The start, in each frame, of the lines that `named` returns for pcs.
+    /// The first instruction of each requested line in each frame. `named` maps a pc to its line,
+    /// if that line was requested.
     pub(super) fn lines(&self, named: impl Fn(u32) -> Option<(i32, i32)>) -> Vec<Position> {
         let mut starts = BTreeMap::new();
         for (index, it) in self.code.0.iter().enumerate().skip(self.code.entry()) {

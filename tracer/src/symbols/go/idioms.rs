@@ -26,7 +26,8 @@ impl Instruction<'_> {
 }
 
 impl Code<'_> {
-    /// The instruction after the stack check, which runs again when the stack has grown.
+    /// The first instruction after the stack check. The check itself is unsuitable as the entry
+    /// site, because it runs again after the stack has grown.
     pub(super) fn entry(&self) -> usize {
         // `cmp 16(%r14), %rsp`, or `%r12`: the comparison with `g.stackguard0`.
         let is_check = |it: &Instruction<'_>| matches!(it.bytes, [0x49 | 0x4d, 0x3b, 0x66, 0x10]);
@@ -36,14 +37,14 @@ impl Code<'_> {
 
     /// The instruction at which an inlined unlock with the `lock xadd` at `atomic` has finished.
     pub(super) fn after_unlock(&self, atomic: usize) -> usize {
-        // Both paths meet there, so that waiters have been woken.
+        // Use the point where the fast and slow paths join: by then, waiters have been woken.
         let join = self.next_control(atomic + 1).and_then(|branch| match self.0[branch].op {
             // The fast path has a state of 0 (Mutex), or a count that is not negative (RWMutex).
             Op::Branch(0x4 | 0x9 | 0xd | 0xf, target) => self.index_of(target),
             Op::Branch(0x5 | 0x8 | 0xc | 0xe, _) => Some(branch + 1),
             _ => None,
         });
-        // A third path to it would come from elsewhere, perhaps with the lock held.
+        // Reject a join that a third path reaches, because that path may hold the lock.
         let is_exclusive = |join: &usize| {
             let falls = join.checked_sub(1).is_none_or(|it| !matches!(self.0[it].op, Op::Jump(_)));
             self.0.get(*join).is_some_and(|it| it.jumps + u32::from(falls) <= 2)

@@ -34,13 +34,13 @@ impl Project {
                 roots.push(end.map_or(path, |it| &path[..it.0]).to_owned());
             }
         }
-        // Each function is compared with all.
+        // Keep the list short, because every function name is compared with every root.
         roots.dedup();
         roots.truncate(64);
         Project(roots)
     }
 
-    /// A quick test of a function's name, which is necessary for [`Symbol::is_own`].
+    /// A cheap prefilter on a function's name. If it is false, so is [`Symbol::is_own`].
     pub(super) fn may_have(&self, name: &str) -> bool {
         self.0.iter().any(|root| name.starts_with(root.as_str())) || name.contains('%')
     }
@@ -60,7 +60,7 @@ pub(super) struct Symbol {
     pub(super) is_own: bool,
     pub(super) is_standard: bool,
     pub(super) is_init: bool,
-    /// The kind of site that a call of it is.
+    /// The kind of site that a call to this function creates.
     pub(super) operation: Option<Kind>,
 }
 
@@ -95,14 +95,14 @@ impl Symbol {
         }
     }
 
-    /// `runtime.isAsyncSafePoint` rejects its code, in some version of Go.
+    /// Whether `runtime.isAsyncSafePoint` rejects this function's code in any version of Go.
     pub(super) fn is_runtime(&self) -> bool {
         let prefixes = ["runtime.", "runtime/internal/", "internal/runtime/", "reflect."];
         prefixes.iter().any(|it| self.function.starts_with(it))
     }
 }
 
-/// The kind of site that a call of this function is.
+/// The kind of site that a call to this function creates.
 pub(super) fn operation(name: &str) -> Option<Kind> {
     Some(match name.strip_prefix("internal/").unwrap_or(name) {
         "sync.(*Mutex).Lock" | "sync.(*RWMutex).Lock" | "sync.(*RWMutex).RLock" => Kind::Lock,

@@ -28,7 +28,8 @@ fn word(bytes: &[u8], index: usize) -> Option<u64> {
     Some(u64::from_le_bytes(*bytes.get(index * 8..)?.first_chunk()?))
 }
 
-/// Strings cannot overlap, which bounds their total size.
+/// The string at offset `at`, which must be the start of a string. This rules out overlapping
+/// strings, and so bounds their total size.
 fn string_at(table: &[u8], at: u32) -> Option<&str> {
     let (before, rest) = table.split_at_checked(at as usize)?;
     before.last().is_none_or(|it| *it == 0).then_some(())?;
@@ -91,7 +92,7 @@ impl Values {
 pub(super) struct Func<'a> {
     /// Its offset from the start of the text.
     pub(super) entry: u32,
-    /// With padding.
+    /// The size of the code, including padding.
     size: u32,
     pub(super) name: u32,
     pub(super) id: u8,
@@ -201,7 +202,8 @@ impl<'a> Table<'a> {
         self.text.0 + u64::from(func.entry)
     }
 
-    /// `None` unless every line starts at an instruction. The last ends before the padding.
+    /// Decodes a function up to the end of its line table, which excludes the padding. Returns
+    /// `None` unless every line starts at an instruction boundary.
     pub(super) fn code(&self, func: &Func<'_>, lines: &Values) -> Option<Code<'a>> {
         let (&(size, _), earlier) = lines.0.split_last()?;
         let code = Code::decode(self.cache.read_bytes_at(self.offset(func), size.into()).ok()?)?;
@@ -209,7 +211,7 @@ impl<'a> Table<'a> {
         earlier.iter().all(|end| instructions.any(|it| it.pc == end.0)).then_some(code)
     }
 
-    /// Covers at least the first `bytes` of the function.
+    /// The function's pc-to-file table, decoded for at least its first `bytes` bytes.
     pub(super) fn files(&self, func: &Func<'_>, bytes: u32) -> Option<Values> {
         self.values(func, func.pcfile, bytes)
     }

@@ -69,8 +69,9 @@ pub(super) struct Product {
     crates: FxHashSet<Box<str>>,
     /// The crates of `CRATES`, and the functions of a statically linked libc.
     runtime: FxHashSet<Box<str>>,
-    /// Whether `main`, or a library's own code, has line information. If so, code without it was
-    /// built separately, like libc, or its compilation unit was skipped.
+    /// Whether `main`, or a library's own code, has line information. If so, any code without line
+    /// information was either built separately, like libc, or is in a compilation unit that was
+    /// skipped.
     has_sources: bool,
 }
 

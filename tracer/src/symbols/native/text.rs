@@ -156,7 +156,7 @@ impl<'a> Text<'a> {
     pub(super) fn decode(&self, function: &Function) -> Option<Code<'a>> {
         let bytes = self.at(function.start)?.1;
         let code = Code::decode(&bytes[..(function.end - function.start) as usize])?;
-        // A table of small numbers decodes, but never returns.
+        // Require a jump, return or call: a table of small numbers also decodes, but has none.
         code.0.iter().any(|it| matches!(it.op, Op::Jump(_) | Op::Call(_))).then_some(code)
     }
 
@@ -216,7 +216,7 @@ impl<'a> Text<'a> {
             return slow_path(code.index_of(target)?).or_else(|| slow_path(branch + 1));
         }
         let kind = self.callee(start, code, index)?.sync?;
-        // A tail call does not return here.
+        // An unlock site follows the call, so a tail call, which never returns here, has none.
         (kind != Kind::Unlock || matches!(code.0[index].op, Op::Call(_))).then_some(kind)
     }
 }

@@ -1,7 +1,7 @@
 //! `connect` on TCP sockets.
 //!
-//! The Unix socket is connected to the tracer at once, and stays unwritable during the handshake.
-//! A blocking call is restarted, and then waits for that to end.
+//! The Unix socket is connected to the tracer at once, and stays unwritable during the handshake. A
+//! blocking `connect` is restarted, and then waits for the handshake to finish.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::OwnedFd;
@@ -156,7 +156,8 @@ pub(super) fn dissolve(kernel: &mut Kernel, cookie: Cookie, mut socket: Socket) 
     kernel.network.set_socket(cookie, socket);
 }
 
-/// Executes one step of replacing the Unix socket in place of `connect`, and restarts that.
+/// Executes one step of the Unix socket's replacement instead of `connect`, then restarts
+/// `connect`.
 fn renew(
     kernel: &mut Kernel,
     at: usize,
