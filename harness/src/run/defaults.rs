@@ -320,7 +320,7 @@ mod tests {
         for (key, keys, expected) in [
             ("rate", "", Some("the workload in traced lockstep")),
             ("rate", "workload = 'register'", Some("traced lockstep")),
-            ("rate", "workload = './load.sh'", Some("test commands")),
+            ("rate", "workload = 'commands'", Some("test commands")),
             ("rate", "rate = 40", None),
             ("workload", "", Some("the system file")),
             ("min_ok", "", Some("the mode")),
