@@ -342,6 +342,7 @@ fn an_upgrade_must_reach_every_node_and_replays_from_the_recorded_version() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_trigger_whose_event_is_invisible_leaves_the_run_undecided() {
     let scene = Scene::new("invisible-triggers");
     if !allows_with(&scene, "traced-programs", Some("python3")) {

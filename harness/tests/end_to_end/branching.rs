@@ -42,6 +42,7 @@ const STALE_READ: &str = "mode = \"lockstep\"\nnodes = 3\nseed = 25\n";
 const BUG: &str = "bug = [\"lease-outlives-leadership\"]\n";
 
 #[test]
+#[ignore = "second tier"]
 fn explain_finds_the_rise_between_the_fault_and_the_finding() {
     let scene = Scene::new("explain");
     let scenario = scene.file("s.toml", format!("{STALE_READ}{BUG}"));
@@ -56,6 +57,7 @@ fn explain_finds_the_rise_between_the_fault_and_the_finding() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn variations_fail_with_the_bug_and_pass_without_it() {
     let scene = Scene::new("variants");
     let scenario = scene.file("s.toml", format!("{STALE_READ}{BUG}"));

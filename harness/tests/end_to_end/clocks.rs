@@ -30,6 +30,7 @@ targets = ["@node"]
 "#;
 
 #[test]
+#[ignore = "second tier"]
 fn a_slow_leader_clock_causes_stale_reads_only_with_leases() {
     let scene = Scene::new("clocks");
     scene.file("slow-leader.toml", SLOW_LEADER);

@@ -57,6 +57,7 @@ fn assert_named<'a>(scene: &Scene, mode: &str, more: &str, defects: impl Iterato
 }
 
 #[test]
+#[ignore = "second tier"]
 fn each_defect_fails_its_rule() {
     if std::process::Command::new("python3").arg("--version").output().is_err() {
         return report_skip("there is no python3");

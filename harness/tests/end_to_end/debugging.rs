@@ -64,6 +64,7 @@ fn kill_while_frozen(scene: &Scene) {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_how_to_works_in_both_kinds_of_lockstep() {
     let scene = Scene::new("debug-how-to");
     if !["gdb", "python3"].iter().all(|it| allows_with(&scene, "traced-programs", Some(it))) {

@@ -94,6 +94,7 @@ fn a_full_disk_is_a_harness_failure_and_the_run_stays_readable() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn commands_that_make_runs_name_a_full_disk() {
     let scene = Scene::new("full-disk-commands").allowing_harness_failure();
     if !can_mount(&scene) {

@@ -26,6 +26,7 @@ fn killed_and_judged(scene: &Scene, flags: &str, history_bytes: u64) -> Outcome 
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_killed_run_of_a_correct_node_has_no_violation() {
     for mode in ["tcp", "stdio", "lockstep"] {
         let scene = Scene::new(&format!("cut-{mode}"));

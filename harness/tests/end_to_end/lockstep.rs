@@ -122,6 +122,7 @@ fn a_silent_node_times_out() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn endless_output_does_not_hang_the_run() {
     let scene = Scene::new("lockstep-floods");
     let verdict = run(&scene, "floods:30", "--seed 1 --faults none").expect(UNKNOWN).json();

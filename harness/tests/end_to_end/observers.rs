@@ -58,6 +58,7 @@ fn run_triggered(scene: &Scene, system: &str, when: &str) -> Json {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_log_pattern_gives_election_safety_and_triggers_on_every_backend() {
     let Some(scene) = scene() else { return };
     for modes in [["tcp"; 2], ["stdio"; 2], ["lockstep"; 2], TRACED] {
@@ -87,6 +88,7 @@ fn a_decoder_sees_a_send_that_precedes_an_fsync_in_one_time_slice() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn decoded_messages_are_logged_and_fire_triggers_that_replay() {
     let Some(scene) = scene() else { return };
     for modes in [["tcp"; 2], TRACED] {

@@ -10,6 +10,7 @@ use crate::support::whitewater;
 const CACHE: (&str, &str) = ("WHITEWATER_CACHE", concat!(env!("CARGO_TARGET_TMPDIR"), "/cache"));
 
 #[test]
+#[ignore = "second tier"]
 fn pbft_is_valid_replays_and_shows_seeded_bugs() {
     // The first build may exceed the timeout of a scene.
     let mut list = Command::new(whitewater());

@@ -19,6 +19,7 @@ fn the_reference_node_reaches_and_passes_every_scenario() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn each_scenario_catches_its_seeded_bug() {
     let scene = Scene::new("raft-suite-bugs");
     for (case, bug, expected) in [

@@ -87,6 +87,7 @@ fn a_diverging_replay_is_reported() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_regression_tests_fail_only_with_their_bugs() {
     let scene = Scene::new("regression-tests");
     let saved = Path::new(env!("CARGO_MANIFEST_DIR")).join("../results/corpus");

@@ -243,21 +243,25 @@ fn assert_shrinks_to_one_stall(bench: &Bench, run: &Path) {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn default_runs_find_the_lost_write_of_the_go_server() {
     default_runs_find_the_race(&GO, false);
 }
 
 #[test]
+#[ignore = "second tier"]
 fn default_runs_find_the_stale_cache_entry_of_the_rust_server() {
     default_runs_find_the_race(&RUST, false);
 }
 
 #[test]
+#[ignore = "second tier"]
 fn default_runs_find_and_shrink_the_broken_cas_of_the_c_server() {
     default_runs_find_the_race(&C, true);
 }
 
 #[test]
+#[ignore = "second tier"]
 fn no_race_is_found_without_stalls() {
     for bench in [&GO, &RUST, &C].into_iter().filter_map(Bench::new) {
         bench.assert_passes(NO_STALLS, requested_seeds().unwrap_or(2), "out");
@@ -266,6 +270,7 @@ fn no_race_is_found_without_stalls() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_fixed_servers_pass_under_stalls() {
     for bench in [&GO, &RUST, &C].into_iter().filter_map(Bench::new) {
         bench.assert_passes("--option fixed=true", requested_seeds().unwrap_or(4), "out");

@@ -75,6 +75,7 @@ fn a_shrink_does_not_outlive_a_killed_soak() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_failure_is_shrunk_and_its_known_entry_expires() {
     let scene = Scene::new("soak-failures");
     let bug = "--bug ack-before-write";

@@ -25,6 +25,7 @@ fn run(scene: &Scene, system: &str, seed: u64, no_patching: &str, out: &str) -> 
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_violation_in_a_go_server_repeats_with_and_without_patching() {
     let scene = Scene::new("traced-go");
     if !allows_with(&scene, "traced-programs", Some("go")) {

@@ -31,6 +31,7 @@ fn system(scene: &Scene) -> Option<String> {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_same_seed_repeats_every_fault_and_every_answer() {
     let scene = Scene::new("unmodified");
     let Some(system) = system(&scene) else { return };

@@ -106,6 +106,7 @@ const TABLE: &[Row] = &[
 ];
 
 #[test]
+#[ignore = "second tier"]
 fn each_misbehaviour_gets_its_verdict_and_message() {
     for (number, row) in TABLE.iter().enumerate() {
         let scene = Scene::new(&format!("table{number}"));

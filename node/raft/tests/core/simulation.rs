@@ -113,6 +113,7 @@ fn run(seed: u64, bugs: Bugs) -> RunResult {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_correct_core_violates_no_property() {
     let number = |name: &str, default| {
         std::env::var(name).map_or(default, |count| count.parse().expect("a number"))
@@ -213,6 +214,7 @@ fn find_bugs() {
 /// A panic would mask the violation that a bug is meant to cause, so neither buggy nodes nor their
 /// correct peers may panic.
 #[test]
+#[ignore = "second tier"]
 fn no_bug_makes_a_node_panic() {
     for seed in [2, 14, 19, 37, 52, 63, 87, 115, 180, 191] {
         let (nodes, features, rates) = draw(seed);
