@@ -26,7 +26,7 @@ const FSYNC_SLOW: Duration = Duration::from_millis(50);
 
 /// The ephemeral port range should not begin below this port, because node ports are allocated
 /// below that range.
-const NODE_PORTS_END: u32 = 10_000;
+const NODE_PORTS_END: u32 = 11_000;
 
 pub(super) fn proc_files() -> Result<String, String> {
     let own_pid = std::process::id().cast_signed();
