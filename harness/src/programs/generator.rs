@@ -131,7 +131,7 @@ impl ProgramGenerator {
     }
 }
 
-/// Interns an operation name, because records hold `&'static str`. `None` beyond [`NAMES_MAX`]
+/// Interns an operation name, because records hold `&'static str`. `None` beyond `NAMES_MAX`
 /// names.
 pub fn interned(name: &str) -> Option<&'static str> {
     static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());

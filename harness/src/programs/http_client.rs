@@ -20,7 +20,7 @@ pub const SUBCOMMAND: &str = "http-client";
 /// indeterminate.
 const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Runs the client if `argv[1]` selects it. The other arguments are the port, and the [`Http`]
+/// Runs the client if `argv[1]` selects it. The other arguments are the port, and the `Http`
 /// table as JSON.
 pub fn run_if_asked() -> Option<ExitCode> {
     let mut args = std::env::args().skip(1);
