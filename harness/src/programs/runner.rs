@@ -45,8 +45,9 @@ pub const SPEC: &str = ".runner.json";
 pub const ENTRYPOINT: &str = "entrypoint";
 /// The environment variable that numbers the invocations.
 const INVOCATION: &str = "WHITEWATER_INVOCATION";
-/// The value of [`INVOCATION`] in health-check processes.
-const HEALTH_CHECK: &str = "health-check";
+/// The environment variable that marks health-check processes. They have no [`INVOCATION`], which
+/// a program that also serves as a driver may test for.
+const HEALTH_CHECK: &str = "WHITEWATER_HEALTH_CHECK";
 
 /// Longer lines of output are split.
 const LINE_BYTES_MAX: usize = 16 << 10;
@@ -152,10 +153,14 @@ pub enum Owner {
 impl Owner {
     /// Determines the owner from the contents of `/proc/PID/environ`.
     pub fn of(environ: &[u8]) -> Owner {
-        let mut variables = environ.split(|byte| *byte == 0).flat_map(str::from_utf8);
-        match variables.find_map(|it| it.strip_prefix(INVOCATION)?.strip_prefix('=')) {
-            Some(HEALTH_CHECK) => Owner::HealthCheck,
-            value => value.and_then(|it| it.parse().ok()).map_or(Owner::Unknown, Owner::Invocation),
+        let value = |name: &str| {
+            let mut variables = environ.split(|byte| *byte == 0).flat_map(str::from_utf8);
+            variables.find_map(|it| it.strip_prefix(name)?.strip_prefix('='))
+        };
+        match value(INVOCATION).and_then(|it| it.parse().ok()) {
+            Some(number) => Owner::Invocation(number),
+            None if value(HEALTH_CHECK).is_some() => Owner::HealthCheck,
+            None => Owner::Unknown,
         }
     }
 }
@@ -175,7 +180,7 @@ fn serve(path: &Path) -> io::Result<()> {
     let mut client = None;
     if let Some((argv, own)) = spec.client.take() {
         let mut command = Command::new(&argv[0]);
-        command.env(INVOCATION, HEALTH_CHECK);
+        command.env(HEALTH_CHECK, "1");
         let mut child =
             spawn(command.args(&argv[1..]).stdin(Stdio::piped()).stdout(Stdio::piped()))?;
         client = child.stdin.take().map(|input| (input, own));
@@ -320,7 +325,7 @@ impl Runner {
             }
             Readiness::Container(ports) => closed(ports).filter(|_| !self.has_waited(&marker)),
             Readiness::Command(argv) => {
-                let env = BTreeMap::from([(INVOCATION.into(), HEALTH_CHECK.into())]);
+                let env = BTreeMap::from([(HEALTH_CHECK.into(), "1".into())]);
                 let (child, output) = self.start(argv, &env)?;
                 let Exited { status, tail, .. } =
                     follow(child, Output::new(output, None), READY_POLLS)?;
