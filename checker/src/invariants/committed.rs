@@ -2,11 +2,15 @@
 //!
 //! An entry of term T is committed, with all its predecessors, once a quorum has persisted it while
 //! in term T (section 5.4.2 of the Raft paper). These nodes must be a quorum in every configuration
-//! that the leader of T may have used: the one at the entry, and each later change of term T in any
-//! log. If the configuration at the entry is unknown, they must be a quorum in every reported
-//! configuration. In systems that activate changes on apply, no entry from a change onwards counts
-//! until a node reports that change as committed. This may miss a violation near a configuration
-//! change, but never reports a false one.
+//! that the leader of T may have used: the one in force at the entry, and each one of term T at a
+//! higher index in any node's log. If the configuration at the entry is unknown, they must be a
+//! quorum in every reported configuration.
+//!
+//! Some systems activate a configuration only when they apply its entry. There, that entry and
+//! later ones count as committed only if a node reported the configuration as committed in term T
+//! or earlier.
+//!
+//! These rules may miss a violation near a configuration change, but never report a false one.
 //!
 //! Cost: one pass over the entry table.
 

@@ -87,8 +87,9 @@ pub fn traced_rate(name: &str) -> Option<f64> {
     (name.trim() == revisioned::NAME).then_some(REVISIONED_TRACED_RATE)
 }
 
-/// Adapts a system's default workload to a script, so that the script needs no `workload`. Register
-/// operations override `revisioned-kv`, and set operations override `stream`.
+/// Adapts a system's default workload to a script, so that the script needs no `workload`.
+/// `revisioned-kv` is dropped (`None`) if the script uses an operation that it lacks. `stream`
+/// becomes `set` if the script uses only `add` and `read`.
 pub fn for_script(default: String, script: &[ScriptedOp]) -> Option<String> {
     let uses_only = |names: &[&str]| script.iter().all(|op| names.contains(&&*op.f));
     match &*default {

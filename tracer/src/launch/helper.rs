@@ -58,8 +58,8 @@ pub(crate) struct Launched {
     pub(crate) udp_injector: Option<UdpInjector>,
 }
 
-/// Launches a program, with the machine's `folder` and its host's `root` directory. An `image`
-/// replaces that root and the program's folders.
+/// Launches a program with `root` as its root directory. `folder`, which all hosts share, is
+/// mounted at `/.whitewater/machine`. An `image` replaces `root` and the program's bind mounts.
 pub(crate) fn launch(
     hostname: &str,
     address: IpAddr,

@@ -1,4 +1,4 @@
-//! Arms drawn stalls, and turns their hits into faults.
+//! Arms randomly drawn stalls, and injects each one when a thread reaches its code site.
 //!
 //! A stall and its rivals (the events injected during it) are recorded with the trigger of the
 //! stall's site. In a script made from the records, the rivals therefore stay inside the stall when
@@ -21,7 +21,7 @@ use crate::nemesis::moments::{Seen, SiteVisit};
 use crate::nemesis::stall::{self, Rival, Stalls, Trap};
 use crate::net::FaultId;
 
-/// A stall that would last less than this before the time limit is not injected.
+/// A stall is not injected if less than this remains until the time limit.
 const SHORTEST: Duration = Duration::from_millis(10);
 
 /// Makes the run `unknown`, if a scripted fault waited for a site that was never reached.

@@ -105,7 +105,7 @@ pub fn judge(
             let reader = HistoryReader::open_transactions(source, &watch.for_reader());
             (Transactions::new(), reader)
         }
-        // A run's tally needs event times, which compact transactions lack.
+        // A run's statistics need event times, which `open_transactions` does not keep.
         Kind::Lists | Kind::Either => {
             let reader = HistoryReader::open_source(source, &watch.for_reader());
             (Transactions::new(), reader)

@@ -140,7 +140,8 @@ fn position(manifest: &Manifest, node: &str) -> Option<usize> {
     manifest.nodes.iter().position(|it| it.as_str() == node)
 }
 
-/// Feeds traces, or else status samples, and faults to the abstraction, in order of time.
+/// Collects protocol states by replaying trace events and faults through a `Cluster`, in time
+/// order. Status samples are used instead of trace events if the run has none.
 fn protocol(run: &RunDir, manifest: &Manifest, times: &RunTimes, found: &mut Collector) {
     let until = 0..=*found.window.end();
     let mut events: Vec<(u64, usize, Event)> = Vec::new();

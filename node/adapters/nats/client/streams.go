@@ -35,7 +35,7 @@ type stream struct {
 }
 
 var (
-	streams     = map[string]*stream{} // By the history's name.
+	streams     = map[string]*stream{} // Keyed by the stream's name in the history.
 	streamNames pool
 )
 

@@ -59,7 +59,8 @@ func (n *Node) runLockstep() {
 	})
 }
 
-// effect prints an effect that has just been performed. It does nothing in real time.
+// effect prints an effect that has just been performed. Outside lockstep mode, s is nil and
+// nothing is printed.
 func (s *stepper) effect(effect any) {
 	if s == nil {
 		return
