@@ -51,7 +51,7 @@ class Run:
 
 
 def split(log: str, cpu_s: float) -> tuple[int, dict[str, float]]:
-    """The ptrace stops and the CPU time by part. Real time and older builds log neither."""
+    """The number of ptrace stops, and the CPU time by part. Real-time runs and older builds log neither."""
     fields = {name: json.loads(value) for name, value in re.findall(r"(stops|\w+_cpu_ms)=(\d+|\[.*?\])", log)}
     if "stops" not in fields:
         return 0, {}

@@ -104,7 +104,7 @@ fn layers() {
     }
 }
 
-/// The stream checker.
+/// Times the stream checker.
 fn stream() {
     let shapes = [
         ("unique", PLAIN),
@@ -129,7 +129,7 @@ fn stream() {
 
 /// The interval between reads of a growing collection.
 const RARELY: usize = 2_000;
-/// Names, loads, and the intervals between reads.
+/// The name, the load and the interval between reads of each benchmark in `crowds`.
 const CROWDS: [(&str, Load, usize); 7] = [
     ("counter-unit", Load::Counter(1, 1), 3),
     ("counter-1-to-5", Load::Counter(1, 5), 3),
@@ -167,7 +167,7 @@ fn crowds() {
     }
 }
 
-/// Counterexample minimisation and the verifier.
+/// Times counterexample minimisation and the verifier.
 fn answers() {
     let spec = ModelSpec::natural(ModelKind::CasRegister);
     let wrong = |values: usize| {

@@ -33,8 +33,8 @@ pub enum Exhausted {
     Bytes,
     /// None of the methods that the caller allowed could decide.
     Methods,
-    /// The verdict depends on discarded operations, which might have another linearization than the
-    /// one chosen. This is rare and specific to [`crate::stream`]; [`crate::check()`] decides such
+    /// The verdict depends on discarded operations, which might have a linearization other than the
+    /// chosen one. This is rare and specific to [`crate::stream`]; [`crate::check()`] decides such
     /// a history.
     Forgotten,
 }

@@ -107,7 +107,7 @@ pub fn check_witnessed(
 ) -> Result<Verdict, ModelError> {
     let mut ranks = vec![u32::MAX; history.operations().len()];
     for (rank, &index) in (0_u32..).zip(claimed) {
-        // If an operation was applied twice, only the first time is replayed.
+        // If an operation was applied twice, only its first occurrence is replayed.
         if let Some(known @ &mut u32::MAX) = ranks.get_mut(index as usize) {
             *known = rank;
         }

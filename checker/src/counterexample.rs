@@ -32,7 +32,8 @@ pub(crate) fn of_stuck<Op>(
             brief(since)
         )
     });
-    // If minimisation dropped elements of a set, the printed states lack them, so say that.
+    // If minimisation dropped elements of a set, the printed states lack those elements, and the
+    // message must mention the omission.
     let apart = match *values_left_out && stuck.states.iter().any(|state| state.starts_with('{')) {
         true => ", ignoring irrelevant elements",
         false => "",
@@ -79,7 +80,8 @@ pub(crate) fn brief(operation: &Operation) -> String {
     format!("{f}{given}{answer} ({lines})")
 }
 
-/// The key's entire history, for when the budget does not allow minimisation.
+/// A violation that shows the key's entire history. It is used when the budget does not allow
+/// minimisation.
 pub(crate) fn of_all<Op>(operations: &[Operation], calls: &[Call<Op>]) -> Violation {
     let all: Vec<Operation> =
         calls.iter().map(|call| operations[call.source as usize].clone()).collect();
@@ -272,7 +274,8 @@ pub(crate) fn of_evidence(
                 _ => String::new(),
             };
             // Each cited pair orders one block (a chain of values linked by cas) before the other.
-            // If the pairs cite different values of one block, also name the cas that link them.
+            // If the pairs cite different values of one block, also name the cas operations that
+            // link those values.
             let cited: Vec<u32> = evidence.cited.iter().map(|&it| number_left_by(it)).collect();
             let blocks = match cited[..] {
                 [first, other_last, other_first, last] => {

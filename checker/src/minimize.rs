@@ -21,7 +21,8 @@ use crate::model::{Call, Effect, Model};
 use crate::models::{RegisterOp, SetOp, StandardOp, UNOBSERVED};
 use crate::search::{Configuration, Options, SearchResult, Start, Stuck, search_from};
 
-/// The limits on placements per trial, and on calls over all trials.
+/// The limit on search steps per trial. `CALLS_TRIED_MAX` limits the total number of calls in all
+/// trials.
 const STEPS_MAX: u64 = 1_000_000;
 const CALLS_TRIED_MAX: u64 = 4_000_000;
 /// Up to this many calls or values are dropped one at a time; larger sets only in chunks.
@@ -447,7 +448,8 @@ fn classes(calls: &[Call<RegisterOp>], kept: &[u32]) -> Vec<Vec<u32>> {
 }
 
 fn stand_ins(kept: &[Call<RegisterOp>]) -> Vec<Call<RegisterOp>> {
-    // Only a failed cas can depend on an anonymous write, and each needs at most one.
+    // Only a failed cas can depend on an anonymous write, and each failed cas needs at most one
+    // such write.
     let failed = kept.iter().filter(|call| matches!(call.op, RegisterOp::NotEqual(_))).count();
     let anonymous = Call {
         op: RegisterOp::Write(UNOBSERVED),

@@ -7,7 +7,7 @@ use crate::random::Random;
 
 /// Clients take turns, so a client's previous operation is this many turns back.
 pub const CLIENTS: usize = 10;
-/// Indeterminate operations, in percent. Half of them take effect.
+/// The percentage of operations that are indeterminate. Half of them take effect.
 pub const INDETERMINATE: usize = 3;
 
 /// A function, its input and its result.
@@ -57,7 +57,7 @@ pub fn concurrent(length: usize, mut execute: impl FnMut(Turn, &mut Random) -> C
     events
 }
 
-/// Appends successful calls of one further process.
+/// Appends `calls` to the history, as successful operations of one additional process.
 pub fn append(events: &mut Vec<Event>, calls: impl IntoIterator<Item = Call>) {
     for (f, input, output) in calls {
         push(events, i32::MAX.into(), EventKind::Invoke, f, input);

@@ -15,15 +15,15 @@ const LIST_MAX: usize = 32;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Mode {
-    /// Each read takes a new snapshot: read skew and lost updates.
+    /// Each read takes a new snapshot, which permits read skew and lost updates.
     Statements,
-    /// One snapshot per transaction: lost updates.
+    /// Each transaction takes one snapshot, which permits lost updates.
     Snapshots,
-    /// Read-only transactions miss independent writers: long forks.
+    /// Read-only transactions miss independent writers, which permits long forks.
     Forks,
-    /// Snapshots include the conflicting writers: write skew.
+    /// Snapshots include the conflicting writers, which still permits write skew.
     FirstCommitterWins,
-    /// Only read-only transactions use old snapshots: stale reads.
+    /// Only read-only transactions use old snapshots, which permits stale reads.
     StaleQueries,
 }
 
@@ -86,7 +86,8 @@ struct Store {
 }
 
 impl Store {
-    /// Picks the turns to hide from a snapshot: random recent ones, and all that depend on them.
+    /// Picks the turns to hide from a snapshot: random recent turns, and all turns that depend on
+    /// them.
     fn unreplicated(&self, now: usize, random: &mut Random) -> Vec<usize> {
         let (mut turns, mut keys) = (Vec::new(), Vec::new());
         for turn in now.saturating_sub(4 * CLIENTS)..now {

@@ -119,7 +119,8 @@ fn workload(kind: Kind, length: usize, is_valid: bool) -> Vec<Event> {
     events
 }
 
-/// Publishes, reads, and one consumer that acknowledges. The violation is a gap in the final scan.
+/// Generates a history of publishes, reads, and one consumer that acknowledges messages. Unless
+/// `is_valid` is set, the final scan has a gap.
 fn stream(length: usize, is_valid: bool) -> Vec<Event> {
     let (mut log, mut fetched, mut acknowledged) = (Vec::new(), 0, 0);
     let mut events = Vec::new();

@@ -21,11 +21,12 @@ struct Shape {
 #[derive(Clone, Copy)]
 enum Unknown {
     None,
-    /// One in a hundred writes and cas; they take effect soon or never.
+    /// 1% of the writes and cas operations are indeterminate. They take effect soon or never.
     OnePercent,
-    /// Exactly this many writes and cas. Of those that time out before taking effect, half never
-    /// take effect. Most of the others take effect much later, when reads may observe them. A
-    /// search that uses such a write too early notices only thousands of operations later.
+    /// Exactly this many writes and cas operations are indeterminate. Of those that time out before
+    /// taking effect, half never take effect. Most of the others take effect much later, when reads
+    /// may observe them. A search that uses such a write too early notices only thousands of
+    /// operations later.
     PiledUp(u64),
 }
 
@@ -74,7 +75,7 @@ struct Running {
     process: u64,
     client: usize,
     op: Op,
-    /// Whether it will be indeterminate.
+    /// Whether the operation will be indeterminate.
     lost: bool,
     /// The result once it has taken effect: the register's value, and whether a cas succeeded.
     answer: Option<(Option<u64>, bool)>,
@@ -129,7 +130,7 @@ struct Simulation {
     running: Vec<Running>,
     /// Timed-out operations that may still take effect.
     lingering: Vec<Running>,
-    /// Earlier read results, from which the stale one is taken.
+    /// Earlier read results, from which the stale read takes its result.
     past: Vec<u64>,
     events: u64,
     values: u64,

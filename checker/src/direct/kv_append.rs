@@ -102,7 +102,7 @@ pub(super) fn order(
 /// Why there is no order.
 #[derive(PartialEq)]
 pub(super) enum Failure {
-    /// None exists.
+    /// No legal order exists.
     Refuted,
     /// The algorithm does not apply.
     Ambiguous,

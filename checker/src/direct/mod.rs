@@ -91,7 +91,7 @@ impl Direct for Standard {
     }
 }
 
-/// Whether a model has an algorithm here.
+/// Whether this module has a specialised algorithm for the model.
 pub(crate) fn covers(kind: ModelKind) -> bool {
     use ModelKind::{Counter, KvAppend, Log, Mutex, Set};
     matches!(kind, Counter | Set | Log | KvAppend | Mutex)
@@ -129,7 +129,8 @@ fn events<Op>(calls: &[Call<Op>]) -> Vec<Event> {
     events
 }
 
-/// Whether `order` respects real time: no call is ordered after one that it precedes.
+/// Whether `order` respects real time: if call A completes before call B is invoked, A is ordered
+/// before B.
 fn respects_real_time<Op>(calls: &[Call<Op>], order: &[u32]) -> bool {
     let mut now = 0;
     order.iter().map(|&call| &calls[call as usize]).all(|call| {

@@ -1,9 +1,10 @@
 //! Locks: earliest-deadline-first scheduling, in O(n log n).
 //!
-//! The algorithm is ours. The lock changes state only when a call completes without having been
-//! placed. Each such transition uses the open acquire or release that completes first. Invariant:
-//! at each event, every linearization has made at least as many transitions as this greedy order.
-//! If a transition is needed and no open call can make it, there is thus no linearization.
+//! The algorithm is ours. It changes the lock's state only when it reaches the completion of a call
+//! that it has not yet linearized. Each such transition uses the open acquire or release that
+//! completes first. Invariant: at each event, every linearization has made at least as many
+//! transitions as this greedy order. If a transition is needed and no open call can make it, there
+//! is thus no linearization.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;

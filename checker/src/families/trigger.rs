@@ -8,7 +8,7 @@ pub struct Moment {
     pub name: &'static str,
     /// One line for `whitewater list moments`.
     pub summary: &'static str,
-    /// The event or message that signals it.
+    /// The trace event or message that fires the trigger.
     pub when: When,
 }
 
@@ -32,7 +32,7 @@ impl Moment {
         Moment { name, summary, when }
     }
 
-    /// Whether a trace event signals it, rather than a message.
+    /// Whether the trigger fires on a trace event, rather than on a message.
     pub fn is_about_traces(&self) -> bool {
         matches!(self.when, When::Trace(..) | When::TraceOfMany(..))
     }

@@ -28,8 +28,8 @@
 //!
 //! Indeterminate dequeues are assigned, in invocation order, to the values that must have been
 //! removed, earliest deadline first. A linearization found this way is valid. A bad pattern counts
-//! only if all its values have known dequeues, so that no assignment affects it; otherwise the
-//! history is left undecided.
+//! only if all its values have known dequeues, so that the pattern does not depend on the
+//! assignment; otherwise the history is left undecided.
 
 mod order;
 mod search;
@@ -239,8 +239,8 @@ fn assign_unknown_dequeues(
     calls: &[Call<QueueOp>],
     clock: Clock,
 ) {
-    // Suffix minima of deadlines: a value must be removed before the completion of a later value's
-    // dequeue, or of a later empty dequeue.
+    // Compute the suffix minima of the deadlines. A value must be removed before the completion of
+    // a later value's dequeue, or of a later empty dequeue.
     let mut deadline: Vec<(Time, Time)> = items
         .iter()
         .filter(|item| item.dequeue != NONE)

@@ -15,8 +15,9 @@
 //! dequeue fits between two steps if it and all placed calls were invoked before any unplaced call
 //! completed. Values that are never dequeued go last.
 //!
-//! A wrong choice thus fails among the calls concurrent with it. A search in time order would
-//! notice only when the values are dequeued, perhaps thousands of operations later.
+//! The search thus detects a wrong choice while it is still placing the calls concurrent with that
+//! choice. A search in time order would detect the mistake only when the values are dequeued,
+//! perhaps thousands of operations later.
 //!
 //! # Pruning
 //!
@@ -276,7 +277,7 @@ impl Row {
     }
 
     /// A memoisation key for the set of placed calls. It lists only the unplaced calls invoked
-    /// before the next deadline, since no later call is placed.
+    /// before the next deadline, because every call invoked after that deadline is still unplaced.
     fn signature(&self) -> Vec<u32> {
         let mut signature = vec![self.unknown_placed as u32];
         for line in [&self.enqueues, &self.dequeues, &self.empties] {

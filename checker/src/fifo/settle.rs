@@ -6,9 +6,9 @@
 //!
 //! - A second dequeue of the value is a violation even after the value is discarded. If the value
 //!   is enqueued again, it counts as a new value.
-//! - No future value can overtake it. But it may itself have overtaken an older value, so it is
-//!   retained while any value enqueued before it is still queued.
-//! - It must not cover any instant of a retained or future empty dequeue.
+//! - No future value can overtake the value. But the value may itself have overtaken an older
+//!   value, so it is retained while any value enqueued before it is still queued.
+//! - The value must not cover any instant of a retained or future empty dequeue.
 //!
 //! An empty dequeue that completed before the horizon is discarded, unless a value that is still
 //! queued was enqueued before it.
@@ -25,7 +25,7 @@ use crate::models::QueueOp;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Settled {
-    /// There are duplicate values, or indeterminate dequeues leave the result open.
+    /// There are duplicate values, or the result depends on the indeterminate dequeues.
     Undecided,
     /// The calls are not linearizable, whatever follows.
     Contradiction,

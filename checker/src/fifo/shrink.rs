@@ -3,7 +3,7 @@
 //! Three things can be removed: everything after a *cut* (calls that complete later become
 //! optional), all calls on some values, and all empty dequeues. Each removal preserves
 //! linearizability, so a remainder that is not linearizable refutes the whole history.
-//! Indeterminate dequeues are removed too if none can have taken a retained value.
+//! Indeterminate dequeues are removed too if none of them can have dequeued a retained value.
 
 use super::search::search;
 use crate::budget::{Exhausted, Meter};
@@ -128,7 +128,7 @@ impl Trial<'_> {
     }
 
     /// Whether every copy of each retained value has a known dequeue by `cut`, so that no
-    /// indeterminate dequeue can have taken one.
+    /// indeterminate dequeue can have removed a retained value.
     fn all_are_taken(&self, calls: &[u32], cut: u32) -> bool {
         let mut left_over = vec![0_i64; self.values];
         for &value in self.initial {

@@ -91,8 +91,8 @@ impl Cluster {
         self.supply.is_early(event) && self.facts.may_be_undone(place, term)
     }
 
-    /// Marks the configuration changes of the node's previous event as used, because the node kept
-    /// running with them in its log.
+    /// Marks the configuration changes that the node's previous event added to its log as used,
+    /// because the node kept running after that event.
     fn mark_changes_used(&mut self, node: NodeIndex) {
         for config in std::mem::take(&mut self.node(node).new_changes) {
             self.configs.mark_used(config);
@@ -131,7 +131,8 @@ impl Cluster {
         nodes.into_iter().filter_map(|node| self.names.find(node)).fold(0, |set, at| set | 1 << at)
     }
 
-    /// Records that the node emits this kind of event. Call it before any rule sees the event.
+    /// Records that the node emits this kind of event. Call this method before any rule sees the
+    /// event.
     pub fn note_kind(&mut self, node: NodeIndex, kind: &TraceKind) {
         if self.emitted_by.len() <= node {
             self.emitted_by.resize_with(node + 1, Emitted::default);

@@ -114,7 +114,8 @@ impl Rule for CommitSafety {
     fn finish_facts(&mut self, all: AllTraces<'_>, _: &mut Coverage) -> Outcome {
         for (term, (idx, place, violation)) in std::mem::take(&mut self.suspects) {
             let earlier = all.cluster.facts.committed_before(term);
-            // A gap may hide the earlier commit.
+            // Report the violation only if there are no gaps: a gap may hide a commit of an earlier
+            // term, from which the leader inherited this index.
             if all.gaps.count() == 0 && earlier.is_none_or(|it| it.highest.idx < idx) {
                 self.violations.offer(idx, place, || violation);
             }
@@ -242,7 +243,7 @@ mod tests {
         let mut near = nodes.clone();
         near.commit(1, 1, 1, &[(1, 1), (2, 1), (3, 0), (4, 1), (5, 1)]);
         assert_eq!(judge(&near), Outcome::Valid);
-        // Three of five nodes, but only one of the new voters.
+        // Three of the five nodes hold the entry, but only one of the new voters does.
         nodes.commit(1, 1, 1, &[(1, 1), (2, 1), (3, 0), (4, 1), (5, 0)]);
         assert!(why(&nodes).contains("not a quorum of n1, n2 and n3 together with n3, n4 and n5"));
     }

@@ -2,13 +2,13 @@
 //!
 //! An entry of term T is committed, with all its predecessors, once a quorum has persisted it while
 //! in term T (section 5.4.2 of the Raft paper). These nodes must be a quorum in every configuration
-//! that the leader of T may have used: the one in force at the entry, and each one of term T at a
-//! higher index in any node's log. If the configuration at the entry is unknown, they must be a
-//! quorum in every reported configuration.
+//! that the leader of T may have used: the configuration in force at the entry, and each
+//! configuration of term T at a higher index in any node's log. If the configuration at the entry
+//! is unknown, they must be a quorum in every reported configuration.
 //!
-//! Some systems activate a configuration only when they apply its entry. There, that entry and
-//! later ones count as committed only if a node reported the configuration as committed in term T
-//! or earlier.
+//! Some systems activate a configuration only when they apply its entry. In such systems, that
+//! entry and later entries count as committed only if a node reported the configuration as
+//! committed in term T or earlier.
 //!
 //! These rules may miss a violation near a configuration change, but never report a false one.
 //!

@@ -17,8 +17,8 @@
 //!
 //! Allowed: an uncommitted entry may be missing after a restart, since it may have been truncated
 //! just before the crash. Entries in a snapshot are durable. A leader's own `match` beyond the
-//! commit index is ignored. Rule 1 needs `hard` events, and the others `synced`. Rule 3 also needs
-//! a trace of the follower without gaps. Only rule 4 orders events across nodes.
+//! commit index is ignored. Rule 1 needs `hard` events, and the other rules need `synced` events.
+//! Rule 3 also needs a trace of the follower without gaps. Only rule 4 orders events across nodes.
 //!
 //! Cost: amortised O(nodes) per commit. Memory is two bounded queues per term, leader and follower.
 
@@ -170,7 +170,7 @@ impl DurableBeforeSent {
                 }
             }
             // The node rejoined with an empty disk, and the leader may have counted an
-            // acknowledgement from before that.
+            // acknowledgement that the node sent before it lost its disk.
             TraceKind::Commit(_) if cluster.replaced.get(&node) >= Some(&event.head.term) => {}
             TraceKind::Commit(commit) => {
                 let Some(leader) = cluster.names.find(&commit.src) else { return };
@@ -366,7 +366,7 @@ impl DurableBeforeSent {
             self.never_durable(key, &pair, cluster, streams);
         }
         let lost = completeness.lost_and_committed(&cluster.table);
-        // Commitment can be derived only if each term has one leader.
+        // The set of committed entries can be derived only if each term has one leader.
         for (node, incarnation, entry, info) in lost.filter(|_| !cluster.has_several_leaders) {
             let node_place = Place { node: node as u8, incarnation, seq: 0 };
             self.entries.offer(entry.idx, node_place, || {
@@ -405,7 +405,8 @@ impl DurableBeforeSent {
             1 => gaps.add_fault("one vote's candidate differs from the durable vote of its term"),
             _ => self.votes.extend(&self.mismatched_votes),
         }
-        // If an observer supplies an event, its absence proves that it never happened.
+        // If the observer declares that it supplies a kind of event, then the absence of such
+        // events proves that none occurred.
         let is_declared = |event| cluster.supply.is_observed() && cluster.supply.has(event);
         let votes = (cluster.emitted.hard || is_declared("hard")).then_some(&self.votes);
         let acks =
@@ -483,7 +484,7 @@ mod tests {
         nodes.hard(3, 1, Some(2)).vote(3, 1, 1, true);
         assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
         assert!(why(nodes.hard(3, 2, Some(2)).vote(3, 2, 1, true)).contains("a vote for n2"));
-        // A vote recovered at a restart, a pre-vote, and a refusal.
+        // These are allowed: a vote recovered at a restart, a pre-vote, and a refusal.
         let mut nodes = leading();
         nodes.commit(1, 1, 1, &[(1, 2), (2, 1)]);
         nodes

@@ -7,9 +7,9 @@
 //! lost.
 //!
 //! Checked: each granted vote, against the least up-to-date durable log that the voter had during
-//! the term. Only durable entries count, since the voter has acknowledged no others. The minimum is
-//! needed because another thread may trace the vote late, after the new leader has changed the log,
-//! and because one event may cover several steps.
+//! the term. Only durable entries count, because the voter has acknowledged only those entries. The
+//! minimum is needed because another thread may trace the vote late, after the new leader has
+//! changed the log, and because one event may cover several steps.
 //!
 //! Allowed: votes traced after their term are ignored. A voter that always reports (0, 0) as the
 //! end of other candidates' logs is also ignored, because it evidently does not know those logs. If
@@ -78,7 +78,8 @@ impl ElectionRestriction {
         if term > *known_term {
             (*known_term, *least) = (term, held);
         }
-        // Entries of the current term were appended after the election.
+        // Ignore a log that ends in the current term, because entries of that term were appended
+        // after the election.
         if held.is_none_or(|(last_term, _)| last_term < term) {
             *least = (*least).min(held);
         }
@@ -141,7 +142,8 @@ impl ElectionRestriction {
                 let Some(candidate) = cluster.names.find(&vote.cand) else { return };
                 (candidate, (vote.cand_last_term, vote.cand_last_idx))
             }
-            // The event may already include the leader's entries of this term.
+            // Skip a `leader` event whose log ends in this term: it already includes entries that
+            // were appended after the election.
             TraceKind::Leader(leader) if leader.last_term < term => {
                 (node, (leader.last_term, leader.last))
             }

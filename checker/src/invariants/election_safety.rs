@@ -9,11 +9,11 @@
 //!
 //! Allowed: pre-votes are ignored, and a leader may resume its term after a restart. A leader
 //! implicitly votes for itself. Its quorum is counted in the latest configuration of its log, and
-//! only if that is known and `granted_by` is not empty. A vote is traced before it is sent, so a
-//! vote in `granted_by` must be in the voter's trace, provided that the voter traces votes and its
-//! trace has no gap.
+//! only if that configuration is known and `granted_by` is not empty. A vote is traced before it is
+//! sent, so a vote in `granted_by` must be in the voter's trace, provided that the voter traces
+//! votes and its trace has no gap.
 //!
-//! Cost: O(log n) per event, and memory for all n elections and votes.
+//! Cost: O(log n) per event. All n elections and votes are kept in memory.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,8 @@ use super::place::{Names, NodeIndex, Place};
 use super::rule::{AllTraces, ObservedFact, Rule, Traced};
 use super::stream::Streams;
 
-/// Maximum number of candidates kept per voter and term. Two suffice for a violation.
+/// Maximum number of candidates kept per voter and term. Two candidates suffice to prove a double
+/// vote.
 const RIVALS_MAX: usize = 4;
 
 #[derive(Debug, Default)]

@@ -40,7 +40,7 @@ pub(super) enum Parent {
     Root,
     /// The entry in this slot at the previous index.
     Slot(u16),
-    /// Traces contradict each other.
+    /// The traces disagree about the parent.
     Contradiction,
 }
 

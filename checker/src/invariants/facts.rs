@@ -114,7 +114,8 @@ impl Facts {
     }
 
     /// Whether the node kept its disk between these two events. A `fresh` event may be traced late,
-    /// so if the events are in different incarnations, all of the later incarnation is searched.
+    /// so if the events are in different incarnations, the whole later incarnation is searched for
+    /// a `fresh` event.
     pub fn is_same_member(&self, a: Place, b: Place) -> bool {
         let (from, mut to) = (a.min(b), a.max(b));
         if from.incarnation < to.incarnation {

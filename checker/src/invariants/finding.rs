@@ -58,7 +58,7 @@ invariants! {
     ExactlyOnce = "exactly-once": "a client's request takes effect at one index at most";
     /// Configurations change so that quorums overlap.
     MembershipSafety = "membership-safety": "the configuration changes one step at a time, and the quorums of consecutive configurations overlap";
-    /// A snapshot is the state of the log it replaces.
+    /// A snapshot holds the state of the log prefix that it replaces.
     SnapshotMatching = "snapshot-matching": "a snapshot holds the state and configuration of the log that it replaces";
     /// A read has a confirmed leader, and a state that includes its read index.
     ReadSafety = "read-safety": "a read is released by a leader that a quorum confirmed, at an index that it has committed in its term and applied";
@@ -185,8 +185,8 @@ impl Violations {
         }
     }
 
-    /// The first violation without a distrusted witness. The tracing faults behind skipped
-    /// violations are added to `gaps`.
+    /// The first violation without a distrusted witness. For each violation that is skipped, the
+    /// tracing fault of its distrusted witness is added to `gaps`.
     pub fn first(&self, gaps: &mut Gaps) -> Option<Outcome> {
         let mut is_trusted = |outcome: &&Outcome| match outcome {
             Outcome::Violation { events, .. } => {

@@ -65,7 +65,8 @@ impl Gaps {
         }
     }
 
-    /// Marks an event that contradicts others. A violation with this witness becomes unknown.
+    /// Marks an event that contradicts others. A violation that cites the event as a witness is
+    /// reported as unknown.
     pub fn distrust(&mut self, place: Place, names: &Names, fault: String) {
         if self.distrusted.len() < DISTRUSTED_MAX {
             let node = names.name(place.node()).clone();

@@ -14,7 +14,7 @@
 //! entry was compacted and no other trace links it to the leader's log, the outcome is unknown.
 //!
 //! Cost: at each eviction and at the end, one pass over the entry table, and usually one walk along
-//! the live log per election. Memory for all elections.
+//! the live log per election. All elections are kept in memory.
 
 mod log_ends;
 
@@ -145,7 +145,8 @@ impl LeaderCompleteness {
         self.log_ends.judge(cluster, coverage).outcome(gaps)
     }
 
-    /// Checks the leaders so far against the entries below `floor`, before these are evicted.
+    /// Checks the leaders so far against the entries below `floor`, before those entries are
+    /// evicted.
     pub fn settle(&mut self, floor: u64, cluster: &mut Cluster) {
         let committed = self.judge(cluster);
         for (term, heads) in committed.heads() {
@@ -323,7 +324,8 @@ fn holds(leader: &Elected, head: EntryRef, table: &EntryTable) -> Holds {
     let view = match &leader.log {
         ElectedLog::Replayed(view) => view,
         ElectedLog::Contradicted => return Holds::Unknown,
-        // Terms never decrease along a log, so the last term bounds all others.
+        // Terms never decrease along a log, so no entry of the leader's log has a term above its
+        // last term.
         ElectedLog::Unknown => {
             let ends_before = leader.last < head.idx || leader.last_term < entry.term;
             let is_other = leader.last == head.idx && leader.last_term != entry.term;

@@ -2,8 +2,9 @@
 //!
 //! Source: openraft's documentation of leader ids, and its `leader_id_adv`, `ref_vote` and vote
 //! handler (0.9 and 0.10). A node accepts a candidate whose (term, node id) is at least the highest
-//! that it has accepted. These pairs play the role of Raft's terms: each has one leader, and each
-//! entry belongs to one. A node's votes within a term go to ascending node ids.
+//! pair that the node has accepted. These pairs play the role of Raft's terms: each pair has one
+//! leader, and each entry belongs to one pair. A node's votes within a term go to ascending node
+//! ids.
 //!
 //! Traces can report terms in two ways. They may encode each pair as a distinct term number (see
 //! PROTOCOL.md); then all invariants apply unchanged. If they report only the plain term, entries

@@ -13,7 +13,8 @@
 //! may reveal another holder, so a conflict is judged only at the end, or just before its entries
 //! are evicted.
 //!
-//! Cost: the entry table detects mismatches when it interns an entry. Memory only for conflicts.
+//! Cost: the entry table detects mismatches when it interns an entry. This check stores only the
+//! conflicts.
 
 mod sightings;
 
@@ -262,7 +263,7 @@ mod tests {
         violates(reuse(unsynced().synced(1, 1), 5));
         // The follower that received the entry also loses it.
         violates(reuse(unsynced().append(2, 1, &[1, 1]).lose(2, 1).restart(2), 5));
-        // The replacement is lost in turn.
+        // The replacement entry is also lost in a crash.
         violates(reuse(unsynced().append(2, 1, &[1, 1]), 5).lose(1, 2).restart(1));
         // A crash undid the first entry, but the second was synced before it was replaced.
         let mut nodes = unsynced();

@@ -105,12 +105,12 @@ use unreadable::Unreadable;
 /// Maximum number of log entries in memory, at about 100 bytes each.
 pub const ENTRIES_MAX: u64 = 4_000_000;
 
-/// Maximum number of other records (votes, elections, requests) per invariant. Beyond it, the
-/// outcome is unknown unless a violation is found.
+/// Maximum number of other records (votes, elections, requests) per invariant. Beyond this limit,
+/// the outcome is unknown unless a violation is found.
 const RECORDS_MAX: usize = 4_000_000;
 
-/// The limit on facts, as a multiple of the limit on entries ([`ENTRIES_MAX`]). It is higher
-/// because several nodes usually report the same entry.
+/// The limit on facts, as a multiple of the limit on entries ([`ENTRIES_MAX`]). The limit on facts
+/// is higher because several nodes usually report the same entry.
 const FACTS_PER_ENTRY: u64 = 4;
 
 /// Maximum number of nodes whose traces are checked.
@@ -142,7 +142,8 @@ pub enum TraceItem {
         /// Its incarnation.
         incarnation: u32,
     },
-    /// The end of the node's trace. Optional; it allows earlier eviction.
+    /// The end of the node's trace. This item is optional, and allows entries to be evicted
+    /// earlier.
     End {
         /// The node.
         node: NodeId,
@@ -383,14 +384,14 @@ impl Invariants {
             self.streams.note_unreadable(node);
         }
         self.cluster.note_kind(node, &event.kind);
-        // Checks against the state before the event.
+        // These checks read the cluster's state from before the event.
         let cluster = &self.cluster;
         self.rules.before(Traced { node, event, cluster });
         self.election_restriction.push(node, event, cluster);
         self.monotonicity.push(node, event, cluster, &mut self.gaps);
         self.durable_before_sent.push(node, event, cluster);
         self.state_machine_safety.push(node, event, &mut self.cluster);
-        // Checks of the event's effect.
+        // Apply the event, and run the checks that need its effect.
         let update = self.cluster.observe(node, event);
         let cluster = &self.cluster;
         self.rules.after(Traced { node, event, cluster }, &update);

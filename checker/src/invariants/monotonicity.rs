@@ -88,8 +88,8 @@ struct Regression {
     focus: Focus,
 }
 
-/// A decrease of a node's term. If the next event has the higher term again, this was a tracing
-/// fault and not a violation.
+/// A decrease of a node's term. If the next event has the higher term again, the decrease was a
+/// tracing fault and not a violation.
 #[derive(Clone, Debug)]
 struct TermDecrease {
     from: u64,
@@ -228,8 +228,9 @@ impl Monotonicity {
         if let Some(decrease) = marks.decrease.take() {
             self.violations.offer(decrease.to, decrease.place, || decrease.outcome);
         }
-        // The highest term occurred once, and only delayed events of lower terms followed. That is
-        // not a violation, but the single event cannot serve as a witness.
+        // Only one event reported the highest term, and only delayed events with lower terms
+        // followed. This is not a violation, but that event's term may be wrong, so the event must
+        // not serve as a witness.
         if let (Some(highest), Some((other, term))) = (marks.term, marks.lower_since)
             && !highest.is_confirmed
         {

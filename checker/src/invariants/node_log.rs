@@ -107,8 +107,8 @@ pub(super) struct NodeLog {
     /// The durable prefix ends here, according to the node.
     durable_to: u64,
     /// Set if the last `append` only repeated existing entries, up to this index. A correct node
-    /// keeps the entries after it, but a buggy one truncates them. The last index in a later
-    /// `leader` event shows whether the node truncated them.
+    /// keeps the entries after that index, but a buggy one truncates them. The last index in a
+    /// later `leader` event shows whether the node truncated them.
     may_end: Option<u64>,
 }
 
@@ -392,8 +392,8 @@ impl NodeLog {
         Ok(())
     }
 
-    /// Installs a snapshot. The entries after it are retained if the log has the snapshot's last
-    /// entry (section 7 of the Raft paper).
+    /// Installs a snapshot. If the log has the snapshot's last entry, the entries after that entry
+    /// are retained (section 7 of the Raft paper).
     pub fn install(&mut self, snap: &Snap, entry: Option<EntryRef>, table: &EntryTable) {
         self.durable_to = self.durable_to.max(snap.idx.min(self.last()));
         let holds = |entry: EntryRef| table.get(entry).is_some_and(|it| it.term == snap.snap_term);
@@ -417,7 +417,7 @@ impl NodeLog {
     }
 
     /// Finds the configuration change at `idx` for a `cfg` event. If the change was unknown, it is
-    /// created, and the entries after it inherit it.
+    /// created, and the later entries inherit its configuration.
     pub fn configure(
         &mut self,
         idx: u64,

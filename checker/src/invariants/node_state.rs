@@ -202,8 +202,8 @@ impl NodeState {
         Some(self.log.as_ref()?.durable_to().max(self.snapshot))
     }
 
-    /// Whether the node committed the change at `idx` before activating it; `None` if it may only
-    /// be restoring the change from its log or a snapshot.
+    /// Whether the node committed the change at `idx` before activating it; `None` if the node may
+    /// merely be restoring the change from its log or a snapshot.
     pub fn was_committed_first(&self, idx: u64) -> Option<bool> {
         let is_committed = idx <= self.commit;
         let is_new = idx > self.start_last || is_committed && idx > self.start_commit;

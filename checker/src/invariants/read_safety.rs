@@ -12,8 +12,8 @@
 //! 3. The state machine has applied all commands up to the read index.
 //!
 //! Only rule 3 applies to a node that is not known to lead, since followers may serve reads that a
-//! leader confirmed. Lease timing is not checked, nor whether the heartbeat round began after the
-//! request arrived. The client history covers both.
+//! leader confirmed. This invariant checks neither lease timing nor whether the heartbeat round
+//! began after the request arrived. The check of the client history covers both.
 //!
 //! Cost: O(nodes) per read, plus a bounded scan of unapplied entries. Constant memory, or one
 //! record per term for partial traces.

@@ -69,14 +69,15 @@ pub(super) struct AllTraces<'a> {
 pub(super) trait Rule: Default + Debug {
     const INVARIANT: Invariant;
 
-    /// The trace events that the rule reads. If one is unreadable, a valid outcome becomes unknown.
+    /// The trace events that the rule reads. If such an event is unreadable, a valid outcome
+    /// becomes unknown.
     const EVENTS: &'static [&'static str];
 
     /// Whether the rule reads replayed logs. If so, a replay error makes a valid outcome unknown.
     const NEEDS_LOGS: bool = true;
 
-    /// The required events, and whether any node emitted each. If one is absent, the rule is
-    /// skipped.
+    /// The required events, and whether any node emitted each. If a required event is absent, the
+    /// rule is skipped.
     fn needs(_offered: &Emitted) -> Vec<(&'static str, bool)> {
         Vec::new()
     }

@@ -8,11 +8,11 @@
 //! entry: some systems do not pass no-ops and configuration changes to the state machine.
 //!
 //! Allowed: a restart may resume at any index that its `start` reports, and apply entries again.
-//! After a gap, any index may follow. After an install, the node continues from the snapshot or its
-//! applied index, whichever is higher. Applying an evicted index makes the outcome unknown.
-//! Snapshot Matching checks the snapshots themselves.
+//! After a gap, any index may follow. After installing a snapshot, the node continues from the
+//! snapshot or its applied index, whichever is higher. Applying an evicted index makes the outcome
+//! unknown. Snapshot Matching checks the snapshots themselves.
 //!
-//! Cost: O(1) per `apply`. Memory beyond the entry table only for skipped indexes and conflicts.
+//! Cost: O(1) per `apply`. Besides the entry table, only skipped indexes and conflicts are stored.
 
 mod commits;
 
@@ -326,7 +326,7 @@ fn two_entries(idx: u64, conflicts: &[Applied], cluster: &Cluster) -> Outcome {
         .map(|applied| (applied.ch, witness(verb, idx, *applied, &cluster.names)))
         .collect();
     events.sort_by(|a, b| a.1.cmp(&b.1));
-    // One event for each entry is enough.
+    // Cite only one `apply` event for each conflicting entry.
     let mut shown: Vec<ChainHash> = Vec::new();
     events.retain(|(ch, _)| {
         let is_new = !shown.contains(ch);

@@ -6,9 +6,9 @@
 //! it keeps the first few of these and the last few before each witness.
 //!
 //! [`Story::finish`] sorts them topologically by happens-before. Across nodes, a leader's append
-//! precedes its followers', a candidate's own vote precedes the others, votes precede the election,
-//! and a leader's commit precedes its followers'. Ties are broken by term, node and sequence
-//! number; timestamps are ignored.
+//! precedes its followers' appends, a candidate's own vote precedes the other votes, votes precede
+//! the election, and a leader's commit precedes its followers' commits. Ties are broken by term,
+//! node and sequence number; timestamps are ignored.
 //!
 //! Cost: linear in the traces, and quadratic in the few events that are kept.
 
@@ -290,7 +290,8 @@ fn is_before(a: &TraceEvent, b: &TraceEvent) -> bool {
                 && leader.granted_by.contains(&a.head.node)
         }
         (TraceKind::Leader(_), TraceKind::Append(got)) => same_term && got.src == a.head.node,
-        // Only the leader of its term makes a node remove entries.
+        // A node truncates its log only at the request of its term's leader, so the election
+        // precedes the truncation.
         (TraceKind::Leader(_), TraceKind::Trunc(_)) => same_term,
         (TraceKind::Commit(own), TraceKind::Commit(learned)) => {
             same_term

@@ -9,7 +9,7 @@ pub struct Supply {
     /// The events to judge; `None` for all. Without `start`, the traces are partial.
     pub events: Option<BTreeSet<String>>,
     /// Events that may be traced before the state that they report is fsynced, so a crash can undo
-    /// them.
+    /// that state.
     pub early: BTreeSet<String>,
     /// Events that may be out of order within their node's trace.
     pub unordered: BTreeSet<String>,

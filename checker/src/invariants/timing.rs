@@ -52,7 +52,7 @@ pub struct Timing {
     pub leadership_mean: Duration,
 }
 
-/// Counts by powers of two of microseconds.
+/// A histogram of durations in microseconds, with one bucket per power of two.
 #[derive(Debug)]
 struct Histogram([u64; 64]);
 

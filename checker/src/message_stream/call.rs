@@ -127,7 +127,8 @@ pub(super) fn dropping(operations: &[&Operation]) -> Option<Time> {
 
 /// Decodes a stream's operations, in the order of their invocations.
 ///
-/// Nothing is promised once the stream may have been dropped, so later replies are discarded.
+/// The model guarantees nothing once the stream may have been dropped, so later replies are
+/// discarded.
 pub(super) fn parse_all<'a>(operations: &[&'a Operation]) -> Result<Vec<Call<'a>>, String> {
     let dropped = dropping(operations).unwrap_or(Time::MAX);
     let is_reuse =

@@ -106,8 +106,8 @@ impl Anomalies {
 
 /// Checks a history in which each key is a stream.
 ///
-/// `has_settled` returns whether the system had time to recover before an operation. If it did not,
-/// a final operation that makes no progress leaves its stream undecided.
+/// `has_settled` returns whether the system had time to recover before an operation. If the system
+/// had no such time, a final operation that makes no progress leaves its stream undecided.
 pub fn judge(history: &History, has_settled: &dyn Fn(&Operation) -> bool) -> Judgement {
     let mut streams: BTreeMap<&Option<Value>, Vec<&Operation>> = BTreeMap::new();
     history.operations().iter().for_each(|it| streams.entry(&it.key).or_default().push(it));

@@ -160,8 +160,8 @@ pub trait Model: Clone + Send + Sync {
     /// The state after `op`, or `None` if its result is impossible in `state`.
     fn step(&self, state: &Self::State, op: &Self::Op) -> Option<Self::State>;
 
-    /// The state after `op`, if its input and result alone determine it. Such an operation can
-    /// start a counterexample, which makes it shorter.
+    /// The state after `op`, if its input and result alone determine it. A counterexample can start
+    /// at such an operation, and so omit the earlier history.
     fn state_after(&self, _op: &Self::Op) -> Option<Self::State> {
         None
     }
@@ -210,7 +210,7 @@ pub trait Model: Clone + Send + Sync {
 
     /// Whether a required call can no longer obtain its result, starting from this state. Only the
     /// unplaced open calls in `left`, and the calls invoked between `now` and the completion of
-    /// `call`, can still precede it. The model can record the latter in [`Model::refine`].
+    /// `call`, can still precede it. The model can record those future calls in [`Model::refine`].
     fn is_lost<'a>(
         &self,
         _call: &Call<Self::Op>,

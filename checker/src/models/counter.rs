@@ -145,7 +145,8 @@ impl Model for Counter {
                 *(if *number > 0 { &mut highest } else { &mut lowest }) += i128::from(*number);
             }
         }
-        // The open adds nearly always suffice, which saves looking up the future ones.
+        // Fast path: the open adds alone can nearly always reach the result, so the future adds
+        // need not be looked up.
         if lowest <= seen && seen <= highest {
             return false;
         }

@@ -208,8 +208,8 @@ impl Model for KvAppend {
     }
 
     /// An indeterminate call expires after the last `get` that may contain its text. If the call
-    /// were placed later, no `get` could come between it and the next `put`, so omitting it is
-    /// equivalent.
+    /// were placed later, no `get` could come between it and the next `put`, so placing the call
+    /// later is equivalent to omitting it.
     fn refine(&mut self, calls: &mut Vec<Call<KvOp>>) {
         let changes = calls.iter().filter(|call| self.effect(&call.op) != Effect::Observe);
         self.changes = changes.map(|call| (call.invoked, call.op.clone())).collect();

@@ -264,7 +264,7 @@ fn expire_indeterminate(calls: &mut Vec<Call<RegisterOp>>, interferers: Interfer
     });
 }
 
-/// The last completions of failed cas.
+/// The last completions of failed cas operations.
 #[derive(Default)]
 struct FailedCas {
     /// By expected value.

@@ -45,11 +45,13 @@ const PASSES: [Pass; 3] = [
 const WIDTH_MAX: usize = 1_024;
 const ATTEMPTS_PER_WIDTH: usize = 4;
 const ATTEMPTS_MAX: usize = 32;
-/// The number of levels between checkpoints, of checkpoints kept, and of prefixes per checkpoint.
+/// The number of levels between checkpoints. The next two constants limit the number of
+/// checkpoints, and the number of prefixes per checkpoint.
 const CHECKPOINT_LEVELS: usize = 16;
 const CHECKPOINTS_MAX: usize = 128;
 const CHECKPOINT_WIDTH: usize = 64;
-/// The limit on candidates: a constant, plus an allowance per call reached.
+/// The limit on candidates is this constant, plus `CANDIDATES_PER_CALL` for each call that the
+/// search has reached.
 const CANDIDATES_MIN: usize = 10_000_000;
 const CANDIDATES_PER_CALL: usize = 2_000;
 
@@ -388,7 +390,7 @@ impl<'a> Search<'a> {
                 moves.push((add.call, add.value));
             }
         }
-        // Without an open read, an indeterminate add can wait.
+        // If no read is open, there is no need to place an indeterminate add yet.
         if prefix.reads.is_empty() {
             return;
         }

@@ -1,10 +1,10 @@
 //! Bounds on the reads of a counter, in one sweep.
 //!
 //! The change between two reads is at least the sum of the increments that must lie between them
-//! and the decrements that may. The upper bound is symmetric. The initial value counts as a read
-//! before all others, which gives the bounds of Jepsen's counter checker. Every pair of reads is
-//! checked, in O(n log n) plus one comparison per concurrent pair. The change must also be a
-//! multiple of the greatest common divisor of the amounts.
+//! and the decrements that may lie between them. The upper bound is symmetric. The initial value
+//! counts as a read before all others, which gives the bounds of Jepsen's counter checker. Every
+//! pair of reads is checked, in O(n log n) plus one comparison per concurrent pair. The change must
+//! also be a multiple of the greatest common divisor of the amounts.
 //!
 //! If all amounts are equal, these bounds are Hall's conditions for matching adds to the steps of
 //! the counter, so a history that meets them is linearizable.
@@ -38,9 +38,9 @@ struct Read {
 
 /// The greatest of the lower bounds that the completed reads imply.
 ///
-/// An acknowledged add raises the bound of every read that completed before the add was invoked. An
-/// earlier read thus gains at least as much as a later one, so a later read with a lower bound can
-/// be dropped.
+/// An acknowledged add raises the bound of every read that completed before the add was invoked.
+/// The bound of an earlier read thus rises at least as much as the bound of a later read. A later
+/// read whose bound is smaller can therefore be dropped.
 struct Floor {
     top: i128,
     /// Maps a read's completion to its call, and to the amount by which its bound exceeds that of

@@ -20,8 +20,8 @@ use crate::models::{Set, SetOp, Standard, StandardOp, has};
 use crate::search::{Options, SearchResult, Stuck, search};
 use crate::verdict::Method;
 
-/// Beyond this product of elements and whole reads, projecting costs more than it is likely to
-/// save.
+/// If the number of elements times the number of whole-set reads exceeds this limit, projection
+/// costs more than it is likely to save.
 const PROJECTIONS_MAX: usize = 100_000_000;
 
 pub(super) fn decide(
@@ -169,7 +169,8 @@ impl Elements<'_> {
     }
 }
 
-/// The union of the elements' orders. Observers between the same changes stay unordered.
+/// The union of the per-element linearizations, as a graph. Read-only calls between the same two
+/// changes of an element are not ordered relative to each other.
 struct Merge<'a> {
     calls: &'a [Call<SetOp>],
     is_placed: Vec<bool>,

@@ -1,4 +1,4 @@
-//! Sets: [`grow_only`] without removals, else [`elements`].
+//! Sets: [`grow_only`] checks histories without removals, and [`elements`] checks the others.
 
 mod elements;
 mod grow_only;

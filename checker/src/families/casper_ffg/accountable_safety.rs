@@ -4,7 +4,8 @@
 //! Source: Theorem 1 of the Casper FFG paper.
 //!
 //! The property holds with any number of Byzantine validators. A twin and its original count as one
-//! validator. Too little slashable stake is a violation only if the traces are complete.
+//! validator. A conflict with less than a third of the stake slashable is a violation only if the
+//! traces are complete.
 //!
 //! Cost: the same as `checkpoint-agreement`.
 

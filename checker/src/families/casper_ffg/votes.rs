@@ -63,8 +63,8 @@ impl<'a> Votes<'a> {
         justified
     }
 
-    /// Explains why the link of a `justify` or `finalise` lacks a supermajority, if it provably
-    /// does.
+    /// Explains why the link of a `justify` or `finalise` lacks a supermajority; `None` unless the
+    /// traces prove that it lacks one.
     pub fn shortfall(&self, event: &'a Event) -> Result<Option<String>, Malformed> {
         let voters = self.links.get(&Link::of(event)?).into_iter().flatten();
         let voters: BTreeSet<NodeId> = voters.copied().cloned().collect();

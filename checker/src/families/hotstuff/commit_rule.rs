@@ -33,8 +33,8 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
     for trace in traces.correct() {
         let mut committed = FxHashSet::default();
         let mut last_qc = None;
-        // `doubt` holds the first error from a QC, such as an unknown block. It is returned only if
-        // a later decision is not justified by another QC.
+        // `doubt` holds the first error from a QC, such as an unknown block. The error is returned
+        // only if a later decision is not justified by another QC.
         let mut doubt = None;
         for event in trace {
             if event.name() == "qc" {

@@ -29,8 +29,8 @@ impl Confirmation {
         self.block_interval.saturating_mul(self.depth)
     }
 
-    /// The longest tolerated disturbance (period of network faults). It is one block interval too
-    /// short for a branch to reach the confirmation depth.
+    /// The longest tolerated disturbance (period of network faults). It is one block interval
+    /// shorter than the time that a branch needs to reach the confirmation depth.
     pub fn disturbance_max(self) -> Duration {
         self.time().saturating_sub(self.block_interval)
     }

@@ -25,8 +25,8 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
     let (all, quorum) = (super::acceptances(traces)?, traces.quorum());
     let mut checked = None;
     for (&(slot, ballot, value), acceptors) in &all {
-        // For each slot, only the lowest ballot with a quorum needs checking, because it is
-        // compared with all higher ballots.
+        // For each slot, only the lowest ballot with a quorum needs checking, because that ballot
+        // is compared with all higher ballots.
         if acceptors.len() < quorum || checked.replace(slot) == Some(slot) {
             continue;
         }

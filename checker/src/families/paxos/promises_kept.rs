@@ -2,10 +2,11 @@
 //!
 //! Source: L. Lamport, "Paxos Made Simple" (2001), P1a and section 2.5.
 //!
-//! Each node's events are checked in order. An acceptance implies a promise for its own slot. A
-//! promise for a lower ballot is not a violation. A node may crash between persisting a promise and
-//! tracing it, and may therefore recover an untraced promise. Repeating a slot's last acceptance,
-//! after a restart or for a duplicate request, is not a new vote.
+//! Each node's events are checked in order. An acceptance implies a promise for its own slot.
+//! Making a promise for a ballot below an earlier promise is not a violation. A node may crash
+//! between persisting a promise and tracing it, and may therefore recover an untraced promise.
+//! Repeating a slot's last acceptance, after a restart or for a duplicate request, is not a new
+//! vote.
 //!
 //! Cost: O(n log n) for n events.
 

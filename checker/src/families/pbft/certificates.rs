@@ -3,8 +3,8 @@
 //!
 //! Source: sections 4.2 to 4.4 of the PBFT paper.
 //!
-//! A vote is traced before it is sent, so a correct signer's complete trace must contain it. A
-//! Byzantine replica may have signed anything. Checkpoint messages are not traced, so the signers
+//! A vote is traced before it is sent, so a correct signer's complete trace must contain the vote.
+//! A Byzantine replica may have signed anything. Checkpoint messages are not traced, so the signers
 //! of a stable checkpoint are only counted.
 //!
 //! Cost: O(n) for n events, and O(nodes²) per certificate.

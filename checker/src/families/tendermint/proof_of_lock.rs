@@ -4,7 +4,8 @@
 //! Source: `enterPrecommit`, `defaultDoPrevote` and `addVote` in CometBFT 0.38's
 //! `consensus/state.go`.
 //!
-//! - A precommit for a block needs a polka for it in the same round, and locks on it.
+//! - A precommit for a block needs a polka for that block in the same round, and locks the
+//!   validator on the block.
 //! - A locked validator prevotes its block, or nil as in the paper (Buchman, Kwon and Milosevic,
 //!   2018). A prevote for another block needs a polka for nil or for any block but the locked one,
 //!   with lock round < polka round <= prevote round. The specification excludes the prevote's own

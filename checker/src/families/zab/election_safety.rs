@@ -3,7 +3,7 @@
 //! Source: the Zab paper's invariant that at most one process calls `ready(e)`.
 //!
 //! `leader` means an established epoch: a quorum has acknowledged NEWLEADER. Several prospective
-//! leaders may propose the same epoch; they trace no `leader` event for that.
+//! leaders may propose the same epoch; proposing an epoch produces no `leader` event.
 //!
 //! Cost: O(n log n) for n events.
 

@@ -1,5 +1,5 @@
-//! Global primary order: a node that delivers transactions of two epochs delivers the earlier
-//! epoch's first.
+//! Global primary order: a node that delivers transactions of two epochs delivers the transactions
+//! of the earlier epoch first.
 //!
 //! Source: the Zab paper, and `GlobalPrimaryOrder` in ZooKeeper's Zab.tla.
 //!

@@ -5,8 +5,8 @@
 //!
 //! Events are ordered by epoch, not by time. The leader's initial history is its latest `decide`
 //! for each slot up to `length`; if a slot has no `decide`, the outcome is unknown. Transactions
-//! are matched by value, not by slot, because a follower that missed a transaction has all later
-//! ones in different slots from its leader.
+//! are matched by value, not by slot, because a follower that missed a transaction stores all later
+//! transactions in different slots than its leader does.
 //!
 //! Cost: O(n log n) for n events, and O(n) per election.
 

@@ -1,5 +1,5 @@
-//! Checks messages against their sender's preceding fsyncs: `ack` in all traces, `vote` in partial
-//! ones.
+//! Checks messages against their sender's preceding fsyncs: `ack` events in all traces, and `vote`
+//! events in partial traces.
 //!
 //! A message can wait in a queue while a later leader truncates the log. An `ack` is therefore
 //! compared with the highest index that was ever durable in the incarnation. If a complete trace

@@ -2,8 +2,8 @@
 //!
 //! **Commits.** A node learns a commit index only from a leader of its own term or an earlier one.
 //! A sample's term may have been read before its commit index, and may be too low. An index
-//! therefore counts as committed by the term of the node's next sample, provided that this sample
-//! has a higher commit index.
+//! therefore counts as committed no later than the term in the node's next sample, provided that
+//! the next sample has a higher commit index.
 //!
 //! **Leaders.** Each of these observations gives an upper bound on the number of committed entries
 //! that the leader of term T had at its election:

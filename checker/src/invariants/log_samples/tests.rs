@@ -163,7 +163,8 @@ proptest! {
 
 #[test]
 fn a_forgotten_term_counts_if_it_was_synced_or_won() {
-    // The first node reports synced terms, and the second leads.
+    // Node 0 reports its term as synced, and node 1 won the election. Node 2 did neither, so it may
+    // forget its term.
     for (node, is_accused) in [(0, true), (1, true), (2, false)] {
         let mut model = Model::default();
         (0..2).for_each(|_| model.elect(1, 0, Flaw::None));

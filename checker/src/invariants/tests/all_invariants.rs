@@ -120,7 +120,7 @@ fn applies_two_entries(nodes: &Nodes) -> bool {
     })
 }
 
-/// Whether the outcome is unknown, or skipped for lack of a promise.
+/// Whether the outcome is unknown, or skipped because the system does not promise the property.
 fn is_open(outcome: &Outcome) -> bool {
     match outcome {
         Outcome::Unknown { .. } => true,

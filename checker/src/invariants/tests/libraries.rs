@@ -106,7 +106,7 @@ n2:
 
 #[test]
 fn a_leaders_change_at_the_beginning_of_the_log_is_judged() {
-    // The same entries as etcd's, but n1 leads their term.
+    // The entries are the same as etcd's, but here n1 leads their term.
     let led = with(
         ETCD_RESTART,
         "1 hard \"vote\":null\n",

@@ -114,8 +114,8 @@ fn second_leader(streams: &mut [Vec<TraceItem>]) -> bool {
 
 fn elected_alone(streams: &mut [Vec<TraceItem>]) -> bool {
     change_first(streams, |event| match &mut event.kind {
-        // The first election uses the initial voters. If it took two votes, the leader's own vote
-        // is not a quorum.
+        // The first election uses the initial voters. If that election needed two votes, the
+        // leader's own vote alone is not a quorum.
         TraceKind::Leader(leader) if leader.last == 0 && leader.granted_by.len() > 1 => {
             leader.granted_by = vec![event.head.node.clone()];
             true
@@ -264,8 +264,8 @@ fn other_snapshot(streams: &mut [Vec<TraceItem>]) -> bool {
 }
 
 fn unconfirmed_read(streams: &mut [Vec<TraceItem>]) -> bool {
-    // Mutate no read after a configuration with a sole voter: that voter alone may still be a valid
-    // quorum for the read.
+    // Do not mutate a read that follows a configuration with a sole voter: that voter alone may
+    // still be a valid quorum for the read.
     let mut was_alone = false;
     change_first(streams, |event| match &mut event.kind {
         TraceKind::Start(start) => {

@@ -226,7 +226,8 @@ fn a_single_node_without_a_no_op_reads() {
 
 #[test]
 fn configurations_are_put_in_force_when_they_are_applied() {
-    // etcd: two of n1, n2 and n3 commit the change and the next entry; n4 counts only afterwards.
+    // As in etcd, two of the old voters n1, n2 and n3 commit the change and the next entry. The new
+    // voter n4 counts only once the change is applied.
     let leader = first_leader()
         + r#"
         1 "ev":"append","src":"n1","ents":[[4,1,"cfg","a4"]]

@@ -1,5 +1,5 @@
-//! Correct runs with one tracing fault: an event that no system, correct or not, can produce. It
-//! must not cause a violation, nor make every invariant unknown.
+//! Correct runs with one tracing fault: an event that no system, correct or not, can produce. The
+//! fault must not cause a violation, nor make every invariant unknown.
 
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
