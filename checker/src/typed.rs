@@ -225,7 +225,7 @@ struct Adapter<'a, S: Specification> {
     calls: &'a [TypedCall<'a, S>],
 }
 
-// Deriving would require `S: Clone`.
+// Implemented by hand, because deriving `Clone` would require `S: Clone`.
 impl<S: Specification> Clone for Adapter<'_, S> {
     fn clone(&self) -> Self {
         Adapter { specification: self.specification, calls: self.calls }

@@ -139,9 +139,9 @@ pub fn verify_violation(
         since.as_ref().is_some_and(|(begun, ..)| done.is_some_and(|done| done < *begun))
     };
     // An omitted operation must be invoked after the cut, be read-only, or concern a value that the
-    // counterexample does not mention. In a register, such values are replaced by an anonymous one
-    // that may be written at any time. In a queue they do not affect the order of the others, and
-    // in a set they are ignored in reads.
+    // counterexample does not mention. In a register, unmentioned values are replaced by an
+    // anonymous value that may be written at any time. In a queue, they do not affect the order of
+    // the other values. In a set, they are ignored in reads.
     let register = spec.kind == ModelKind::CasRegister;
     let queue = spec.kind == ModelKind::Queue;
     let mut left_out = false;

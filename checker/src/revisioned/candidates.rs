@@ -53,9 +53,9 @@ impl<'a> Candidates<'a> {
         Candidates { classes, by_put, by_revision, free, invocations }
     }
 
-    /// A superset of the classes that can fill a gap. If the gap has an observed put, these are the
-    /// classes that contain the put. Otherwise they are the classes tied to the gap's revision,
-    /// plus the classes in `free`.
+    /// A superset of the classes that can fill a gap. If the gap is known to contain a put, returns
+    /// the classes whose requests make that put. Otherwise returns the classes tied to the gap's
+    /// revision, plus the classes in `free`.
     pub fn of(&self, gap: &Slot<'a>, free: &[usize]) -> Vec<usize> {
         if let Some(put) = gap.observed_put() {
             return self.by_put.get(&put).cloned().unwrap_or_default();

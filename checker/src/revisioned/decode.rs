@@ -44,7 +44,7 @@ pub(super) fn all(
 
 struct Decoder<'a> {
     requests: Requests,
-    /// The index of the watch that each `(connection, poll)` would continue.
+    /// Maps a connection and a poll number to the index of the watch that this poll would continue.
     connections: BTreeMap<(i64, i64), usize>,
     not_covered: &'a mut BTreeSet<String>,
 }

@@ -100,8 +100,8 @@ impl<'a> Log<'a> {
         if is_complete {
             let reached = calls.iter().filter_map(Call::reached);
             let last = reached.chain(watches.iter().map(Watch::last)).fold(start, i64::max);
-            // Each call creates at most one revision, so the replay fails before it needs more
-            // slots.
+            // Each call creates at most one revision, so the history cannot explain more revisions
+            // than it has calls. The replay would fail before it reached any further slot.
             let last = last.min(start.saturating_add(calls.len() as i64 + 1));
             slots.retain(|revision, _| *revision <= last);
             for revision in start..=last {

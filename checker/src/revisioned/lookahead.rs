@@ -75,8 +75,8 @@ impl<'a> Lookahead<'a> {
         let pending = log.calls.iter().filter(|call| call.may_fill_gap());
         let mut read: BTreeSet<Key> =
             pending.flat_map(|it| it.request.steps()).map(|it| it.key().clone()).collect();
-        // Only the first read of a key after an unobserved gap can distinguish the gap's
-        // candidates.
+        // An unobserved gap has no known put and no watch. Only the first read of a key after such
+        // a gap can distinguish the gap's candidates.
         let mut unread = BTreeMap::new();
         for slot in &log.slots {
             if slot.writer.is_none() && slot.watches.is_empty() && slot.puts.is_empty() {
@@ -214,7 +214,8 @@ impl<'a> Lookahead<'a> {
         self.named.contains(&(key, revision))
     }
 
-    /// The attributes with unobservable revisions erased, so that equivalent states are equal.
+    /// Returns `kv` without the revisions that no observation or comparison names, so that states
+    /// which differ only in such revisions compare equal.
     pub fn canonical(&self, key: &Key, kv: &Kv) -> Kv {
         let erase = |revision| match self.has_inequalities || self.is_named(key, revision) {
             true => revision,

@@ -67,7 +67,7 @@ pub const OMITTED: &str = "omitted";
 /// The number of recent indeterminate requests that are tried in a gap before all others.
 const WINDOW: usize = 32;
 
-/// The maximum number of replays. Each omits the watches that the earlier ones found faulty.
+/// The maximum number of replays. Each replay omits the watches that earlier replays found faulty.
 const REPLAYS_MAX: usize = 32;
 
 /// The result of [`judge`]. The history is valid if it has no violation, no doubt and was not
@@ -80,7 +80,7 @@ pub struct Judgement {
     /// Further violations, each of another guarantee and at another revision. A violation of the
     /// store's state ends the check, because later responses and events may be its consequences.
     pub others: Vec<Violation>,
-    /// Why the absence of a violation proves nothing.
+    /// If set, the reason why the history is not proved valid even if no violation was found.
     pub doubt: Option<String>,
     /// The part of the budget that ran out.
     pub exhausted: Option<Exhausted>,

@@ -155,8 +155,8 @@ impl<'a> Replay<'a> {
             } else {
                 self.fits(slot, self.classes(slot, None, &[]), meter)?
             };
-            // Under any assignment, n candidate requests must have been invoked by the deadline of
-            // the n-th gap.
+            // Each gap needs a request of its own. Under any assignment, at least n candidate
+            // requests must therefore have been invoked by the deadline of the n-th gap.
             if pending.next().is_none_or(|call| call.invoked > log.deadlines.of(slot.revision).0) {
                 return Err(self.unexplained(slot).into());
             }

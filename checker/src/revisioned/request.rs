@@ -44,7 +44,7 @@ pub(super) struct Txn {
     pub failure: Vec<Step>,
     /// For a single range request: the past revision to read at.
     pub at: Option<i64>,
-    /// For a single range request: whether it is a serializable read, which may be stale.
+    /// For a single range request: whether the read is serializable, and so may be stale.
     pub is_serializable: bool,
 }
 
@@ -282,7 +282,7 @@ pub(super) struct Poll {
     pub operation: usize,
     /// A range of [`Watch::events`].
     pub events: Range<usize>,
-    /// [`Watch::last`] after this poll.
+    /// The value of [`Watch::last`] after this poll.
     pub reached: i64,
 }
 

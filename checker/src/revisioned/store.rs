@@ -8,7 +8,7 @@ use std::fmt::Display;
 use super::request::{Compare, End, Key, Kv, Span, Step, StepResult, Target, Txn};
 use super::{Guarantee, Violation};
 
-/// A key that may exist. A key without a cell certainly does not exist.
+/// The state of a key that may exist. A key without a cell certainly does not exist.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Cell {
     /// Whether the key certainly exists.

@@ -67,7 +67,8 @@ pub(super) fn run<M: Model, B: Bits>(
     Ok(PassResult::Finished(window.valid()))
 }
 
-/// Thins out snapshots exponentially with their age.
+/// Whether to keep a snapshot. The spacing of the kept snapshots grows exponentially with their
+/// age.
 fn is_kept(copied: usize, now: usize) -> bool {
     let age = (now - copied) / SNAPSHOT_INTERVAL;
     (copied / SNAPSHOT_INTERVAL).is_multiple_of((age / 4 + 1).next_power_of_two())

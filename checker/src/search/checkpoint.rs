@@ -42,7 +42,8 @@ const STEPS_PER_CALL: u64 = 32;
 pub(crate) struct CheckpointCriteria<'a, S> {
     /// The maximum size of the frontier.
     pub(crate) frontier_max: usize,
-    /// Whether a state at a position identifies the object's value exactly.
+    /// Whether a search state, at the given history position, identifies the object's value
+    /// exactly.
     pub(crate) is_known: &'a dyn Fn(&S, u32) -> bool,
 }
 
@@ -88,7 +89,7 @@ pub(crate) fn find_checkpoint<M: Model>(
     Ok(found.unwrap_or(CheckpointResult::NotFound))
 }
 
-/// Runs a pass, enlarging the window as needed. `None` if it hit a limit.
+/// Runs a pass, enlarging the window as needed. Returns `None` if the pass hit a limit.
 fn within<M: Model>(
     task: Task<'_, M>,
     events: &[WindowEvent],

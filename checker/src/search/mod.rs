@@ -176,7 +176,8 @@ pub(crate) fn search_from<M: Model>(
 ) -> Result<SearchResult, Exhausted> {
     let events = schedule(calls);
     meter.hold(size_of_val(&events[..]) as u64)?;
-    // A search without lookahead is expected to fail, so the beam would be wasted on it.
+    // A search without lookahead only explains a failure, so it is expected to fail. The beam
+    // search would be wasted on it.
     let task = Task { model, calls, start, options, limits: FEW_EQUALS };
     if options.lookahead
         && let Some(found) = search_within(task, &events, true, meter)?

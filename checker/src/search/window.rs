@@ -58,8 +58,8 @@ pub(super) struct Window<'a, M: Model, B: Bits> {
     /// Open indeterminate calls that have no slot, because [`Limits::equals`] equal calls already
     /// have one.
     deferred: Vec<u32>,
-    /// Slots whose call equals some deferred call. `running_low` marks those for which a deferred
-    /// call should be admitted.
+    /// Slots whose call equals some deferred call. `running_low` marks the slots that have at most
+    /// one unplaced equal call left, so that a deferred call should be admitted.
     has_deferred: B,
     running_low: B,
     /// Whether any call has completed or expired yet.

@@ -106,7 +106,8 @@ enum ProcessState {
     Done { line: u64 },
 }
 
-/// How many idle processes are remembered. Their last lines serve only error messages.
+/// How many idle processes are remembered. Their last line numbers are needed only for error
+/// messages.
 const DONE_MAX: usize = 1 << 16;
 
 /// One key in use.
@@ -437,8 +438,8 @@ impl<'a> StreamChecker<'a> {
         Ok(())
     }
 
-    /// Settles idle keys. Most keys of a long history never fill a buffer, and a history does not
-    /// mark a key's last use.
+    /// Settles idle keys. Otherwise their operations would stay buffered: most keys of a long
+    /// history never fill a buffer, and a history does not mark a key's last use.
     fn settle_idle(&mut self) -> Result<(), ModelError> {
         let idle_after = IDLE_AFTER * self.buffer_min[0] as u64;
         while let Some((_, place)) =

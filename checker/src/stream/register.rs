@@ -182,9 +182,10 @@ impl RegisterStream {
     /// Converts a verdict on the buffer into a verdict on the key's whole history.
     fn qualify(&self, mut verdict: KeyVerdict) -> KeyVerdict {
         match &mut verdict {
-            // If writes were spent, a violation found by search is not certain: spending different
-            // writes might have avoided it. A violation found by the zone algorithm does not depend
-            // on unobserved writes.
+            // A write is spent if it was used to explain a discarded failed cas. If there are spent
+            // writes, a violation found by search is not certain, because choosing other writes
+            // might have avoided it. A violation found by the zone algorithm does not depend on
+            // unobserved writes, so it stays certain.
             KeyVerdict::Violation(violation)
                 if violation.method == Method::Search && !self.spent.is_empty() =>
             {
@@ -208,7 +209,8 @@ impl RegisterStream {
         self.spent.binary_search_by_key(&at, |spent| spent.invoked).is_ok()
     }
 
-    /// Replaces each spent write that has since been observed. Returns whether all were replaced.
+    /// Substitutes an unobserved write for each spent write that has since been observed. Returns
+    /// whether a substitute was found for all of them.
     fn replace_observed(
         &mut self,
         buffer: &Buffer,
@@ -269,9 +271,9 @@ impl RegisterStream {
     }
 }
 
-/// The expected values of failed cas. A write of such a value cannot replace a spent write: in that
-/// position it might contradict the failed cas, which cannot be checked once the order is
-/// discarded.
+/// The values that failed cas operations expected. A write of such a value cannot replace a spent
+/// write, because in that position it might contradict the failed cas. That cannot be checked once
+/// the order has been discarded.
 fn failed_values(calls: &[Call<RegisterOp>]) -> FxHashSet<u32> {
     let failed_values = calls.iter().filter_map(|call| match call.op {
         RegisterOp::NotEqual(value) => Some(value),

@@ -172,7 +172,8 @@ impl WithModel for Settle<'_, '_, '_> {
         model.refine(&mut calls.clone());
         let is_known =
             |state: &M::State, position: u32| position < known_until && model.is_exact(state);
-        // The queue's own search can start only from a single state.
+        // The specialised search for queues can start only from a single state, so a queue's
+        // checkpoint must have only one configuration.
         let is_queue = model.name() == ModelKind::Queue.name();
         let criteria = CheckpointCriteria {
             frontier_max: if is_queue { 1 } else { FRONTIER_MAX },
@@ -194,7 +195,7 @@ impl WithModel for Settle<'_, '_, '_> {
                     None => Settled::KeepAll,
                 }
             }
-            // The key's final check reports an exhausted budget.
+            // An exhausted budget is ignored here, because the key's final check reports it.
             Ok(CheckpointResult::NotFound) | Err(_) => Settled::KeepAll,
         })
     }

@@ -197,7 +197,8 @@ impl Judge<'_> {
             {
                 Anomaly::LostUpdate.name().clone_into(&mut finding.name);
             }
-            // If no serial order exists, there is a cycle of unknown kind. That kind may be waived.
+            // If no serial order exists, there is a cycle of unknown kind. The user may have waived
+            // that kind of cycle.
             let is_unnamed = matches!(violation, Violation::NoOrder(..));
             let is_waived = waivers.contains(&finding.name) || is_unnamed && waivers.has_cycles();
             found.add(finding, is_waived);

@@ -32,7 +32,7 @@ pub(crate) enum Anomaly {
     NeverWritten,
     /// Two cas replaced the same value.
     Fork,
-    /// Some cas form a cycle, so none of their values has a source.
+    /// Some cas operations form a cycle, so no write or initial value explains their values.
     Cycle,
     /// A call completed before the invocation of an earlier call of its block.
     OutOfOrder,
@@ -60,8 +60,8 @@ impl Clusters<'_> {
         Evidence::new(calls, Anomaly::Fork, vec![value]).cited(vec![one, two])
     }
 
-    /// Finds a cycle of cas. Requires a value that occurred but is in no block: such a value is on
-    /// a cycle, or is derived from one.
+    /// Finds a cycle of cas operations. There must be a value that occurred but is in no block:
+    /// such a value is on a cycle, or is derived by cas from a value on a cycle.
     pub(super) fn cycle(&self, blocks: &[Block]) -> Evidence {
         let mut reached = vec![false; self.clusters.len()];
         for block in blocks {
@@ -204,7 +204,7 @@ impl Clusters<'_> {
     /// Adds the value's writer and, if that is a cas, the writers of the values before it.
     fn include_writers(&self, value: u32, calls: &mut Vec<u32>) {
         let mut value = value;
-        // Bounded, because the cas may form a cycle.
+        // The loop is bounded, because the cas operations may form a cycle.
         for _ in 0..self.clusters.len() {
             let writer = self.cluster(value).writer;
             if writer == NONE {

@@ -54,7 +54,8 @@ pub(crate) enum Decision {
     /// Linearizable. Holds the order of the calls, if requested.
     Valid(Option<Vec<u32>>),
     Violation(Evidence),
-    /// A value is written twice, or failed cas leave the result open.
+    /// A value is written twice, or the failed cas operations could be neither linearized nor
+    /// refuted.
     Undecided,
 }
 
@@ -132,7 +133,7 @@ fn completed_at(call: &Call<RegisterOp>) -> Time {
     if call.required { call.until.saturating_add(1) } else { NEVER }
 }
 
-/// Checks the unrefined calls of one register.
+/// Checks the calls of one register. The calls must not have been through `Model::refine`.
 pub(crate) fn judge(
     calls: &[Call<RegisterOp>],
     values: usize,

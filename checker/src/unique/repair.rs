@@ -32,7 +32,8 @@ pub(super) fn repair(
         }
     }
     let mut unobserved = unobserved_writes(clusters);
-    // Each block moves at most once, or two failed cas could move it back and forth.
+    // Each block moves at most once. Otherwise two failed cas operations could move the same block
+    // back and forth.
     let mut settled = vec![false; clusters.clusters.len()];
     for _ in 0..ROUNDS_MAX {
         let moves = plan(clusters, blocks, &head_of, &unplaced_cas, &mut unobserved, &mut settled);

@@ -183,7 +183,8 @@ impl Clusters<'_> {
             if repair::repair(self, blocks, &mut timeline) {
                 return Ok(unobserved);
             }
-            // A violation that rests on an assumed cas would be unsound.
+            // The assumed cas operations may never have taken effect, so a violation that depends
+            // on them must not be reported.
             if unobserved.is_empty()
                 && let Some(evidence) = self.spurious_cas_failure()
             {
@@ -300,8 +301,8 @@ impl Clusters<'_> {
         let pinned =
             |block: &Block| self.chain(block.head).any(|value| failed_cas.pinned[value as usize]);
         let end = blocks[..obsolete.len()].iter().position(pinned).unwrap_or(obsolete.len());
-        // Prefix maxima of the times at which the blocks become obsolete, and of their first
-        // completions.
+        // Prefix maxima over the blocks: of the time at which each block becomes obsolete, and of
+        // each block's first completion.
         let (mut obsolete_up_to, mut done_up_to) =
             (Vec::with_capacity(end), Vec::with_capacity(end));
         let (mut latest_obsolete, mut latest_done) = (0, 0);
@@ -313,8 +314,8 @@ impl Clusters<'_> {
             obsolete_up_to.push(latest_obsolete);
             done_up_to.push(latest_done);
         }
-        // For each block with failed cas: its index, the first invocation of those cas, and the
-        // block's last invocation.
+        // For each block whose values some failed cas expected: the block's index, the earliest
+        // invocation of such a cas, and the block's last invocation.
         let with_failed_cas: Vec<(usize, Time, Time)> = blocks
             .iter()
             .enumerate()

@@ -12,7 +12,8 @@
 use super::{Block, Clusters, NEVER, NONE, Time, completed_at, invoked_at};
 use crate::models::RegisterOp;
 
-/// The mean number of visits per value. Beyond it, the remaining failed cas are left unplaced.
+/// The maximum number of checks per value, on average. Once this budget is used up, the remaining
+/// failed cas operations are left unplaced.
 const CHECKS_PER_VALUE: usize = 16;
 
 /// The interval during which the register holds each value. Calls with equal times are ordered as
@@ -108,7 +109,8 @@ impl Timeline {
         delayed
     }
 
-    /// The failed cas during which the expected value is always present.
+    /// The failed cas operations that do not fit: the register holds their expected value
+    /// throughout their interval.
     pub(super) fn unplaced_cas<'a>(
         &'a self,
         clusters: &'a Clusters<'_>,
@@ -137,8 +139,9 @@ impl Timeline {
     ) -> bool {
         let (written, overwritten) =
             (self.written[value as usize], self.overwritten[value as usize]);
-        // A value that is never written is always absent. Otherwise the cas goes before the write
-        // (which the initial value lacks), or after the overwrite.
+        // A value that is never written is always absent. Otherwise the cas must be linearized
+        // before the value is written or after it is overwritten. Only the latter is possible for
+        // the initial value.
         written == NEVER
             || (value != clusters.initial && invoked_at <= written)
             || overwritten < completed_at
@@ -152,7 +155,8 @@ impl Timeline {
                 reads[value as usize].push(index as u32);
             }
         }
-        // Time, rank within that time, and call. Odd ranks are left for failed cas.
+        // Each entry is a time, a rank within that time, and a call. Odd ranks are reserved for
+        // failed cas operations.
         let mut placed: Vec<(Time, u64, u32)> = Vec::new();
         let mut place = 0_u64;
         let mut written_at = vec![0_u64; clusters.clusters.len()];

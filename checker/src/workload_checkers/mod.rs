@@ -241,7 +241,8 @@ const NOT_CONVERGED: &str = ", but the system may not have had time to converge"
 /// A classified violation.
 #[derive(Clone)]
 struct Anomaly {
-    /// Part of failure signatures, which users' files contain, so it must not change.
+    /// The anomaly's name. It must not change, because it is part of the failure signatures that
+    /// users store in their files.
     name: &'static str,
     why: String,
     operations: Vec<Operation>,
@@ -382,7 +383,7 @@ impl WorkloadChecker {
         violations: &mut Vec<(Option<&'static str>, CheckOutcome)>,
     ) -> CheckOutcome {
         if let (Some((line, f)), Some(names)) = (&self.foreign, self.kind.operations()) {
-            // A foreign operation may have changed the state in any way.
+            // An operation that is not part of the workload may have changed the state in any way.
             let names = names.join(", ");
             return CheckOutcome::Unknown(format!(
                 "line {line}: {f} is not an operation of {}; expected one of: {names}",

@@ -94,7 +94,8 @@ impl Checker for TotalQueue {
         if has_failed && says_empty && &*operation.f != "enqueue" {
             self.emptied = self.emptied.max(Some(operation.invoked.position));
         }
-        // An interrupted drain may list the elements it got, or the details of its error.
+        // The value of an interrupted drain may list either the dequeued elements or the details of
+        // the error.
         for value in recorded.items().filter(|_| &*operation.f == "drain").unwrap_or_default() {
             if self.elements.contains_key(value) {
                 self.take(value, &operation);

@@ -178,7 +178,8 @@ impl Checker for Watch {
         if let Some(malformed) = self.malformed {
             return CheckOutcome::Unknown(malformed);
         }
-        // The rest of a faulty reply was not recorded, so its changes would seem lost.
+        // The checker does not record the rest of a reply after a violation, so the changes in that
+        // part would wrongly appear lost.
         if let Some(anomaly) = self.violation {
             found.push(anomaly);
             return CheckOutcome::Unknown("the sequence of changes is unknown".to_owned());

@@ -68,7 +68,8 @@ fn our_own_histories() {
 fn public_histories() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/histories");
     if !folder.exists() {
-        // libtest captures only the print macros, and may have left its own line unfinished.
+        // Write the notice directly, because libtest captures the output of the print macros.
+        // libtest may also have left its own output line unfinished.
         let line = "SKIPPED histories::public_histories: ../shared/histories is absent";
         let _ = writeln!(std::io::stderr(), "\n{line}");
         return;

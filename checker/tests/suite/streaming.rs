@@ -346,7 +346,8 @@ fn a_queue_with_duplicates_is_settled_when_empty() {
     assert!(matches!(stream.finish().unwrap(), Verdict::Valid(_)));
 }
 
-/// A history does not mark a key's last use, and most keys never fill a buffer.
+/// Idle keys must be settled, because a history does not mark a key's last use and most keys never
+/// fill a buffer.
 #[test]
 fn idle_keys_keep_only_their_last_value() {
     const KEYS: i64 = 150;

@@ -179,8 +179,8 @@ fn counterexamples_of_long_histories_are_short() {
             };
             let shown = violation.operations.len();
             println!("{kind} {seed}: {shown} operations: {}", violation.why);
-            // The bound is loose because of locks: their counterexample reaches back to an
-            // operation that overlaps no other.
+            // The bound is loose because of the lock model, whose counterexample reaches back to an
+            // operation that overlaps no other operation.
             assert!(shown <= 40, "{kind} {seed}: {violation:#?}");
         }
     }

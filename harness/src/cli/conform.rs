@@ -72,7 +72,7 @@ enum Format {
     Junit,
 }
 
-/// Checks, prints, and returns the exit code.
+/// Runs the conformance checks, prints the results, and returns the exit code.
 pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let runtime = runtime()?;
     let interrupts = Interrupts::listen(runtime.handle(), &Terminal);

@@ -85,7 +85,8 @@ impl Arguments {
     }
 }
 
-/// A duration. Seconds need no unit, and are exact to the nanosecond.
+/// Parses a duration into nanoseconds. A number without a unit is in seconds, and is parsed exactly
+/// to the nanosecond.
 pub(super) fn time(text: &str) -> Result<u64, String> {
     match text.strip_suffix('s').unwrap_or(text).parse::<f64>() {
         Ok(seconds) if seconds >= 0.0 => Ok((seconds * 1e9).round() as u64),
@@ -107,7 +108,7 @@ pub(super) fn seconds(ns: u64) -> String {
     format!("{}.{:09}", ns / 1_000_000_000, ns % 1_000_000_000)
 }
 
-/// Replays, freezes and inspects; returns the exit code.
+/// Replays the run, freezes it at the stop point, and inspects a node. Returns the exit code.
 pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     check(arguments)?;
     let replay = Replay::open(

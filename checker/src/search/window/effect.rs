@@ -81,8 +81,8 @@ impl<M: Model, B: Bits> Window<'_, M, B> {
             self.task.model.is_lost(call, &config.state, now, others)
         };
         let is_lost = |call: &Call<M::Op>| {
-            // A call in the window nearly always makes the result reachable, so try without the
-            // deferred calls first.
+            // A call in the window nearly always makes the result reachable, so first test the
+            // result without the deferred calls.
             is_lost(call, &[]) && (self.deferred.is_empty() || is_lost(call, &self.deferred))
         };
         let constrains_state = |word: usize| left(word) & self.constraining.words()[word];

@@ -79,7 +79,7 @@ impl<M: Model, B: Bits> Window<'_, M, B> {
         }
     }
 
-    /// Admits a deferred call for each slot that is running low.
+    /// Admits a deferred equal call for each slot in `running_low` that has such a call.
     pub(super) fn replenish(&mut self) {
         let running_low = mem::replace(&mut self.running_low, B::empty(self.words));
         for word in 0..self.words {
@@ -90,8 +90,8 @@ impl<M: Model, B: Bits> Window<'_, M, B> {
         }
     }
 
-    /// Counts the unplaced equals of a call that was just placed. If none is left, a deferred one
-    /// might have been needed, so the pass is incomplete.
+    /// Counts the unplaced calls in the window that equal the call just placed. If none is left, a
+    /// deferred call might have been needed, so the pass is marked as incomplete.
     pub(super) fn count_left(&mut self, config: &PackedConfig<M::State, B>, used: usize) {
         let mut left = 0;
         self.for_equals(self.call(self.slots[used]), |_, slot| {

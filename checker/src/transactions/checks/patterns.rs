@@ -23,12 +23,13 @@ use crate::transactions::versions::Versions;
 
 const CLASS: CycleClass = (Dependencies::All, Order::Any);
 
-/// Edges carry no keys, so [`Pattern::Monotonic`] and [`Pattern::Conflict`] are approximated.
+/// The direction in which a match is approximated. Edges carry no keys, so [`Pattern::Monotonic`]
+/// and [`Pattern::Conflict`] cannot be matched exactly.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Matches {
     /// An under-approximation, to prove a violation.
     Certain,
-    /// An over-approximation, to prove that there is none.
+    /// An over-approximation, to prove that there is no violation.
     Possible,
 }
 

@@ -85,7 +85,7 @@ struct Search<'a> {
     earliest: Vec<u32>,
     is_on_path: Vec<bool>,
     steps: usize,
-    /// Whether the length limit of this round cut a path.
+    /// Whether the length limit of this round cut off a path before it was fully explored.
     is_cut: bool,
 }
 
@@ -193,7 +193,8 @@ impl<'a> Search<'a> {
                 || !self.record.has_registers
                 || self.class.0 >= Dependencies::Snapshots
         });
-        // A ww or wr edge subsumes parallel edges. Otherwise one cycle would have several names.
+        // If a ww or wr edge connects two transactions, drop the other edges between them.
+        // Otherwise the same cycle would be classified as several different anomalies.
         next.sort_unstable_by_key(|(kind, to)| (filter.node(*to), *kind));
         next.dedup_by(|one, kept| filter.node(one.1) == filter.node(kept.1) && kept.0 <= Kind::Wr);
         next

@@ -190,7 +190,8 @@ impl<'a> Causal<'a> {
         Causal { index, order, with_sessions, positions, ranks, heads, written, begins }
     }
 
-    /// A version's place in the order of its list, or else its writer's rank. 0 if it is initial.
+    /// The position of a version in its list or, for a register, the rank of its writer. An initial
+    /// version has rank 0.
     fn rank(&self, version: Version) -> u32 {
         match (self.index.writer(version), &self.index.list_order) {
             (None, _) => 0,
@@ -229,7 +230,8 @@ impl<'a> Causal<'a> {
 
     /// By group of chains: the rank of the last reader that [`Causal::sweep`] must visit.
     fn horizons(&self, bound: &dyn Fn(u32) -> u32) -> Vec<u32> {
-        // By key: the rank of each version read, and the last reader of that or a lower rank.
+        // By key: pairs of the rank of a version that was read, and the rank of the last
+        // transaction that read a version of that rank or lower.
         let mut readers = vec![Vec::new(); self.index.record.keys.len()];
         for (rank, &one) in (1..).zip(self.order) {
             for read in self.index.reads.of(one) {

@@ -31,8 +31,8 @@ pub(crate) struct Collision {
     element: u32,
 }
 
-/// Sets the initial value of each key. Returns the collisions, for which it has guessed the version
-/// that each read observed.
+/// Sets the initial value of each key, and returns the collisions. For each collision, this
+/// function guesses which of the two versions each read observed.
 pub(crate) fn apply(record: &mut Record, state: &InitialState) -> Vec<Collision> {
     let own: FxHashMap<Code, &Value> = match state {
         InitialState::PerKey(all) => all.iter().map(|it| (record.codes.of(&it.0), &it.1)).collect(),

@@ -443,7 +443,8 @@ impl Record {
             let of = self.elements[element as usize].transaction;
             self.transactions[of as usize].status
         };
-        // Clients often retry an aborted transaction with the same value.
+        // An aborted write does not make the value ambiguous, because clients often retry an
+        // aborted transaction with the same value.
         match (status(*known), status(next)) {
             (Status::Aborted, _) => *known = next,
             (_, Status::Aborted) => {}

@@ -179,9 +179,10 @@ pub(crate) enum Guarantee {
 pub(crate) enum Pattern {
     /// G-single: exactly one anti-dependency.
     Single,
-    /// G-monotonic: a G-single that enters the reader at a step before the stale read.
+    /// G-monotonic: a G-single cycle whose edge into the reader is caused by a step that precedes
+    /// the stale read.
     Monotonic,
-    /// G-update: at most one read-only transaction.
+    /// G-update: the cycle contains at most one read-only transaction.
     Update,
     /// A transaction overwrites another transaction's write, but misses one of that transaction's
     /// writes.

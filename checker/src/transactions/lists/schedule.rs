@@ -97,7 +97,8 @@ fn prerequisites(graph: &Graph, class: CycleClass, transactions: Node) -> Graph 
             if count > 0 {
                 needs(start(one), states + count as Event - 1);
             }
-            // This is the commit's last prerequisite, so the locks are taken as late as possible.
+            // Add the start as the commit's last prerequisite. The start takes the locks, so they
+            // are then taken as late as possible.
             needs(commit(one), start(one));
         }
     })
@@ -134,8 +135,8 @@ struct Search<'a> {
     progress: Vec<Progress>,
     schedule: Vec<Event>,
     /// The depth-first search stack: events with their unvisited prerequisite edges. Each event
-    /// waits for the event above it. If it has no edges left, it is a start that waits for another
-    /// writer to commit.
+    /// waits for the event above it. A waiting event with no edges left is a start that waits for
+    /// another writer to commit.
     stack: Vec<(Event, Range<u32>)>,
     /// The next transaction to commit. All lower-numbered transactions have committed.
     next: Node,

@@ -57,8 +57,8 @@ impl Registers<'_> {
             return;
         }
         // The virtual node stands for the readers of `older` that do not write the key. Readers
-        // that do write it need direct edges, because `to` may be one of them and must not get an
-        // edge to itself. At most two of them get an edge.
+        // that do write the key need direct edges, because `to` may be such a reader and must not
+        // get an edge to itself. At most two of those readers get a direct edge.
         let from = self.took_effect.len() as Node + older.version;
         emit(Edge { from, to, kind: Kind::Virtual });
         let readers = &self.readers[older.version as usize];
@@ -351,7 +351,7 @@ impl Versions for Registers<'_> {
         match class {
             _ if holds => Resolution::Holds,
             // Search only if there is no non-cycle anomaly. Otherwise the search would report the
-            // same read again, even if its anomaly is waived.
+            // anomalous read a second time, even if its anomaly is waived.
             (Dependencies::All, Order::RealTime)
                 if self.took_effect.len() <= SEARCHED_MAX && self.anomalies().is_empty() =>
             {

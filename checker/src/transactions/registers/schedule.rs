@@ -223,8 +223,8 @@ pub(crate) fn snapshots(registers: &Registers<'_>, graph: &Graph, class: CycleCl
     if commits.len() != registers.transactions().count() {
         return false;
     }
-    // By version: the positions of the commits that wrote it, that overwrote it, and that wrote its
-    // predecessor.
+    // By version: the position of the commit that wrote it (`written`), of the commit that
+    // overwrote it (`replaced`), and of the commit that wrote its predecessor (`replaces`).
     let mut written = vec![0_u32; registers.versions()];
     let mut replaced = vec![u32::MAX; registers.versions()];
     let mut replaces = vec![0_u32; registers.versions()];

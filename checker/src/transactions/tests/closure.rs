@@ -32,7 +32,7 @@ fn is_irreflexive(relation: Relation) -> bool {
 
 struct Execution {
     history: Vec<Transaction>,
-    /// By key: its writers, in order. Each writes its own number.
+    /// By key: its writers, in order. Each writer writes its own transaction number.
     writers: [Vec<usize>; KEYS],
     /// The reader, the key, and the number of writes that it observed.
     reads: Vec<(usize, usize, usize)>,

@@ -13,7 +13,7 @@ pub(super) struct Commits {
 }
 
 impl Commits {
-    /// Takes a `commit` or `committed`; `None` if it is malformed.
+    /// Records a `commit` or `committed` operation. Returns `None` if the operation is malformed.
     pub fn observe(&mut self, operation: Operation) -> Option<()> {
         match (&*operation.f, &operation.outcome) {
             (_, Outcome::Failed(_)) => {}

@@ -14,9 +14,9 @@ use crate::workload_checkers::{CheckOutcome, HasSettled, NOT_CONVERGED};
 /// An inconclusive result, or a violation.
 type Finding = Result<CheckOutcome, Anomaly>;
 
-/// A message that no consumer received, although a consumer that tracks its own position polled
-/// beyond it. `timed_out` lists the keys with an indeterminate poll, which may have consumed the
-/// message and committed its offset.
+/// Finds a message that no consumer received, although a consumer that tracks its own position
+/// polled beyond that message. `timed_out` lists the keys with an indeterminate poll, which may
+/// have consumed the message and committed its offset.
 pub(super) fn lost_write(logs: &Logs<'_>, timed_out: &FxHashSet<&str>) -> Option<Finding> {
     let mut highest: FxHashMap<&str, (i64, &Request)> = FxHashMap::default();
     let mut consumed = FxHashSet::default();

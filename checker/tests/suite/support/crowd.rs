@@ -122,7 +122,8 @@ impl Object {
     }
 }
 
-/// Makes the last read wrong: a collection loses its first half, a number or a string grows.
+/// Corrupts the result of the last read: a collection loses its first half, and a number or a
+/// string grows.
 pub fn corrupt_last_read(events: &mut [Event]) {
     let result = &mut events.last_mut().unwrap().value;
     *result = match &*result {

@@ -76,7 +76,7 @@ fn what_is_new_is_read_and_counted_and_nothing_else() {
         let index = Index::of_found(&Found::in_folder(folder.path()).unwrap(), &progress).unwrap();
         (count(&index, "true"), count(&index, "violated = 'linearizable'"), progress.now())
     };
-    // More than one batch.
+    // Add more runs than fit in one batch.
     add_runs(0..300);
     assert_eq!(read(), (303, 301, (301, 301)));
     assert_eq!(read(), (303, 301, (0, 0)));

@@ -29,14 +29,15 @@ use table::Table;
 /// duration of the last scan.
 const FRESH: Duration = Duration::from_secs(2);
 const REST: u32 = 9;
-/// How long a request for the list waits for the first index before it gets a progress page.
+/// How long a request for the list of runs waits for the initial indexing. After this time, the
+/// server responds with a progress page.
 const FIRST_INDEX: Duration = Duration::from_millis(800);
 /// The refresh interval of the progress page, in seconds.
 const AGAIN_S: u32 = 1;
 /// The timeout for reading a request.
 const REQUEST: Duration = Duration::from_secs(10);
 
-/// Headers of every response. They keep other sites from framing or reading it.
+/// Headers of every response. They prevent other sites from framing or reading the response.
 const HEADERS: [(HeaderName, &str); 5] = [
     (header::X_FRAME_OPTIONS, "DENY"),
     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
@@ -126,7 +127,8 @@ impl Server {
         }
         let table = found.as_ref().map_err(String::clone);
         let table = table.and_then(|found| Table::of(found, &self.progress).map(Arc::new));
-        // After an error, the next scan indexes again.
+        // If indexing failed, do not return this scan, so that the next scan indexes the folder
+        // again.
         let is_read = table.is_ok();
         self.known.send_replace(Some(table));
         found.ok().filter(|_| is_read)

@@ -1,4 +1,4 @@
-//! Freezes a seed, and attaches gdb.
+//! Runs one seed up to a stop point, freezes the command there, and attaches gdb.
 
 use std::sync::Arc;
 
@@ -36,7 +36,8 @@ fn moment(arguments: &Arguments, ran: Option<&Ran>) -> Stop {
     Stop { request, site: arguments.site.clone() }
 }
 
-/// Returns the exit code of a failure in `ran`, the seed's earlier run, or else that of gdb.
+/// Attaches gdb. `ran` is the seed's earlier run: if that run failed, returns its exit code, and
+/// otherwise the exit code of gdb.
 pub fn attach(
     arguments: &Arguments,
     setup: &Setup,
