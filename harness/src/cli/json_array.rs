@@ -72,7 +72,7 @@ pub struct ClosedAtEnd(pub JsonArray);
 
 impl Drop for ClosedAtEnd {
     fn drop(&mut self) {
-        // Callers that need the error close the array explicitly.
+        // Ignore a write error here. Callers that need the error close the array explicitly.
         let _ = self.0.close();
     }
 }

@@ -360,7 +360,7 @@ impl Series {
         for cause in causes(verdict) {
             self.signatures.entry(cause.signature).or_insert((0, seed)).0 += 1;
         }
-        // A seed that was repeated is listed once.
+        // List a seed only once, even if it ran several times.
         let is_listed = self.failed.last().is_some_and(|last| {
             last.seed == seed
                 && Overall::worst([last.verdict, verdict.verdict]) == Some(last.verdict)

@@ -130,7 +130,7 @@ fn broken_up(text: &str) -> String {
         }
     };
     let lines: Vec<String> = text.split('\n').map(line).collect();
-    // In JSON `\u0023` is the same character.
+    // In JSON, `\u0023` is the escape for `#`, so this replacement keeps JSON output equivalent.
     lines.join("\n").replace("##[", "#\\u0023[")
 }
 

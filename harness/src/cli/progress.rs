@@ -40,7 +40,7 @@ struct Rate {
 impl Rate {
     fn update(&mut self, now: Duration, count: u64) -> f64 {
         if now < self.at || count < self.count {
-            // Another run has begun.
+            // Reset the rate, because another run has begun.
             *self = Rate::default();
         }
         let passed = now.saturating_sub(self.at).as_secs_f64();
@@ -134,7 +134,7 @@ impl Watcher for Lines {
     }
 }
 
-/// Nodes that are not ready after this long are named.
+/// The display names the nodes that are still not ready after this long.
 const START_USUAL: Duration = Duration::from_secs(3);
 /// The indent of the lines that explain why nodes are not ready.
 const CAUSE_AT: usize = 9;
@@ -158,7 +158,7 @@ fn describe(elapsed: Duration, snapshot: &Snapshot, per_second: f64, columns: us
         None => String::new(),
     };
     let awake = format!("  {} up", snapshot.nodes_awake);
-    // Active faults take priority over counts, which the verdict repeats.
+    // Active faults take priority over the counts, because the verdict shows the counts anyway.
     let wanted = text::width(&snapshot.faults.join(" + ")).clamp(1, FAULTS_COLUMNS);
     let mut left = room(&line).saturating_sub(wanted);
     let mut fits = |part: &str| {

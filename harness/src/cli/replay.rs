@@ -95,7 +95,8 @@ fn compare(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
     let mut rows: Vec<Json> = Vec::new();
     replay.run(arguments.times.unwrap_or(1), out, runtime()?.handle(), |finished| {
         let verdict = judged(&finished).map_err(usage)?;
-        // The digests compare the executions. Comparing the files also detects later edits.
+        // The digests show whether the executions were the same. Also compare the files, to detect
+        // edits made to the recording after the run.
         let was_cut_off = manifest.times.end.is_none();
         let difference =
             first_difference(recorded, &finished.run_dir, was_cut_off).map_err(usage)?;
@@ -280,7 +281,7 @@ fn measure_rate(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
         }
     }
     Ok(match (wanted.is_empty(), hits) {
-        // A failure that does not recur may still exist.
+        // The result is undecided: the bug may still exist even though no replay hit it.
         (false, 0) => exit_code::worst(worst, exit_code::UNKNOWN),
         _ => worst,
     })

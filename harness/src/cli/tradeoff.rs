@@ -14,7 +14,8 @@ use crate::search::frontend::usage;
 use crate::search::interrupts::Interrupts;
 use crate::search::tradeoff::{Comparison, Partition, Row, SYSTEMS, Side};
 
-/// Three of five nodes are a majority, but no Byzantine quorum.
+/// The default cluster size. With five nodes, the larger side of the partition (three nodes) is a
+/// majority but not a Byzantine quorum.
 const NODES: u32 = 5;
 
 const DURATION_MAX: Duration = Duration::from_hours(24);

@@ -69,7 +69,7 @@ pub fn rate(replay: Replay, count: u32, out: &Path, format: Format) -> anyhow::R
     let variations = Variations::of(&replay.scenario, &replay.recorded, found).map_err(usage)?;
     let runtime = runtime()?;
     let stop = listen(&runtime);
-    // A separate directory, so that `latest` still names the recorded run afterwards.
+    // Use a separate directory, so that `latest` still points to the recorded run afterwards.
     let out = out.join("variants");
     let launcher = Launcher {
         should_stop: &|| stop.load(Ordering::Relaxed),

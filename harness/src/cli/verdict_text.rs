@@ -217,7 +217,8 @@ pub fn not_covered(verdict: &RunVerdict) -> impl Iterator<Item = String> {
 
 fn violations(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
     let mut findings = findings(verdict);
-    // The reason of `assertions` describes all its findings.
+    // Print each check only once. The `assertions` check can have several findings, but its reason
+    // describes them all.
     findings.dedup_by(|later, first| later.check == first.check);
     let Some((first, others)) = findings.split_first() else { return };
     finding(page, &first.check, verbose);

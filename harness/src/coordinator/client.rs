@@ -56,7 +56,7 @@ pub struct PendingOp {
     pub invoked_at: Nanos,
     /// Whether this is a final operation, which may be repeated until it succeeds.
     pub is_final: bool,
-    /// Whether an attempt went unanswered, and later ones reuse its message id.
+    /// Whether an attempt went unanswered, so that later attempts reuse its message id.
     pub is_resend: bool,
     pub stage: Stage,
 }

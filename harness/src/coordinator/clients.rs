@@ -308,8 +308,8 @@ impl Clients {
     }
 
     /// Starts the final operations, which run until none is left or [`Clients::cancel_queued`] is
-    /// called. Unanswered ones are repeated. A read that misses an acknowledged write is repeated
-    /// until one is invoked at or after `confirm_until`.
+    /// called. Unanswered operations are repeated. A read that misses an acknowledged write is
+    /// repeated until a repetition is invoked at or after `confirm_until`.
     pub fn finish(&mut self, now: Nanos, workload: &Generators, confirm_until: Option<Nanos>) {
         self.confirm_until = confirm_until;
         self.mode = Mode::Finishing;

@@ -103,7 +103,8 @@ impl CommandService {
             TrafficKind::ServerError => Response::Refused,
             TrafficKind::Reply | TrafficKind::UnixSocket => Response::Served,
         };
-        // After the recovery, nothing waits for the reply to a request.
+        // After the recovery, the run does not wait for replies, so an unanswered request does not
+        // count against the node.
         let counts = match self.stage {
             Stage::Preparing => false,
             Stage::Running | Stage::Recovering => true,
@@ -134,7 +135,8 @@ impl CommandService {
         {
             self.served_before.insert(name.to_owned());
         }
-        // A stopped command may have received only errors.
+        // A killed command has no exit code, and its replies may all have been errors. Do not count
+        // it as served if it has also failed since the last heal.
         if replies.after_heal && !(was_stopped && self.failed_again.contains_key(name)) {
             self.evidence.served_again.insert(name.to_owned());
         }

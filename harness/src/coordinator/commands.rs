@@ -140,7 +140,8 @@ impl Scheduler {
         let seconds = |rate: f64| Duration::try_from_secs_f64(1.0 / rate).unwrap_or(Duration::MAX);
         let election = nanos(Duration::from_millis(plan.timing.election_timeout_ms_max));
         let selection = plan.commands.clone()?;
-        // The tracer attributes each connection to its process.
+        // Health checks can be mistaken for the commands' traffic only in real time. In lockstep,
+        // the tracer attributes each connection to its process.
         let has_shared_links = selection.has_health_traffic && !plan.is_deterministic;
         Some(Scheduler {
             service: CommandService::new(&selection.commands, has_shared_links),

@@ -285,7 +285,7 @@ pub enum Action {
 pub enum Change {
     /// A `[restart.NAME]` of the system file.
     Named(String),
-    /// Further arguments for that restart.
+    /// Arguments to append to those of the node's restart command.
     Args(Vec<String>),
     /// All nodes are down, and this one recovers the cluster with a `[restart.NAME]`.
     Recover(String),

@@ -445,12 +445,14 @@ impl Faults {
         let (params, cause) = (Json::Object(plan.params), pending.cause);
         let mut event = event_of(id, now, FaultOp::Inject, kind, targets, params, Json::Null);
         event.trigger = cause;
-        // If an event may end the fault early, only the heal records its duration.
+        // If an event may end the fault early, its duration is not known yet, and is recorded only
+        // when the fault is healed.
         let ends_early = pending.ends_with.is_some()
             || pending.stage_end.is_some()
             || pending.turn == Some(Turn::First);
         event.lasts_ns = pending.lasts.filter(|_| !ends_early);
-        // A replay must upgrade or erase the same nodes, whichever node leads then.
+        // A replay must upgrade or erase the same nodes, even if a different node is the leader in
+        // the replay.
         let has_fixed_targets = matches!(
             plan.action,
             FaultAction::Restart(_, Restart::Switch { .. } | Restart::Empty | Restart::Stale)

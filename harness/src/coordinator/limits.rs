@@ -19,7 +19,8 @@ pub const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 /// heal.
 pub const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The harness fails if the driver takes longer to report the end of an abandoned attempt.
+/// The harness fails if the driver takes longer than this to report the end of an abandoned
+/// attempt.
 pub const ABANDON_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The operator's minimum request timeout. It is raised to two election timeouts if that is longer.
@@ -85,14 +86,15 @@ pub const HEALED_OP_TIMEOUT: Duration = Duration::from_secs(1);
 /// An operation type that never succeeded is unsupported after this many rejections, if every node
 /// has rejected it.
 pub const REJECTIONS_BY_ALL: u64 = 10;
-/// The same threshold if only some nodes have rejected it.
+/// An operation type that never succeeded is unsupported after this many rejections, even if only
+/// some nodes have rejected it.
 pub const REJECTIONS_BY_SOME: u64 = 200;
 
-/// A longer time without a probe counts as overload of the host.
+/// A gap longer than this between two probes counts as overload of the host.
 pub const PROBE_GAP: Duration = Duration::from_millis(500);
 /// The maximum number of recorded overload intervals. Further overloads extend the last interval.
 pub const OVERLOADS_KEPT: usize = 10_000;
 /// Consecutive refusals after which the operator ignores a node that names itself as the leader.
 pub const SELF_HINTS: u32 = 20;
-/// A late reply is judged if it belongs to one of this many latest indeterminate operations.
+/// The number of most recent indeterminate operations whose late replies are still checked.
 pub const OVERDUE_MAX: usize = 4_096;

@@ -12,8 +12,8 @@ use super::event::{Action, Change, DataChange, Nanos, nanos};
 use super::nodes::{Node, Nodes, highest_commit};
 use crate::net::FaultId;
 
-/// Commit indexes are polled, so for this long after a replacement they may still be from before
-/// it.
+/// Commit indexes are polled, so for this long after a directory is replaced, the known indexes may
+/// predate the replacement.
 const STATUS_AGE: Duration = Duration::from_secs(3);
 
 #[derive(Default)]

@@ -305,7 +305,7 @@ impl Coordinator {
         )
     }
 
-    /// The note at which a real-time driver starts to probe the host.
+    /// The manifest note whose emission makes a real-time driver start its load probes.
     pub fn probes_from(&self) -> &Note {
         &self.probes_from
     }
@@ -545,7 +545,8 @@ impl Coordinator {
         let why = format!("node {node} could not be started: {why}");
         let ending = match self.phase {
             Phase::Starting { .. } => Ending::NeverServed(why),
-            // The node has started before, so the machine or the executable has changed.
+            // The node has started successfully before, so this failure means that the machine or
+            // the executable has changed.
             _ => Ending::HarnessFailed(why),
         };
         self.stop(now, ending, out);

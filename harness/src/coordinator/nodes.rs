@@ -57,7 +57,8 @@ pub struct Node {
     pub problem: String,
     /// Whether the process was sent SIGTERM or SIGKILL, or is to be killed at a crash point.
     is_terminating: bool,
-    /// It is to be killed at a crash point of its next step, which may never come.
+    /// Whether the node is to be killed at a crash point of its next step. That step may never
+    /// come.
     halting: bool,
     /// Faults that killed the current process. Its exit is their evidence, even if they are healed
     /// first.
@@ -68,13 +69,13 @@ pub struct Node {
     continuing: bool,
     /// Whether it is never started again.
     stays_down: bool,
-    /// A membership change holds it down.
+    /// Whether a membership change holds the node down.
     is_retired: bool,
     /// The fault that corrupted its files, until the node exits or answers a health check.
     damaged_by: Option<FaultId>,
-    /// It belongs to the minority that may lose durable data.
+    /// Whether the node belongs to the minority that may lose durable data.
     pub is_corrupt: bool,
-    /// How often it has exited by itself, if it is Byzantine.
+    /// How often the node has exited by itself. Only the exits of Byzantine nodes are counted.
     exits: u32,
     exposure: storage::Exposure,
     supervised: processes::Supervised,

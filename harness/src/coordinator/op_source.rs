@@ -82,7 +82,7 @@ impl OpSource {
         self.reads_only
     }
 
-    /// The client's next operation, if one is due. `read_only_began`: whether a requested
+    /// The client's next operation, if one is due. `read_only_began` says whether a requested
     /// restriction to reads has taken effect.
     pub fn next(
         &mut self,

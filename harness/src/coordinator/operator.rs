@@ -38,7 +38,8 @@ pub struct Operator {
     next_msg_id: u64,
     /// The requests of the active faults, oldest first.
     requests: Vec<AdminRequest>,
-    /// The members that a node has reported as current, and when; `None`: unknown.
+    /// The membership that a node last reported as current, and the time of that report. `None` if
+    /// the membership is unknown.
     members: Option<(Members, Nanos)>,
     /// Whether an indeterminate membership change may still take effect.
     has_indeterminate: bool,
@@ -105,7 +106,7 @@ enum Purpose {
     Members(Option<FaultId>, Members),
 }
 
-/// A request to send, and its node; `None`: any node.
+/// A request to send, and its destination node. `None` means any node.
 struct Outgoing {
     request: AnyRequest,
     node: Option<usize>,

@@ -127,7 +127,8 @@ impl Coordinator {
                 }
                 self.clients.fast_forward(now, saved);
             }
-            // A fault that would be healed at once is not injected.
+            // Do not inject a fault once the time limit is reached, because it would be healed at
+            // once.
             let faults_act = match self.phase {
                 Phase::Running { until } => now < until,
                 Phase::Closing => true,
@@ -367,7 +368,8 @@ impl Coordinator {
 
     fn begin_workload(&mut self, now: Nanos, out: &mut Vec<Action>) -> Phase {
         out.push(Action::Note(Note::WorkloadBegan));
-        // `status` shows whether each node answers, and whether a slow one is catching up.
+        // With `status`, the recovery can see directly whether each node answers and whether a slow
+        // node is catching up. The fallbacks below are for systems without `status`.
         let has_status = self.commands.is_none() && self.nodes.have_status();
         self.may_extend &= !has_status;
         if self.awaits_service && !has_status {

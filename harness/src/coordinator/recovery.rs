@@ -124,8 +124,8 @@ impl RecoveryWait {
         RecoveryWait { read_only: ReadOnlyPhase::Pending, ..self }
     }
 
-    /// Advances the read-only phase, and returns whether it ends now. `is_read_only`: whether the
-    /// clients have stopped writing.
+    /// Advances the read-only phase, and returns whether it ends now. `is_read_only` says whether
+    /// the clients have stopped writing.
     pub fn ends_read_only(
         &mut self,
         is_read_only: bool,
@@ -164,7 +164,7 @@ impl RecoveryWait {
     }
 
     /// Extends the wait if its limit has passed, and the system `is_down` or has served no client.
-    /// It may only be slow, and virtual time is cheap.
+    /// The system may only be slow, and waiting is cheap in virtual time.
     pub fn extend_if(&mut self, now: Nanos, is_down: bool) {
         let is_short = self.limit < nanos(limits::EXTENDED_RECOVERY_BELOW);
         self.is_extended |= is_short && self.is_late(now) && (is_down || self.served == 0);
@@ -184,8 +184,9 @@ impl RecoveryWait {
         self.since.saturating_add(self.limit.saturating_mul(limits::CATCH_UP_FACTOR))
     }
 
-    /// Whether all conditions hold, or the wait has timed out. `members`: why the full membership
-    /// is not restored. `awaits_service`: work that succeeded before has yet to succeed again.
+    /// Whether all conditions hold, or the wait has timed out. `members` is the reason why the full
+    /// membership is not restored. `awaits_service` means that work that succeeded before has yet
+    /// to succeed again.
     pub fn is_over(
         &self,
         now: Nanos,
@@ -288,7 +289,7 @@ impl RecoveryWait {
         if self.progress == Progress::Leader && nodes.leader().is_none() {
             unmet.stuck.push((NoLeader, "no node reports being the leader".into()));
         }
-        // An unexpected exit is a separate finding.
+        // Skip nodes without a process: an unexpected exit is reported as a separate finding.
         for node in
             nodes.correct().filter(|node| node.process != Process::None && !node.is_damaged())
         {

@@ -48,15 +48,15 @@ enum Recovery {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    /// Its removal or demotion was requested.
+    /// The node's removal or demotion was requested.
     Leaving,
-    /// Its removal is committed; its process may still run.
+    /// The node's removal is committed, but its process may still run.
     Removed,
-    /// It is not a member, and is held down.
+    /// The node is not a member, and is held down.
     Stopped,
-    /// It was added while stopped.
+    /// The node was added to the configuration while it was stopped.
     Added,
-    /// It was restarted as a new member, and is not a voter yet.
+    /// The node was restarted as a new member, and is not a voter yet.
     Joining,
 }
 
@@ -80,7 +80,7 @@ impl Rejoin {
         self.survivor = Some((survivor.clone(), Recovery::Stopping(restart.to_owned())));
     }
 
-    /// Whether the survivor of a recovery has yet to get its plain command back.
+    /// Whether the survivor of a disaster recovery has yet to restart with its ordinary command.
     pub fn is_recovering(&self) -> bool {
         self.survivor.is_some()
     }
@@ -129,7 +129,8 @@ impl Rejoin {
         }
     }
 
-    /// Notes that a configuration is committed. `is_final`: no earlier request can still change it.
+    /// Notes that a configuration is committed. `is_final` means that no earlier request can still
+    /// change the configuration.
     pub fn committed(&mut self, now: Nanos, members: &Members, is_final: bool) {
         self.recall(now, members);
         for node in members.voters.iter().filter(|_| is_final) {

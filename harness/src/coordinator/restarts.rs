@@ -276,7 +276,7 @@ impl Restarts {
             Step::AwaitHook { .. } if operator.is_pending(it.fault) => return false,
             Step::AwaitHook { upgraded } => self.is_upgrading = upgraded,
             Step::Terminate => {
-                // The node still counts as up, so other faults can hit its shutdown.
+                // The node still counts as up, so other faults can hit it while it shuts down.
                 nodes.hold(&it.node, it.fault);
                 if !is_down {
                     it.is_terminating = true;

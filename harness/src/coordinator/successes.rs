@@ -9,8 +9,8 @@ use workloads::{Operation, Outcome};
 
 use crate::manifest::{is_observation, operation_kind};
 
-/// A kind of operation that had at least one in this many of the successes before the last heal is
-/// awaited even if it has not been invoked since.
+/// A kind of operation is frequent if it accounts for at least one in this many successes before
+/// the last heal. A frequent kind is awaited even if it has not been invoked since that heal.
 const FREQUENT_ONE_IN: u64 = 20;
 /// After this many operations of the full workload, a kind that was not invoked is no longer awaited.
 const COMPLETIONS_MAX: u64 = 200;

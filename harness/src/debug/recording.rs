@@ -15,7 +15,7 @@ pub struct Finding {
     pub exit: Option<String>,
 }
 
-/// The violation whose evidence is complete first.
+/// The violation whose evidence ends earliest in the run.
 pub fn first_finding(run: &RunDir) -> Option<Finding> {
     let checks = RunVerdict::read(&run.verdict()).ok()?.checks;
     let violations = checks.iter().filter(|it| it.verdict == CheckVerdict::Violation);

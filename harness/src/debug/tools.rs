@@ -102,7 +102,7 @@ pub fn core(frozen: &Frozen, pid: i32, path: &Path) -> anyhow::Result<()> {
         gdb(frozen.run_dir.path(), &frozen.node, pid, &["generate-core-file core".to_owned()])?;
     gdb.current_dir(dir.path()).env("LC_ALL", "C");
     let (code, output) = foreground::capture(gdb)?;
-    // gdb only warns of write errors.
+    // Check gdb's output, because gdb reports a write error only as a warning.
     let warning =
         output.lines().find(|it| it.contains("Failed to write") || it.contains("writing note"));
     ensure!(code == 0 && warning.is_none(), "{}", warning.unwrap_or(output.trim()));

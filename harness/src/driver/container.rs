@@ -129,7 +129,8 @@ impl Launcher {
         self.rootfs(Some(node), container, vec![own, data]).map(Some)
     }
 
-    /// Creates the missing volumes of a node or of the test commands. `mounts` are the run's own.
+    /// Creates the missing volumes of a node or of the test commands. `mounts` are the mounts that
+    /// the harness itself needs for the run.
     pub(super) fn rootfs(
         &self,
         node: Option<&NodeId>,
@@ -166,7 +167,8 @@ impl Launcher {
                 .clone()
                 .map(PathBuf::from)
                 .or_else(|| container.image.resolve(&target));
-            // Another container may have created a shared volume. A restart must not refill it.
+            // A shared volume may already have been created by another container. A restart must
+            // not copy the initial content into a volume again.
             let has_started = node.is_some_and(|it| self.init_states.contains_key(it));
             let is_empty = !has_started
                 && volume.source.is_none()

@@ -44,7 +44,7 @@ pub struct HealthCheck {
     /// Whether its status includes `raft`. Real systems derive that field from costly diagnostics,
     /// so such a node is polled less often.
     has_raft: bool,
-    /// Whether `status` failed, so that the probe comes next.
+    /// Whether `status` failed, in which case the readiness probe is sent next.
     reads_next: bool,
     /// Whether it has served a read.
     has_served: bool,
@@ -175,7 +175,8 @@ impl HealthCheck {
                 }
                 None => Vec::new(),
             },
-            // The node is up. Start the run, so that the breach is reported.
+            // The reply is invalid, but shows that the node is up. Let the run start, so that the
+            // breach is reported.
             Err(error) => {
                 let serves = self.polled(incarnation, Report::NoStatus { serves: true });
                 if std::mem::replace(&mut self.breached, true) {
@@ -200,7 +201,8 @@ impl HealthCheck {
     /// Handles a timeout. `problem` completes a sentence whose subject is the node. Unless the
     /// result includes [`Event::Polled`], the next request follows immediately.
     pub fn unanswered(&mut self, incarnation: u32, problem: &str) -> Vec<Event> {
-        // A node may ignore unknown requests.
+        // A timeout need not mean that the node is down: it may ignore request types it does not
+        // know.
         match self.asked {
             Asked::Hello if !self.has_status => self.greeted = Some(incarnation),
             Asked::Status if !self.has_status => self.reads_next = true,

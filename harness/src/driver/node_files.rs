@@ -72,7 +72,8 @@ impl Launcher {
         lockstep: Option<Lockstep>,
     ) -> Result<(StartNode, NodeConfig), PrepareError> {
         let config = self.without_addresses(self.config(node, incarnation, data_dir));
-        // In lockstep the trace path is only a flag, and no real path may reach the node.
+        // In lockstep the trace path only signals that tracing is on. Use a dummy value, because no
+        // real path may reach the node.
         let in_band = |_| PathBuf::from("in-band");
         let config = NodeConfig {
             trace: if lockstep.is_some() { config.trace.map(in_band) } else { config.trace },
@@ -137,7 +138,8 @@ impl Launcher {
         Ok((self.start_in(node, &config, mode, folder, Some(data))?, config))
     }
 
-    /// Applies a change to a node that has its files in `data`. Returns whether they were removed.
+    /// Applies a change to a node that has its files in `data`. Returns whether the change emptied
+    /// that directory.
     ///
     /// # Errors
     /// The directory cannot be changed.
@@ -207,7 +209,7 @@ impl Launcher {
         for node in &self.nodes {
             let config = self.config(node, 0, PathBuf::new());
             let mut places = self.node_places(node, &config, Path::new(""), "tcp");
-            // `check_launch` has accepted the placeholders.
+            // This cannot fail, because `check_launch` has already validated the placeholders.
             let _ = self.system.set_node_places(&mut places, node, &self.nodes, &self.byzantine);
             let filled = self.system.outside_paths.iter().filter_map(|it| fill(it, &places).ok());
             paths.extend(filled.map(PathBuf::from).filter(|it| it.is_absolute()));

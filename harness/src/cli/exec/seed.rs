@@ -21,7 +21,7 @@ const HELD_BYTES_MAX: usize = 32 << 20;
 
 pub fn pass_on(is_stderr: bool, bytes: &[u8]) {
     match is_stderr {
-        // A write error on standard error cannot be reported.
+        // Ignore a write error on standard error: there is nowhere to report it.
         true => drop(std::io::stderr().write_all(bytes)),
         false => output::print_bytes(bytes),
     }

@@ -121,7 +121,8 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         budget: arguments.budget.map(|budget| budget.0),
         is_interrupted: &|| stop.load(Ordering::Relaxed) || storage_problem.get().is_some(),
     });
-    // A run that could not be recorded does not show that its scenario passes.
+    // Report a storage problem as an error: a run that could not be recorded is no evidence that
+    // its scenario passes.
     if let Some(problem) = storage_problem.get() {
         anyhow::bail!("{problem}");
     }

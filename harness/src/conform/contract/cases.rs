@@ -16,8 +16,8 @@ pub struct Case {
     pub is_optional: bool,
 }
 
-/// Turns the placeholder in a step's `key` field into a real key of the form that the placeholder
-/// names.
+/// Replaces the placeholder in a step's `key` field with a real key. The placeholder specifies the
+/// form of the key.
 pub fn fill_key(form: &Json, keys: Keys, number: u64) -> Json {
     match form.as_str() {
         Some("number") => json!(number),
@@ -67,7 +67,8 @@ pub fn all(subject: &Subject) -> Vec<Case> {
     let (nodes, is_product) = (&subject.nodes, subject.is_product());
     let (mut absent, mut absent_cas) = (error(read(0), 20), error(cas(1, 2), 20));
     if is_product || subject.is_plain() {
-        // The workloads of such systems never store null, so a null value also means an absent key.
+        // The workloads of products and of plain Maelstrom nodes never store null, so a null value
+        // also means that the key is absent.
         absent = or(absent, json!({ "type": "read_ok", "value": null }));
     }
     if is_product {

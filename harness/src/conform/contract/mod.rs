@@ -37,8 +37,8 @@ const WORKERS: usize = 6;
 
 type Experiment = fn(&Subject) -> Result<Findings>;
 
-/// All experiments. The first is the one most likely to decide `rule` or, without a rule, the one
-/// that takes longest.
+/// All experiments. The experiment most likely to decide `rule` comes first. Without a rule, the
+/// slowest experiment comes first.
 fn experiments(rule: Option<Rule>) -> [Experiment; 5] {
     use Rule::*;
     let mut all: [Experiment; 5] =

@@ -53,11 +53,11 @@ pub struct Script {
     key: u64,
     attempts: u32,
     refusals: u32,
-    /// The step that last got a transient error, and how often in a row.
+    /// The step that last got a transient error, and its number of consecutive errors.
     streak: (usize, u32),
     /// The reply to the current request; null if there is none.
     reply: Json,
-    /// The first request that got no reply: the likely cause of an exit.
+    /// The first request that got no reply. If a node exits, this request is the likely cause.
     unanswered: Option<(Rule, Json)>,
     pub found: Findings,
 }
@@ -122,7 +122,8 @@ impl Script {
             && code.is_some()
             && self.step > 0
             && rule != Rule::LocalRead
-            // A follower may forward writes, and redirect reads.
+            // Do not count a redirect to another node: a follower may forward writes but redirect
+            // reads.
             && leader.is_none_or(|leader| leader == self.node)
         {
             let count = if self.streak.0 == self.step { self.streak.1 + 1 } else { 1 };
@@ -141,7 +142,8 @@ impl Script {
             if self.attempts < ATTEMPTS && self.refusals < REFUSALS {
                 return;
             }
-            // In real time, load can explain timeouts and elections.
+            // In real time, host load can cause timeouts and elections, so giving up does not
+            // always prove that the rule is broken.
             let is_unknown_code = code.is_some_and(|code| error_code::name(code).is_none());
             let is_certain = is_local || self.is_virtual || is_unknown_code;
             if is_certain { Status::Fail } else { Status::NotReached }
@@ -152,8 +154,8 @@ impl Script {
         self.cases.pop_front();
         self.streak = (0, 0);
         (self.step, self.attempts, self.refusals, self.key) = (0, 0, 0, self.key + 1);
-        // Skip the remaining cases if writes fail or a node may have exited: they need both to
-        // work.
+        // Skip the remaining cases if writes fail or a node may have exited: those cases need
+        // working writes and running nodes.
         let is_broken = matches!(status, Status::Fail | Status::NotReached);
         if is_broken
             && (rule == Rule::ReadWrite || (self.unanswered.is_some() && status == Status::Fail))
@@ -256,7 +258,7 @@ pub fn send(
 }
 
 pub fn run(subject: &Subject) -> Result<Findings> {
-    // These workloads need a client for each node.
+    // Skip workloads that need a client for each node: this experiment has only one client.
     if workloads::catalogue::named(&subject.base.workload).is_some_and(|it| it.is_copied) {
         return Ok(Findings::default());
     }

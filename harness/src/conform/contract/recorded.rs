@@ -9,7 +9,7 @@ use crate::driver::storage;
 use crate::manifest::Manifest;
 use crate::run::{Finished, RunResult};
 
-/// Appears in the reason of a run that the client program ended.
+/// This phrase appears in the failure reason if the client program caused the run to end.
 const CLIENT_PROGRAM: &str = "the client program";
 
 /// A finished run.

@@ -20,7 +20,7 @@ use crate::search::launcher::Unwatched;
 /// The folder of these runs in the output directory.
 pub const FOLDER: &str = "conform";
 
-/// Bounds of the time unit of the fault script, which is otherwise the election timeout.
+/// Bounds of the fault script's time unit. Within these bounds, the unit is the election timeout.
 const UNIT_MIN: Duration = Duration::from_millis(400);
 const UNIT_MAX: Duration = Duration::from_millis(1500);
 
@@ -68,7 +68,8 @@ fn repeated(subject: &Subject, mut scenario: Settings, hooks: Hooks) -> Result<(
     let mut found = run.findings();
     records::breaches(&run, &mut found);
     traces::check(subject, &run, &mut found);
-    // Output that breaches the protocol may be read at different moments.
+    // Do not compare runs with a breach: the offending output may be read at a different moment in
+    // each run.
     let is_comparable = run.manifest.breaches.is_empty();
     for again in all.runs {
         let dir = again.run_dir.clone();

@@ -192,7 +192,8 @@ impl Session {
         } else {
             let text =
                 requests.iter().fold(String::new(), |text, it| text + &it.to_string() + "\n");
-            // The last line of a batch arrives in two parts.
+            // Split the last line of a batch across two writes, so that the node must handle a
+            // partial line.
             let (head, tail) =
                 text.as_bytes().split_at(text.len() - if requests.len() > 1 { 9 } else { 0 });
             self.write(head);
@@ -209,7 +210,7 @@ impl Session {
         patience(if self.seen.is_empty() { START_LIMIT } else { REPLY_LIMIT })
     }
 
-    /// Sends a step. Returns whether it reached its `idle` or its crash point.
+    /// Sends a step. Returns whether the node replied with `idle` or reached its crash point.
     pub fn step(&mut self, deliver: &[Json]) -> bool {
         let (mut step, from) = (self.step_fields.clone(), self.seen.len());
         let now = 5_000_000_000 + self.steps * POLL.as_nanos() as u64;
@@ -231,7 +232,7 @@ impl Session {
     }
 
     fn write(&mut self, bytes: &[u8]) {
-        // A node that has exited shows as a missing reply.
+        // Ignore write errors: if the node has exited, the caller sees a missing reply.
         let _ = self.channel.as_mut().map(|channel| channel.input.write_all(bytes));
     }
 

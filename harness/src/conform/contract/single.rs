@@ -18,7 +18,7 @@ use crate::host::guardian::ExitStatus;
 
 /// How long a halted node is watched for further activity.
 const WATCH: Duration = Duration::from_millis(300);
-/// Steps after which a node has nothing pending.
+/// The number of steps after which a node is assumed to have no pending work.
 const SETTLE_STEPS: usize = 3;
 
 struct Bench<'a> {

@@ -149,8 +149,8 @@ fn recovered(events: &[Json], clients: u64, found: &mut Findings) {
     }
     for start in events.iter().filter(|it| it["ev"] == "start" && it["inc"] == 1) {
         let (node, last) = (&start["node"], start["last"].as_u64().unwrap_or(0));
-        // Allow one untraced entry per client: the kill may fall between the write of an entry and
-        // its trace event.
+        // Allow one untraced entry per client: a node may be killed after it writes an entry but
+        // before it emits the trace event.
         if let Some(traced) = indexes.last().filter(|it| last.saturating_sub(**it) > clients + 1) {
             found.fail(
                 Rule::Unbuffered,

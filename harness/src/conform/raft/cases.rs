@@ -106,7 +106,7 @@ fn figure_7(script: &mut Script, short_conflict: bool) {
     script.hold(star(4, &[1, 2, 3]), 1.0);
     script.replicate(&[4, 1, 2], 3);
     script.replicate(&[4], 2);
-    // The fifth node must lose, however long its log is.
+    // Node 5 must lose this election, however long its log is.
     script.hold(star(5, &[2, 3]), 3.0);
     script.elect(1, &[2, 3]);
     script.replicate(&[1, 2, 3], 1);
@@ -116,20 +116,21 @@ fn figure_8(script: &mut Script, without_heartbeat: bool) {
     // Figure 8 (a) of the Raft paper.
     script.establish(1);
     script.replicate(&[1, 2], 1);
-    // (b)
+    // Figure 8 (b): S5 is elected, and appends an entry that it does not replicate.
     script.elect(5, &[3, 4]);
     script.replicate(&[5], 1);
-    // (c) A no-op of the new term may reach S3, but must not reach S2 as well.
+    // Figure 8 (c): S1 is elected again. A no-op of its new term may reach S3, but must not reach
+    // S2 as well.
     script.elect(1, &[2, 3]);
     let heartbeat = script.heartbeat();
     if !without_heartbeat {
-        // S1 learns that S2 has the old entry, too late to send it any more.
+        // S1 learns that S2 has the old entry, but only once S1 can no longer send anything to S2.
         script.hold(groups(&[&[1, 3], &[2]]), 0.5 * heartbeat);
         script.delaying((2, 1), heartbeat, |script| script.hold(star(1, &[2, 3]), 1.2 * heartbeat));
         script.hold(star(1, &[2, 3]).without((1, 2)), 2.0 * heartbeat);
     }
     script.hold(only(&[1, 3]), 1.0);
-    // (d)
+    // Figure 8 (d): S5 is elected again, and replicates its own log.
     script.elect(5, &[2, 4]);
     script.replicate(&[5, 2, 4], 1);
 }
@@ -160,7 +161,7 @@ fn vote_restart(script: &mut Script, without_pre_vote: bool) {
     }
     script.campaign(1, &[2], script.vote(2, 1));
     script.crash(2);
-    // A rival asks for the same term's vote.
+    // A rival candidate requests a vote in the same term.
     if !without_pre_vote {
         script.hold_until(groups(&[&[3, 4], &[3, 5], &[2]]), 4.0, script.vote(3, 3));
     }
@@ -210,7 +211,8 @@ fn membership_overlap(script: &mut Script, one_voter: bool) {
         script.elect(3, &[4, 5]);
     });
     script.reconfiguring(3, &[2, 3, 4, 5], |script| {
-        // The first request arrives before the leader can commit in its term.
+        // The first membership request arrives before the leader can commit an entry of its own
+        // term.
         script.delaying((5, 3), 0.25, |script| script.hold(star(3, &[4, 5]), 0.3));
         script.hold(star(3, &[4, 5]), 3.0);
         script.replicate(&[3, 4, 5], 1);

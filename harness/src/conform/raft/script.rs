@@ -15,8 +15,8 @@ use crate::nemesis::stage::{ASK, STAGE};
 pub type Node = usize;
 pub const ALL: [Node; 5] = [1, 2, 3, 4, 5];
 
-/// One-way latency between peers. It lets a trigger that is seen late still fire before the
-/// messages sent after its event are delivered.
+/// One-way latency between peers. The harness sees a trigger's event with a delay. This latency
+/// lets the trigger still fire before the messages sent after the event are delivered.
 pub const LATENCY: Duration = Duration::from_millis(5);
 /// Each operation of a burst has its own client.
 const CLIENTS: usize = 32;
@@ -128,7 +128,7 @@ impl Script {
         pairs.map(|(from, to)| format!("{}->{}", self.id(from), self.id(to))).collect()
     }
 
-    /// Lets time pass with all other nodes paused.
+    /// Lets time pass while all nodes except `running` are paused.
     fn run(&mut self, running: &[Node], timeouts: f64) {
         let (since, length) = (self.now, self.duration(timeouts));
         self.now += length;
@@ -182,7 +182,7 @@ impl Script {
         self.campaign(leader, voters, self.event(leader, "leader", json!({})));
     }
 
-    /// Makes a node the leader of all five, with equal logs.
+    /// Makes a node the leader of all five nodes, and lets their logs become identical.
     pub fn establish(&mut self, leader: Node) {
         self.elect(leader, &[2, 3]);
         self.hold(star(leader, &[2, 3]), 0.3);
@@ -199,7 +199,8 @@ impl Script {
         self.write(nodes[0], writes);
         self.hold(only(nodes), 1.0);
         if nodes.len() < 3 {
-            // Clients must give up, or they would retry at the next leader.
+            // Wait until the clients time out. Otherwise they would retry the writes at the next
+            // leader.
             self.hold(Topology::default(), 1.5);
         }
     }

@@ -12,8 +12,8 @@ use results::{FaultEvent, FaultOp};
 use super::record::{Record, conflict, replay};
 use super::script::LATENCY;
 
-/// `LOOP_INSTALLS` separate installs of one snapshot, spread over `LOOP_NS`, are too many to be
-/// retransmissions.
+/// A node that installs one snapshot `LOOP_INSTALLS` times, spread over `LOOP_NS`, is livelocked:
+/// retransmissions cannot explain that many installs.
 const LOOP_INSTALLS: usize = 20;
 const LOOP_NS: u64 = 1_000_000_000;
 
@@ -160,7 +160,7 @@ pub fn snapshot_conflict(record: &Record) -> Reached {
                 _ => continue,
             };
             missing = "no snapshot was installed over conflicting entries";
-            // The install itself may begin with a `trunc`.
+            // Ignore `trunc` events, because the install itself may begin by truncating the log.
             let log = replay(
                 trace[..at].iter().copied().filter(|it| !matches!(it.kind, TraceKind::Trunc(_))),
             );
@@ -260,7 +260,7 @@ matches!(&event.kind, TraceKind::Append(it) if it.src == leader.node && it.ents.
         );
         return Ok(Situation { evidence, is_violation: true });
     }
-    // Pre-votes from before the isolation justify one election.
+    // Tolerate one election during the isolation: the node may have won its pre-vote just before.
     let elections: BTreeSet<u64> = before(until).map(|it| it.head.term).collect();
     let is_inflated = elections.range(term_at(from)..).count() > 2;
     let is_violation = is_deposed && is_inflated && record.has_pre_vote();

@@ -1,4 +1,5 @@
-//! Operations that an event causes: scripted ones with a trigger, and the bursts of a stall.
+//! Operations that an event causes: scripted operations with a trigger, and the bursts of
+//! operations that clients send to a stalled node.
 
 use protocol::NodeId;
 

@@ -32,7 +32,8 @@ impl Faults {
             byzantine: &nodes.byzantine,
             quorum: nodes.quorum,
             clients: &self.clients,
-            // A fault that a site triggers already has its crash point: the site.
+            // A fault that is triggered at a code site needs no crash point: the site already fixes
+            // where the node is killed.
             can_halt: self.can_halt
                 && heuristics.has(Heuristic::Halts)
                 && pending.cause["when"].get("site").is_none(),

@@ -107,7 +107,7 @@ impl Faults {
         }
     }
 
-    /// Draws no more stalls, and records one skip if any was armed.
+    /// Stops drawing stalls. If any stall was armed, records a single skipped fault.
     pub fn close_traps(&mut self, now: Nanos, why: &str, out: &mut Vec<Action>) {
         if !std::mem::take(&mut self.traps).armed.is_empty() {
             self.skip_stall(now, why, out);

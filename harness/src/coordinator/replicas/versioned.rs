@@ -12,7 +12,8 @@ use serde_json::{Value as Json, json};
 use super::reader::{Answer, Reader, Replica};
 use crate::coordinator::event::{Action, ClientIndex, Nanos, Note, nanos};
 
-/// The number of rounds within the time limit, unless their interval would be out of bounds.
+/// The target number of rounds within the time limit. The resulting interval is clamped to the
+/// bounds below.
 const ROUNDS: u32 = 6;
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 const INTERVAL_MAX: Duration = Duration::from_secs(60);
@@ -129,7 +130,7 @@ impl Versioned {
                 let found =
                     json!({ "key": key, "version": version, "time": now, "values": values });
                 self.differing.push(found);
-                // The run may end before the final comparison.
+                // Record the difference now, because the run may end before the final comparison.
                 let result = json!({ "versioned": self.compared, "differing": self.differing });
                 out.push(Action::Note(Note::Replicas(result)));
             }

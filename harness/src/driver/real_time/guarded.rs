@@ -85,7 +85,8 @@ impl RealTime {
             connections.network.has_ended(&node);
         }
         if !by_us {
-            // The exit report is more informative.
+            // Stop reporting the node that is not ready: the report of this exit is more
+            // informative.
             self.unready = None;
         }
         let sent = self.transport.has_sent(&node, incarnation);

@@ -500,7 +500,7 @@ impl RealTime {
                 if matches!(error, PrepareError::Results(_)) {
                     self.fail(format!("cannot prepare node {node}: {error}"));
                 }
-                // The guardian will report nothing about this start.
+                // Report the failure here, because the guardian never received this start request.
                 let why = error.to_string();
                 self.follow_ups.push_back(Event::StartFailed { node, incarnation, why });
             }
@@ -551,7 +551,7 @@ impl RealTime {
     fn start_probing(&mut self) {
         match tempfile::tempfile_in(self.launcher.run_dir.path()) {
             Ok(scratch) => probe::spawn(scratch, self.events.clone(), &self.threads),
-            // Without probes, a failure to recover is `unknown`.
+            // Continue without probes. A failure to recover is then judged `unknown`.
             Err(error) => tracing::warn!(%error, "cannot probe the disk"),
         }
     }
@@ -584,7 +584,7 @@ impl RealTime {
                 }
             }
         }
-        // Bytes may have arrived after their sender exited.
+        // Update which incarnations sent data: bytes may have arrived after their sender exited.
         self.records
             .recorder
             .add_senders(|node, incarnation| self.transport.has_sent(node, incarnation));
@@ -599,7 +599,8 @@ impl RealTime {
                 "{} on the link {} (does `peer_framing` in the system file match, and `[ports]` list every port?)",
                 breach.problem, breach.link
             );
-            // A wrong `peer_framing` prevents startup, and has no other symptom.
+            // Add the breach to the startup error: a wrong `peer_framing` only shows as a failed
+            // start.
             if let Ending::NeverServed(why) = &mut ending {
                 why.push_str(&format!("; {what}"));
             }

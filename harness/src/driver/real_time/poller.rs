@@ -46,7 +46,8 @@ pub struct Poller {
 enum Response {
     /// The reply, or an unparsable line.
     Line(Vec<u8>),
-    /// Connected, but timed out; describes any other output.
+    /// The connection succeeded, but the request timed out. Holds a description of any other
+    /// output.
     NoAnswer(String),
     /// The node refuses connections.
     Unreachable(String),

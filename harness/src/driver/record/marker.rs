@@ -42,11 +42,11 @@ struct Node {
     id: NodeId,
     log: Growing,
     trace: Growing,
-    /// Its clock has been set, so the timestamps in its trace need bounds.
+    /// Whether the node's clock has been set, so that the timestamps in its trace need bounds.
     is_skewed: bool,
 }
 
-/// Records marks. A write error stops it, and is returned by the next flush.
+/// Records marks. A write error stops the recording, and the next flush returns the error.
 pub struct Marker {
     run: RunDir,
     out: Option<JsonLogWriter<Line>>,
@@ -101,7 +101,7 @@ impl Marker {
         self.write(now, at, Mark::Exit(incarnation));
     }
 
-    /// Starts polling the trace of a node that writes it itself.
+    /// Starts polling a node's trace file, if the node writes that file itself.
     pub fn clock_set(&mut self, node: &NodeId) {
         if let Some(node) = self.nodes.iter_mut().find(|it| it.id == *node && !it.is_skewed) {
             node.is_skewed = true;

@@ -46,7 +46,8 @@ pub struct Recorder {
     /// The manifest has changed since it was written.
     manifest_is_old: bool,
     checkpoints: CheckpointWriter,
-    /// Traces that may have grown since the last checkpoint; `true`: their incarnation has ended.
+    /// Traces that may have grown since the last checkpoint. The value is `true` if the trace's
+    /// incarnation has ended.
     traces: BTreeMap<PathBuf, bool>,
     logs: BTreeMap<NodeId, NodeLog>,
     /// Whether recording has failed. After a failure, only the outcome is still recorded.
@@ -60,7 +61,7 @@ pub struct Recorder {
 struct NodeLog {
     /// Where the latest incarnation begins.
     start: u64,
-    /// The greatest length seen, so that a truncation during the run is not recorded as its length.
+    /// The greatest length seen. A truncation during the run does not reduce the recorded length.
     length_max: u64,
 }
 

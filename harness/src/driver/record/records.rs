@@ -35,7 +35,8 @@ impl Records {
         }
     }
 
-    /// Writes unless an earlier write failed: a gap is worse than truncation.
+    /// Writes a record, unless an earlier write failed: a file with a gap is worse than a truncated
+    /// file.
     pub fn write(&mut self, write: impl FnOnce(&mut Recorder) -> Result<(), results::Error>) {
         if self.failure.is_none()
             && let Err(error) = write(&mut self.recorder)

@@ -34,7 +34,7 @@ pub(super) trait Driver {
     fn reseed(&mut self, seed: u64);
     /// Handles an expired timer.
     fn on_timer(&mut self, timer: Self::Timer);
-    /// Returns `Started`, unless the driver posts it later.
+    /// Starts a node. Returns the `Started` event, unless the driver posts that event later.
     fn start(&mut self, at: usize, incarnation: u32) -> Result<Option<Event>, String>;
     fn signal(&mut self, node: &NodeId, incarnation: u32, signal: NodeSignal);
     fn halt(&mut self, node: &NodeId, incarnation: u32, point: HaltPoint);

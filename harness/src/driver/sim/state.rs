@@ -139,7 +139,7 @@ pub(super) struct Sim<T> {
     /// Corruptions per node, oldest first.
     damages: BTreeMap<NodeId, Vec<Undo>>,
     message_log: mpsc::Sender<MessageRecord>,
-    /// Batched, because waking the recorder costs more than routing a message.
+    /// Message records are batched, because waking the recorder costs more than routing a message.
     message_batch: Vec<MessageRecord>,
 }
 
@@ -197,7 +197,7 @@ impl<T> Sim<T> {
         self.launcher.nodes.iter().position(|known| known == node)
     }
 
-    /// Writes to the fault log. The evidence of a kill gets the node's lost writes.
+    /// Writes to the fault log. Adds the node's lost writes to the evidence of a kill.
     pub fn record_fault(&mut self, mut event: FaultEvent) {
         if event.evidence.get("exit").is_some()
             && let Some(node) = event.evidence["node"].as_str()
@@ -351,7 +351,8 @@ impl<T> Sim<T> {
 
     /// Harness failures to report to the coordinator.
     pub fn failures(&mut self) -> Vec<Event> {
-        // A node may tolerate ENOSPC and silently do less.
+        // Treat a nearly full scratch disk as a harness failure: a node may tolerate ENOSPC and
+        // silently do less work.
         if storage::is_nearly_full(self.scratch.path())
             && let Some(why) = storage::problem(self.scratch.path())
         {

@@ -27,7 +27,7 @@ use crate::net::{Endpoint, FaultCounters, FaultId, LinkTable, TableError};
 
 impl Driver for Lockstep {
     type Timer = Timer;
-    // Reading the wall clock costs more than a turn.
+    // Check the wall clock only occasionally, because reading it costs more than a turn.
     const HOUSEKEEPING_TURNS: u32 = 64;
 
     fn sim(&mut self) -> &mut Sim<Timer> {

@@ -77,8 +77,8 @@ impl Syncs {
     }
 
     fn begin(&mut self, now: Nanos) {
-        // Quantised like message arrivals, so that one step often delivers both. Always later than
-        // `now`.
+        // Quantise the completion time like message arrivals, so that one step often delivers both
+        // a sync completion and messages. The result is always later than `now`.
         let end = (now + self.takes + 1).next_multiple_of(LATENCY.grid_ns);
         self.in_flight = Some((self.asked, end));
     }

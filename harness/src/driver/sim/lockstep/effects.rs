@@ -103,8 +103,8 @@ impl Lockstep {
                         Timer::HealthTimeout { node: at, msg_id },
                     );
                 }
-                // The step ended before its crash point. A crash point set during this step applies
-                // to the next one.
+                // The step ended before reaching its crash point. A crash point that was set during
+                // this step applies to the next step.
                 if step.is_last || self.nodes[at].is_between_syncs(step) {
                     self.kill(at);
                 }
@@ -140,9 +140,10 @@ impl Lockstep {
     }
 
     /// Whether all trace events of a step are recorded even if one of its effects triggers a kill.
-    /// The node has executed the whole step, so its disk holds more than a trace that ends at the
-    /// trigger would show. Only Raft reports the recovered state, in its `start` event. In other
-    /// families, the trace would lack a vote that peers later see.
+    /// The node has already executed the whole step, so its disk holds state that a trace cut off
+    /// at the trigger would not show. A Raft node reports its recovered state in its `start` event,
+    /// which fills that gap. Other families have no such event, so their trace would lack a vote
+    /// that peers later see.
     fn records_whole_steps(&self) -> bool {
         *self.sim.launcher.system.family() != checker::families::raft::FAMILY
     }
@@ -223,7 +224,8 @@ impl Lockstep {
         let (from_end, kind_of) = (from as Endpoint, Arc::clone(kind));
         let message =
             Rc::new(Message { text, request: None, from: from_end, kind: kind_of, incarnation });
-        // A fault that this message triggers applies to it, too.
+        // Report the message before routing it, so that a fault that it triggers also applies to
+        // the message itself.
         self.report_message(from as Endpoint, to, kind, Point::Sent);
         if (to as usize) < self.nodes.len() || is_service {
             if self.nodes[from].pipe.is_some() {

@@ -228,7 +228,7 @@ impl Lockstep {
         steps.min().map(|(_, node)| node)
     }
 
-    /// Starts all steps within the lookahead, which no other event can precede.
+    /// Starts all steps within the lookahead window. No other event can precede these steps.
     fn begin_steps(&mut self) {
         let first = |node: &Node| node.in_flight.as_ref().map(|step| step.at).or(node.due());
         let Some(earliest) = self.nodes.iter().filter_map(first).min() else { return };

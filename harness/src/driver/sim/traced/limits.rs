@@ -3,7 +3,8 @@
 use crate::coordinator::event::Nanos;
 pub use crate::driver::container::NODE_FOLDER as FOLDER;
 
-/// Interval of health checks. Each costs a client request, and the status only guides faults.
+/// Interval of health checks. It is long because each check costs a client request, and the status
+/// is used only to aim faults.
 pub const HEALTH_INTERVAL: Nanos = 1_000_000_000;
 
 /// Interval of the health checks of stdio nodes.

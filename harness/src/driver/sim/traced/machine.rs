@@ -495,7 +495,8 @@ impl Traced {
         let tapped = decoded.clone().map(|decoded| (decoded, self.direction(&packet)));
         let (mut arrivals, segment) =
             (Vec::new(), Segment { packet, frames: frames.clone(), decoded });
-        // A fault that these messages trigger applies to them, too.
+        // Report the messages before routing them, so that a fault that they trigger also applies
+        // to the messages themselves.
         self.report_messages(&segment, Point::Sent);
         let (from, to) = (from as Endpoint, to as Endpoint);
         let decision = self.router.send(self.sim.now, from, to, bytes, segment, &mut arrivals);
@@ -548,7 +549,8 @@ impl Traced {
             Some(at) => {
                 let by_us = std::mem::take(&mut self.nodes[at].has_crash_point)
                     && exit == Exit::Signal(nix::libc::SIGKILL);
-                // A pause may have been injected in the time slice of the exit.
+                // Unpause the host: a pause may have been injected in the same time slice as the
+                // exit.
                 self.machine.pause(at, false);
                 self.ended(at, status, by_us || self.nodes[at].is_terminating);
             }
@@ -612,7 +614,7 @@ impl Traced {
                 }
             })
         });
-        // Packets may be drained after their sender's exit.
+        // Update which incarnations sent data: packets may be drained after their sender's exit.
         self.sim.records.recorder.add_senders(|id, incarnation| {
             self.nodes.iter().any(|node| node.id == *id && node.senders.contains(&incarnation))
         });

@@ -1,4 +1,5 @@
-//! Files outside the nodes' directories: the declared ones, and the tracer's findings.
+//! Files outside the nodes' directories: the paths that the system file declares, and the accesses
+//! that the tracer detects.
 
 use std::path::{Path, PathBuf};
 
@@ -14,7 +15,8 @@ pub(super) fn spellings(path: &Path) -> impl Iterator<Item = PathBuf> {
     [path.to_owned()].into_iter().chain(path.ancestors().find_map(resolve))
 }
 
-/// The accesses for the manifest. `nodes` are the first hosts, and the only ones with directories.
+/// Converts the accesses into manifest records. `nodes` correspond to the first hosts; the
+/// remaining hosts have no node directory.
 pub(super) fn records(accesses: &[OutsideAccess], nodes: &[NodeId]) -> Vec<OutsideFile> {
     let record = |it: &OutsideAccess| OutsideFile {
         node: nodes[it.host].clone(),
