@@ -185,8 +185,8 @@ pub struct CommandResults {
     /// The number of driver invocations that received data from a node before the last heal, and
     /// then succeeded or were stopped by the harness.
     pub worked: u64,
-    /// The latest time at which such an invocation received data. In runs without [`Service`], the
-    /// time at which the last driver ended.
+    /// The latest time at which an invocation counted in `worked` received data. In runs without
+    /// [`Service`], the time at which the last driver ended.
     pub worked_until: u64,
     /// The invocations that exited with 0, although no node served them.
     #[serde(default)]

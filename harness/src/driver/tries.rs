@@ -30,7 +30,7 @@ struct Try {
     node: usize,
     /// The expected reply type.
     expected: Expected,
-    /// A fault dropped it.
+    /// Whether a fault dropped the request.
     is_lost: bool,
     /// Copies in flight.
     copies: usize,
@@ -196,7 +196,7 @@ mod tests {
         Decision { number: 0, fate, fault: None, copies, arrives_ns }
     }
 
-    /// If the attempt has ended, whether it is reported as sent.
+    /// The `sent` flag of an `AttemptEnded` event; `None` if there is no event.
     fn sent(event: Option<Event>) -> Option<bool> {
         match event {
             Some(Event::AttemptEnded { sent, .. }) => Some(sent),
@@ -291,8 +291,8 @@ mod tests {
             (1, write(), error_code::TEMPORARILY_UNAVAILABLE, true),
             (2, write(), error_code::TEMPORARILY_UNAVAILABLE, false),
             (2, read(), error_code::TEMPORARILY_UNAVAILABLE, true),
-            // The request was executed, and must not be executed again: only some systems promise
-            // to deduplicate requests.
+            // This error shows that the request was executed, so it counts as the answer. A retry
+            // could execute it again, because only some systems deduplicate requests.
             (2, cas(), error_code::PRECONDITION_FAILED, true),
         ] {
             let mut tries = Tries::new(1);

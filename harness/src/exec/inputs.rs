@@ -5,7 +5,8 @@ use std::sync::OnceLock;
 
 use crate::host::environment;
 
-/// An empty directory. `/tmp` is private too, but shows the existing entries of the real one.
+/// An empty directory for temporary files. The command's `/tmp` is private too, but is not empty:
+/// it shows the existing entries of the host's `/tmp`.
 pub(super) const TMPDIR: &str = "/tmpdir";
 /// Shells change these variables between commands. Passing them on would shift the addresses of the
 /// program's stack and heap.
@@ -19,7 +20,8 @@ pub(super) fn environment() -> impl Iterator<Item = (String, String)> {
     let inherited = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .filter(|(name, _)| environment::is_passed(name) && !VOLATILE.contains(&name.as_str()));
-    // A run that writes Python's bytecode cache differs from the next, which reads it.
+    // Disable Python's bytecode cache. Otherwise the first run would write the cache and later runs
+    // would read it, so the runs would differ.
     let own = [("TMPDIR", TMPDIR), ("PYTHONDONTWRITEBYTECODE", "1")];
     inherited.chain(own.map(|(name, value)| (name.to_owned(), value.to_owned())))
 }

@@ -130,8 +130,8 @@ impl Execution {
         while !is_cancelled() {
             let ended = held.extract_if(.., |it| it.0 <= now);
             is_active |= ended.inspect(|it| machine.end_stall(it.1)).count() > 0;
-            // Update the watches only while the program is active, so that idle time does not pay
-            // for planting breakpoints.
+            // Update the watches only while the program is active, to avoid the cost of inserting
+            // breakpoints while it is idle.
             if is_active {
                 let sites = || machine.coverage().map(|it| it.1.count()).sum();
                 let mut watches = schedule.advance(now, sites);

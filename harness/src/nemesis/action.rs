@@ -97,7 +97,7 @@ impl FaultAction {
             Group::Process => process::read(kind.name, params)?
                 .filter(|_| !targets.is_empty())
                 .map(|(name, hit)| FaultAction::Process(nodes(), name, hit)),
-            // A script may give `types` alone.
+            // Validate `types` separately, because a script may give it without the links.
             Group::Adversary if params.contains_key("types") => {
                 effects::types(params)?;
                 effects::read(params)?.map(FaultAction::Links)

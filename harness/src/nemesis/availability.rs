@@ -38,8 +38,8 @@ impl Terms {
         (is_covered && impact.excuse == Excuse::None && core != 0).then_some(core)
     }
 
-    /// The pause before each fault, and its duration. A fault outlasts the longest permitted
-    /// outage, so that clients have time to try every node afterwards.
+    /// Returns the pause before each fault, and the fault's duration. A fault lasts longer than the
+    /// outage limit, so that clients have time to try every node after the limit has passed.
     pub(crate) fn episode(&self, interval: Duration, duration: Duration) -> (Duration, Duration) {
         let limit = self.outage_limit.0;
         (interval.max(limit / 4), duration.max(limit.saturating_mul(7) / 4))

@@ -21,8 +21,8 @@ pub fn default_pace(promised: Confirmation) -> (Duration, Duration) {
     (longest + promised.quiet() + promised.block_interval, longest / 2)
 }
 
-/// The maximum duration of a fault that is extended for lack of an effect. It leaves a margin for a
-/// late heal.
+/// The maximum duration of a fault that is extended because it has had no effect yet. It is below
+/// the promised maximum, in case the heal is late.
 pub fn extended_max(promised: Confirmation) -> Duration {
     promised.disturbance_max() * 9 / 10
 }

@@ -27,8 +27,8 @@ const TRANSITIONS: &[&str] = &[
     "members-changed",
     "handed-over",
 ];
-/// The transitions that occur about once per run. Most seeds watch them, from their first
-/// occurrence.
+/// The transitions that occur only about once per run. Most seeds watch for them, and trigger a
+/// follow-up at the first occurrence rather than the second.
 const RARE: &[&str] =
     &["truncated", "snapshot-arrives", "snapshot-installed", "members-changed", "handed-over"];
 const RARE_SHARE: f64 = 0.9;
@@ -100,7 +100,8 @@ impl FaultPool {
     }
 }
 
-/// The follow-ups of a seed, in order of time. Each waits for its moment during one slot.
+/// The follow-ups of a seed, in order of time. Each waits for its moment for at most
+/// `SLOT_INTERVALS` fault intervals.
 pub fn draw(
     seed: u64,
     pool: FaultPool,

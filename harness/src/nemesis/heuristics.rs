@@ -12,7 +12,7 @@ macro_rules! heuristics {
     };
 }
 
-// A change of the defaults gives every seed another schedule.
+// Changing these defaults changes the schedule of every seed.
 heuristics! {
     Focus "focus" true,
     Moments "moments" true,

@@ -21,7 +21,8 @@ pub fn members(set: NodeSet) -> impl Iterator<Item = usize> {
 pub enum Excuse {
     None,
     WhileActive,
-    /// Its effect may outlast the heal: a pending configuration, lost data, a dead connection.
+    /// The fault's effect may outlast the heal, as with a pending configuration change, lost data
+    /// or a dead connection.
     RestOfRun,
 }
 

@@ -54,8 +54,8 @@ pub const HALT_KEYS: &[&str] = &[AFTER_EFFECTS, BETWEEN_SYNCS];
 const AFTER_EFFECTS: &str = "halt_after";
 const BETWEEN_SYNCS: &str = "between_syncs";
 
-/// The weights of an immediate kill, one within the next step, and one between two syncs. A
-/// triggered kill is immediate more often, because it then coincides with its event.
+/// The relative weights of an immediate kill, a kill within the next step, and a kill between two
+/// syncs. A triggered kill is more often immediate, so that it coincides with its trigger event.
 const WEIGHTS: [u64; 3] = [3, 5, 2];
 const TRIGGERED_WEIGHTS: [u64; 3] = [4, 3, 3];
 /// The number of effects of the step that precede the crash.

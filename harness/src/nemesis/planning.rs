@@ -76,7 +76,8 @@ impl FaultKind {
     }
 }
 
-/// The targets of scripted links: the nodes that are an endpoint of all links, or else of any.
+/// The targets of scripted links: the nodes that are an endpoint of every link. If there is no such
+/// node, the endpoints of all the links are the targets.
 fn endpoints(links: &Json, nodes: &[NodeView]) -> Option<Vec<NodeId>> {
     let links: Vec<Link> =
         links.as_array()?.iter().filter_map(|it| Link::parse(it.as_str()?)).collect();

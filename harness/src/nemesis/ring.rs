@@ -36,7 +36,7 @@ fn plan(view: &View<'_>, draw: &mut Draw) -> Result<Plan, Skip> {
 /// The directed links to sever, by position in a ring of `n`.
 fn severed(n: usize) -> Vec<(usize, usize)> {
     if n == 3 {
-        // A closed ring of three is fully connected.
+        // A closed ring of three would be fully connected, so sever one pair of nodes instead.
         return vec![(0, 2), (2, 0)];
     }
     let pairs = (0..n).flat_map(|a| (0..n).map(move |b| (a, b)));

@@ -202,8 +202,8 @@ pub fn follow(
     })
 }
 
-/// The kill that interrupts an operator action, and its delay. It hits the action's node, or, with
-/// ten times the delay, all nodes, like a power loss.
+/// Draws the kill that interrupts an operator action, and its delay. The kill hits either the
+/// action's node or, like a power loss, all nodes. A kill of all nodes has ten times the delay.
 fn crash(kinds: &[&'static FaultKind], draw: &mut Draw) -> Option<(usize, Duration)> {
     let of_all = draw.chance(CRASH_OF_ALL_SHARE);
     let after = Duration::from_micros(draw.range(CRASH_AFTER_US)) * if of_all { 10 } else { 1 };

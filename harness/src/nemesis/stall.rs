@@ -41,14 +41,15 @@ pub const BURSTS: &str = "bursts";
 pub const UNREACHED_SITE: &str = "no thread reached the site";
 pub const UNREACHED: &str = "no thread reached its site";
 
-/// The share of runs that use each of the two ways to draw a site (swarm testing), unless the
+/// A site is drawn either from new sites or from counted sites (those that the workload has reached
+/// before). A run enables each of the two methods with this probability (swarm testing), unless the
 /// scenario names `stall`.
 const RUN_SHARE: f64 = 0.7;
 /// A run samples one in 2^N of the sites that are reached for the first time.
 const NEW_SAMPLE_BITS: std::ops::Range<u64> = 4..9;
 /// The share of stalls at counted sites that choose among locks and channel operations only.
 const SYNC_SHARE: f64 = 0.6;
-/// The timeout for a counted site, in fault intervals.
+/// How long a stall waits for a thread to reach its counted site, in fault intervals.
 const TIMEOUT_INTERVALS: u32 = 4;
 /// The shortest stall is the smaller of the operation and election timeouts, divided by this. The
 /// longest is the election timeout times [`LENGTH_FACTOR`].

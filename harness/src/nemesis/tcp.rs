@@ -12,7 +12,7 @@ use crate::net::{Effect, TcpEffect};
 
 /// The share of writes that are reset or corrupted.
 const PERCENT: Range<u64> = 5..40;
-/// 1 to 128 KiB/s.
+/// The range of the base-2 logarithm of the bandwidth in bytes per second: 1 to 128 KiB/s.
 const BANDWIDTH_LOG2: Range<u64> = 10..18;
 const SEGMENT_BYTES: Range<u64> = 1..9;
 

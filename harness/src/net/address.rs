@@ -305,7 +305,7 @@ mod tests {
         let held = guard(ip).unwrap();
         assert_eq!(held.len(), 2);
         assert!(guard(ip).is_err());
-        // The freed port alone is not a majority.
+        // A claim still fails after the foreign listener closes: one port is not a majority.
         drop(foreign);
         assert!(guard(ip).is_err());
     }

@@ -113,7 +113,7 @@ enum Wait {
     Empty,
     /// A run time, in nanoseconds.
     Until(u64),
-    /// The link being unblocked.
+    /// The end of the block on the link.
     Block,
 }
 

@@ -482,7 +482,7 @@ fn all_links(
             add(to, client, Framing::Lines, Delivery::Stream);
         }
     }
-    // The program's protocol is unknown.
+    // The client program's protocol is unknown, so its links are opaque streams.
     for (node, program) in nodes.iter().filter_map(|node| Some((node, program?))) {
         add(program, node, Framing::Opaque, Delivery::Stream);
         add(node, program, Framing::Opaque, Delivery::Stream);

@@ -61,7 +61,8 @@ impl Proxy {
             near.reset(Broken::Cut);
             return;
         };
-        // Registering first ensures that no cut is missed between this check and the dial.
+        // The connection is registered before this check, so that a cut between the check and the
+        // dial is not missed.
         if let Some(fault) = self.shared.cut_by(forward, reverse) {
             if registration.withdraw() {
                 let counters = self.shared.counters.of(fault);

@@ -62,7 +62,8 @@ struct Message {
 }
 
 impl Message {
-    /// False for further copies of a forwarded client request.
+    /// Whether to deliver this copy. Only the first copy of a forwarded client request is
+    /// delivered.
     fn is_to_be_delivered(&self) -> bool {
         self.passed_on.as_ref().is_none_or(|done| !done.swap(true, Ordering::Relaxed))
     }
@@ -268,7 +269,7 @@ impl StdioRouter {
             events.push(self.breach_event(at, BreachKind::Malformed, breach));
             return;
         };
-        // Output read after the sender's exit still counts.
+        // Record that this incarnation has sent a message, even if it has exited since.
         self.senders.insert((id.clone(), incarnation));
         if let Some(begun) = self.nodes[at].takes_init(incarnation, &routed, now) {
             events.extend(begun);

@@ -43,7 +43,7 @@ impl HarnessClient {
 /// A stdio node, running or not.
 pub(super) struct PipedNode {
     pub(super) id: NodeId,
-    /// The id in its messages: for a twin, that of its original.
+    /// The node id that appears in its messages. A twin uses the id of its original.
     pub(super) identity: NodeId,
     pub(super) incarnation: u32,
     /// The channel to its writer task, while it runs.

@@ -178,7 +178,8 @@ fn identity(lines: &[String], located: &[usize]) -> String {
     text
 }
 
-/// The line and function of the first frame outside the runtime, if the message needs one.
+/// The line index and function name of the first frame outside the runtime. `None` if the message
+/// at line `at` identifies the crash without a frame.
 fn frame(lines: &[String], at: usize) -> Option<(usize, &str)> {
     let after = (at + 1..lines.len().min(at + TRACE_LINES)).map(|at| (at, lines[at].as_str()));
     if has_any(&lines[at], GO_STOCK) {

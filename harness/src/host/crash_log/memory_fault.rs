@@ -77,8 +77,9 @@ pub fn is_memory_fault(status: ExitStatus, log: &[String], has_corrupt_files: bo
     if has_corrupt_files && is_bus_error {
         return false;
     }
-    // Some assertions abort by a deliberate invalid access. A Rust panic does not explain a signal,
-    // because it only unwinds one thread.
+    // Some assertions abort by a deliberate invalid access, so a signal after a failed assertion is
+    // not a memory fault. Rust panics are excluded: a panic only unwinds one thread, and cannot be
+    // the cause of the signal.
     let has_asserted = cause
         .first()
         .is_some_and(|&at| panic_at(log, at).is_some() && !log[at].contains(" panicked at "));

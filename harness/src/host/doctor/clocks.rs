@@ -30,8 +30,8 @@ pub(super) fn clocks() -> Result<String, String> {
     let (ours, theirs) = UnixStream::pair().map_err(failed)?;
     let mut command = Command::new("/proc/self/exe");
     command.args([PROBE_SUBCOMMAND, WATCHED]).stdin(Stdio::null()).stdout(Stdio::piped());
-    // The offset may apply before the helper first reads its clock, so take the reference time
-    // here.
+    // Read the reference time here and pass it to the helper, because the offset may already be in
+    // effect when the helper first reads its clock.
     command.arg(unix_ns().to_string());
     // SAFETY: a probe is single-threaded, so its child need not be async-signal-safe.
     unsafe {

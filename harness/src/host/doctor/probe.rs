@@ -25,7 +25,7 @@ use super::advice::with_remedies;
 use super::clocks;
 use crate::host::netns;
 
-/// Long enough for a heavily loaded host.
+/// The timeout of a probe, long enough for a heavily loaded host.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One probe. See [`Capability`](super::Capability) for the meaning of the fields.

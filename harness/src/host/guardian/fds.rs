@@ -9,8 +9,8 @@ use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, recvmsg, s
 /// The most descriptors that one command carries.
 pub(super) const DESCRIPTORS_MAX: usize = 3;
 
-/// Sends bytes with the descriptors attached to the first. Returns the number of bytes sent, which
-/// may be less than all.
+/// Sends bytes, with the descriptors attached to the first byte. Returns the number of bytes sent,
+/// which may be less than `bytes.len()`.
 ///
 /// # Errors
 /// As sendmsg(2). After `EAGAIN`, neither bytes nor descriptors were sent.

@@ -278,7 +278,7 @@ async fn launch(
     let (commands, commands_rx) = mpsc::channel(COMMANDS_MAX);
     let (events_tx, events) = mpsc::channel(EVENTS_MAX);
     let ready = GuardianEvent::Ready { mode, host_pid, note: note.clone() };
-    // The channel is new, so there is room.
+    // The channel is still empty, so the send cannot fail for lack of capacity.
     let _ = events_tx.try_send(ready);
     tokio::spawn(write_commands(write, commands_rx));
     tokio::spawn(read_events(lines, events_tx, reaper));

@@ -83,7 +83,7 @@ fn take_socket() -> io::Result<UnixStream> {
         .filter(|&fd| fd > 2)
         .collect();
     for fd in inherited {
-        // One of these descriptors belonged to `read_dir`, and is already closed.
+        // Ignore errors: one of these descriptors belonged to `read_dir`, and is already closed.
         let _ = nix::unistd::close(fd);
     }
     let socket = io::stdin().as_fd().try_clone_to_owned()?;

@@ -72,7 +72,8 @@ impl Isolation {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
             mounted => mounted?,
         }
-        // Relative and absolute paths must lead to the same mount, or rename(2) fails.
+        // Re-enter the working directory after mounting. Otherwise relative and absolute paths
+        // could resolve to different mounts, and rename(2) between them would fail.
         std::env::set_current_dir(&self.cwd)
     }
 }

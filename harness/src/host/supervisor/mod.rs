@@ -154,8 +154,9 @@ fn initialize(spec: &Spec, directory: &Path) -> Result<(), ExitCause> {
             return Err(ExitCause::Init { command, status: exit_status(status) });
         }
     }
-    // Only the tracer simulates power loss, and it emulates sync(2). A real sync would flush all
-    // the host's file systems.
+    // Make the files of `init` survive a simulated power loss. Only the tracer simulates power
+    // loss, and it emulates sync(2). Without the tracer, the call would needlessly flush all the
+    // host's file systems.
     if spec.is_traced {
         nix::unistd::sync();
     }

@@ -217,7 +217,7 @@ impl HistoryFile<'_> {
         }
         let judged =
             HistoryJudged { checks, failures, tally: found.tally, extent: found.extent, stats };
-        // The checker that covers the observations which the model ignores.
+        // Select a second checker for the observations that the model ignores.
         let second = found.ignored.and_then(|event| match found.model {
             Model::Standard(ModelKind::Mutex) => event.value.as_int().map(|_| CheckerKind::Lock),
             Model::Standard(ModelKind::Queue) => Some(CheckerKind::TotalQueue),

@@ -169,7 +169,7 @@ fn typed_key(sample: &Value, name: &str) -> Value {
         (Value::Other(text), _) if text.starts_with(':') => {
             Value::Other(format!(":{}", name.trim_start_matches(':')).into())
         }
-        // A composite key, such as a vector, is spelled out in the field name.
+        // For a composite key, such as a vector, parse the field name as a value.
         (Value::List(_) | Value::Other(_), _) => {
             parse_value(name).unwrap_or_else(|_| Value::text(name))
         }

@@ -212,7 +212,8 @@ impl ModelInference {
                 "line {line}: this transaction appends to a list: --model list-append judges it"
             )));
         }
-        // Only a put reveals whether the values are strings.
+        // A history with only gets does not determine the model: only a put reveals whether the
+        // values are strings.
         let has_only_gets =
             self.names.iter().all(|name| &**name == "get") && !self.names.is_empty();
         match self.fitting().as_slice() {

@@ -220,7 +220,7 @@ fn check(judgement: &Judgement<Isolation>, extent: Extent, ended: Option<Ended>)
         };
         let reason = format!("{}{others}: {}; {holds}", first.name, first.words.join("; "));
         let mut evidence = shown(judgement);
-        // The reason already starts with the anomaly.
+        // The headline omits the explanation, which is already in the reason.
         evidence.headline = Some(format!("Anomaly {}: the history violates {name}.", first.name));
         return Check::new(name, CheckVerdict::Violation, reason).with_evidence(evidence.into());
     }

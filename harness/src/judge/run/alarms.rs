@@ -202,7 +202,7 @@ fn scan_log(
             line.clear();
             number += 1;
         } else {
-            // An alarm may span two chunks.
+            // Keep the end of this chunk, because an alarm may span two chunks.
             line.drain(..line.len().saturating_sub(overlap));
         }
     }

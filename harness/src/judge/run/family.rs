@@ -29,7 +29,7 @@ pub fn checks(
     };
     let is_supplied = traces.setting().supply.events.as_ref().map(|it| it.contains("decide"));
     let has_shared = is_supplied.unwrap_or(traces.has("decide") || traces.has("propose"));
-    // A system without observers or a `describe` command has promised no trace.
+    // A system without observers or a `describe` command is not required to emit a trace.
     let is_silent = is_supplied.is_none() && manifest.versions.protocol.is_none();
     if !has_shared && traces.has("leader") && traces.setting().byzantine.is_empty() {
         return None;

@@ -77,7 +77,8 @@ impl Shortfall {
             shortfall.add_keys(&activity.unreadable_keys);
             shortfall.add_nodes(service, false, parts.iter().all(is_built_in));
         } else {
-            // A restart may take as long as the first start, or longer.
+            // Allow at least twice the initial startup time, because a restart may take longer than
+            // the first start.
             let start_ns = manifest.times.ready.unwrap_or(0);
             let is_dead = service.served_again.is_empty() && recovery.waited_ns / 2 >= start_ns;
             shortfall.add_commands(service, &activity.kinds, is_dead);
@@ -164,8 +165,8 @@ impl Shortfall {
             match after_heal.failed {
                 _ if !is_due || service.served_again.contains(name) => {}
                 0 => self.untried.push(name.clone()),
-                // Even a command that got no reply is only a doubt: a blocking read may have run
-                // out of input.
+                // Do not blame the system, even if the command got no reply: the command may be a
+                // blocking read for which no data is left.
                 failed => self.doubts.push(format!(
                     "{name} did not succeed in {} after the last heal ({last_error})",
                     plural(failed, "invocation")
@@ -175,8 +176,8 @@ impl Shortfall {
         if service.is_unanswered && !self.doubts.is_empty() {
             self.doubts.push("no node answered a command".to_owned());
         }
-        // While another node listens and no command fails, a node may be a standby that listens
-        // only when it is active.
+        // A node with a closed port may be a standby that listens only when it is active. It is
+        // therefore not blamed while another node listens and no command fails.
         let has_failed = kinds.iter().any(|it| it.after_heal.failed > 0);
         let is_dead = is_dead && (has_failed || service.open_ports == 0);
         for node in &service.closed {

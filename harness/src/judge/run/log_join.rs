@@ -160,7 +160,7 @@ mod tests {
         for node in [first, second] {
             run.create_node_dir(node).unwrap();
         }
-        // c1's retry is applied on both nodes, c2's request twice, and one entry has no client.
+        // Both nodes apply c1's retry, c2's request is applied twice, and one entry has no client.
         let trace = applied(first, 0, 4, Some(("c1", 8)))
             + &applied(first, 1, 5, None)
             + &applied(first, 2, 6, Some(("c2", 7)))

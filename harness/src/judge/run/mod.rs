@@ -360,7 +360,8 @@ fn judge_history_of(
         verify: options.verify,
         claim: has_claim.then_some(&claim as Claim<'_>),
         is_of_run: true,
-        // A pause of the whole machine adds to the staleness of replicas.
+        // Extend the staleness bound by the harness's suspensions: if the whole machine was paused,
+        // the replicas fell behind by that much more.
         reads_within: part
             .reads_within
             .map(|span| span.0 + Duration::from_nanos(suspensions::of(manifest).run_ns)),

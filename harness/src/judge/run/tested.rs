@@ -110,7 +110,8 @@ impl Records<'_> {
         }
         let mut gaps = self.unwritten();
         gaps.extend(self.missing_faults(check.verdict == CheckVerdict::Valid));
-        // If nothing succeeded after the first effect, `vacuity::check` has reported that instead.
+        // If no operation succeeded after the first fault took effect, `vacuity::check` has already
+        // reported it, so do not add a second reason.
         let starved = under_faults::starved(self.manifest, self.faults, tally.ok_under_faults);
         gaps.extend(starved.filter(|_| ok_invoked_after_first_effect > 0).map(|why| {
             let to_do = "Give the system time to recover between faults: raise --fault-interval, \
@@ -137,8 +138,8 @@ impl Records<'_> {
             && Group::of_fault(&fault.fault).is_some_and(Group::acts_on_peer_messages)
     }
 
-    /// The reasons why the run is vacuous for lack of faults. `is_unreported`: no kind of fault is
-    /// known to be ineffective yet.
+    /// The reasons why the run is vacuous for lack of faults. `is_unreported` is true if
+    /// `vacuity::check` has not already found the run vacuous.
     fn missing_faults(&self, is_unreported: bool) -> Vec<Gap> {
         let refused = fault_effects::refused_faults(&self.manifest.scenario.faults, self.faults);
         let triggers = self.manifest.unsupported_triggers.iter().filter(|it| !refused.contains(it));
@@ -288,7 +289,7 @@ mod tests {
         }
     }
 
-    /// The conclusions by the old rule and by the current one.
+    /// Judges a run twice: as an old run without `Service`, and as a current run.
     fn judged(kinds: Vec<Kind>, faults: &[FaultEvent], change: fn(&mut Manifest)) -> [Tested; 2] {
         let activity = &Activity { kinds, ..Activity::default() };
         [None, Some(Service::default())].map(|service| {

@@ -179,7 +179,8 @@ fn parts(check: &Check) -> Vec<(Signature, Check)> {
         ASSERTIONS => (Evidence::of(check).failures.iter())
             .map(|failure| (Signature::new(name, text::of(&failure.message)), check.clone()))
             .collect(),
-        // An empty cause would match every part, so an unnamed part gets the cause `OTHER`.
+        // An unnamed part of the state gets the cause `OTHER`, because a signature with an empty
+        // cause would match the findings of every part.
         REPLICAS => (replicas::parts(check).into_iter())
             .map(|(part, own)| (Signature::new(name, part.unwrap_or(anomaly::OTHER)), own))
             .collect(),

@@ -22,7 +22,7 @@ pub(super) struct Sightings {
     /// For each host, the start of its latest time slice with file operations, and the number of
     /// file operations in that slice.
     operations: HashMap<usize, (Nanos, u32)>,
-    /// By link: the size class of its latest segment.
+    /// The size class of each link's latest segment.
     sizes: HashMap<(usize, usize), u32>,
 }
 
@@ -32,7 +32,7 @@ impl Sightings {
         let (began, count) = self.operations.entry(point.host).or_default();
         let before = if std::mem::replace(began, since) == since { *count } else { 0 };
         *count = before + 1;
-        // Logs and temporary files hold no state.
+        // Record only operations on the data directory: logs and temporary files hold no state.
         let data = Path::new(limits::FOLDER).join("data");
         if point.path.starts_with(&data) || point.path.as_os_str().is_empty() {
             let path = point.path.strip_prefix(&data).unwrap_or(&point.path).to_string_lossy();

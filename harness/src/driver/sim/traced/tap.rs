@@ -55,7 +55,7 @@ impl Tap {
         let Some(mut decoder) = stream.take() else { return Ok(frames) };
         decoder.push(bytes);
         while let Some(frame) = decoder.next_frame()? {
-            // Clients share one host, so only the envelope names them.
+            // All clients share one host, so only the envelope identifies the client.
             let ends = peers.map(|(src, dest)| (src.clone(), dest.clone())).or_else(|| {
                 let Envelope::<IgnoredAny> { src, dest, .. } =
                     serde_json::from_slice(frame).ok()?;

@@ -14,14 +14,15 @@ impl Traced {
         let hosts = (segment.packet.from_host, segment.packet.to_host);
         let queue = &mut self.wires.entry(hosts).or_default().queue;
         queue.push_back(segment);
-        // If the queue was not empty, its next piece is already scheduled, and draining resumes
-        // then.
+        // If the queue was not empty, a timer for the next piece of its first packet is already
+        // set, and draining resumes when that timer fires.
         if queue.len() == 1 {
             self.drain_wire(hosts);
         }
     }
 
-    /// Delivers packets until a fault applies to one, and schedules its next piece.
+    /// Delivers queued packets whole until a TCP fault applies to a packet. Then schedules the next
+    /// piece of that packet, and returns.
     fn drain_wire(&mut self, hosts: Hosts) {
         while let Some(wire) = self.wires.get_mut(&hosts)
             && let Some(Segment { packet, .. }) = wire.queue.front_mut()

@@ -289,8 +289,9 @@ impl Supervisor {
         match signal {
             NodeSignal::Kill => {
                 running.killed = true;
-                // The main process dies last. A child with its own session and an overwritten
-                // environment, such as a PostgreSQL backend, is found only through its parent.
+                // Kill the main process last. A child with its own session and an overwritten
+                // environment, such as a PostgreSQL backend, can be found only while its parent is
+                // alive.
                 let pid = running.pid;
                 signal_group(pid, Signal::STOP).map_err(failed)?;
                 self.kill_descendants(node);

@@ -99,7 +99,8 @@ fn check_by_results(operations: Vec<Operation>, rules: &Rules<'_>) -> Result<Che
             if !matches!(by_results.verdict, Verdict::Violation(_)) || part.is_none() {
                 return Ok(by_results);
             }
-            // Reads may return the value without the metadata.
+            // Reads may return the value without the metadata, so also check the operations with
+            // their original arguments.
             let by_inputs = rules.check(operations, None)?;
             let is_bare = !matches!(by_inputs.verdict, Verdict::Violation(_));
             Ok(if is_bare { Checked { drops_versions: true, ..by_inputs } } else { by_results })

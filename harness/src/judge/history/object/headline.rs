@@ -67,8 +67,8 @@ fn classify(violation: &Violation, initial: &Value, op: &Operation) -> Option<(A
             let what = format!("{did}, but {} had not been written", short(value));
             return Some((UNWRITTEN_VALUE, what));
         }
-        // The value may have been written before the counterexample, if the counterexample begins
-        // with a read of that value.
+        // If the counterexample begins with a read of this value, the value may have been written
+        // earlier. Otherwise leave the anomaly unclassified.
         others().find(|it| Some(it.invoked) == violation.since && observed(it) == Some(value))?;
     }
     let changes = |it: &Operation| written(it).is_some_and(|new| new != value);
@@ -90,7 +90,8 @@ fn classify(violation: &Violation, initial: &Value, op: &Operation) -> Option<(A
             short(&all.iter().find(|it| it.invoked != op.invoked && replaces(it))?.input);
         return Some((LOST_UPDATE, format!("{did}, and cas {other_cas} also succeeded")));
     }
-    // The newer write may be unacknowledged, but already visible.
+    // A read is also stale if an earlier operation observed a newer value, even if the write of
+    // that value has not been acknowledged.
     let is_written = |seen: &Value| others().any(|it| written(it) == Some(seen));
     let seen = newer().filter_map(observed).find(|seen| *seen != value && is_written(seen))?;
     let is_old = |it: &Operation| written(it) == Some(seen) && !is_newer(it);

@@ -88,7 +88,7 @@ pub fn of<'a>(
 /// The nodes' `status` replies, in order of time.
 pub struct Statuses {
     samples: Vec<StatusRecord>,
-    /// The highest commit index before each sample, and after the last.
+    /// Element `i` is the highest commit index in the first `i` samples.
     committed: Vec<u64>,
 }
 
