@@ -53,7 +53,7 @@ pub struct Latency {
 }
 
 /// With [`Draws::ByTime`], all messages that a link carries in one time slot share their latency
-/// and loss draws. These are the lengths of the slots.
+/// and loss draws. The following constants are the lengths of the slots.
 const LATENCY_SLOT_NS: u64 = 10_000_000;
 const LOSS_SLOT_NS: u64 = 1_000_000;
 
@@ -136,7 +136,7 @@ pub struct Router<M> {
     seed: u64,
     draws: Draws,
     table: LinkTable,
-    /// The version of `table`. Links recompile their rules lazily when it changes.
+    /// The version of `table`. Links recompile their rules lazily when the version changes.
     version: u64,
     links: FxHashMap<(Endpoint, Endpoint), LinkState>,
     /// Blocked and withheld messages, in send order.
@@ -213,7 +213,8 @@ impl<M: Payload> Router<M> {
         self.names.iter().position(|known| known.as_str() == name).map(|at| at as Endpoint)
     }
 
-    /// Replaces the link table. Held messages that it no longer blocks are appended to `out`.
+    /// Replaces the link table. Held messages that the new table does not block are appended to
+    /// `out`.
     ///
     /// # Errors
     /// See [`TableError`]. The previous table then stays active.

@@ -172,7 +172,8 @@ impl CompiledRules {
         self.first(|effect| matches!(effect, Effect::Intercept))
     }
 
-    /// The first fault that withholds a message. `kind` gives its type, if a rule asks for it.
+    /// The first fault that withholds a message. `kind` returns the message's type, and is called
+    /// only if a rule needs the type.
     pub fn withheld_by<'a>(&self, kind: impl Fn() -> Option<&'a str>) -> Option<FaultId> {
         self.first(|effect| match effect {
             Effect::Withhold { types: "" } => true,

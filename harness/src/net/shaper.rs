@@ -33,14 +33,14 @@ pub(crate) struct Piece {
 /// The state of one link.
 #[derive(Debug, Default)]
 pub(crate) struct Shaper {
-    /// The number of pieces so far. It indexes the random stream.
+    /// The number of pieces so far, used as the index into the random stream.
     pieces: u64,
     busy_until_ns: u64,
 }
 
 impl Shaper {
-    /// Decides piece number `index` of a write. `rest` is its unsent part, which must not be empty
-    /// and may be corrupted in place.
+    /// Decides piece number `index` of a write. `rest` is the unsent part of the write. It must not
+    /// be empty, and may be corrupted in place.
     pub(crate) fn next(
         &mut self,
         rules: &CompiledRules,

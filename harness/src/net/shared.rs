@@ -47,7 +47,7 @@ impl Published {
 /// A peer stream that does not follow the system's declared framing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FramingBreach {
-    /// The link, whose sender is at fault.
+    /// The link whose sender breached the framing.
     pub link: Link,
     /// A description of the breach.
     pub problem: String,
@@ -86,7 +86,8 @@ impl Shared {
         table.rules(forward.index).cut_by().or_else(|| table.rules(reverse.index).cut_by())
     }
 
-    /// Waits until none of `links` is blocked; calls `on_block` the first time one is.
+    /// Waits until none of `links` is blocked. Calls `on_block` the first time that it finds a
+    /// blocked link.
     pub(super) async fn unblocked(&self, links: &[&LinkState], mut on_block: impl FnMut(FaultId)) {
         let mut table = self.table.subscribe();
         let mut seen = false;
@@ -119,7 +120,7 @@ impl Shared {
 /// Why a connection was ended by the harness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CutReason {
-    /// A fault cut it.
+    /// A fault cut the connection.
     Fault,
     /// A half-open fault resets only the sender's end. `link` is the index of the affected link.
     HalfOpen { fault: FaultId, link: usize },

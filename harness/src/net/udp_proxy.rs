@@ -28,8 +28,8 @@ const IDLE: Duration = Duration::from_secs(60);
 /// The maximum number of proxy sockets.
 const PORTS_MAX: usize = 4_096;
 
-/// Identifies a proxy socket: the node whose namespace has it, and the peer and port that it
-/// represents.
+/// Identifies a proxy socket: the node in whose namespace the socket is bound, and the peer and
+/// port that the socket represents.
 type SocketKey = (NodeId, NodeId, u16);
 
 /// All UDP proxy sockets of a run.
@@ -50,7 +50,8 @@ impl std::fmt::Debug for UdpProxy {
 }
 
 impl UdpProxy {
-    /// Starts proxying these ports between all nodes, and others once a node binds them.
+    /// Starts proxying these ports between all nodes. Any other port is proxied once a node binds
+    /// it.
     pub(super) fn begin(
         shared: &Arc<Shared>,
         namespaces: &BTreeMap<NodeId, Arc<NetNamespace>>,

@@ -53,8 +53,8 @@ enum Pending {
     Start(NodeId, u32),
 }
 
-/// The kinds of input and output that the decoder has not yet received or produced. Any that is
-/// still missing at the end of the run is a decoder failure.
+/// The kinds of input and output that the decoder has not yet received or produced. If any kind is
+/// still missing at the end of the run, the decoder has failed.
 #[derive(Default)]
 struct Missing {
     sends: bool,
@@ -81,7 +81,8 @@ pub struct Observer {
     groups: BTreeMap<String, usize>,
     /// The groups and nodes whose next trace begins with `fresh`.
     wiped: BTreeSet<(Option<usize>, NodeId)>,
-    /// Nodes with corrupted files, from which their state can no longer be inferred.
+    /// The nodes whose files were corrupted, so that their state can no longer be inferred from the
+    /// files.
     damaged: BTreeSet<NodeId>,
     recoveries: recovery::Recoveries,
     traces: Traces,
@@ -210,7 +211,8 @@ impl Observer {
         !self.state.supplies.contains_key("start")
     }
 
-    /// Sets the time of the following input, and whether a trace trigger waits for its events.
+    /// Sets the time of the following input, and whether a trace trigger is waiting for the events
+    /// of that input.
     pub fn at(&mut self, now: u64, is_armed: bool) -> &mut Observer {
         (self.now, self.is_armed) = (now.max(self.now), is_armed);
         self

@@ -6,7 +6,7 @@ use serde_json::{Map, Value as Json};
 
 use crate::system::observer::{Expression, LogPattern};
 
-/// Fields of trace events that hold text even if it looks like a number.
+/// Fields of trace events whose values are kept as strings, even if they look like numbers.
 const TEXT_FIELDS: [&str; 8] = ["cand", "vote", "src", "to", "group", "name", "ch", "reason"];
 
 /// A log line, parsed as JSON on demand.
@@ -20,7 +20,7 @@ impl Line<'_> {
         Line { text, json: OnceCell::new() }
     }
 
-    /// The event that a pattern makes of this line.
+    /// The event that a pattern extracts from this line.
     pub fn event(&self, pattern: &LogPattern) -> Option<Map<String, Json>> {
         let mut event = Map::new();
         if let Some(regex) = &pattern.regex {

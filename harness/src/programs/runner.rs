@@ -45,8 +45,9 @@ pub const SPEC: &str = ".runner.json";
 pub const ENTRYPOINT: &str = "entrypoint";
 /// The environment variable that numbers the invocations.
 const INVOCATION: &str = "WHITEWATER_INVOCATION";
-/// The environment variable that marks health-check processes. They have no [`INVOCATION`], which
-/// a program that also serves as a driver may test for.
+/// The environment variable that marks health-check processes. They do not get [`INVOCATION`],
+/// because a program that is both a health check and a driver may use that variable to detect its
+/// role.
 const HEALTH_CHECK: &str = "WHITEWATER_HEALTH_CHECK";
 
 /// Longer lines of output are split.
@@ -380,7 +381,8 @@ fn spawn(command: &mut Command) -> io::Result<Child> {
     })
 }
 
-/// Logs a child's output until it exits. It is killed after `idle_max` polls without output.
+/// Logs a child's output until the child exits. Kills the child after `idle_max` polls without
+/// output.
 fn follow(mut child: Child, mut output: Output, idle_max: usize) -> io::Result<Exited> {
     let mut idle = 0;
     while output.is_open && child.try_wait()?.is_none() {

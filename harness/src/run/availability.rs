@@ -1,4 +1,5 @@
-//! Sets up a run with `availability`: its terms, its defaults and the faults that it draws.
+//! Sets up a run with `availability`: the conditions under which progress is required, the
+//! defaults, and the faults that the run draws.
 
 use std::time::Duration;
 
@@ -45,7 +46,7 @@ pub(super) fn raise_defaults(run: &mut Settings, system: &System, given: &Partia
 }
 
 impl Prepared {
-    /// The terms of the run with this seed, if the scenario has `availability`.
+    /// The availability requirements of the run with this seed, if the scenario has `availability`.
     pub(super) fn availability(&self, seed: u64) -> Option<Terms> {
         let terms = terms(&self.scenario, &self.built.system, self.timing())?;
         let promise = self.built.system.promises.partial_partitions.as_ref();

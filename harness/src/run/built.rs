@@ -1,4 +1,5 @@
-//! A system that is loaded and built, and has described itself. Its scenarios share it.
+//! A loaded and built system, with the output of its `describe` command. All scenarios of the
+//! system share this state.
 
 use protocol::describe::Describe;
 use results::Settings;

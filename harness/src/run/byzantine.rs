@@ -160,7 +160,7 @@ impl Prepared {
     }
 
     /// The settings that the run with this seed records. They name the drawn options and Byzantine
-    /// nodes, so these stay the same if the seed or the faults change.
+    /// nodes explicitly, so that both stay the same if the seed or the faults are later changed.
     pub(super) fn recorded_settings(&self, seed: u64) -> Settings {
         let Byzantine { originals, twins } = self.byzantine(seed);
         let named = (!originals.is_empty()).then_some(ByzantineNodes::Named(originals));

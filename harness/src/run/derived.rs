@@ -28,7 +28,7 @@ impl Prepared {
                 && !self.faults.chosen.is_empty()
                 && self.faults.chosen.iter().all(|kind| skews_clocks(kind)));
         let draws = match self.scenario.op.is_empty() {
-            // Scripted operations get the default options.
+            // A scenario with scripted operations uses the default node options.
             false => Draws::Nothing,
             true if is_wanted => Draws::NoTrustInClocks,
             true => Draws::All,
@@ -86,8 +86,8 @@ impl Prepared {
         }
     }
 
-    /// The timeout for the healed cluster to make progress. The default is raised until it
-    /// distinguishes a stuck cluster from one with slow elections.
+    /// The timeout for the healed cluster to make progress. The default is raised far enough that
+    /// slow elections are not mistaken for a stuck cluster.
     pub(super) fn recovery_limit(&self) -> Duration {
         let limit = self.scenario.recovery_limit;
         if limit != Settings::of_mode(self.scenario.mode).recovery_limit {
@@ -124,7 +124,8 @@ impl Prepared {
         if self.backend() == Backend::TracedStdio && self.built.system.is_opaque_maelstrom() {
             return moments::all().filter(|it| maelstrom::MOMENTS.contains(&it.name)).collect();
         }
-        // Stdio nodes may trace without declaring it; a drawn trigger that never fires expires.
+        // Stdio nodes may write traces without declaring the feature. Assuming that they do is
+        // harmless, because a drawn trigger that never fires expires.
         let has_traces = (self.scenario.trace && self.offers("trace"))
             || self.backend() == Backend::RealTimeStdio;
         let is_drawn = |moment: &&Moment| match moment.is_about_traces() {
@@ -153,7 +154,8 @@ impl Prepared {
     pub(super) fn disk(&self, seed: u64) -> Disk {
         match self.scenario.disk {
             Disk::Real => Disk::Real,
-            // An explicit request applies even beyond the system's promises.
+            // An explicitly requested disk model applies even if the system does not promise to
+            // tolerate it.
             Disk::ForgetUnsynced if self.backend().is_traced() => Disk::ForgetUnsynced,
             _ if self.backend().is_traced() && self.scenario.disk_model.is_some() => {
                 Disk::ForgetUnsynced

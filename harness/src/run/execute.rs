@@ -49,7 +49,7 @@ pub(super) struct Repeatable {
     pub transcript: Option<Transcript>,
     pub stats: Option<Stats>,
     pub digest: BTreeMap<String, String>,
-    /// The turns after which the run was interrupted.
+    /// The lockstep turns after which the run was interrupted.
     pub stopped: Vec<u64>,
 }
 

@@ -371,8 +371,8 @@ fn trigger_need(
         .then_some("a `peer_framing`, and no ports other than `client` and `peer`")
 }
 
-/// The scripted triggers that cannot fire. The run is not refused, so that older scenarios and
-/// replays still show their violations, but it cannot be `valid`.
+/// The scripted triggers that cannot fire. A run with such a trigger is not refused, so that older
+/// scenarios and replays still show their violations. Its verdict cannot be `valid`, however.
 pub fn unsupported_triggers(
     scenario: &Settings,
     system: &System,

@@ -44,12 +44,14 @@ impl Prepared {
         version.into_iter().chain(digest.as_deref()).collect::<Vec<_>>().join(" ")
     }
 
-    /// The stamps of the system's files. Its version is unchanged while they are.
+    /// The size and modification time of the system's files. While these are unchanged, so is the
+    /// system's version.
     pub fn system_stamps(&self) -> FileStamps {
         self.system_files().iter().map(|path| inputs::stamp(path)).collect()
     }
 
-    /// The current inputs. Files are read again only after one has changed.
+    /// A snapshot of the current inputs. The files are read again only after one of them has
+    /// changed.
     pub(crate) fn snapshot(&self) -> Arc<Snapshot> {
         let mut all = self.built.cache.snapshots.lock().unwrap_or_else(PoisonError::into_inner);
         let read = || Arc::new(self.read_inputs());

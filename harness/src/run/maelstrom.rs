@@ -13,7 +13,8 @@ use super::UsageError;
 use crate::nemesis::heuristics::Heuristics;
 use crate::system::{Backend, System};
 
-/// The Raft moments that can be detected from messages alone. The driver infers the first two.
+/// The Raft trigger events that can be detected from messages alone. The driver infers the first
+/// two.
 pub const MOMENTS: [&str; 4] = ["leader-elected", "candidate", "append-arrives", "write-arrives"];
 
 /// The factor on the clients' back-off under the tracer. An election takes seconds, and fast

@@ -114,8 +114,8 @@ impl Prepared {
         self.built.describe.iter().flat_map(|it| &it.bugs).map(|bug| bug.name.as_str())
     }
 
-    /// The open bugs of the version under test. A user's own build, or a second version, may have
-    /// fixed them.
+    /// The open bugs of the version under test. Empty with `binary` or `upgrade_to`, because that
+    /// other build may have fixed them.
     pub(crate) fn known_bugs(&self) -> impl Iterator<Item = &system::KnownBug> {
         let Settings { binary, upgrade_to, .. } = &self.scenario;
         self.built.system.known_bugs().filter(move |_| binary.is_none() && upgrade_to.is_none())

@@ -14,8 +14,8 @@ pub struct Compatibility {
     pub stops: Vec<u64>,
     /// The latest digest format that runs use.
     pub digest_format: u32,
-    /// Whether recovery lasts until the work that succeeded earlier succeeds again. False for a
-    /// recorded run without [`crate::manifest::Service`].
+    /// Whether the recovery phase lasts until the operations that succeeded earlier succeed again.
+    /// False for a recorded run without [`crate::manifest::Service`].
     pub awaits_service: bool,
     /// False for a run or a soak that predates stalls.
     pub may_draw_stalls: bool,
@@ -47,7 +47,7 @@ impl Prepared {
         self
     }
 
-    /// Makes digests comparable with that of a recorded run.
+    /// Makes the digests of new runs comparable with the digest of a recorded run.
     #[must_use]
     pub fn with_digest_format_of(mut self, recorded: &Manifest) -> Prepared {
         self.compatibility.digest_format = digest_format(recorded);

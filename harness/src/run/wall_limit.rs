@@ -18,8 +18,8 @@ pub(super) struct WallLimit {
 }
 
 impl WallLimit {
-    /// Starts the timer, within a Tokio runtime. The returned channel carries its expiry and
-    /// `interrupts`.
+    /// Starts the timer, which requires a Tokio runtime. The returned channel receives a message
+    /// when the timer expires, and forwards the messages of `interrupts`.
     pub fn start(
         limit: Duration,
         mut interrupts: mpsc::Receiver<()>,

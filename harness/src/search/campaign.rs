@@ -15,8 +15,8 @@ use super::launcher::{Failure, Unwatched, caught};
 use crate::driver::Watcher;
 use crate::run::{Prepared, Repeated, RunResult, storage_problem};
 
-/// After this long without a result, a note lists the pending seeds. A run with a message storm
-/// makes no progress in virtual time.
+/// After this long without a result, a note lists the pending seeds. This exposes a run that is
+/// stuck in a message storm, where virtual time does not advance.
 const SILENCE: Duration = Duration::from_secs(30);
 
 /// With `until_violation`, the time that earlier seeds get to finish once a seed has failed.
@@ -77,7 +77,7 @@ struct SeedRange<'a, F> {
     first: u64,
     /// Seeds that have not started.
     seeds: Range<u64>,
-    /// The next seed to report, and the results that wait for it.
+    /// The next seed to report, and the results of later seeds that are buffered until then.
     due: u64,
     early: BTreeMap<u64, Result<Repeated, Failure>>,
     /// `None` until `take` asks to stop. Then it says whether `take` stopped at a violation.
@@ -102,7 +102,7 @@ impl<'a, F: FnMut(u64, Result<Repeated, Failure>) -> bool> SeedRange<'a, F> {
         }
     }
 
-    /// Reports the violations that were still waiting when something else ended the campaign.
+    /// Reports the violations that were still buffered when the campaign ended for another reason.
     fn finish(mut self) {
         for (seed, repeated) in self.early.into_iter().filter(|(_, it)| has_violation(it)) {
             if self.stopped_at_violation == Some(true) || !(self.take)(seed, repeated) {

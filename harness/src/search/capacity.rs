@@ -22,7 +22,7 @@ const RUNS_PER_PROCESSOR: usize = 4;
 pub struct Need {
     /// The average number of busy CPUs.
     pub processors: f64,
-    /// An upper bound on the memory of its nodes, in bytes.
+    /// An upper bound on the memory of the run's nodes, in bytes.
     pub memory: f64,
     /// The CPUs that other processes used meanwhile. Under such contention, `processors` is an
     /// underestimate.

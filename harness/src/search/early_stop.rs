@@ -34,7 +34,7 @@ pub struct EarlyStop<'a> {
 }
 
 impl<'a> EarlyStop<'a> {
-    /// Without a question, the run is never interrupted.
+    /// If `question` is `None`, the run is never interrupted.
     pub fn new(question: Option<Question<'a>>, interrupt: mpsc::Sender<()>) -> Self {
         let next_check = Instant::now() + Duration::from_secs(1);
         EarlyStop { question, interrupt, run: None, next_check, has_found: false }

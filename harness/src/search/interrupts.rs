@@ -11,8 +11,8 @@ use tokio::sync::mpsc;
 use super::frontend::Frontend;
 use crate::judge;
 
-/// Signals within this interval count as one request: `timeout` signals a process, and then its
-/// process group.
+/// Signals within this interval count as one request, because timeout(1) signals a process and then
+/// its process group.
 const DEBOUNCE: Duration = Duration::from_millis(500);
 
 /// Receives SIGINT, SIGTERM and SIGHUP.

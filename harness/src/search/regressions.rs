@@ -33,9 +33,9 @@ pub struct Row {
     pub name: String,
     /// The expected result; null if the scenario has no mark.
     pub mark: Option<Mark>,
-    /// The check that it is known to violate.
+    /// The check that the scenario is known to violate.
     pub expected: String,
-    /// The signature of that failure, or only the check.
+    /// The signature of the expected failure, or only the name of its check.
     pub signature: Signature,
     /// The violated checks.
     pub found: Vec<String>,
@@ -67,7 +67,7 @@ pub struct Problem {
 struct Observed {
     violated: Vec<String>,
     signatures: BTreeSet<Signature>,
-    /// Whether the expected failure is among them.
+    /// Whether the expected failure was found.
     is_found: bool,
     /// Why the expected check is undecided, if it is.
     problem: Option<Problem>,

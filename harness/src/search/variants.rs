@@ -51,7 +51,8 @@ impl Variations {
         let times = Manifest::read(&run.manifest())?.times;
         let mut events = fault_log::read_fault_log(&run.faults())?.records;
         if base.mode == Mode::Lockstep && base.upgrade_to.is_none() {
-            // The fault log of a deterministic run does not name the leader.
+            // The fault log of a deterministic run does not name the leader, so read it from the
+            // status log.
             let mut samples = read_status_log(&run.statuses())?.into_iter().peekable();
             let mut leader: Option<StatusRecord> = None;
             for event in &mut events {

@@ -103,7 +103,8 @@ impl Backend {
         self.capabilities().intercepts_syscalls
     }
 
-    /// The backend of a mode. `needs_tracer`: the nodes do not implement the lockstep protocol.
+    /// The backend of a mode. `needs_tracer` is true if the nodes do not implement the lockstep
+    /// protocol.
     pub(super) fn of_mode(mode: Mode, needs_tracer: bool) -> Backend {
         match mode {
             Mode::Tcp => Backend::RealTimeTcp,

@@ -95,7 +95,8 @@ fn run(
     Ok(())
 }
 
-/// Builds `builds` in its parent directory, unless it is up to date.
+/// Produces the output that the key `builds` names, unless it is up to date. The build runs in the
+/// output's parent directory.
 fn build_cached(system: &System, places: &Places, watch: Watch) -> Result<(), SystemError> {
     let output = PathBuf::from(fill(&system.builds, places)?);
     let folder = output.parent().unwrap_or(Path::new("."));
@@ -122,7 +123,8 @@ fn build_cached(system: &System, places: &Places, watch: Watch) -> Result<(), Sy
     let name = name.collect::<Vec<_>>().join(" ");
     anstream::eprintln!("building {name} in {} ({reason})", shown(folder));
     stamp.invalidate().map_err(cannot)?;
-    // A build may expect its output to be missing. Never delete files outside the cache.
+    // Delete the old output, because a build may expect it to be missing. Never delete files
+    // outside the cache.
     if cache::holds(&output) {
         let remove = if output.is_dir() { fs::remove_dir_all } else { fs::remove_file };
         output.exists().then(|| remove(output.as_path())).transpose().map_err(cannot)?;

@@ -13,7 +13,7 @@ use super::System;
 pub struct Byzantine {
     /// The Byzantine members, in order.
     pub originals: Vec<NodeId>,
-    /// The twin of each of them; empty in a run without twins.
+    /// The twin of each Byzantine member; empty in a run without twins.
     pub twins: Vec<NodeId>,
 }
 

@@ -9,7 +9,7 @@ use super::versions::release;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct KnownBug {
-    /// The signature of its failures.
+    /// The signature of the bug's failures.
     pub signature: String,
     /// Other checks that the bug may violate in the same run. The field is serialised as `checks`,
     /// for compatibility with released `plan.json` files.

@@ -24,8 +24,8 @@ impl System {
             && !self.offers(None, "trace")
     }
 
-    /// If `program` is a symlink, runs it without resolving it: the link's location selects a
-    /// Python virtual environment.
+    /// If `program` is a symlink, runs it without resolving the link, because the link's location
+    /// selects a Python virtual environment.
     pub(super) fn through_link(mut self, program: &Path) -> System {
         if let Some(link) = std::path::absolute(program).ok().filter(|it| it.is_symlink()) {
             self.command = vec![link.display().to_string()];

@@ -35,8 +35,8 @@ pub struct Places {
 
 impl Places {
     /// The placeholders of the harness itself: its binary `{whitewater}` and its directory
-    /// `{bin_dir}`. A binary in its source tree's target directory also defines those for Cargo
-    /// builds.
+    /// `{bin_dir}`. If the binary is in its source tree's target directory, the placeholders for
+    /// Cargo builds are defined too.
     pub fn of_this_binary() -> std::io::Result<Places> {
         let exe = std::env::current_exe()?;
         Ok(Places::of_binary(&exe, Path::new(env!("CARGO_MANIFEST_DIR"))))

@@ -1,4 +1,5 @@
-//! Decides whether a cached build is up to date, by a digest of its inputs in a file beside it.
+//! Decides whether a cached build is up to date, from a digest of its inputs that is stored next to
+//! the output.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -18,7 +19,8 @@ pub(super) struct Stamp<'a> {
     places: &'a Places,
     output: &'a Path,
     path: PathBuf,
-    /// The digest of `build_inputs` before the build, so that an edit during it is noticed.
+    /// The digest of `build_inputs`, taken before the build so that an edit during the build is
+    /// noticed.
     declared: blake3::Hash,
 }
 
@@ -65,7 +67,7 @@ impl<'a> Stamp<'a> {
     }
 
     /// Writes a stamp for an existing output that has none. A read-only cache stays usable without
-    /// one.
+    /// a stamp.
     pub(super) fn adopt(&self) {
         if !self.path.exists() {
             let _ = self.record();

@@ -24,9 +24,9 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// When a command runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Each of these runs before the faults.
+    /// Every command of this kind runs before the faults.
     Before,
-    /// One of these runs before the faults.
+    /// One command of this kind runs before the faults.
     First,
     Parallel,
     /// Excludes other drivers while it runs.
@@ -38,7 +38,7 @@ pub enum Kind {
     /// are killed.
     Eventually,
     Finally,
-    /// Each of these runs after the last heal.
+    /// Every command of this kind runs after the last heal.
     After,
 }
 

@@ -51,7 +51,8 @@ impl System {
         raise(given.fault_duration, &mut run.fault_duration, mean);
     }
 
-    /// The effective timing if the harness requests `asked`. `described` comes from `describe`.
+    /// The effective timing if the harness requests `asked`. `described` holds the timeouts that
+    /// the `describe` command declared.
     pub fn real_timing(&self, asked: Timing, described: Option<ElectionTimeouts>) -> Timing {
         match self.timing.or(described) {
             Some(real) => Timing {

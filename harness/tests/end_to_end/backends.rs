@@ -130,7 +130,7 @@ fn cases(backend: Backend, faults: &Json, moments: &Json) -> Vec<Case> {
         if name == "stall" {
             continue;
         }
-        // These need keys or Byzantine nodes; see `byzantine` and `pbft`.
+        // These faults need keys or Byzantine nodes; see the `byzantine` and `pbft` tests.
         if ["twins", "lie", "mitm"].contains(&name) {
             continue;
         }
@@ -164,7 +164,8 @@ fn cases(backend: Backend, faults: &Json, moments: &Json) -> Vec<Case> {
     cases
 }
 
-/// The interpreter itself: `python3` may be a wrapper script that takes longer than a whole case.
+/// The path of the real Python interpreter. `python3` may be a wrapper script whose startup takes
+/// longer than a whole test case.
 pub fn python() -> &'static str {
     static PATH: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
         let asked = std::process::Command::new("python3")

@@ -14,7 +14,7 @@ pub use crate::manifest::{Bundle, Input, Inputs};
 use results::RunDir;
 use results::manifest::file_digest;
 
-/// Limits of one copy, and of all copies of a run.
+/// The size limits for one copied file, and for all copied files of a run.
 pub const FILE_BYTES_MAX: u64 = 256 << 10;
 const TOTAL_BYTES_MAX: u64 = 1 << 20;
 pub const FILES_MAX: usize = 64;
@@ -41,7 +41,7 @@ impl Snapshot {
     }
 
     /// [`Snapshot::add_bundle`] for a file that was translated to TOML, such as a Compose file.
-    /// `translated` has that text and the included files.
+    /// `translated` holds the TOML text and the files that the original includes.
     pub fn add_translated(
         &mut self,
         name: &str,
@@ -159,7 +159,8 @@ pub fn create(path: &Path, mode: u32, bytes: &[u8]) -> io::Result<()> {
     fs::File::options().write(true).create_new(true).mode(mode).open(path)?.write_all(bytes)
 }
 
-/// The digest of a regular file. Devices, FIFOs and procfs files may never end, and are not read.
+/// The digest of a regular file. Devices, FIFOs and procfs files are not read, because they may
+/// never reach EOF.
 pub fn digest(path: &Path) -> Option<String> {
     match path.metadata().ok().filter(fs::Metadata::is_file)?.len() {
         0 => Some(blake3::hash(&[]).to_hex().to_string()),

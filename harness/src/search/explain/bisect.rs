@@ -100,7 +100,7 @@ fn significant_rise(probes: &[Probe]) -> Option<(Probe, Probe)> {
     rises.max_by_key(|(from, to)| from.rate.runs + to.rate.runs)
 }
 
-/// Every probe with every later one.
+/// All pairs of a probe and a later probe.
 fn pairs(probes: &[Probe]) -> impl Iterator<Item = (Probe, Probe)> {
     let all = probes.iter().flat_map(|from| probes.iter().map(move |to| (*from, *to)));
     all.filter(|(from, to)| from.time < to.time)

@@ -17,7 +17,7 @@ const STATES_MAX: usize = 20_000;
 /// The maximum number of sites per state. A new one replaces the oldest, so that node options and
 /// seeds keep changing.
 const SITES_MAX: usize = 3;
-/// Share of branches that go to crash points while some are untried.
+/// The share of branches that start at an untried crash point, as long as there is one.
 const UNTRIED_SHARE: f64 = 0.7;
 /// Unreferenced runs are dropped once this many runs have been added since the last collection.
 const GARBAGE_MAX: usize = 1_000;

@@ -30,10 +30,10 @@ use source::Signal;
 const FRESH_SHARE: f64 = 0.7;
 /// Rarity is meaningless in an empty corpus, so the share of branches ramps up by 1/16 per run.
 const WARM_RUNS: f64 = 16.0;
-/// Share of branches that immediately inject a fault on the node of their state.
+/// The share of branches that immediately inject a fault on the node that reached the chosen state.
 const STRIKE_SHARE: f64 = 0.9;
-/// Shares of branches that begin shortly before and shortly after their state; the others begin at
-/// it.
+/// The shares of branches that begin shortly before and shortly after the chosen state occurred.
+/// The other branches begin at the time of the state.
 const BEFORE_SHARE: f64 = 0.3;
 const AFTER_SHARE: f64 = 0.2;
 /// The range of a branch's length, in multiples of the mean fault interval plus duration. A short
@@ -90,7 +90,8 @@ impl From<Origin> for Proposal {
     }
 }
 
-/// The heuristics that did not pay for their CPU time: docs/evidence/measurements.md#detection.
+/// The heuristics that are disabled because they were not worth their CPU time; see
+/// docs/evidence/measurements.md#detection.
 pub fn switched_off() -> Vec<String> {
     ["consequences", "lulls", "logs", "messages"].map(str::to_owned).into()
 }

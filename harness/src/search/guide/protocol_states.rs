@@ -55,7 +55,7 @@ impl Event {
         if is(r#""ev":"apply""#) || is(r#""ev":"ack""#) {
             return None;
         }
-        // Another family may use a field's name for another type.
+        // Another protocol family may use the same field name with a different type.
         let named = || Some(Event::named(&serde_json::from_slice::<Named>(line).ok()?.ev));
         serde_json::from_slice(line).ok().or_else(named)
     }
@@ -95,17 +95,17 @@ impl Event {
 struct Node {
     role: String,
     term: u64,
-    /// The first index of each term in its log.
+    /// The first index of each term in the node's log.
     terms: Vec<(u64, u64)>,
     last: u64,
     synced: u64,
     commit: u64,
     snapshot: u64,
-    /// The index of its configuration.
+    /// The log index of the node's configuration.
     configured: u64,
     voters: Vec<String>,
     is_joint: bool,
-    /// Its previous event, and the time.
+    /// The node's previous event, and its time.
     previous: Option<(String, u64)>,
 }
 
@@ -197,8 +197,8 @@ impl Cluster {
         self.reported.clear();
     }
 
-    /// Applies an event of a node. Returns its states, unless it has occurred under the same
-    /// conditions before.
+    /// Applies an event of a node. Returns the resulting states, unless the event has already
+    /// occurred under the same conditions.
     pub fn step(&mut self, time: u64, at: usize, mut event: Event) -> Vec<(Signal, String)> {
         let changes_role = event.role.as_ref().is_some_and(|it| *it != self.nodes[at].role);
         if event.ev == "status" && changes_role {
@@ -224,7 +224,8 @@ impl Cluster {
         }
         let (label, conditions, recent) = key;
         let mut states = vec![(Signal::Protocol, label.clone())];
-        // Faults are drawn at random, so a rare combination with one is mostly chance.
+        // Faults are drawn at random, so a rare combination of a fault and a condition is mostly
+        // chance. Count it only as a `ProtocolPair` state.
         let is_fault = event.ev == "fault";
         let single = if is_fault { Signal::ProtocolPair } else { Signal::Protocol };
         states.extend(recent.map(|it| (Signal::ProtocolPair, format!("{label}: after {it}"))));

@@ -63,7 +63,7 @@ pub fn first_difference(
     {
         compare("messages".into(), recorded.messages(), logged, again);
     }
-    // Either run may have an incarnation that the other has not.
+    // Either run may have an incarnation that the other lacks.
     let all: BTreeMap<_, _> = traces(recorded)?.into_iter().chain(traces(now)?).collect();
     for (name, path) in all {
         let of = |run: &RunDir| {
@@ -111,7 +111,7 @@ fn time_of(line: &str) -> Option<u64> {
 
 fn lines(path: &Path) -> Result<Vec<String>, Error> {
     let bytes = compressed::read(path)?;
-    // A damaged line differs like any other.
+    // Invalid UTF-8 is not an error: a corrupt line is reported as an ordinary difference.
     Ok(String::from_utf8_lossy(&bytes).lines().map(str::to_owned).collect())
 }
 

@@ -30,7 +30,7 @@ pub use locate::{compare_programs, locate};
 /// A recorded run, ready to be replayed.
 pub struct Replay {
     pub recorded: RunDir,
-    /// Its scenario has local paths and the overrides.
+    /// The recorded manifest, with local paths and the user's overrides applied to its scenario.
     pub manifest: Manifest,
     pub scenario: Settings,
     pub prepared: Prepared,
@@ -74,7 +74,7 @@ impl Replay {
         Replay { prepared: self.prepared.without_stops(), ..self }
     }
 
-    /// The verdict of the recorded run. It is judged again if none was stored.
+    /// The verdict of the recorded run. If no verdict was stored, the run is judged again.
     pub fn verdict(&self) -> Result<RunVerdict, UsageError> {
         RunVerdict::read(&self.recorded.verdict())
             .or_else(|_| judge::run_dir(&self.recorded, judge::Options::default()).map_err(usage))

@@ -23,7 +23,7 @@ pub const GUESSES: [&str; 5] =
     ["partition-halves", "partition-one", "partition-leader", "kill-one", "pause-one"];
 /// How long before the counterexample a window starts.
 const LEADS: [Seconds; 4] = [3.0, 1.0, 6.0, 15.0];
-/// How long after it a window ends.
+/// How long after the counterexample a window ends.
 const TAIL: Seconds = 0.5;
 /// Factors on recorded times: the system's timeouts may differ from those of the recording.
 const SCALES: [f64; 5] = [1.0, 1.0, 0.5, 0.5, 2.0];
@@ -159,7 +159,8 @@ impl Candidates {
         let longest = self.base.time_limit.0.as_secs_f64() * if is_whole { 4.0 } else { 2.0 };
         let scale = choices.of(&SCALES).min(longest / (end - start)).max(SCALE_MIN);
         let length = (end - start).min(longest / scale);
-        // The cause of a long counterexample may lie at either end.
+        // If the counterexample is longer than the window, its cause may lie at either end, so
+        // choose one of the two ends.
         let latest = (end - length).max(start);
         let start = choices.of(&[latest, (first - length / 2.0).clamp(start, latest)]);
         Window { start, end: start + length, scale }

@@ -19,7 +19,7 @@ const GAP_FACTOR: f64 = 8.0;
 /// The minimum length of an outage. Outages closer than this are merged.
 const GAP_MIN: Seconds = 0.2;
 
-/// Words of an operation's name that end a fault.
+/// The words in a nemesis operation's name that indicate the end of a fault.
 const ENDS: &[&str] = &["stop", "heal", "end", "recover"];
 /// Words that do not restrict a kill, pause or restart to a part of a node.
 const PLAIN_WORDS: &[&str] = &[
@@ -84,7 +84,7 @@ pub struct Translation {
     active: Vec<usize>,
     /// The last operation of unknown effect that may still be in force.
     unknown_start: Option<String>,
-    /// Indices of our own faults.
+    /// The indices of the faults that whitewater itself recorded, by fault id.
     by_id: BTreeMap<u64, usize>,
 }
 
@@ -233,7 +233,7 @@ impl Translation {
         Some(())
     }
 
-    /// Kills, pauses and their ends.
+    /// Translates operations that kill, pause, restart or resume processes.
     fn processes(&mut self, call: &Call<'_>) -> Option<()> {
         let (at, f) = (call.result.at, &*call.result.f);
         let is_bare_end = ENDS.contains(&f);

@@ -12,8 +12,8 @@ use workloads::Keys;
 
 use super::recording::{Operation, Recording};
 
-/// The workload for a model. Without keys, sets and counters may be eventually consistent, unless
-/// the user named the model.
+/// The workload for a model. A set or counter history without keys is assumed to be only eventually
+/// consistent, unless the user named the model.
 pub fn workload<'a>(model: &'a str, is_named: bool, recording: &Recording) -> &'a str {
     let invocations = || recording.operations.iter().map(|op| &op.invocation);
     let has = |f: &str| invocations().any(|it| *it.f == *f);
@@ -78,8 +78,9 @@ impl<'a> Translator<'a> {
                 ("write", self.write(op).into())
             }
             ("register", "cas") => {
-                // Choose the expected value so that the cas keeps its outcome under the same order.
-                // 0 is never written.
+                // Choose the expected value so that the cas has its recorded outcome if the
+                // operations run in the recorded order. A failed cas expects 0, which is never
+                // written.
                 let latest = self.latest.get(&call.key).filter(|_| op.outcome != EventKind::Fail);
                 let expected = latest.copied().unwrap_or(0);
                 ("cas", json!([expected, self.write(op)]))

@@ -94,7 +94,7 @@ impl Cluster {
         !self.is_complete || names.all(|name| self.known.contains(name))
     }
 
-    /// Whether all are known as nodes, or look like numbered hosts or addresses.
+    /// Whether every name is a known node, or looks like a numbered host or an address.
     pub fn are_nodes<'a>(&self, mut names: impl Iterator<Item = &'a String>) -> bool {
         let is_host = |name: &str| {
             name.contains(|it: char| it.is_ascii_digit())
@@ -134,8 +134,8 @@ impl Cluster {
         (effect != Effect::Unknown).then(|| nodes.map(with_effect))
     }
 
-    /// Whether two events of one name may be a request and its result. Some histories have only
-    /// results.
+    /// Whether two events with the same name may be a request and its result. Some histories record
+    /// only results.
     pub fn may_pair(&self, request: &Json, result: &Json) -> bool {
         let Some(asked) = self.reports(request) else { return grudge(request).is_none() };
         let is_result = asked.values().any(|it| !matches!(it, Effect::Done | Effect::Unknown));

@@ -45,7 +45,7 @@ pub struct Outcome {
 
 struct Search<'a> {
     reproduction: &'a Reproduction,
-    /// The scenario time given to each tactic; the one with the least is next.
+    /// The total scenario time given to each tactic. The tactic with the least time runs next.
     spent: Vec<(Tactic, Duration)>,
     seeds: std::iter::Take<std::ops::RangeInclusive<u64>>,
     failures_in_a_row: u32,
@@ -192,8 +192,9 @@ impl Reproduction {
         Ok(prepared)
     }
 
-    /// Whether a failing run has the history's kind of anomaly. A workload may have another model
-    /// than the history, such as `lock` for `mutex`; then the history's model decides.
+    /// Whether a failing run has the history's kind of anomaly. The workload's model may differ
+    /// from the history's, such as `lock` for `mutex`. The run is then checked with the history's
+    /// model.
     fn is_shown_by(&self, run: &RunDir, verdict: &RunVerdict) -> bool {
         let matches = |verdict: &RunVerdict| {
             Anomaly::all(verdict).iter().any(|it| self.wanted.iter().any(|w| w.is_same_kind(it)))

@@ -95,7 +95,7 @@ struct Case<'a> {
     bug: &'a Bug,
     arm: &'a Arm,
     prepared: Prepared,
-    /// The index of the first case with the same scenario and arm. They share their trials.
+    /// The index of the first case with the same scenario and arm. Such cases share their trials.
     first: usize,
     /// The key and the first seed of each try.
     trials: Vec<(String, u64)>,
@@ -143,7 +143,7 @@ impl Score<'_> {
                 self.frontend
                     .step(&format!("{bug}, {search}: {found} in {runs}, {cpu_s:.1} CPU s"));
                 let line = Line { key, bug, search, traces, first_seed, outcome };
-                // The leading newline ends a line that a kill or a full disk has cut.
+                // The leading newline terminates any partial line left by a kill or a full disk.
                 let text = format!("\n{}", serde_json::to_string(&line)?);
                 log.write_all(text.as_bytes())
                     .with_context(|| format!("cannot write {}", shown(&path)))?;
@@ -160,7 +160,8 @@ impl Score<'_> {
         Ok((rows, missing))
     }
 
-    /// Builds all systems first, so that no error appears hours later.
+    /// Builds all systems up front, so that a build error does not appear hours into the
+    /// measurement.
     fn cases(&self) -> anyhow::Result<Vec<Case<'_>>> {
         let program = std::env::current_exe().ok().and_then(|path| file_digest(&path).ok());
         let mut versions = BTreeMap::new();

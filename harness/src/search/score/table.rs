@@ -60,7 +60,7 @@ pub struct Total {
     pub runs: u64,
     pub undecided: u64,
     pub cpu_s: f64,
-    /// All CPU time divided by the finds; null without a find.
+    /// The total CPU time divided by the number of trials that found their bug; null if none did.
     pub cpu_s_per_find: Option<f64>,
 }
 

@@ -49,7 +49,8 @@ const OTHER_SEEDS: u64 = 8;
 /// read.
 const SMALL_FAULTS: usize = 3;
 const SMALL_OPERATIONS: usize = 10;
-/// The first reduction, each seed search and each restart get the budget divided by these numbers.
+/// The time limits of the first reduction, each seed search and each restart are the budget divided
+/// by these numbers.
 const FIRST_REDUCTION_DIVISOR: u32 = 6;
 const SEARCH_DIVISOR: u32 = 4;
 const RESTART_DIVISOR: u32 = 3;
@@ -160,7 +161,8 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
     }
     begin_phase(limit);
     smallest = reduce(&shrinker, best.get().unwrap_or(smallest));
-    // A shrunk run often fails with scripted operations even if the original run did not.
+    // A shrunk run often still fails when its operations are scripted, even if the original run did
+    // not.
     while !is_explicit(&smallest)
         && !is_over()
         && let Some(start) = rerun_as_explicit(job, &smallest, &check)

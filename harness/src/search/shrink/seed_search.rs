@@ -227,7 +227,8 @@ fn templates(
 pub fn recovery_limit(scenario: &Settings, check: &Signature) -> Span {
     let timeout = Duration::from_millis(scenario.timing.election_timeout_ms_max);
     let least = match check.check() {
-        // Keep the limit: it is also the time that a node without `status` is given to catch up.
+        // Do not shorten the limit: it is also the time that a node without `status` is given to
+        // catch up.
         AVAILABILITY => scenario.recovery_limit.0,
         // With a shorter limit, a lagging replica would be mistaken for a lost write.
         crate::judge::DURABILITY => scenario.recovery_limit.0,
@@ -299,7 +300,8 @@ fn with_steady_timeouts(values: &Values, options: &Options) -> Values {
 }
 
 /// Restores the default draws and the original recovery limit, trying several seeds. If no seed
-/// fails, tries restoring only the limit. If that passes too, returns `best` unchanged.
+/// fails, tries restoring only the limit. If that candidate does not fail either, returns `best`
+/// unchanged.
 pub fn unpin(shrinker: &Shrinker<'_>, best: Settings, recovery_limit: Span) -> Settings {
     shrinker.report("unpinning random choices", &best);
     let defaults = Settings::of_mode(best.mode);

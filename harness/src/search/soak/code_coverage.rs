@@ -42,7 +42,7 @@ pub fn load<'a>(tally: &mut Tally, soaks: impl IntoIterator<Item = (&'a PathBuf,
     }
 }
 
-/// Writes the file from which a soak resumes, and that a merge reads.
+/// Writes the coverage file, which resumed soaks and merges read.
 ///
 /// # Errors
 /// [`Error::Io`].

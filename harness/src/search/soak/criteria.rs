@@ -64,8 +64,8 @@ pub struct Criteria {
 }
 
 impl Criteria {
-    /// The number of runs that are exempt because of an ineffective fault group.
-    /// `--max-undecided 0` exempts none.
+    /// The number of undecided runs that are exempt from `--max-undecided` because a fault group
+    /// had no effect. `--max-undecided 0` exempts none.
     pub fn ineffective_runs(self, tally: &Tally) -> u64 {
         if self.undecided_max > 0.0 { tally.ineffective_runs() } else { 0 }
     }

@@ -48,7 +48,7 @@ impl Ineffective {
         }
     }
 
-    /// The number of undecided runs whose groups each took effect more often than not.
+    /// The number of undecided runs whose ineffective groups all took effect in most runs.
     pub fn exempt(&self) -> u64 {
         let is_tested = |group: &String| self.balance[group] > 0;
         let tested = self.missed.iter().filter(|(groups, _)| groups.iter().all(is_tested));

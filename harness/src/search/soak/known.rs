@@ -28,7 +28,8 @@ pub struct Known {
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(from = "FileEntry")]
 pub struct KnownFailure {
-    /// Has at most one signature. Without one, the entry accepts every failure of `may_violate`.
+    /// The pattern has at most one signature. If it has none, the entry accepts every violation of
+    /// the checks in `may_violate`.
     pub pattern: FailurePattern,
     /// The varied values that a cell must have, such as `nodes=3`; empty for any cell.
     only: String,
@@ -120,7 +121,8 @@ impl KnownFailure {
     }
 }
 
-/// A UTC date. Unlike [`results::Date`] it reaches beyond 2199, as `until = 2999-01-01` needs.
+/// A UTC date. Unlike [`results::Date`], it supports years after 2199, so that users can write
+/// `until = 2999-01-01`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Day(civil::Date);
 
@@ -222,9 +224,10 @@ impl Known {
         matching.rev().max_by_key(|(_, known)| known.expiry()).map(|(entry, _)| entry)
     }
 
-    /// Matches a failed run of the named cell against the entries. Each cause needs an entry with
-    /// its signature, or an entry that matches another cause and lists this one's check in
-    /// `may_violate`. All remaining causes must match a single entry without a signature.
+    /// Matches a failed run of the named cell against the entries. A cause is accepted by an entry
+    /// with its signature. It is also accepted by an entry that matches another cause of the run
+    /// and lists the first cause's check in `may_violate`. All remaining causes must match a single
+    /// entry without a signature.
     pub fn accept<'a>(&self, record: &'a Record, cell: &str) -> Acceptance<'a> {
         let shows = |known: &KnownFailure, cause: &Cause| {
             known.pattern.matches_logged(&cause.signature, &cause.reason)

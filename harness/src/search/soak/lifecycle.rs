@@ -222,7 +222,7 @@ fn conclude(
     (store, summary)
 }
 
-/// The failure of a killed soak, which no exit code has reported yet.
+/// The failure of a killed soak, if no exit code has reported that failure yet.
 fn inherited_failure(earlier: &[(Store, Summary)]) -> Option<Problem> {
     let (store, _) = earlier.iter().find(|(_, it)| it.exit_code == exit_code::VIOLATION)?;
     let text = format!("the interrupted soak {} had failed", shown(store.folder()));

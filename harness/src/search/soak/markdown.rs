@@ -383,13 +383,14 @@ pub fn versions(summary: &Summary, group: &GroupSummary) -> Option<String> {
 
 /// The command that shrinks a kept run with a larger budget.
 pub fn shrink_command(group: &GroupSummary, kept: &str) -> String {
-    // The run may have other findings, and `shrink` would take the first.
+    // Name the signature: the run may have other findings, and by default `shrink` takes the first.
     let signature = group.signature.as_ref();
     let check = signature.map(|it| format!(" --check {}", quoted(&it.recurrence().to_string())));
     format!("whitewater shrink --budget 10m {kept}{}", check.unwrap_or_default())
 }
 
-/// The section that suggests `--known` entries for the failures that count.
+/// The section that suggests `--known` entries for the failures that are neither accepted nor
+/// fixed.
 fn suggested_entries(summary: &Summary, groups: &[&GroupSummary]) -> String {
     let until = Day::of(summary.updated_unix_ms + ACCEPTED_FOR.as_millis() as u64);
     let mut out =

@@ -154,13 +154,14 @@ fn log(folder: &Path) -> PathBuf {
     folder.join("runs.jsonl")
 }
 
-/// Whether a shard reached the end of its plan. A plan without an end is finished by a signal.
+/// Whether a shard reached the end of its plan. If the plan has no limit on runs or time, a stop by
+/// a signal counts as its end.
 fn has_finished(plan: &Plan, reported: &Reported) -> bool {
     reported.state == "ended"
         || (reported.state == "stopped" && !plan.has_end() && reported.problem.is_none())
 }
 
-/// Tallies, for each run, the record with the rank in `worst`.
+/// Tallies the worst record of each run. `worst` maps each run to the rank of that record.
 fn add_up(
     plan: &Plan,
     folders: &[&PathBuf],

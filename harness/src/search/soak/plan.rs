@@ -200,7 +200,8 @@ pub fn cells(
     let fitting = length.map(|length| Duration::from_secs(length.0.as_secs() / shares));
     let cell = |(names, scenario): (Vec<String>, PartialSettings)| {
         let name = if names.is_empty() { "default".to_owned() } else { names.join(" ") };
-        // A shorter run could end before a scripted fault or operation.
+        // Shorten only a default run without scripts: a shortened run could end before a scripted
+        // fault or operation.
         let is_default =
             scenario.time_limit.is_none() && scenario.fault.is_empty() && scenario.op.is_empty();
         let mut scenario = resolve(scenario).map_err(|error| format!("{name}: {error}"))?;
@@ -308,8 +309,8 @@ impl Plan {
             && self.cells.iter().map(subject).eq(requested.cells.iter().map(subject))
     }
 
-    /// Whether a record's run number, cell and seed belong to this plan. Those of a corrupt line
-    /// may not.
+    /// Whether a record's run number, cell and seed belong to this plan. This detects some corrupt
+    /// lines.
     pub fn has(&self, record: &Record) -> bool {
         self.runs.is_none_or(|runs| record.run < runs)
             && record.cell == self.cell_of(record.run)

@@ -261,7 +261,8 @@ impl Store {
         self.is_over_budget
     }
 
-    /// The first failure of each group that counts, has a kept run, and has not been shrunk.
+    /// For each group that has not been shrunk, its earliest kept run. Groups whose failures are
+    /// all accepted or fixed are omitted.
     pub fn unshrunk_failures(&self, today: Day) -> Vec<FirstFailure> {
         let is_open = |(_, group): &(&GroupKey, &Group)| {
             self.tally.counting(group, today) > 0 && group.shrink_result.is_none()
@@ -374,9 +375,9 @@ impl Store {
         kinds
     }
 
-    /// The directory for a run, and its failures that have no kept run yet. If there are any, the
-    /// directory is a new one. It is named after the violated checks, and numbered if that name is
-    /// taken.
+    /// The directory for a run, and the run's failures that have no kept run yet. If there are such
+    /// failures, the run gets a new directory. That directory is named after the violated checks,
+    /// and numbered if the name is taken.
     fn place(&self, record: &Record) -> (PathBuf, Vec<Kind>) {
         let kept_in = |(status, signature): &Kind| match signature {
             Some(signature) => self.folders.get(&(*status, signature.clone())).cloned(),
@@ -460,8 +461,8 @@ impl Store {
             && let Ok(run) = RunDir::open(&target)
             && let Ok(mut verdict) = RunVerdict::read(&run.verdict())
         {
-            // Neither write is essential: the log has the failure, and `whitewater report` makes a
-            // page.
+            // Neither write is essential: the log records the failure, and `whitewater report` can
+            // regenerate the HTML report.
             if self.plan.limits.note(record, &mut verdict) {
                 let _ = verdict.write(&run.verdict());
             }

@@ -69,8 +69,8 @@ impl Setup<'_> {
 }
 
 enum Job {
-    /// A run, with its scenario if it is guided. It first deletes an earlier run's directory, to
-    /// keep that I/O off the scheduler.
+    /// A run, with its scenario if it is guided. The job first deletes an earlier run's directory,
+    /// to keep that I/O off the scheduler's thread.
     Run(Place, Option<Box<(Proposal, Settings)>>, Option<PathBuf>),
     /// A failure to shrink, the number of its run's signatures that were shrunk before, and whether
     /// its backend is deterministic.
@@ -204,7 +204,8 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
         while !self.is_shrinking
             && let Some(failure) = self.failures.pop_front()
         {
-            // A crossed threshold is not a check that shrinking could preserve.
+            // A run that only crossed a threshold cannot be shrunk, because `shrink` does not check
+            // thresholds.
             let named = failure.signature.as_ref().map(|it| vec![it.check().to_owned()]);
             let is_threshold = Thresholds::are_all(named.as_ref().unwrap_or(&failure.violated));
             if self.setup.shrinker.is_enabled() && !is_threshold {
@@ -406,7 +407,7 @@ impl<D> Scheduler<'_, D> {
                 Ok(first) => self.failures.extend(first),
                 Err(error) => self.stop(exit_code::HARNESS_FAILURE, storage::explain(&error)),
             }
-            // The system may have changed while this run was failing.
+            // If the system was replaced during this run, repeat the failed run on the new version.
             if !is_current && self.store.tally().pending_reruns(today()).contains(&run) {
                 self.reruns.insert(run);
             }

@@ -228,7 +228,7 @@ impl KnownSummary {
         self.until.is_empty()
     }
 
-    /// A warning if it accepted several signatures: they may be different bugs.
+    /// A warning if the entry accepted several signatures, because they may be different bugs.
     pub fn breadth_warning(&self) -> Option<String> {
         let accepted = self.accepted.iter().take(LISTED_MAX);
         let accepted = accepted.map(|(signature, runs)| format!("{signature} ({runs})"));

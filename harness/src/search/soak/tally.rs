@@ -335,7 +335,8 @@ impl Tally {
     /// Adds the result of shrinking a failure, whose run must have been added. A group keeps its
     /// smallest result.
     pub fn add_shrink_result(&mut self, shrink_result: ShrinkResult) {
-        // The failure may have become known since it was shrunk.
+        // Find the group by run number, not by key: the failure may have become a known failure
+        // since it was shrunk.
         let mut groups =
             self.groups.iter_mut().filter(|(_, it)| it.failures.contains_key(&shrink_result.run));
         let is_own = |key: &GroupKey| match &key.signature {

@@ -118,7 +118,7 @@ impl Versions {
         (!cells.is_empty()).then(|| cells.map(|cell| self.decided_now(cell)).sum())
     }
 
-    /// A version that replaced a tested one and has no decided run itself.
+    /// A current version that has no decided run, and that replaced a tested version.
     pub fn untested(&self) -> Option<&str> {
         let tested: BTreeSet<&String> = self.decided.values().flat_map(BTreeMap::keys).collect();
         let mut current = self.decided.keys().filter_map(|cell| self.current.get(*cell));

@@ -28,7 +28,8 @@ pub use measure::{Measured, Side};
 pub const SYSTEMS: [&str; 8] =
     ["raft", "omnipaxos", "zookeeper", "cometbft", "pbft", "hotstuff", "casper-ffg", "btcd"];
 
-/// The workload runs for this share of the partition's duration before it, and again after it.
+/// The workload runs for the partition's duration divided by this number, both before and after the
+/// partition.
 const MARGIN_DIVISOR: u32 = 2;
 
 /// The partition that all systems get.

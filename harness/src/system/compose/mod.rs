@@ -143,7 +143,8 @@ impl Project {
         Ok(extra)
     }
 
-    /// The enabled services. Removes the keys from `extra` that are not system-file keys.
+    /// Returns the enabled services. Also removes from `extra` the keys that do not belong in a
+    /// system file.
     fn services(&mut self, top: &Json, extra: &mut Json, get: Lookup) -> Result<Vec<Service>> {
         let [spare, jobs, omit] = ["spare", "jobs", "omit"].map(|key| extra[key].take());
         let images = extra["images"].take();

@@ -60,8 +60,8 @@ impl Image {
     }
 }
 
-/// Each `user[:group]` that a script may switch to, those after `exec` first. This is a heuristic:
-/// it ignores control flow, and a variable keeps its first value.
+/// Each `user[:group]` that a script may switch to. Candidates that follow an `exec` come first.
+/// This is a heuristic: it ignores control flow, and a variable keeps its first value.
 fn switches(script: &str, mut variables: BTreeMap<String, String>) -> Vec<String> {
     let script = script.replace("\\\n", " ").replace("$(id -u ", "").replace("$(id -g ", "");
     let mut found = Vec::new();

@@ -22,7 +22,8 @@ pub(super) fn open(store: &Store, name: &str, command: &dyn Fn(&str) -> Command)
             (id.and_then(|it| Ok(hex_of(it.trim())?.into())), format!("pull {name}"))
         };
         match id {
-            // With Docker's containerd store, the id is not the digest of the configuration.
+            // The id serves only as a cache key: with Docker's containerd store, it is not the
+            // digest of the configuration.
             Ok(id) => {
                 return store.get_or_import(&id, |work| {
                     let export: &[&str] = match tool {

@@ -48,7 +48,8 @@ pub(super) fn select(layout: &Path, tag: Option<&str>) -> Result<Manifest> {
     Ok(Manifest { config, layers: layers.into_iter().zip(ids).collect() })
 }
 
-/// Chooses an entry of an index or of `manifest.json`. Attestations have the OS `unknown`.
+/// Chooses an entry of an index or of `manifest.json`. Skips attestations, which have the OS
+/// `unknown`.
 fn choose(list: &Value, tag: Option<&str>) -> Result<Value> {
     let mut found = Vec::from_iter(items(list).filter(|it| it["platform"]["os"] != "unknown"));
     ensure!(!found.is_empty(), "its index lists no image");

@@ -23,7 +23,7 @@ pub(super) struct Quota {
 }
 
 impl Quota {
-    /// Counts an entry, before it is read.
+    /// Charges an entry against the limits, before the entry is read.
     pub fn charge(&mut self, bytes: u64) -> Result<()> {
         (self.bytes, self.entries) = (self.bytes.saturating_add(bytes), self.entries + 1);
         ensure!(self.bytes <= BYTES_MAX, "the image exceeds the limit of {} GiB", BYTES_MAX >> 30);
@@ -47,7 +47,7 @@ pub(super) enum Node<'a> {
 pub(super) struct Tree {
     pub root: PathBuf,
     pub quota: Quota,
-    /// The current layer's paths and their ancestors, which its whiteouts spare.
+    /// The current layer's paths and their ancestors. The layer's own whiteouts do not remove them.
     pub upper: HashSet<PathBuf>,
     directory_times: HashMap<PathBuf, i64>,
 }
