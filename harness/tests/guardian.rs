@@ -106,7 +106,8 @@ impl Sandbox {
         wait_until("the node listens", || self.log().matches("listens on").count() >= times);
     }
 
-    /// Whether the unmarked sleeper process of the behaviour `hides` is alive.
+    /// Whether the sleeping process that the behaviour `hides` spawns is alive. That process has no
+    /// mark in its environment.
     fn hidden_runs(&self) -> bool {
         let name = self.dir.path().display().to_string();
         process_table().iter().filter(|process| process.is_alive()).any(|process| {

@@ -125,7 +125,7 @@ func dispatch(ctx context.Context, request envelope, handlers map[string]Handler
 	return reply
 }
 
-// The outcomes of assertions that were already reported.
+// asserted holds the assertion outcomes that were already reported.
 var asserted sync.Map
 
 // Always asserts a documented property that the history cannot show, such as the outcome of an operator action.

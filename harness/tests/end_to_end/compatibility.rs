@@ -246,8 +246,8 @@ fn released_flags_are_still_accepted() {
         let help = scene.whitewater(&format!("{command} --help")).expect(VALID).stdout;
         let is_shown =
             |flag: &str| help.lines().any(|line| line.split_whitespace().next() == Some(flag));
-        // Tests the flags and values that the help does not show. The parser rejects an unknown
-        // flag or value before it prints the help.
+        // The help omits these flags and values, so test them by parsing: the parser rejects an
+        // unknown flag or value before it prints the help.
         let is_accepted = |flag: &str| {
             let done = scene.whitewater(&format!("{command} {flag} --help"));
             let lacks_value = !flag.contains('=') && done.words().contains("a value is required");

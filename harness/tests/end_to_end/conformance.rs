@@ -27,7 +27,7 @@ fn command(arguments: &str) -> String {
     format!("command = ['{python}', '-BS', {fixture:?}, {arguments}]")
 }
 
-/// The rules that fail.
+/// Returns the rules that the node fails with this defect.
 fn failures(scene: &Scene, mode: &str, more: &str, defect: &str, flags: &str) -> Vec<String> {
     let text = format!(
         "name = 'broken'\n{}\nmodes = ['{mode}']\n\

@@ -28,7 +28,7 @@ fn follow_the_page(scene: &Scene) {
             .unwrap();
     let mut output = String::new();
     for line in page.lines().filter_map(|line| line.strip_prefix("whitewater ")) {
-        // The other commands need a failing run: see the last test.
+        // The other commands need a failing run, so the last test in this file covers them.
         if !line.starts_with("logs ") && !line.starts_with("debug ") {
             continue;
         }

@@ -71,7 +71,7 @@ const CASES: &[Case] = &[
         VALID,
         "",
     ),
-    // Values that name their key.
+    // Each value includes its key.
     (
         &[
             ("write", "{:key 1 :value 5}", ":type :ok :value {:key 1 :value 5}"),
@@ -204,7 +204,7 @@ const CASES: &[Case] = &[
         "",
     ),
     (&[("write", "1", ":type :ok"), ("read", "nil", ":type :fail :error :timeout")], "", VALID, ""),
-    // Histories that are not of a register; some match no model.
+    // These histories are not register histories, and some of them match no model.
     (
         &[
             ("write", "1", ":type :ok"),
@@ -415,7 +415,7 @@ fn operation_conventions_are_interpreted_or_refused() {
 #[test]
 fn the_first_non_linearizable_operation_is_reported() {
     let scene = Scene::new("formats-first");
-    // Writes count up, and after the first hundred every read is stale.
+    // The written values increase, and every read after the first hundred writes is stale.
     let mut text = String::new();
     for number in 0..3_000 {
         let seen = if number < 100 { number } else { number - 1 };

@@ -7,7 +7,7 @@ use results::exit_code::{HARNESS_FAILURE, VIOLATION};
 use crate::scene::{Scene, report_skip};
 use crate::support::whitewater;
 
-/// Small enough to fill up in seconds, large enough for a run to begin.
+/// This size fills up in seconds, but leaves enough space for a run to start.
 const DISK_BYTES: u64 = 768 << 10;
 
 /// A command that runs `body` in a new mount namespace, with a small tmpfs at `mount_point`.

@@ -42,7 +42,7 @@ fn a_killed_run_of_a_correct_node_has_no_violation() {
 fn a_violation_before_the_interruption_is_still_reported() {
     let scene = Scene::new("cut-violation");
     let flags = "--mode lockstep --seed 1 --bug ack-before-write";
-    // The bug shows within the first seconds of virtual time.
+    // The bug causes a violation within the first seconds of virtual time.
     let done = killed_and_judged(&scene, flags, 200_000).expect(VIOLATION);
     assert!(done.stdout.contains("durable-before-sent"), "{done}");
     scene.wait_nothing_left();

@@ -114,7 +114,7 @@ fn the_server_shows_the_folder_and_nothing_else() {
     let run = format!("/run/runs/{name}");
     assert!(list.contains(&format!("href=\"{run}\"")), "{list}");
     assert!(list.contains("<p class=\"hint\">1 run</p>"), "{list}");
-    // The list follows a run that is moved while the server runs.
+    // The list of runs reflects a run that is moved while the server is running.
     let (here, other) = (scene.path(&format!("results/runs/{name}")), scene.path("results/other"));
     std::fs::rename(&here, &other).unwrap();
     wait_until("the list has the run's new place", || {

@@ -33,7 +33,7 @@ fn run(scene: &Scene, argument: &str, flags: &str) -> Option<Outcome> {
 }
 
 /// Deletes, empties and truncates a file of the run in turn, and asserts each time that the check
-/// `name` is `unknown`.
+/// `name` has the verdict `unknown`.
 fn assert_needs(scene: &Scene, file: &str, name: &str) {
     let path = scene.only_run("out").join(file);
     let whole = std::fs::read(&path).unwrap();

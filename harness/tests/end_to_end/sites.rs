@@ -153,7 +153,8 @@ impl Bench {
         (self.run(&format!("{file} {args}"), "script"), self.scene.path("script/latest"))
     }
 
-    /// Runs the seeds from 1 to `count`, none of which may fail, and most of which must be decided.
+    /// Runs the seeds from 1 to `count`. Asserts that no run fails, and that most runs reach a
+    /// definite verdict.
     fn assert_passes(&self, args: &str, count: u64, out: &str) {
         let done = self.run(&format!("{args} --seed 1..{} --format json", count + 1), out);
         assert!(!done.is_violation(), "{done}");
@@ -168,7 +169,7 @@ fn requested_seeds() -> Option<u64> {
     Some(seeds.parse().expect("WHITEWATER_RACE_SEEDS is a number"))
 }
 
-/// The records with this `op` of a run's faults of one kind.
+/// Returns the run's fault records that have this fault kind and this `op`.
 fn records(run: &Path, fault: &str, op: &str) -> Vec<Json> {
     let all = lines(&run.join("faults.jsonl"));
     all.into_iter().filter(|it| it["fault"] == fault && it["op"] == op).collect()
@@ -403,8 +404,8 @@ fn a_site_trigger_is_refused_without_the_tracer() {
     }
 }
 
-/// Holding the thread would pin its P, which blocks every stop-the-world pause, and with a single P
-/// all goroutines.
+/// A stall that held the OS thread would pin the thread's P (Go's scheduler context). That would
+/// block every stop-the-world pause and, if there is only one P, all goroutines.
 #[test]
 fn go_serves_and_collects_garbage_while_a_goroutine_is_stalled() {
     let Some(bench) = Bench::new(&GO) else { return };

@@ -189,7 +189,7 @@ fn the_clients_of_a_report_are_one_history() {
     symlink("../elsewhere", scene.path("linked/client-2")).unwrap();
     let done = scene.whitewater("check linked").expect(VALID);
     assert!(done.stdout.contains("1 judged: 1 valid"), "{done}");
-    // A value that no client wrote.
+    // The read now returns a value that no client wrote.
     scene.file(read.0, read.1.replace(r#""Value":"1""#, r#""Value":"2""#));
     scene.whitewater("check report").expect(VIOLATION);
     // The truncated part of the file may contain the write.

@@ -303,7 +303,7 @@ fn a_graceful_restart_sends_the_stop_signal() {
     let scenario =
         script(&scene, &[r#"{ kind = "restart-graceful", at = "100ms", for = "100ms" }"#]);
     for mode in modes(&scene) {
-        // A node with `user` runs below the supervisor.
+        // A node with `user` runs as a descendant of the supervisor, so test that case too.
         for (name, keys) in [("plain", ""), ("supervised", "user = 4321")] {
             let system = raft(&scene, &format!("stop_signal = \"SIGUSR2\"\n{keys}"));
             let out = format!("{mode}-{name}");

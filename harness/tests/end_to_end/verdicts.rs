@@ -92,7 +92,7 @@ const TABLE: &[Row] = &[
         &[("linearizable", "violation"), ("unexpected-exit", "valid")], &["violation linearizable "]),
     row("forgets:2", "--recovery-limit 10m --time-limit 2s", &[VIOLATION],
         &[("linearizable", "violation"), ("unexpected-exit", "valid")], &["violation linearizable "]),
-    // Its replies are malformed, so the run aborts long before its time limit.
+    // The node's replies are malformed, so the run aborts long before its time limit.
     row("garbles", "--time-limit 1h", &[UNKNOWN],
         &[("node-contract", "unknown"), ("linearizable", "valid"), ("liveness", "skipped"),
           ("completed", "unknown"), ("vacuity", "unknown")],

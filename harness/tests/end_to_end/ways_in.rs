@@ -1,7 +1,7 @@
-//! One rule decides `valid` for every way of bringing a system and its workload.
+//! One rule decides `valid` however the system and its workload are supplied.
 //!
-//! Each way runs `examples/flawed-store.rs` with every flaw, and with the correct controls. A new way
-//! in needs a row in `ways_in!`.
+//! Each way of supplying them runs `examples/flawed-store.rs` with every flaw, and also as a correct
+//! store for comparison. A new way needs a row in `ways_in!`.
 
 use results::exit_code::{UNKNOWN, VALID, VIOLATION};
 
@@ -11,7 +11,7 @@ use crate::scene::{Scene, check};
 use crate::support::example;
 use crate::test_commands::script;
 
-/// The flaw, the acceptable exit codes, and the checks that must object.
+/// Each row has a flaw, the acceptable exit codes, and the checks that must not pass.
 const FLAWS: [(&str, &[u8], &[&str]); 13] = [
     ("none", &[VALID], &[]),
     ("slow-restart", &[VALID], &[]),
@@ -95,7 +95,7 @@ fn only_the_correct_store_is_valid(way: &str, keys: &str, flags: &str) {
     if is_compose {
         ["/bin/bash", &store].iter().for_each(|it| install(&scene.path("image"), it));
     }
-    // Drivers of a template must tolerate errors.
+    // The driver commands of a test template must tolerate errors.
     let driver = format!("{store} command {} || true", if is_compose { "db" } else { "n1" });
     script(&scene, "tests/main/parallel_driver_use", &driver);
     scene.file("scenario.toml", SCENARIO);

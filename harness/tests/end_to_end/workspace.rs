@@ -116,9 +116,9 @@ fn crates_have_only_the_allowed_dependencies() {
     }
 }
 
-/// If the features differed, alternating `cargo run` and `cargo test --workspace` would recompile
-/// nearly everything. A feature that only tests need belongs in the workspace's table of
-/// dependencies.
+/// If the crates' features differed between `cargo run` and `cargo test --workspace`, alternating
+/// the two commands would recompile nearly everything. A feature that only tests need belongs in
+/// the workspace's table of dependencies.
 #[test]
 fn the_program_uses_its_dependencies_with_the_features_that_tests_use() {
     let crates = |selection: &[&str]| -> BTreeSet<String> {

@@ -59,8 +59,8 @@ impl Scene {
         }
     }
 
-    /// For tests that provoke a harness failure. In any other scene, a harness failure fails the
-    /// test.
+    /// Allows a harness failure in this scene, for tests that provoke one. By default, a harness
+    /// failure fails the test.
     pub fn allowing_harness_failure(mut self) -> Scene {
         self.allows_harness_failure = true;
         self
@@ -261,7 +261,7 @@ impl Outcome {
         self.code == Some(HARNESS_FAILURE.into()) || self.stdout.lines().any(is_verdict)
     }
 
-    /// Prints the line by which CI's summary lists a retry of this command.
+    /// Prints a line that makes CI's summary list a retry of this command.
     pub fn report_retry(&self, reason: &str) {
         let thread = std::thread::current();
         let test = thread.name().unwrap_or("a test");
@@ -344,7 +344,7 @@ pub fn judged(verdict: &Json) -> Vec<String> {
     checks.iter().map(|c| format!("{} {}", text(&c["name"]), text(&c["verdict"]))).collect()
 }
 
-/// Prints the line by which CI's summary lists a check that this machine cannot run.
+/// Prints a line that makes CI's summary list a check as skipped on this machine.
 pub fn report_skip(reason: &str) {
     let thread = std::thread::current();
     // libtest captures only the print macros, and may have left its own line unfinished.

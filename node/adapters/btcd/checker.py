@@ -8,7 +8,7 @@ import sys
 
 def check(history: collections.abc.Iterable[str]) -> dict[str, object]:
     invoked: dict[int, int] = {}
-    # By height: the first confirmed block, its node, and the lines of the read.
+    # Maps each height to the first confirmed block, its node, and the history lines of the read.
     final: dict[int, tuple[str, str, list[int]]] = {}
     for line, event in enumerate(map(json.loads, history), 1):
         if event["type"] == "invoke":

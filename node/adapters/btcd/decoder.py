@@ -168,7 +168,8 @@ class Decoder:
         """ProcessBlock has accepted a block and then, breadth first, the orphans that descend from it."""
         blocks = [first]
         for block in blocks:
-            # Only a block that extends the best chain has no line of its own.
+            # btcd logs a separate line for every block, except for a block that extends the best
+            # chain.
             fate = node.fates.pop(block, "extend")
             if fate == "extend":
                 self.link(block, node.chain[-1])

@@ -1,7 +1,7 @@
 """Derives the events of the family `tendermint` from the debug log of CometBFT 0.38 to 1.0 (consensus/state.go).
 
-One goroutine writes all these lines but `Receive`, and logs a vote or proposal after signing it and before sending
-it. So a crash loses no line of anything that a peer has seen.
+One goroutine writes all these lines except `Receive`. It logs a vote or proposal after signing it and before
+sending it. A crash therefore cannot lose the log line of a message that a peer has seen.
 
 The signer renames its state file without syncing the directory. So a power loss can undo a signature until the WAL is
 synced. A node syncs the WAL before it counts or sends the signed message. In runs with power loss, a signature is
@@ -76,8 +76,9 @@ class Node:
         self.validators = validators
         # The votes that the node's latest log line counted.
         self.just_counted: list[Vote] = []
-        # The blocks of all precommits that it signed or received, by height, round, validator and timestamp. The
-        # line that counts a precommit omits the block, and after a restart it may count one from the WAL.
+        # The blocks of all precommits that the node signed or received, by height, round, validator
+        # and timestamp. They are kept because the log line that counts a precommit omits the block,
+        # and after a restart the node may count a precommit from its WAL.
         self.precommits: dict[tuple[int, int, str, str], set[str]] = collections.defaultdict(set)
         self.start()
 
@@ -196,7 +197,7 @@ class Decoder:
 
 def main() -> None:
     decoder, rest = Decoder(), b""
-    # One write for each batch of records, before the next read blocks.
+    # Write the answers once per batch of records, before the next read blocks.
     while chunk := os.read(0, 1 << 20):
         *lines, rest = (rest + chunk).split(b"\n")
         sys.stdout.write("".join(json.dumps(decoder.answer(json.loads(line))) + "\n" for line in lines))

@@ -103,7 +103,7 @@ def main(home: str, number: str, validator: str, count: str, peers: str, timeout
     validators = [Key("validator", it + 1) for it in range(int(count))]
     own = validators[int(validator) - 1]
     genesis = {
-        # Earlier than the clocks of a lockstep run.
+        # The genesis time must be earlier than the clocks of a lockstep run.
         "genesis_time": "2023-01-01T00:00:00Z",
         "chain_id": "whitewater",
         "consensus_params": CONSENSUS_PARAMS,

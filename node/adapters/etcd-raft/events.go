@@ -136,7 +136,7 @@ func (e *events) ready(record *raftpb.Message) (durable func(messageList)) {
 	}
 }
 
-// source returns the leader, or this node for the bootstrap entries.
+// source returns the origin of new entries: the leader, or this node for the bootstrap entries.
 func (e *events) source() string {
 	if leader := e.node.raft.BasicStatus().Lead; leader != raft.None {
 		return e.node.name(leader)

@@ -143,8 +143,8 @@ func (s *sink) Close() error {
 		s.store.journal.snapshot = s.info
 	}
 	if s.operation == "install" {
-		// The state machine may still be applying earlier entries. It traces the install in
-		// Restore.
+		// The state machine may still be applying earlier entries, so the install is traced later,
+		// in Restore.
 		s.store.journal.installed = &s.info
 	}
 	s.store.journal.mutex.Unlock()

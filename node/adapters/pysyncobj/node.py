@@ -99,7 +99,7 @@ class Server(ww.Handler):
         poll()
 
     def change_members(self, request: ww.Request, failure: int = ww.UNAVAILABLE) -> None:
-        """Adds, then removes, one voter at a time. The library leaves it to its caller to await each change."""
+        """Adds, then removes, one voter at a time. The library requires its caller to await each change."""
 
         def done(_: Any, reason: int) -> None:
             if reason:

@@ -26,7 +26,7 @@ class Entry(NamedTuple):
     term: int
     kind: str
     chain: str
-    cfg_idx: int  # of the latest membership change up to here
+    cfg_idx: int  # the index of the latest membership change up to this entry
     voters: list[str]
 
     def successor(self, record: Record) -> Entry:
@@ -50,7 +50,7 @@ class Replica(SyncObj):  # type: ignore[misc]
         self.role = "follower"
         self.commit = 0
         self.cfg = self.log[0][4:]
-        self.message: ww.Json = {}  # the latest one received
+        self.message: ww.Json = {}  # the latest message received
         self.granted_by: set[str] = set()
         self.spin_time = 0.0
         syncobj.monotonicTime = lambda: node.now_ns / 1e9 + self.spin_time
@@ -145,7 +145,7 @@ class Replica(SyncObj):  # type: ignore[misc]
             del self.records[same:], self.log[same + 1 :]
         if journal[same:]:
             self.trace("append", src=self.leader(), ents=self.extend(journal[same:]))
-            self.trace("synced", idx=self.log[-1].idx)  # in a shared mapping, which survives kill -9
+            self.trace("synced", idx=self.log[-1].idx)  # the log is a shared mapping, so it survives SIGKILL
         if self.cfg != self.log[-1][4:]:
             self.cfg = self.log[-1][4:]
             self.trace("cfg", idx=self.cfg[0], voters=self.cfg[1])

@@ -92,7 +92,8 @@ class Follower:
 
     def _propose(self, packet: Packet, accepted: History, committed: History) -> None:
         value = self._cluster.transaction(self._leader, packet.zxid, packet.data, self._epoch)
-        # The leader queues proposals before it takes the snapshot, which may therefore hold the first ones.
+        # The leader queues proposals before it takes the snapshot, so the snapshot may already
+        # contain this proposal.
         if packet.zxid <= self._snapshot_zxid:
             return
         self._last_zxid = packet.zxid

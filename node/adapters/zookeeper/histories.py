@@ -112,7 +112,7 @@ class Cluster:
             self._propose(epoch, zxid, f"{zxid:#x}")
 
     def transaction(self, sender: str, zxid: int, data: bytes, in_epoch: int) -> str:
-        """The value of a PROPOSAL. Only the leader of the zxid's epoch introduces one; others relay it."""
+        """The value of a PROPOSAL. Only the leader of the zxid's epoch creates a value; later leaders relay it."""
         value = f"{zxid:#x}/{hashlib.blake2s(data, digest_size=6).hexdigest()}"
         if zxid in self._unsent and self._unsent[zxid] in (None, value):
             self._unsent[zxid] = value
@@ -132,7 +132,7 @@ class Cluster:
         self.offer(epoch.leader, epoch.proposed)
 
     def begin_epoch(self, leader: str, number: int, last_zxid: int) -> None:
-        """A NEWLEADER follows a synchronisation up to `last_zxid`. The first one shows the initial history."""
+        """A NEWLEADER follows a synchronisation up to `last_zxid`. The first reveals the epoch's initial history."""
         led = self.servers[leader].epochs_led
         if number not in led:
             initial = self.history_of(leader, last_zxid)
@@ -147,7 +147,7 @@ class Cluster:
             self.emit(epoch.leader, "leader", term=epoch.number, length=epoch.initial.length)
 
     def deliver(self, node: str, history: History, epoch: int) -> None:
-        """The server takes this history as committed. Evidence from an old connection may come late."""
+        """Records that the server has committed this history. Evidence from an old connection may come late."""
         delivered = self.servers[node].delivered
         if history.length < len(delivered) and delivered[history.length][1] < epoch:
             self.emit(node, "revert", term=epoch, slot=history.length + 1)

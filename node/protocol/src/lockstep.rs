@@ -178,8 +178,8 @@ impl Answer {
         self.idle
     }
 
-    /// Whether the node has reached `halt_after`. Only `idle` may follow, if the step had no
-    /// further effects.
+    /// Whether the node has reached `halt_after`. The only line that may follow is `idle`, and only
+    /// if the step had no further effects.
     pub fn is_halted(&self) -> bool {
         self.halt_after == Some(self.effects) && !self.idle
     }

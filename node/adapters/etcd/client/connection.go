@@ -23,9 +23,10 @@ const (
 	// The delay is constant, because gRPC's exponential backoff would miss a restarted node for
 	// seconds.
 	reconnectDelay = 100 * time.Millisecond
-	// How long a request waits for a connection. A node accepts connections before it serves them.
+	// connectTimeout bounds a request's wait for a connection. It is needed because a starting node
+	// accepts connections before it serves them.
 	connectTimeout = 500 * time.Millisecond
-	// A fixed window lets a slow watcher exert back-pressure.
+	// A fixed flow-control window lets a slow watcher exert back-pressure on the server.
 	streamWindow = 1 << 16
 )
 

@@ -93,7 +93,7 @@ func (before lifetime) checkRefusal(id clientv3.LeaseID, request string, err err
 	}
 }
 
-// grant uses the generated stub, because the library cannot choose the ID.
+// grant uses the generated gRPC stub, because the client library cannot choose the lease ID.
 func grant(ctx context.Context, node string, r kvRequest) (Fields, error) {
 	invoked, request := time.Now(), &pb.LeaseGrantRequest{ID: int64(r.Lease), TTL: cmp.Or(r.TTL, foreverTTL)}
 	leases.update(r.Lease, func(it *lifetime) { it.grants++ })
@@ -212,5 +212,5 @@ func awaitExpiry(id clientv3.LeaseID, lease *clientv3.LeaseTimeToLiveResponse) e
 	return fmt.Errorf("lease %d has %d s left", id, lease.TTL)
 }
 
-// By lease, the TTL from which awaitExpiry counts.
+// firstTTL maps each lease to the TTL from which awaitExpiry measures expirySlack.
 var firstTTL sync.Map

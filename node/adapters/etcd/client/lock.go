@@ -44,11 +44,13 @@ func acquire(ctx context.Context, node string, r lockRequest) (Fields, error) {
 		go abandon(node, lease.ID)
 		return nil, Refuse(Indefinite, "cannot leave the queue: %v", err)
 	}
-	// Not PreconditionFailed: the wait may have been for other waiters, and not for a holder.
+	// The error is not PreconditionFailed, which would claim that the lock was held. This request
+	// may have queued only behind other waiters.
 	return nil, Refuse(Aborted, "%v", err)
 }
 
-// abandon revokes a lease whose token no client knows. It would otherwise block its lock forever.
+// abandon revokes a lease whose token no client knows. The lease would otherwise block its lock
+// forever.
 func abandon(node string, lease clientv3.LeaseID) {
 	for range time.Tick(time.Second) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)

@@ -18,7 +18,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// maintenance returns the generated stub, because the library dials anew for each call.
+// maintenance returns the generated gRPC stub, because the client library opens a new connection
+// for each maintenance call.
 func maintenance(node string) pb.MaintenanceClient {
 	return pb.NewMaintenanceClient(at(node).ActiveConnection())
 }
@@ -46,8 +47,8 @@ var roles = map[string]string{
 	"StateLeader": "leader", "StateFollower": "follower", "StateCandidate": "candidate", "StatePreCandidate": "candidate",
 }
 
-// nodeStatus reads the Raft library's status, which is an atomic snapshot. The response of the
-// Status RPC is not.
+// nodeStatus reads the Raft library's status, because that status is an atomic snapshot and the
+// response of the Status RPC is not.
 func nodeStatus(ctx context.Context, node string, _ struct{}) (Fields, error) {
 	if os.Getenv("STATUS_RPC") == "true" {
 		// The call only exercises the node, so its result is ignored. It is anonymous because

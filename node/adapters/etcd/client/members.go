@@ -45,7 +45,7 @@ func stateOf(member *pb.Member) *memberState {
 
 func peerURL(node string) string { return "http://" + address(node) + ":2380" }
 
-// memberOf finds a member by its URL, because it has no name until it has started.
+// memberOf finds a member by its URL, because a member has no name until it has started.
 func memberOf(members []*pb.Member, node string) *pb.Member {
 	for _, member := range members {
 		if slices.Contains(member.PeerURLs, peerURL(node)) {
@@ -55,7 +55,7 @@ func memberOf(members []*pb.Member, node string) *pb.Member {
 	return nil
 }
 
-// listMembers is linearizable.
+// listMembers lists the members with a linearizable read.
 func listMembers(ctx context.Context, via string) ([]*pb.Member, error) {
 	response, err := at(via).MemberList(ctx)
 	if err != nil {
@@ -77,7 +77,8 @@ func listMembers(ctx context.Context, via string) ([]*pb.Member, error) {
 	return response.Members, nil
 }
 
-// localID returns the ID that a peer has for a node; 0 if there is none, or no answer.
+// localID returns the member ID under which a peer lists a node. It returns 0 if the peer does not
+// list the node, or does not answer.
 func localID(ctx context.Context, peer, node string) uint64 {
 	response, err := at(peer).MemberList(ctx, clientv3.WithSerializable())
 	if err != nil {
@@ -132,7 +133,7 @@ func changeMembers(ctx context.Context, via string, r membersRequest) (Fields, e
 	}
 }
 
-// step makes one change and returns nil, or returns the answer to the request.
+// step either makes one membership change and returns nil, or returns the request's final answer.
 func (r membersRequest) step(ctx context.Context, via string) (Fields, error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
@@ -147,8 +148,8 @@ func (r membersRequest) step(ctx context.Context, via string) (Fields, error) {
 			return nil, err
 		}
 	}
-	// etcd admits only one learner, so it is handled first. All voters are restored before another
-	// node leaves.
+	// etcd admits only one learner at a time, so handle an existing learner first. All voters are
+	// restored before another node leaves.
 	learners := slices.DeleteFunc(slices.Clone(r.Nodes), func(node string) bool { return !memberOf(members, node).GetIsLearner() })
 	for _, node := range slices.Concat(learners, r.Voters, r.Nodes) {
 		member, votes, learns := memberOf(members, node), slices.Contains(r.Voters, node), slices.Contains(r.Learners, node)
@@ -176,7 +177,7 @@ func (r membersRequest) step(ctx context.Context, via string) (Fields, error) {
 	return Fields{}, nil
 }
 
-// join is the step for a learner that has not announced itself.
+// join performs the next step for a learner that has not yet announced itself.
 func (r membersRequest) join(ctx context.Context, via, node string, members []*pb.Member) (Fields, error) {
 	// During a downgrade, only the older version can join.
 	if _, err := cancelDowngrade(ctx, via); err != nil {

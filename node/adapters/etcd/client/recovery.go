@@ -64,7 +64,7 @@ type recoveryRequest struct {
 }
 
 var (
-	// The node of a prepared recovery; "" if there is none.
+	// survivor is the node whose state the prepared recovery keeps, or "" if none is prepared.
 	survivor string
 	// The latest request that opened or closed the fence. Earlier requests were abandoned, and must
 	// not change the fence.
@@ -139,7 +139,8 @@ func prepareRestore(ctx context.Context, node string, r recoveryRequest) (Fields
 	})
 }
 
-// endRecovery opens the fence: with `change_members`, a prepared recovery is complete or abandoned.
+// endRecovery opens the fence. A `change_members` request implies that any prepared recovery has
+// either completed or been abandoned.
 func endRecovery(ctx context.Context, r membersRequest) error {
 	if err := checkOrder(r.MsgID); err != nil {
 		return err

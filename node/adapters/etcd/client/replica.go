@@ -40,7 +40,7 @@ func localRead(ctx context.Context, node string, r localRequest) (Fields, error)
 		return localKVs(ctx, node, r.Version)
 	case key.Store == "hash":
 		return localHash(ctx, node, r.Version)
-	case r.Versioned: // The remaining stores change without a new revision.
+	case r.Versioned: // The other stores can change while the revision stays the same.
 		return nil, nil
 	case key.Store == "leases":
 		return localLeases(ctx, node)
@@ -67,7 +67,7 @@ func localKVs(ctx context.Context, node string, v version) (Fields, error) {
 	return Fields{"value": each(response.Kvs, pair), "version": v}, nil
 }
 
-// localHash covers all revisions since the last compaction.
+// localHash returns the node's hash of all revisions since the last compaction.
 func localHash(ctx context.Context, node string, v version) (Fields, error) {
 	hash, err := maintenance(node).HashKV(ctx, &pb.HashKVRequest{Revision: v.Revision})
 	if err != nil {

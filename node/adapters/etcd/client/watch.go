@@ -21,7 +21,8 @@ const (
 	// The number of responses that are buffered between polls. Once the buffer is full, flow
 	// control blocks the server.
 	readAhead = 256
-	// A poll of a slow watch ends after this pause, and any poll after this many responses.
+	// A poll of a slow watch ends when no response arrives for backlogPause. Any poll ends after
+	// pollResponses responses.
 	backlogPause  = 2 * time.Millisecond
 	pollResponses = 20_000
 	// The number of extra watchers that a slow watch adds to its stream. With this many, a single
@@ -118,7 +119,8 @@ func watch(ctx context.Context, node string, r watchRequest) (Fields, error) {
 	return reply, nil
 }
 
-// resume takes the watcher that a request polls, or closes the one that it replaces.
+// resume returns the existing watcher that a request polls. If the request replaces that watcher,
+// resume closes the watcher instead.
 func resume(r watchRequest) *watcher {
 	if r.Stream == nil {
 		return nil
@@ -154,7 +156,8 @@ func (w *watcher) open() error {
 	}
 	w.create(request)
 	w.requestProgress()
-	// The answer to a progress request can overtake `created`, and then says nothing about this watch.
+	// The answer to a progress request can overtake `created`. Such an answer says nothing about
+	// this watch.
 	for w.created == 0 {
 		response, err := w.stream.Recv()
 		switch {
@@ -258,7 +261,7 @@ func (w *watcher) cancel(id int64) {
 // settle waits briefly for both kinds of progress notification, and reports whether the watch needs
 // no further poll. It needs a cluster without faults.
 func (w *watcher) settle() bool {
-	// A round trip shows that the node serves the stream, however slow the host is.
+	// A completed round trip proves that the node serves the stream, however slow the host is.
 	id := slowCopies + w.polls
 	w.create(pb.WatchCreateRequest{Key: []byte{0}, WatchId: id})
 	w.cancel(id)

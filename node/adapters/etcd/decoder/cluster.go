@@ -140,7 +140,8 @@ func (c *cluster) link(parent *entry, raw *raftpb.Entry) (*entry, error) {
 	return linked, nil
 }
 
-// snapshotEnd returns the last entry of a snapshot, or a substitute if no WAL held it.
+// snapshotEnd returns the last entry of a snapshot, or a substitute if that entry was not seen in
+// any WAL.
 func (c *cluster) snapshotEnd(at position, state *raftpb.ConfState) *entry {
 	if known := c.entries[at]; known != nil {
 		return known

@@ -15,7 +15,7 @@ type position struct{ index, term uint64 }
 type entry struct {
 	position
 	kind, hash string
-	config     *configuration // After this entry; only in traced runs.
+	config     *configuration // The configuration after this entry; only in traced runs.
 }
 
 // newEntry hashes raw together with parent, the previous entry's hash or "".

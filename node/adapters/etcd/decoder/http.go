@@ -43,9 +43,9 @@ type httpHandler interface {
 type httpParser struct {
 	state     httpState
 	buffer    []byte
-	offset    int64 // Of buffer[0] in the TCP stream.
+	offset    int64 // The offset of buffer[0] in the TCP stream.
 	head      httpHead
-	remaining int64 // Bytes of the body or chunk.
+	remaining int64 // The unread bytes of the current body or chunk.
 }
 
 func (p *httpParser) write(data []byte, handler httpHandler) error {

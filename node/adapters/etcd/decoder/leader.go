@@ -12,10 +12,10 @@ const maxUnappliedChanges = 2
 type leadership struct {
 	match     map[uint64]uint64 // By member.
 	rounds    map[string]uint64 // When a heartbeat last carried each read context.
-	confirmed map[uint64]uint64 // By member, the latest round that it answered.
+	confirmed map[uint64]uint64 // The latest round that each member answered.
 }
 
-// readRequest is the time of a MsgReadIndex's first delivery, and the commit index then.
+// readRequest holds the time of a MsgReadIndex's first delivery, and the commit index at that time.
 type readRequest struct{ arrived, commit uint64 }
 
 func (n *node) becomeLeader() {
@@ -34,7 +34,8 @@ func (n *node) becomeLeader() {
 	})
 }
 
-// matchIndexes returns the `match` of a commit, or nil if it cannot be judged.
+// matchIndexes returns the `match` field of a commit event, or nil if the commit's quorum cannot be
+// checked.
 func (n *node) matchIndexes(index uint64) map[string]uint64 {
 	n.lead.match[n.id] = n.durable
 	var holders []uint64
@@ -54,7 +55,8 @@ func (n *node) matchIndexes(index uint64) map[string]uint64 {
 	return matches
 }
 
-// traceRead traces a MsgReadIndexResp. Only heartbeats sent after the request's arrival confirm it.
+// traceRead traces a MsgReadIndexResp. Only heartbeats sent after the request's arrival can confirm
+// the read.
 func (n *node) traceRead(context []byte, index uint64) {
 	n.observeCommit(index)
 	request := n.reads[string(context)]
@@ -71,7 +73,8 @@ func (n *node) traceRead(context []byte, index uint64) {
 	n.event("read", Fields{"mode": "index", "ctx": hex.EncodeToString(context), "idx": index, "acks": n.quorumNames(acks, index)})
 }
 
-// quorumNames returns the nodes behind a decision, or none if it cannot be judged.
+// quorumNames returns the names of the nodes that formed a quorum, or none if that quorum cannot be
+// checked.
 func (n *node) quorumNames(ids []uint64, index uint64) []string {
 	if n.needsEarlierConfig(ids, index) {
 		ids = nil
@@ -84,8 +87,9 @@ func (n *node) mayBeSoleVoter(index uint64) bool {
 	return n.config().isQuorum(self) || n.log.last().config.isQuorum(self) || n.needsEarlierConfig(self, index)
 }
 
-// needsEarlierConfig reports whether ids are a quorum only of a superseded configuration that may
-// have decided index. `cfg` is traced on commit, but etcd switches later, on apply.
+// needsEarlierConfig reports whether ids are a quorum of a superseded configuration, but not of the
+// current one. The superseded configuration may still have decided index: the decoder traces `cfg`
+// when a change commits, but etcd switches configurations only when it applies the change.
 func (n *node) needsEarlierConfig(ids []uint64, index uint64) bool {
 	config := n.config()
 	if config.isQuorum(ids) {
@@ -103,7 +107,7 @@ func (n *node) needsEarlierConfig(ids []uint64, index uint64) bool {
 	return false
 }
 
-// switched handles the log line of an applied configuration.
+// switched handles the log line that etcd writes when it applies a configuration.
 func (n *node) switched(voters []uint64) {
 	n.loggedVoters, n.loggedAt = voters, max(n.log.last().index, n.announced)
 	if n.lead != nil {

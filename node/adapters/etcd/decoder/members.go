@@ -19,7 +19,7 @@ const bootstrapTerm = 1
 type members struct {
 	nodes       []NodeAddress
 	names       map[uint64]string
-	founders    []string // From the log; nil if unknown.
+	founders    []string // The founding members, as etcd logs them; nil if unknown.
 	maxLearners int
 }
 
@@ -114,10 +114,11 @@ func (m *members) decodeChange(entry *raftpb.Entry) (change memberChange, err er
 
 // configuration is the membership after a log prefix. It is immutable.
 type configuration struct {
-	index                     uint64   // Of the last configuration entry, even a rejected one.
+	index                     uint64   // The last configuration entry, even if rejected.
 	voters, learners, removed []uint64 // Sorted.
 	owners                    map[string]uint64
-	// The latest configuration with other voters, and the index of the change that ended it.
+	// previous is the latest earlier configuration with different voters. votersSince is the index
+	// of the change that superseded it.
 	previous    *configuration
 	votersSince uint64
 }

@@ -16,7 +16,7 @@ type node struct {
 	name    string
 	incarnation
 
-	images     map[string]*segmentImage // For the next start.
+	images     map[string]*segmentImage // The WAL segments that the next start reads.
 	isDamaged  bool                     // A fault corrupted its files.
 	syncedTo   walPosition
 	lostID     uint64            // The member whose WAL disappeared.
@@ -28,7 +28,7 @@ type node struct {
 // incarnation is the state that a restart resets.
 type incarnation struct {
 	id   uint64
-	term uint64 // The highest in any event.
+	term uint64 // The highest term in any traced event.
 	role string
 	log  raftLog
 
@@ -43,7 +43,7 @@ type incarnation struct {
 
 	grants map[uint64][]uint64 // Delivered votes, by term.
 	reads  map[string]readRequest
-	lead   *leadership // Of the current term.
+	lead   *leadership // The node's leadership of the current term.
 	// The voters that the node last logged. Until that log line, the node had decided no index
 	// beyond loggedAt.
 	loggedVoters []uint64
@@ -58,7 +58,8 @@ func (n *node) event(ev string, fields Fields) {
 	n.cluster.out.Event(n.name, ev, fields)
 }
 
-// always traces the node's first pass and first failure of an assertion.
+// always traces an assertion, but only the first time that it holds and the first time that it
+// fails on this node.
 func (n *node) always(name string, holds bool, format string, values ...any) {
 	if key := (assertion{n.name, name, holds}); !n.cluster.asserted[key] {
 		n.cluster.asserted[key] = true
@@ -86,7 +87,7 @@ func (n *node) enter(term uint64, isCandidate bool) {
 	}
 }
 
-// source returns the leader of the current term; without one, the node itself.
+// source returns the leader of the current term, or the node itself if no leader is known.
 func (n *node) source() string {
 	if n.lead != nil {
 		return n.name
@@ -119,8 +120,8 @@ func (n *node) commitTo(index uint64) {
 	}
 }
 
-// observeCommit is commitTo, except that followers and sole voters wait for the fsync: they store
-// a commit index in the same batch as its entries.
+// observeCommit is like commitTo, except that on followers and sole voters the trace waits for the
+// fsync. Those nodes store a commit index in the same batch as the entries that it covers.
 func (n *node) observeCommit(index uint64) {
 	if index <= n.durable || n.lead != nil && !n.mayBeSoleVoter(index) {
 		n.commitTo(index)

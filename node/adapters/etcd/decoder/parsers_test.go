@@ -222,7 +222,7 @@ func TestReplayAgainstModel(t *testing.T) {
 				index++
 				terms = append(terms[:index], term)
 				fallthrough
-			case 2: // Take one.
+			case 2: // Take a snapshot.
 				commit = index
 				records = append(records, walRecord{snapshot: &walpb.Snapshot{Index: uint64(index), Term: terms[index]}}, walRecord{state: hard(term, 0, uint64(index))})
 			}

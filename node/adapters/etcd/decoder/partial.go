@@ -22,7 +22,8 @@ type partial struct {
 	// The lowest index and the lowest term of any membership change. Before these, quorums consist
 	// of the founding members.
 	firstChange position
-	// By leader, the index of the change that it will apply next. The log line has no index.
+	// proposed maps each leader to the index of the membership change that it will apply next. It
+	// is needed because the log line of an applied change has no index.
 	proposed map[string]uint64
 }
 
@@ -97,7 +98,7 @@ func (p *partial) ballot(key ballotKey) *ballot {
 	return p.ballots[key]
 }
 
-// identify notes the node's member ID, and reports whether it is the current one.
+// identify records a member ID of the node, and reports whether it is the node's current ID.
 func (p *partial) identify(node string, id uint64) bool {
 	if !slices.Contains(p.ids[node], id) {
 		if p.ids[node] = append(p.ids[node], id); len(p.ids[node]) > 1 {
@@ -214,7 +215,8 @@ func (p *partial) traceEntries(c *campaign, message *raftpb.Message) {
 			if it.index > max(c.commit, message.Commit) {
 				p.proposed[c.leader] = it.index
 			}
-			// Only names in `cfg` events, which are not judged, depend on the result.
+			// Errors are ignored: the result only supplies node names for `cfg` events, which are
+			// not checked.
 			_, _ = p.members.decodeChange(&message.Entries[i])
 		}
 		previous = it.position

@@ -56,7 +56,7 @@ type direction struct {
 	// The fields that a msgTypeAppEntries frame omits.
 	implied raftpb.Message
 
-	incarnation int // Of the writer, from 1.
+	incarnation int // The writer's incarnation, counted from 1.
 	inFlight    []frame
 	delivered   int64
 	closed      bool

@@ -55,8 +55,8 @@ type inheritance struct {
 }
 
 // relyOnInherited counts the recovered state as durable once the node sends a message that depends
-// on it. etcd does not fsync the WAL at startup; that is a violation only if a power loss then
-// drops the state.
+// on it. etcd does not fsync the WAL at startup. The missing fsync is a violation only if a power
+// loss later drops the state.
 func (n *node) relyOnInherited() {
 	if it := n.inherited; it != nil {
 		n.syncedTo, n.inherited = it.end, nil
@@ -99,8 +99,9 @@ func (n *node) restore(stored storedState, isFresh bool) error {
 	return nil
 }
 
-// checkRecovery compares the state that etcd logs at startup with the WAL. Log lines may come late
-// and a killed incarnation may log none, so any outstanding start may match.
+// checkRecovery compares the state that etcd logs at startup with the WAL. Log lines may arrive
+// late, and a killed incarnation may log none. The logged state may therefore match any start that
+// has not been matched yet.
 func (n *node) checkRecovery(logged recovery) {
 	if len(n.recoveries) == 0 {
 		return

@@ -137,7 +137,7 @@ func (n *node) append(entries []*raftpb.Entry, hard raftpb.HardState) error {
 	}
 	first, last := entries[0], entries[len(entries)-1]
 	continues := n.log.at(first.Index-1) != nil
-	if !n.replaying { // A crash may have torn an install.
+	if !n.replaying { // After a crash, a partial snapshot install may leave a gap.
 		n.always(walContiguous, continues, "index %d; the log spans %d to %d", first.Index, n.log[0].index+1, n.log.last().index)
 	}
 	if !continues {
@@ -161,7 +161,8 @@ func (n *node) append(entries []*raftpb.Entry, hard raftpb.HardState) error {
 		}
 		added, parent = append(added, linked), linked
 	}
-	// A write replaces the rest of the log, but an identical prefix loses nothing.
+	// A write replaces the log from its first index on. Skip the leading entries that are identical
+	// to existing ones, because rewriting them truncates nothing.
 	from := first.Index
 	for len(added) > 0 && n.log.at(from) != nil && n.log.at(from).hash == added[0].hash {
 		added, from = added[1:], from+1

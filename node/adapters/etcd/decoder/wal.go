@@ -96,7 +96,7 @@ func decodeRecord(raw walpb.Record, at walPosition) (record walRecord, err error
 // CRC and copies of earlier records to the .tmp file, and continues at a frame boundary after the
 // rename.
 type walTail struct {
-	end     walPosition // Of the last complete frame.
+	end     walPosition // The end of the last complete frame.
 	partial []byte
 }
 
@@ -149,8 +149,8 @@ func (s *segmentImage) add(record *Record) error {
 	return nil
 }
 
-// readWAL returns the records before the first invalid one, where they end, and whether there is
-// an invalid one.
+// readWAL returns the records before the first invalid record, the position at which they end, and
+// whether it found an invalid record.
 func readWAL(segments map[string]*segmentImage) (records []walRecord, end walPosition, torn bool) {
 	var crc uint32
 	for _, name := range slices.Sorted(maps.Keys(segments)) {
@@ -184,7 +184,7 @@ type storedState struct {
 	member   uint64
 	hard     raftpb.HardState
 	snapshot walpb.Snapshot
-	entries  []*raftpb.Entry // Those after the snapshot.
+	entries  []*raftpb.Entry // The entries after the snapshot.
 }
 
 func replayWAL(records []walRecord) (stored storedState) {

@@ -169,7 +169,8 @@ func (c *connection) scale(ctx context.Context, s *stream) error {
 	return err
 }
 
-// scaleOne scales down and, within a second, up again, so that the faults which follow an action hit the catch-up.
+// scaleOne scales a stream down and, within a second, up again. The faults that follow the action
+// then hit the new replicas while they catch up.
 func (c *connection) scaleOne(ctx context.Context, s *stream) error {
 	if isDown, err := c.toggle(ctx, s, 1); err != nil || !isDown {
 		return err
@@ -208,7 +209,8 @@ func (c *connection) scaleConsumer(ctx context.Context, s *stream) error {
 	return c.resizeConsumer(ctx, s, o, 0)
 }
 
-// removePeer moves a replica to a spare node. A full group is scaled down first, and the harness repeats the request.
+// removePeer moves a replica to a spare node. If the group has no spare node, or only one replica,
+// removePeer resizes the group and fails, and the harness repeats the request.
 func (c *connection) removePeer(ctx context.Context, s *stream) error {
 	g, err := c.healthyStream(ctx, s)
 	if err != nil {

@@ -69,7 +69,8 @@ func TestOnlyRejectionsAreDefiniteAndNothingIsResent(t *testing.T) {
 	}
 }
 
-// greet accepts one connection. It hangs up after the greeting if that names peers, and otherwise completes the handshake.
+// greet accepts one connection and sends the greeting. If the greeting lists peers, greet then
+// closes the connection. Otherwise it completes the handshake.
 func greet(t *testing.T, node string, peers ...string) (address string) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -20,7 +20,7 @@ type connection struct {
 	*nats.Conn
 	node     string
 	js       jetstream.JetStream
-	handles  sync.Map     // The library's streams, consumers and buckets, each of which costs a request.
+	handles  sync.Map     // Cached stream, consumer and bucket handles; opening one costs a request.
 	unserved atomic.Int64 // Final scans that the node's replica did not answer.
 }
 
@@ -77,7 +77,7 @@ func connect(node string, isSystem bool) (*connection, error) {
 	return s.current, nil
 }
 
-// handle returns the result of `open`, which is cached. Its error is definite.
+// handle calls `open` and caches the result. Any error that handle returns is definite.
 func handle[T any](c *connection, id any, open func() (T, error)) (T, error) {
 	if cached, ok := c.handles.Load(id); ok {
 		return cached.(T), nil
@@ -124,8 +124,8 @@ func hasCode(err error, codes ...jetstream.ErrorCode) bool {
 	return errors.As(err, &failure) && slices.Contains(codes, failure.ErrorCode)
 }
 
-// unavailable marks an error as definite. It waits first, because the harness retries within milliseconds, and an
-// election takes seconds.
+// unavailable marks an error as definite. It sleeps first to slow down retries: the harness retries
+// within milliseconds, but an election takes seconds.
 func unavailable(err error) error {
 	time.Sleep(200 * time.Millisecond)
 	return Refuse(Unavailable, "%v", err)

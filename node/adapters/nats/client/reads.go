@@ -33,7 +33,8 @@ func (s *stream) message(sequence uint64, subject string, payload []byte) messag
 	return message{sequence, strings.TrimPrefix(subject, s.prefix), s.value(payload)}
 }
 
-// A selection without From is the last message of its subject.
+// A selection specifies the messages to read. Without From, it selects the last message of its
+// subject.
 type selection struct {
 	Via     string
 	Subject string
@@ -71,7 +72,7 @@ func (c *connection) read(ctx context.Context, s *stream, wanted selection) (Fie
 	return Fields{"messages": append([]message{}, messages...)}, nil
 }
 
-// next is the get request for the message after those that were found.
+// next returns the get request for the first message after those in `found`.
 func (s *stream) next(wanted selection, found []message) Fields {
 	switch {
 	case wanted.From == nil:
@@ -102,7 +103,7 @@ func (c *connection) readAtLeader(ctx context.Context, s *stream, wanted selecti
 	return found, nil
 }
 
-// readDirect reads the node's own replica: the routes do not carry direct gets.
+// readDirect reads the node's own replica, because direct gets are not forwarded to other servers.
 func (c *connection) readDirect(ctx context.Context, s *stream, wanted selection) (found []message, _ error) {
 	source := s.source(wanted)
 	inbox, err := c.SubscribeSync(c.NewInbox())
@@ -193,7 +194,8 @@ func (c *connection) readByConsumer(ctx context.Context, s *stream, wanted selec
 			return nil, err
 		}
 		pending = about.NumPending
-		// On a lagging replica, older servers move the start back to the end of the stream.
+		// If a replica lags behind the requested start, older servers move the start back to the
+		// end of that replica's stream. Skip any message before the requested start.
 		if wanted.From == nil || about.Sequence.Stream >= *wanted.From {
 			found = append(found, s.message(about.Sequence.Stream, delivered.Subject, delivered.Data))
 		}

@@ -48,7 +48,7 @@ func raftState(node, account, group string) (raftNode, error) {
 	return state, err
 }
 
-// status describes the meta group, the only one that spans all nodes and the whole run.
+// status describes the meta group, the only Raft group that spans all nodes and the whole run.
 func status(_ context.Context, node string, _ struct{}) (Fields, error) {
 	meta, err := raftState(node, "$SYS", "_meta_")
 	if err != nil {
@@ -144,7 +144,8 @@ func (c *connection) contents(ctx context.Context, s *stream, before *replica, i
 	return append([]message{}, messages...), isExact, err
 }
 
-// checkCount compares the messages of a replica that did not change with the state that it reports.
+// checkCount compares a replica's messages with the state that the replica reports. The replica
+// must not have changed during the read.
 func checkCount(node string, local *replica, messages []message) {
 	Always(uint64(len(messages)) == local.State.Msgs, "a replica's state counts the messages that it serves",
 		Fields{"node": node, "stream": local.Name, "counted": local.State.Msgs, "served": len(messages)})

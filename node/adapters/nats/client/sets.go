@@ -22,7 +22,7 @@ const goneAfter = 10 * time.Second
 var (
 	creating   sync.Mutex
 	attempts   int       // Guarded by `creating`.
-	setStreams []*stream // Guarded by the registry. New elements go to the last.
+	setStreams []*stream // Guarded by the registry. New elements go to the last stream.
 	lastSeen   sync.Map  // By stream.
 )
 

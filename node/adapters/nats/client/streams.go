@@ -48,7 +48,7 @@ func (s *stream) keepsDeliveries() bool {
 	return s.Retention != "interest" && s.MaxMessages+s.MaxPerSubject+s.TTL == 0 && !s.hasRemovals.Load() && !s.hasExpiring.Load()
 }
 
-// register returns the stream of this name, which is new on the first call.
+// register returns the stream of this name, and adds it to the table on the first call.
 func register(wanted settings) *stream {
 	registry.Lock()
 	defer registry.Unlock()
@@ -107,7 +107,7 @@ func (c *connection) config(s *stream) jetstream.StreamConfig {
 		config.Duplicates = config.MaxAge
 	}
 	if s.Bucket {
-		config.Discard = jetstream.DiscardNew // As the library creates a bucket.
+		config.Discard = jetstream.DiscardNew // The library uses this policy for buckets.
 	}
 	if s.Variant>>2&3 == 3 {
 		config.Compression = jetstream.S2Compression

@@ -127,7 +127,8 @@ func (ae *appendEntry) entry() entry {
 	return entry{position{ae.term, ae.prev.index + 1}, kind, ae.prev.term, ae.content}
 }
 
-// ch covers the predecessor's term, so equal hashes at all positions imply Log Matching by induction.
+// ch returns the entry's chain hash. The hash covers the predecessor's term, so equal hashes at all
+// positions imply Log Matching by induction.
 func (e entry) ch() string {
 	const odd = 0x9e3779b97f4a7c15
 	return fmt.Sprintf("%016x", e.content+e.prevTerm*odd)

@@ -45,7 +45,7 @@ type candidacy struct {
 	last      *position // The end of its log, from its vote request.
 	grantedBy map[string]bool
 
-	match   map[string]uint64 // Upper bounds. Nil until the node leads.
+	match   map[string]uint64 // Upper bounds on match indexes. Nil until the node leads.
 	commit  uint64
 	sent    uint64 // The index of its latest entry.
 	minSize int    // A lower bound on the cluster size in this term; 0 if unknown.
@@ -62,7 +62,7 @@ type replica struct {
 	term  uint64
 	role  string
 
-	reported map[entry]bool    // Already in an append event.
+	reported map[entry]bool    // The entries that an append event has already reported.
 	offered  map[position]bool // Snapshots that were sent to it.
 	acked    position
 	ackedTo  string
@@ -134,7 +134,7 @@ func (r *replica) step(role string, term uint64) {
 	}
 }
 
-// holds reports that an entry is or was in the log.
+// holds traces that an entry is or was in the replica's log.
 func (r *replica) holds(e entry) {
 	if _, known := r.group.entries[e.position]; !known {
 		r.group.entries[e.position] = e
@@ -208,7 +208,7 @@ func (r *replica) lead(ae *appendEntry) error {
 		if ae.prev.term < ae.term {
 			c.first = ae.prev.index + 1
 		}
-		// A leader without routes appends entries that are never sent.
+		// A leader that has no connection to its peers appends entries without sending them.
 		if ae.prev.index > c.sent {
 			c.members = nil
 		}
@@ -256,7 +256,8 @@ func (r *replica) emitCommit(c *candidacy, ae *appendEntry) {
 	if known && e.index == ae.commit {
 		fields["entry_term"], fields["ch"] = e.term, e.ch()
 	}
-	// The first commit index of a term is inherited. The leader computed each later one.
+	// A leader inherits the first commit index of its term, so that index needs no quorum in this
+	// term. The leader computes each later commit index itself.
 	if voters := g.voters(c); ae.commit > c.commit && voters != nil {
 		match := map[string]uint64{}
 		for _, voter := range voters {
@@ -276,8 +277,8 @@ func (r *replica) emitCommit(c *candidacy, ae *appendEntry) {
 // nil if no such set is known. The configuration cannot serve as that set: the moment at which it
 // takes effect is not visible, and NATS also counts the responses of non-members.
 func (g *group) voters(c *candidacy) []string {
-	// The removal of a peer may bypass the log. The client program removes peers only from groups
-	// that it has scaled down.
+	// The voters of a scaled-down group are unknown, because the removal of a peer may bypass the
+	// log. The client program removes peers only from groups that it has scaled down.
 	isReduced := g.name != metaGroup && c.minSize < min(5, len(g.decoder.nodes))
 	if c.minSize == 0 || c.minSize/2 < len(g.seen)/2 || isReduced {
 		return nil
@@ -322,13 +323,14 @@ func (r *replica) configure(c *candidacy, ae *appendEntry) error {
 				delete(members, node)
 			}
 		}
-		// Applying any addition resets the size to the number of known peers, which is then at least 2.
+		// When the server applies the addition of a peer, it resets the cluster size to the number
+		// of known peers, which is then at least 2.
 		known := max(len(members), 2)
 		if item.kind == entryRemovePeer {
 			known = len(members)
 		}
 		c.minSize = min(c.minSize, state.size, known)
-		// During bootstrap, a peer state counts peers that it cannot name yet.
+		// During bootstrap, the size in a peer state includes peers whose names are not yet known.
 		isExact := c.members != nil
 		if item.kind == entryPeerState {
 			isExact = state.size == len(members)
@@ -338,8 +340,9 @@ func (r *replica) configure(c *candidacy, ae *appendEntry) error {
 	return nil
 }
 
-// changeMembers reports a leader's new configuration. Only changes within a term name their predecessor: a group
-// without a leader may evict peers outside the log, so the first peer state of a term can differ arbitrarily.
+// changeMembers reports a leader's new configuration. The event names the previous configuration
+// only for a change within a term. A group without a leader may evict peers outside the log, so the
+// first peer state of a term can differ arbitrarily from the previous one.
 func (r *replica) changeMembers(c *candidacy, members map[string]bool, isExact bool, ae *appendEntry) {
 	g := r.group
 	for node := range g.members {

@@ -32,7 +32,7 @@ var crlf = []byte("\r\n")
 type operation struct {
 	verb, subject, reply string
 	payload              []byte
-	size                 int // Before compression.
+	size                 int // The uncompressed size in bytes.
 }
 
 // routeParser parses one direction of a route.
@@ -51,7 +51,8 @@ func (p *routeParser) feed(data []byte) ([]operation, error) {
 	}
 	var ops []operation
 	for len(p.plain) > 0 {
-		// Compression starts between two operations, and no verb starts with this byte.
+		// Compression starts between two operations. The first byte of an S2 stream marks the
+		// switch, because no protocol verb starts with that byte.
 		if !p.compressed && p.plain[0] == s2Identifier {
 			rest := p.plain
 			p.compressed, p.plain = true, nil

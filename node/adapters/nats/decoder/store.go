@@ -10,7 +10,7 @@ import (
 
 type store struct {
 	storedTerm uint64
-	hardTerm   uint64              // Of the latest hard event.
+	hardTerm   uint64              // The term of the latest `hard` event.
 	ballots    map[ballot]position // Every durable vote, with the end of the log at that time.
 
 	blocks          []*block // Ordered by number.
@@ -32,8 +32,8 @@ type block struct {
 	number   int
 	checksum hash.Hash64
 	entries  []storedEntry
-	parsed   int // Bytes.
-	durable  int // Entries.
+	parsed   int // The number of bytes parsed.
+	durable  int // The number of durable entries.
 }
 
 type storedEntry struct {
@@ -77,7 +77,8 @@ func (s *store) last() position {
 	return last
 }
 
-// changed handles a write, truncation or sync that left the first bytes of a file unchanged.
+// changed handles a write, truncation or sync of a file. The first `unchanged` bytes of the file
+// are the same as before.
 func (r *replica) changed(f *file, unchanged int) error {
 	switch {
 	case f.block != nil:
@@ -135,7 +136,8 @@ func (r *replica) cut(b *block, offset int) {
 		return
 	}
 	kept := sort.Search(len(b.entries), func(i int) bool { return b.entries[i].end > offset })
-	// Only compaction empties a file, to rewrite it.
+	// A truncation to offset 0 is not a log truncation: only compaction empties a file, in order to
+	// rewrite it.
 	if offset > 0 && kept < len(b.entries) {
 		r.emitTrunc(b.entries[kept].index)
 	}
@@ -148,8 +150,8 @@ func (r *replica) cut(b *block, offset int) {
 func (r *replica) emitTrunc(from uint64) {
 	r.unlinkedFrom, r.synced = 0, min(r.synced, from-1)
 	r.emit("trunc", r.term, Fields{"from_idx": from})
-	// The checker has no such rule for partial traces, because they do not order commits and
-	// truncations. The decoder therefore asserts it.
+	// The checker cannot check this rule on partial traces, because they do not order commits
+	// relative to truncations. The decoder therefore asserts the rule itself.
 	r.emit("assert", r.term, Fields{
 		"kind": "always", "name": "A truncation keeps committed entries", "holds": from > r.commit,
 		"details": Fields{"from_idx": from, "commit": r.commit},
@@ -200,7 +202,7 @@ func (r *replica) appended(e entry, ae *appendEntry) {
 	}
 }
 
-// updateSynced reports whether the durable index changed.
+// updateSynced updates the durable index, and reports whether it changed.
 func (s *store) updateSynced() bool {
 	synced, contiguous := s.durableSnapshot, true
 	for _, b := range s.blocks {

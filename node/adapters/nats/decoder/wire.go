@@ -193,7 +193,8 @@ func (d *decoder) appendResponse(g *group, m rpc) (string, error) {
 	}
 	// The term is that of the follower's last entry, not its current term.
 	last := position{le.Uint64(m.payload), le.Uint64(m.payload[8:])}
-	// A send can be seen after its sender's restart.
+	// A send may be recorded after its sender has restarted. Do not attribute such a send to the
+	// new incarnation.
 	if m.route.starts == d.starts[m.from] {
 		g.replica(m.from).acknowledge(last, m.to)
 	}
@@ -201,7 +202,8 @@ func (d *decoder) appendResponse(g *group, m rpc) (string, error) {
 	return kindAppendResponse, nil
 }
 
-// catchup handles a stored entry or a snapshot. Its leader, term and commit fields are historical.
+// catchup handles a stored entry or a snapshot that a leader sends to a lagging follower. The
+// leader, term and commit fields date from the entry's creation.
 func (d *decoder) catchup(g *group, m rpc) (string, error) {
 	ae, err := parseAppendEntry(m.payload)
 	if err != nil {

@@ -11,8 +11,8 @@ use whitewater_node::{Io, Json, OrExit, json, serde_json};
 
 use crate::storage::{Call, Index, State, Store, Write};
 
-/// A ballot as a trace's `term`, in the same order: all priorities are equal, and ids are below
-/// 100.
+/// Encodes a ballot as a trace's `term`. The encoding preserves the order of ballots, because all
+/// priorities are equal and node ids are below 100.
 pub fn term(ballot: Ballot) -> u64 {
     u64::from(ballot.n) * 100 + ballot.pid
 }
@@ -49,7 +49,8 @@ impl Disk {
         self.durable.accepted_round.unwrap_or_default()
     }
 
-    /// Call it after every call of the library, before any message is sent.
+    /// Syncs and traces the pending storage calls. Call this after every call of the library,
+    /// before any message is sent.
     pub fn sync(&mut self, io: &mut Io) {
         let before = self.accepted_round();
         for call in self.unsynced.take() {
@@ -81,7 +82,7 @@ impl Disk {
         }
     }
 
-    /// A promise counts when it is stored or sent, whichever the library does first.
+    /// Traces a promise when the library stores it or sends it, whichever happens first.
     pub fn trace_promise(&mut self, io: &mut Io, ballot: Ballot) {
         if std::mem::replace(&mut self.promised, ballot) != ballot {
             io.trace(term(ballot), "promise", json!({}));

@@ -6,7 +6,7 @@ use omnipaxos::storage::{Entry, Snapshot};
 use serde::{Deserialize, Serialize};
 use whitewater_node::{Json, hash};
 
-/// Static, because the library queries the snapshot type rather than an instance.
+/// This flag is static because the library queries the snapshot type rather than an instance.
 pub static USES_SNAPSHOTS: AtomicBool = AtomicBool::new(false);
 
 /// A client's request, reads included.

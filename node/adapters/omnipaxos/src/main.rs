@@ -122,7 +122,8 @@ impl Node for Replica {
     }
 }
 
-/// A tick is one heartbeat interval. A takeover needs two election rounds.
+/// A tick is one heartbeat interval. Replacing a leader takes two election rounds, so a round lasts
+/// half of the minimum election timeout.
 fn server_config(launch: &Launch) -> ServerConfig {
     let round =
         (launch.election_timeout.start / 2).div_duration_f64(launch.heartbeat).ceil() as u64;

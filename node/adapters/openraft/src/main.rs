@@ -121,13 +121,13 @@ impl Node {
         };
         let steps = [
             current.nodes().map(|(id, _)| id).ne(&during).then(|| nodes(&during)),
-            // Proposed even if the voters are unchanged: its commit proves that this node still
-            // leads.
+            // Propose this change even if the voters are unchanged, because its commit proves that
+            // this node still leads.
             Some(ChangeMembers::ReplaceAllVoters(voters)),
             (demotes && during != after).then(|| nodes(&after)),
         ];
         for step in steps.into_iter().flatten() {
-            // The first step removes this node if it leads as a learner.
+            // If this node leads while it is a learner, the first step removes it from the cluster.
             if !is_member(&api::metrics(&self.raft)) {
                 return error(code::CRASH, "the leader was removed");
             }
@@ -139,7 +139,7 @@ impl Node {
     }
 
     fn leader(&self, metrics: &api::Metrics) -> Option<&str> {
-        // After a removed leader has stepped down, its metrics still name it.
+        // After a removed leader has stepped down, its own metrics still name it as the leader.
         let is_plausible = |id: &u64| *id != metrics.id || metrics.state == ServerState::Leader;
         self.launch.name(metrics.current_leader.filter(is_plausible)?)
     }

@@ -30,7 +30,7 @@ pub struct Contents {
 
 struct Append {
     number: u64,
-    /// The contract's index of its last entry.
+    /// The index of the append's last entry, counted from 1 as in the node contract.
     last: Option<u64>,
     done: Box<dyn FnOnce() + Send>,
 }

@@ -68,7 +68,8 @@ impl Events {
         self.launch.names(voters.into_iter().flatten().copied())
     }
 
-    /// The leader; this node for the cluster's first entry, which comes from no leader.
+    /// The origin of new entries: the leader, or this node for the cluster's first entry, which no
+    /// leader creates.
     fn source(&self) -> &str {
         self.launch.name(self.vote.leader_id.node_id).unwrap_or(&self.launch.id)
     }

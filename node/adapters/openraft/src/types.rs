@@ -32,7 +32,8 @@ impl State {
     }
 }
 
-/// The contract's term for a leader id. A term of openraft can have successive leaders.
+/// Encodes a leader id as a term of the node contract. openraft's own term cannot be used, because
+/// one such term can have several successive leaders.
 pub fn number(leader: &LeaderId) -> u64 {
     leader.term * 100 + leader.node_id
 }

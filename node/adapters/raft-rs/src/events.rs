@@ -122,7 +122,8 @@ impl Events {
     }
 }
 
-/// The leader; this node if there is none, as when a vote message advances the commit index.
+/// The `src` of an event: the leader, or this node if no leader is known. That happens, for
+/// example, when a vote message advances the commit index.
 pub fn source<'a>(launch: &'a Launch, raft: &Raft<Log>) -> &'a str {
     launch.name(raft.leader_id).unwrap_or(&launch.id)
 }

@@ -124,7 +124,8 @@ pub fn chain(previous: &str, entry: &Entry) -> String {
 }
 
 impl Storage for Log {
-    /// The configuration is the snapshot's, because later entries are applied again.
+    /// Returns the snapshot's configuration, because the entries after the snapshot are applied
+    /// again.
     fn initial_state(&self) -> raft::Result<RaftState> {
         Ok(RaftState::new(self.hard.clone(), self.snapshot.get_metadata().get_conf_state().clone()))
     }

@@ -111,7 +111,8 @@ impl Node for Replica {
         if self.is_installing() {
             return;
         }
-        // The library's only randomness is this timeout, which it reads only in `tick`.
+        // The election timeout is the library's only source of randomness, and the library reads it
+        // only in `tick`.
         if self.node.raft.election_elapsed == 0 {
             let range = self.config.election_tick as u64..self.config.max_election_tick as u64;
             self.election_ticks = io.random(range) as usize;

@@ -20,8 +20,8 @@ var (
 	repeatUnseal = flag.Bool("repeat-unseal", false, "send the key again while a node is sealed")
 )
 
-// A bare transport follows no redirects. A standby also redirects a request whose forwarding
-// failed, so following a redirect could repeat a write.
+// The client uses a bare transport, which follows no redirects. A standby redirects a request even
+// after it failed to forward it, so following a redirect could repeat a write.
 var transport http.RoundTripper = &http.Transport{MaxIdleConnsPerHost: 16, DisableCompression: true}
 
 // An httpError is an unsuccessful response.

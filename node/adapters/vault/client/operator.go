@@ -21,7 +21,7 @@ type initResponse struct {
 var (
 	credentials  atomic.Pointer[initResponse]
 	initializing sync.Mutex
-	// The incarnations that were sent the key.
+	// unsealing holds the node incarnations that were already sent the unseal key.
 	unsealing sync.Map
 )
 

@@ -8,7 +8,7 @@ import (
 	"strconv"
 )
 
-// Gauges are float32, which rounds larger integers.
+// Gauges are float32 values, so integers above this limit are rounded.
 const exactMax = 1 << 24
 
 // gauge returns one of Raft's statistics from metrics in Prometheus's format, or 0 if it is unknown.

@@ -10,14 +10,15 @@ use crate::shell::{Certificate, Cluster, Id, Signed};
 /// The stake of every validator but the first.
 const STAKE: u64 = 4;
 
-/// The most votes of one validator that wait for a supermajority. The oldest is dropped.
+/// The limit on one validator's votes that wait for a supermajority. Beyond it, the oldest vote is
+/// dropped.
 const WAITING_MAX: usize = 32;
 
 pub struct Finality {
     pub finalised: Checkpoint,
     /// `finalised`, and its justified descendants.
     justified: BTreeSet<Checkpoint>,
-    /// All accepted links. Old ones stay, for peers that lag.
+    /// All accepted links. Old links are kept for lagging peers.
     links: BTreeMap<Link, Certificate<Link>>,
     waiting: BTreeMap<Id, VecDeque<Signed<Link>>>,
 }

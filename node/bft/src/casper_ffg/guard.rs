@@ -3,8 +3,8 @@
 use super::messages::Link;
 use super::{Cx, bugs};
 
-/// This validator's votes whose targets are above the finalised checkpoint. The others cannot
-/// conflict with a new vote, whose source is never below that checkpoint.
+/// This validator's votes whose targets are above the finalised checkpoint. Older votes cannot
+/// conflict with a new vote, because a new vote's source is never below that checkpoint.
 #[derive(Default)]
 pub struct Guard(Vec<Span>);
 

@@ -48,7 +48,7 @@ impl Casper {
     }
 }
 
-/// A neighbouring epoch, or a checkpoint of another vote.
+/// Alters a link to use a neighbouring epoch, or a checkpoint of another vote.
 fn alter_link(random: &mut Random, mut link: Link, earlier: &[Message]) -> Option<Link> {
     let other = random.pick(earlier.iter().filter_map(|message| match message {
         Message::Attestation { vote } => Some(vote.statement),

@@ -43,7 +43,7 @@ pub enum Message {
         known: Vec<Digest>,
         finalised: u64,
     },
-    /// A part of the sender's chain, and supermajority links on it. Both ascend.
+    /// A part of the sender's chain, and the supermajority links on it, both in ascending order.
     Chain {
         blocks: Vec<Signed<Block>>,
         links: Vec<Certificate<Link>>,

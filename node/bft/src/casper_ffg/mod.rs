@@ -30,7 +30,8 @@ use guard::Guard;
 use messages::{EPOCH_LENGTH, Link, Message, Record};
 use tree::Tree;
 
-/// The most epochs between the targets that validators try while nothing is finalised.
+/// The maximum stride: the distance in epochs between the targets that validators try while nothing
+/// is finalised.
 const STRIDE_MAX: u64 = 32;
 
 pub fn run(args: &[String]) {
@@ -91,7 +92,8 @@ impl Core for Casper {
         it
     }
 
-    /// Blocks are proposed on a timer, even if empty, because finality needs descendants.
+    /// Does nothing: blocks are proposed on a timer, even if they are empty, because a checkpoint
+    /// needs descendants to be finalised.
     fn commands_pending(&mut self, _: &mut Cx) {}
 
     fn message(&mut self, cx: &mut Cx, from: Id, message: Message) {
@@ -122,7 +124,7 @@ impl Core for Casper {
         self.advance(cx);
     }
 
-    /// Faults that target the leader hit the next proposer.
+    /// Reports the next proposer as the leader, so that faults which target the leader hit it.
     fn status(&self, cluster: &Cluster) -> Status {
         let leader = Some(proposal::first(cluster, self.tree.height() + 1));
         Status { term: self.term, leader, commit: self.decided }
@@ -163,10 +165,11 @@ impl Casper {
         }
     }
 
-    /// The source is the highest justified checkpoint. The best target is its direct child, since
-    /// that link finalises. If those votes are split, lost or forbidden, validators meet again at a
-    /// later checkpoint (Theorem 2): the latest whose epoch is a multiple of a stride. The stride
-    /// grows while nothing is finalised, until it exceeds the delay of votes.
+    /// Chooses the link to vote for. The source is the highest justified checkpoint. The best
+    /// target is the source's direct child, because that link finalises the source. If the votes
+    /// for that link are split, lost or forbidden, validators converge on a later target (Theorem
+    /// 2): the latest checkpoint whose epoch is a multiple of a stride. The stride grows while
+    /// nothing is finalised, until it exceeds the delay of votes.
     fn next_vote(&self, cx: &Cx) -> Option<Link> {
         let mut source = self.finality.highest();
         if cx.has_bug(bugs::UNJUSTIFIED_SOURCE) {

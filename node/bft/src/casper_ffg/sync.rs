@@ -80,7 +80,8 @@ impl Casper {
                 self.accept(cx, votes);
             }
         }
-        // The peer's branch may need several messages until the fork choice prefers it.
+        // Ask for more blocks, because the fork choice may prefer the peer's branch only after
+        // several messages have extended that branch.
         if let Some(last) = last.filter(|_| is_connected)
             && self.synced.insert(peer, last) != Some(last)
             && is_full

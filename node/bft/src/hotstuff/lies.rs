@@ -18,7 +18,7 @@ impl HotStuff {
                 self.alter_block(random, block)?;
                 trace_proposal(cx, self.tree.node(block.justify.statement.block).height + 1, block);
             }
-            // The vote, passed off as the QC of its block.
+            // Forge a QC for the block by repeating this vote's signature.
             Message::PhaseVote { vote } if random.below(3) == 0 => {
                 let signatures = vec![(vote.signer, vote.signature); cx.cluster.quorum()];
                 let high_qc = Qc { statement: vote.statement, signatures };

@@ -29,7 +29,7 @@ use messages::{Block, GENESIS, Message, Qc, Record, Vote};
 use pacemaker::{TURN, Wishes, leader};
 use tree::Tree;
 
-/// The leader proposes, or repeats its proposal.
+/// When this timer fires, the leader proposes a block or retransmits its proposal.
 const BEAT_TIMER: &str = "beat";
 const VIEW_TIMER: &str = "view";
 
@@ -197,7 +197,8 @@ impl HotStuff {
         let Some(qc) = self.votes.certificate(&statement, quorum(cx)) else { return };
         self.on_qc(cx, from, qc, self.committed);
         if !self.leads(cx) {
-            // The turn is over, so no proposal of this replica will carry the QC.
+            // This replica's turn as leader is over, so it cannot send the QC in a proposal. Send
+            // the QC in a new-view message instead.
             self.send_new_view(cx);
         }
     }

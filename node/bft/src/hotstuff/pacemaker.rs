@@ -6,11 +6,13 @@
 //! wishes for a view once f+1 replicas have, and enters the view once a quorum has wished for it.
 //!
 //! Source of the wishes: M. Bravo, G. Chockler and A. Gotsman, "Making Byzantine Consensus Live"
-//! (DISC 2020). Only each replica's highest wish counts, so repeating it makes up for any loss.
+//! (DISC 2020). Only each replica's highest wish counts, so retransmitting that wish
+//! compensates for any lost message.
 
 use crate::shell::{Cluster, Id};
 
-/// The views of one leader's turn. At least four, to commit a block and announce it.
+/// The number of views in one leader's turn. A leader needs at least four views to commit a block
+/// and announce the commit.
 pub const TURN: u64 = 8;
 
 /// The maximum number of doublings of the view timeout.

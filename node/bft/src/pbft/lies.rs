@@ -77,7 +77,7 @@ fn proposal(
     sign_proposal(cx, view, slot, batch)
 }
 
-/// A certificate that repeats the liar's own signature.
+/// Forges a certificate by repeating this replica's own signature.
 fn forged(cx: &mut Cx, statement: Vote) -> Certificate<Vote> {
     let own = cx.sign(statement);
     Certificate { statement, signatures: vec![(own.signer, own.signature); quorum(cx)] }

@@ -48,7 +48,7 @@ pub fn run(args: &[String]) {
 
 #[derive(Default)]
 struct Pbft {
-    // Durable: changed only by `apply`, except for the votes in `log`.
+    // The following fields are durable. Only `apply` changes them, except for the votes in `log`.
     view: u64,
     /// Set from sending the view-change message for `view` until accepting its new-view message.
     is_changing: bool,
@@ -68,8 +68,9 @@ struct Pbft {
     /// Each replica's latest view-change message. The prepared batches are present only if this
     /// replica is the primary of the requested view.
     view_changes: BTreeMap<Id, (Signed<ViewChange>, Vec<Batch>)>,
-    /// The event that the view timer waits for, with its view: the execution of the command with
-    /// this signature or, with `None`, the start of the view.
+    /// The view in which the view timer was set, and the event that the timer waits for. A
+    /// signature means the execution of the command with that signature. `None` means the start of
+    /// the view.
     awaited: Option<(u64, Option<Signature>)>,
     /// View changes since the last execution.
     failed_views: u32,

@@ -15,7 +15,7 @@ const DOUBLINGS_MAX: u32 = 10;
 pub struct Plan {
     /// The latest stable checkpoint in the view changes: min-s.
     stable: Option<Certificate<Checkpoint>>,
-    /// The digest that the primary must propose for each slot from there to max-s.
+    /// The digest that the primary must propose for each slot after min-s, up to max-s.
     digests: BTreeMap<u64, Digest>,
 }
 

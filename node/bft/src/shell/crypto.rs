@@ -1,7 +1,7 @@
 //! Digests, Ed25519 signatures and certificates.
 //!
 //! These are test keys: each is derived from its node's id, so anyone can compute it. A twin
-//! thereby has the key of its original. A replica signs only with its own.
+//! thereby has the key of its original. A replica signs only with its own key.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fmt;
@@ -125,7 +125,7 @@ impl<T: Clone + Ord> Votes<T> {
         Some(Certificate { statement: statement.clone(), signatures })
     }
 
-    /// Forgets the votes for all other statements.
+    /// Discards the votes for the statements that `keep` rejects.
     pub fn retain(&mut self, mut keep: impl FnMut(&T) -> bool) {
         self.0.retain(|statement, _| keep(statement));
     }

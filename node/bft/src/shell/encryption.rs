@@ -1,8 +1,9 @@
 //! Encrypted links after a signed X25519 exchange, without I/O. PROTOCOL.md has the wire format.
 //!
 //! There are no sessions that could lose synchronisation. Each message names the two keys that seal
-//! it, and a replica that lacks one asks for a new exchange. That repairs loss, restarts, and a
-//! twin with other keys. Duplicates and replays are delivered, as on unencrypted links.
+//! it, and a replica that lacks either key asks for a new exchange. This recovers from message
+//! loss, from restarts, and from a twin that has other keys.
+//! Duplicates and replays are delivered, as on unencrypted links.
 //!
 //! This is an example for the fault `mitm`, not a secure channel: keys derive from the run's seed.
 
@@ -18,7 +19,7 @@ use x25519_dalek::{PublicKey, StaticSecret};
 use super::crypto::{Hex, Keys, test_secret};
 use super::{Cluster, Id, Signature, Statement};
 
-/// A core that lists this bug enables it.
+/// A seeded bug of the shell. A core makes it available by listing it among its own bugs.
 pub const UNAUTHENTICATED_KEY_EXCHANGE: Bug = Bug::new(
     "unauthenticated-key-exchange",
     "a replica accepts a peer's X25519 key without checking its signature",
@@ -200,7 +201,8 @@ impl Encryption {
         serde_json::from_slice(&plain).ok()
     }
 
-    /// `None` if the own key is unknown, or the peer's has low order.
+    /// The cipher for a pair of keys. Returns `None` if `own` is not one of this replica's keys, or
+    /// if `peer` is a low-order point.
     fn cipher(&mut self, own: Key, peer: Key) -> Option<XChaCha20Poly1305> {
         if !self.secrets.contains_key(&(own, peer)) {
             let pair = self.own.iter().find(|pair| pair.public == own)?;

@@ -5,10 +5,10 @@
 
 use super::{Cluster, Context, Core, Id, Random};
 
-/// The most recent messages that a mutation can draw on.
+/// The number of recent messages that are kept as material for mutations.
 const EARLIER_MAX: usize = 64;
 
-/// One period of lying.
+/// The state of one period in which this replica sends altered messages.
 pub(super) struct Liar<C: Core> {
     /// The altered messages sent so far.
     pub lies: u64,

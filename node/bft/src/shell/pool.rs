@@ -21,7 +21,7 @@ const PENDING_MAX: usize = 1024;
 pub struct Command {
     pub(super) incarnation: u64,
     pub(super) number: u64,
-    /// The request as JSON text, which unlike a parsed number is the same on every replica.
+    /// The request as JSON text. Unlike parsed JSON numbers, the text is the same on every replica.
     pub(super) body: String,
 }
 
@@ -80,7 +80,7 @@ impl Pool {
         self.pending.range(..before).take(BATCH_MAX).map(|(_, it)| it.clone()).collect()
     }
 
-    /// The reply, unless the command was executed before.
+    /// Executes a command and returns its reply, or `None` if the command was executed before.
     pub fn execute(&mut self, command: &Signed<Command>) -> Option<Json> {
         if let Some(arrival) = self.arrival.remove(&command.id()) {
             self.pending.remove(&arrival);

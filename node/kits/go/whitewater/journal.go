@@ -59,7 +59,7 @@ func (j *Journal[T]) Sync() {
 		if len(data) > 0 {
 			Must(j.file.Write(data))
 		}
-		// In lockstep the buffer is the simulated page cache, and the file the disk.
+		// In lockstep, the buffer simulates the page cache, and the file simulates the disk.
 		if j.steps == nil {
 			Check(j.file.Sync())
 		}

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Values of Lockstep.Disk. With any other, unsynced writes are lost and syncs are immediate.
+// Values of Lockstep.Disk. With any other value, unsynced writes are lost and syncs are immediate.
 const (
 	realDisk = "real"
 	lateSync = "late-sync"

@@ -12,7 +12,7 @@ import (
 
 const (
 	maxLine = 64 << 20
-	// queueLength bounds the messages that wait for one connection. Further ones are dropped.
+	// queueLength bounds the messages that wait for one connection. Further messages are dropped.
 	queueLength = 4096
 	peerTimeout = time.Second
 	redialDelay = 10 * time.Millisecond

@@ -47,21 +47,21 @@ pub struct Fact {
     pub voters: Vec<NodeId>,
     #[serde(deserialize_with = "or_null")]
     pub voters_old: Vec<NodeId>,
-    /// Of a leader's `cfg`: the voters that it replaces.
+    /// In a leader's `cfg` event: the voters that the new configuration replaces.
     #[serde(deserialize_with = "or_null")]
     pub prev_voters: Vec<NodeId>,
-    /// Of a leader's `cfg`: the index of the change that introduced `prev_voters`.
+    /// In a leader's `cfg` event: the index of the change that introduced `prev_voters`.
     pub prev_cfg_idx: Option<u64>,
-    /// Of a leader's `cfg`: the index of the first entry of its term.
+    /// In a leader's `cfg` event: the index of the first entry of the leader's term.
     pub term_first_idx: Option<u64>,
-    /// Of a leader's `cfg`: its commit index when it created the entry.
+    /// In a leader's `cfg` event: the leader's commit index when it created the entry.
     pub leader_commit: Option<u64>,
     pub mode: Option<String>,
     pub op: Option<String>,
     pub role: Option<String>,
 }
 
-/// A log pattern may capture a product's numeric member id.
+/// Accepts a name or a number, because a log pattern may capture a product's numeric member id.
 fn name_or_number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<NodeId>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged, expecting = "a node id")]

@@ -116,7 +116,7 @@ impl Raft {
         self.durability.log_writes.push_back(write);
     }
 
-    /// Lowers the durable index, and those of pending writes, to before `from`.
+    /// Lowers the durable index, and the index of each pending write, to below `from`.
     pub(super) fn truncate_durable_log(&mut self, from: Index) {
         self.durability.log = self.durability.log.min(from.prev());
         for (_, index) in &mut self.durability.log_writes {

@@ -66,7 +66,8 @@ impl Raft {
     }
 
     /// Whether this node is a voter, or was removed by a change that is not known to be committed.
-    /// It may then be the only node with that entry, and must be electable (dissertation 4.2.2).
+    /// A removed node may be the only node with that change's entry, so it must remain electable
+    /// (dissertation 4.2.2).
     fn may_campaign(&self) -> bool {
         let changed = self.configurations.latest_index();
         self.election_configuration().is_voter(&self.id)

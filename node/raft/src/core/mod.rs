@@ -286,7 +286,8 @@ impl Raft {
         raft.find_configurations(from.next());
         raft.reset_election_timer();
         if raft.lease_reads() {
-            // A leader's lease may rest on a round that this node acknowledged before it crashed.
+            // This node may have acknowledged a heartbeat round before it crashed, and a leader's
+            // lease may still depend on that acknowledgement.
             raft.leader_alive_until = now + raft.timing.election_timeout_min;
         }
         raft.trace_start();

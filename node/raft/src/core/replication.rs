@@ -198,7 +198,8 @@ impl Raft {
         self.seeded_before_storing(prev_index, matched, leader_commit);
         self.store(&from, prev_index, entries);
         self.seeded_after_storing(matched);
-        // "min(leaderCommit, index of last new entry)": beyond `matched` our log may differ.
+        // Figure 2 says "min(leaderCommit, index of last new entry)", because beyond `matched` this
+        // node's log may differ from the leader's.
         let verified = match self.bugs.has(Bug::CommitBeyondVerified) {
             true => self.log.last_index(),
             false => matched,

@@ -123,9 +123,9 @@ impl Restored {
         held.is_some_and(|entry| entry.term == last.term)
     }
 
-    /// Adopts the snapshot's last term if it is newer than the persisted term, and returns whether
-    /// it was. The node cannot have voted in that term, because a vote is persisted before it is
-    /// sent.
+    /// Adopts the snapshot's last term if that term is newer than the persisted term, and returns
+    /// whether the term changed. The node cannot have voted in that term, because a vote is
+    /// persisted before it is sent.
     pub fn learn_term(&mut self) -> bool {
         let known = self.snapshot.as_ref().map_or(self.term, |snapshot| snapshot.last.term);
         let is_new = known > self.term;

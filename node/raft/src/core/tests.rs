@@ -196,7 +196,7 @@ fn a_stale_request_does_not_truncate() {
     let mut script = Script::new(3, 1, &[1, 1, 1], Bugs::NONE);
     assert_eq!(script.append(1, (1, 1), &[1], 0), Some(AppendResult::Matched(Index(2))));
     assert_eq!(script.terms(), [1, 1, 1]);
-    // Nor does it commit beyond the prefix that it verified.
+    // A stale request also commits nothing beyond the prefix that it verified.
     script.append(1, (1, 1), &[], 3);
     assert_eq!(script.raft.status().commit, Index(1));
 }
@@ -309,7 +309,7 @@ fn is_reply(effect: &Effect) -> bool {
     matches!(effect, Effect::Reply { .. })
 }
 
-/// The follower's log may have changed since it replied in an earlier term.
+/// A reply from an earlier term must be ignored, because the follower's log may have changed since.
 #[test]
 fn a_reply_from_an_earlier_term_is_ignored() {
     let mut script = Script::new(3, 2, &[1, 2], Bugs::NONE);

@@ -133,8 +133,9 @@ impl Io {
         self.disk_effect(json!({"fsync": {}}));
     }
 
-    /// Starts a sync of all earlier records. [`crate::Node::synced`] later gets the returned number.
-    /// The node handles other events meanwhile only in lockstep, with the feature `late-sync`.
+    /// Starts a sync of all earlier records, and returns a number that is later passed to
+    /// [`crate::Node::synced`]. Only in lockstep with the feature `late-sync` does the node handle
+    /// other events before the sync completes.
     pub fn start_sync(&mut self) -> u64 {
         match self.launch.disk {
             Disk::LateSync => self.disk_effect(json!({"fsync": {}})),
@@ -190,7 +191,7 @@ impl Io {
     }
 }
 
-/// Unbuffered, so that the harness sees the effects that precede a panic.
+/// Prints a line without buffering, so that the harness sees the effects that precede a panic.
 pub(crate) fn print_line(line: &Json) {
     let mut output = io::stdout().lock();
     let written = output.write_all(format!("{line}\n").as_bytes());

@@ -95,7 +95,7 @@ fn stdio<N: Node>() {
     let mut lines = read_lines(stdin());
     let Some(init) = lines.next() else { return };
     let launch = Launch::parse(&init["body"]["launch"], &N::bugs());
-    // This precedes any message that `start` sends.
+    // The reply to `init` must precede any message that `start` sends.
     print_line(&Request::new(&launch, &init, None).reply_envelope(json!({"type": "init_ok"})));
     let (sender, inputs) = mpsc::sync_channel(MAX_QUEUED);
     thread::spawn(move || lines.all(|line| sender.send(Input::Envelope(line)).is_ok()));

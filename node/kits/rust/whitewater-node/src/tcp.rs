@@ -9,7 +9,7 @@ use crate::{Json, Launch, OrExit, Request};
 
 /// A longer line ends the input.
 const MAX_LINE_BYTES: u64 = 64 << 20;
-/// Messages for a stalled peer beyond this number are dropped.
+/// The limit on messages queued for a peer that is not reading. Further messages are dropped.
 const MAX_QUEUED: usize = 1024;
 
 /// Serves clients forever, and answers `hello` and invalid requests itself. `handle` runs on the
