@@ -6,7 +6,8 @@
 use crate::operation::{Operation, Outcome};
 use crate::packed::Packer;
 
-/// Shorter histories decode quickly enough to need no cells.
+/// The minimum number of operations for which cells are computed. A shorter history decodes quickly
+/// enough without them.
 pub const CELLS_FROM: usize = 1 << 16;
 /// Limits on the cells per client, and on the total over all clients.
 const CELLS_MAX: usize = 4_096;

@@ -35,8 +35,8 @@ pub struct Run {
 pub struct Heading {
     /// Its name.
     pub name: &'static str,
-    /// The URL that sorts the list by this column, or reverses the order if it is already sorted by
-    /// it.
+    /// The URL that sorts the list by this column. If the list is already sorted by this column,
+    /// the URL reverses the order.
     pub address: String,
     /// The direction, if the list is sorted by this column.
     pub is_descending: Option<bool>,

@@ -146,8 +146,8 @@ pub fn read(
 struct Builder {
     cited_ids: FxHashSet<u64>,
     by_position: bool,
-    /// Cited lines that hold more than one operation. Such a line identifies no operation, so none
-    /// is shown for it.
+    /// Cited lines that hold more than one operation. Such a citation is ambiguous, so the page
+    /// shows no operation for it.
     ambiguous: FxHashSet<u64>,
     /// The index of the first operation to keep.
     first: u64,
@@ -304,8 +304,8 @@ impl Builder {
         }
     }
 
-    /// Encodes a value for the script: 0 for none, an odd code for an integer, and an even code for
-    /// an index into the texts.
+    /// Encodes a value for the page's script. Code 0 means no value, an odd code holds an integer,
+    /// and an even code holds an index into `texts`.
     fn value(&mut self, input: &Value, output: Option<&Value>) -> u64 {
         let one = match output {
             // A read of an absent key has the result `null`.

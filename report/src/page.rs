@@ -249,8 +249,8 @@ impl Page<'_> {
                     script type="application/json" id="data" { (data) }
                     script type="text/plain" id="cells" { (PreEscaped(cells)) }
                     script nonce=(nonce.as_str()) { @for script in SCRIPTS { (PreEscaped(script)) } }
-                    // The operations come last, so that a long history is drawn before they have
-                    // loaded.
+                    // The operations come last, so that the timeline of a long history can be drawn
+                    // from its summary cells while the operations are still loading.
                     script type="text/plain" id="packed" { (PreEscaped(packed)) }
                 }
             }
@@ -515,7 +515,8 @@ impl Page<'_> {
         }
     }
 
-    /// Shows the first finding. Later ones may be its consequences, and are collapsed.
+    /// Shows the first finding. Later findings are collapsed, because they may be consequences of
+    /// the first.
     fn findings(&self) -> Markup {
         let (first, others) = match &self.findings[..] {
             [] => return html! {},

@@ -42,9 +42,9 @@ pub fn list(
     let times = begin.saturating_sub(BEFORE_NS)..=last;
     let carried = EntryOps::of_run(run, &times);
     for step in &mut steps {
-        // Annotate log entries with the client operations that they carry. A step that describes an
-        // operation already names it, so such a step is annotated only if the log entry is a
-        // duplicate.
+        // Annotate each mention of a log entry with the client operation that the entry carries. A
+        // step about a client operation already names that operation, so it is annotated only if
+        // the entry duplicates an earlier entry.
         step.text = match step.is_event {
             true => carried.named(&step.text),
             false => carried.named_again(&step.text),

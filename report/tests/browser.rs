@@ -115,7 +115,7 @@ fn a_long_history_looks_the_same_before_and_after_decoding() {
     browser.open(&page_of(dir.path(), &page));
     browser.wait_for("document.querySelector('#whole canvas')?.dataset.complete");
     assert_eq!(browser.eval(colours), first);
-    // The operations survive packing.
+    // Check that the script decodes the packed operations correctly.
     let key = |key: &str| {
         format!(
             "document.querySelector('#whole canvas').dispatchEvent(new KeyboardEvent('keydown', {{ key: '{key}' }}))"

@@ -132,7 +132,8 @@ pub struct Failure {
     /// The node that the failure is about, whether the node or an observer reported it; or
     /// [`CLIENT_PROGRAM`].
     pub node: NodeId,
-    /// `decoder` or `log pattern`, if the assertion is not the node's own.
+    /// The observer that reported the assertion: `decoder` or `log pattern`. `None` if the node
+    /// reported the assertion itself.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observer: Option<&'static str>,
     /// Its incarnation.

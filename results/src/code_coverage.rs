@@ -76,7 +76,8 @@ struct Hits {
     runs: u64,
     /// The number of runs that reached each function, in the order of the function table.
     reached: Vec<u64>,
-    /// The number of builds of the same name that a run added before this one.
+    /// The order among builds that share a name: the number of such builds that a run added before
+    /// this build.
     position: usize,
     /// The versions of the system that the build belongs to. Only a soak knows them.
     versions: BTreeSet<String>,

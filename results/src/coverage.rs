@@ -127,7 +127,8 @@ impl Coverage {
             all.iter().filter(|(_, happened)| !**happened).map(|(name, _)| name.clone()).collect()
         };
         let mut never: Vec<String> = kinds(Some(&0));
-        // A leader may build a snapshot just to send it, without a `take` event.
+        // A leader may build a snapshot just to send it, without a `take` event. If a snapshot was
+        // installed, do not report that snapshots were never taken.
         if self.counts.get(SNAPSHOTS_INSTALLED) > Some(&0) {
             never.retain(|kind| kind != SNAPSHOTS_TAKEN);
         }

@@ -135,7 +135,7 @@ impl EntryOps {
                 named += " (";
                 named += &entry.name;
                 match rest.strip_prefix(" (") {
-                    // The text already has a parenthesis here, so the name shares it.
+                    // A parenthetical already follows, so put the name inside it.
                     Some(more) => (named, rest) = (named + "; ", more),
                     None => named.push(')'),
                 }

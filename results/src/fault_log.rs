@@ -89,7 +89,8 @@ impl FaultEvent {
 
     /// Whether this event proves that its fault changed something.
     pub fn shows_effect(&self) -> bool {
-        // The kill that precedes a corruption does not show that a bit was flipped.
+        // A node is killed before its files are corrupted. Evidence of that kill does not show that
+        // a bit was flipped.
         let is_preparation =
             self.fault.starts_with("damage-") && self.evidence.get("node").is_some();
         let is_preparation = is_preparation

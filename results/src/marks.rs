@@ -95,8 +95,8 @@ impl RunTimes {
         let node = self.nodes.entry(node).or_default();
         match (mark, node.incarnations.values_mut().next_back()) {
             (Mark::Start(number), previous) => {
-                // Exits sort last among simultaneous events. Move the previous exit to at least 1
-                // ns before this restart, so that it still sorts first.
+                // Among simultaneous events, an exit sorts last. Move the previous exit to at least
+                // 1 ns before this restart, so that the exit sorts before the restart.
                 if let Some(exit) = previous.and_then(|it| it.exit.as_mut()) {
                     *exit = time.saturating_sub(1).min(*exit);
                     let late = node.log.iter_mut().rev().take_while(|(_, at)| *at > *exit);

@@ -40,7 +40,7 @@ use crate::{BudgetLimits, Date, Error, Span};
 pub const NODES_MAX: u32 = 63;
 /// The maximum number of concurrent clients.
 pub const CLIENTS_MAX: u32 = 10_000;
-/// 2023-11-14.
+/// The default start date of the virtual clock: 2023-11-14.
 const DATE_DEFAULT: Date = Date::from_days(19_675);
 
 /// The tables of a scenario file for which there is no flag of the same name.

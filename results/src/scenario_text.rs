@@ -48,18 +48,20 @@ fn with_keys(scenario: &Settings, comments: &[String], keys: &[&str]) -> String 
     }
     let all = object(scenario);
     let mut defaults = object(&Settings::of_mode(scenario.mode));
-    // The mode is compared with the global default, since the other defaults depend on it.
+    // Compare `mode` with the global default. The defaults above were derived from the scenario's
+    // own mode, so they would always match it.
     defaults["mode"] = object(&Settings::default())["mode"].clone();
     for key in KEYS.iter().filter(|key| **key != "timing") {
-        // `availability` raises the defaults of these keys, so they are always written when it is
-        // true.
+        // `availability = true` raises the defaults of these keys, so always write the keys in that
+        // case.
         let is_raised =
             matches!(*key, "op_timeout" | "time_limit") && scenario.availability == Some(true);
         if all.get(*key) == defaults.get(*key) && !is_raised && !keys.contains(key) {
             continue;
         }
         match (*key, all.get(*key).unwrap_or(&Json::Null)) {
-            // `rate = inf` overrides a default rate with no limit.
+            // Write `rate = inf` for an unlimited rate, because an absent key would get the default
+            // rate.
             ("rate", Json::Null) => out += "rate = inf\n",
             (key, value) => line(&mut out, key, value),
         }

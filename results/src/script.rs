@@ -317,10 +317,11 @@ pub fn scripted_faults(events: &[FaultEvent], ready_ns: u64) -> Vec<ScriptedFaul
             let is_site = when.as_ref().is_some_and(|it| it.site.is_some());
             let waited = armed_ns.map(|armed| event.time.saturating_sub(ready_ns + armed));
             let waited = waited.filter(|_| !is_site);
-            // The planned duration takes precedence, because an aborted run heals early.
+            // Use the measured duration only if no planned duration was recorded, because an
+            // aborted run heals its faults early.
             let lasted = healed.get(&event.id).map(|end| end.saturating_sub(event.time));
-            // These faults must keep their recorded targets, whichever node fires the trigger in a
-            // replay, so that only the same minority loses data.
+            // These faults destroy data. They keep their recorded targets, whichever node fires the
+            // trigger in a replay, so that data loss stays confined to the same minority of nodes.
             let loses_data = matches!(event.fault.as_str(), "restart-empty" | "restart-stale");
             let node = actor(&event.trigger).filter(|_| !loses_data);
             ScriptedFault {

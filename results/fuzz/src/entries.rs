@@ -21,7 +21,8 @@ use whitewater_results::history::{Folder, HistoryReader, HistorySource, for_each
 /// A check stops after this many polls of its budget.
 const POLLS_MAX: u32 = 30;
 const CHECK_BYTES_MAX: u64 = 64 << 20;
-/// Bounds the work for compressed input, which may expand greatly.
+/// The maximum number of events to read. It bounds the work for compressed input, which may expand
+/// greatly.
 const EVENTS_MAX: usize = 20_000;
 
 /// Lines of `assert` events or of the Antithesis SDK's output.

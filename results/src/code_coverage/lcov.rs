@@ -37,7 +37,8 @@ fn record(path: &str, functions: &BTreeMap<(u32, &str), u64>) -> String {
     let (mut counts, mut names) = (String::new(), BTreeSet::new());
     let mut lines: BTreeMap<u32, u64> = BTreeMap::new();
     for (&(line, name), &runs) in functions {
-        // The format has no escapes: a comma ends a name, and a name identifies a function.
+        // The format has no escapes, and a comma ends a name, so commas are replaced. Names must
+        // also be unique, because lcov identifies a function by its name.
         let mut name = shown(Path::new(name)).replace(',', ";");
         while name.is_empty() || !names.insert(name.clone()) {
             let _ = write!(name, ":{line}");

@@ -203,7 +203,8 @@ fn binary(name: &str, build: &Build, hits: &Hits) -> Binary {
         files.push((file, runs, totals));
     }
 
-    // Each unreached function counts towards the largest unit that was never reached as a whole.
+    // Report unreached code at the coarsest level: as a package if the whole package is unreached,
+    // else as a file if the whole file is unreached, else as single functions.
     let mut units: BTreeMap<(&str, &str), Totals> = BTreeMap::new();
     let mut functions = Vec::new();
     for (file, runs, totals) in &files {

@@ -34,13 +34,14 @@ pub(crate) fn read(json: &Json) -> Evidence {
     it
 }
 
-/// `line 9-10: process 0 write 5 -> ok`
+/// Parses the line numbers in a sentence such as `line 9-10: process 0 write 5 -> ok`.
 fn parse_lines(sentence: &str) -> Option<Vec<u64>> {
     let (lines, _) = sentence.strip_prefix("line ")?.split_once(':')?;
     lines.split('-').map(|line| line.parse().ok()).collect()
 }
 
-/// `line 9-10: process 0 write key "k" 5 -> ok [1.1505 to 1.1532 s at n2]`
+/// Parses the operation in a sentence such as
+/// `line 9-10: process 0 write key "k" 5 -> ok [1.1505 to 1.1532 s at n2]`.
 fn parse_call(sentence: &str) -> Call {
     let Some((process, rest)) =
         sentence.split_once(": process ").and_then(|(_, rest)| rest.split_once(' '))
@@ -66,7 +67,8 @@ fn split<'a>(text: &'a str, separator: &str) -> (&'a str, Option<&'a str>) {
     text.split_once(separator).map_or((text, None), |(before, after)| (before, Some(after)))
 }
 
-/// `n2 (incarnation 1, event 642, term 3): leads term 3`
+/// Parses the event position in a sentence such as
+/// `n2 (incarnation 1, event 642, term 3): leads term 3`.
 fn parse_place(sentence: &str) -> Option<EventPlace> {
     let (node, rest) = sentence.split_once(" (incarnation ")?;
     let (incarnation, rest) = rest.split_once(", event ")?;

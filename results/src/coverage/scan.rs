@@ -77,8 +77,8 @@ pub fn scan(run: &RunDir, manifest: &impl AsRunManifest) -> Scanned {
         scanned.count_family(run, manifest, family);
     }
     if !scanned.has_assertions {
-        // The run has no source of assertions, so a gap in its traces cannot hide one. Such gaps
-        // affect only the invariant checks.
+        // The run has no source of assertions, so a gap in its traces cannot hide an assertion.
+        // Such gaps affect only the invariant checks.
         (scanned.gap, scanned.files) = (None, Vec::new());
     }
     if manifest.antithesis {
@@ -103,7 +103,8 @@ impl Scanned {
             let name = format!("{} /{}/", pattern.event, pattern.pattern);
             *self.coverage.patterns.entry(name).or_default() |= pattern.matches > 0;
         }
-        // After an observer failure, an absent event proves nothing.
+        // After an observer failure, the absence of an event does not prove that the event never
+        // happened.
         for (name, event, op) in KINDS.into_iter().filter(|_| self.gap.is_none()) {
             let mut patterns = observed.patterns.iter().filter(|it| it.event == event).peekable();
             let is_observable = match patterns.peek() {
@@ -137,8 +138,8 @@ impl Scanned {
                 self.read(run, &run.node_trace(node, incarnation), |_| true, count);
             }
         }
-        // Traces that have leaders but no decisions may consist of Raft's events. In that case,
-        // keep Raft's counts.
+        // If the traces have elections but no `decide` events, the nodes may be emitting Raft's
+        // events instead of the family's. In that case, keep Raft's counts.
         let has_leaders = self.coverage.counts.get(ELECTIONS) > Some(&0);
         if !has_leaders || seen.iter().any(|it| it.0 == DECISIONS) {
             // Reverts are not a coverage goal: they occur only if a chain's confirmation depth is
@@ -282,7 +283,7 @@ fn started(manifest: &RunManifest, node: &NodeId) -> u32 {
 /// A cheap prefilter. Returns false only if the line is certainly an event of an unwanted type.
 fn is_wanted(key: &Finder<'_>, line: &[u8]) -> bool {
     let event = key.find(line).and_then(|at| {
-        // The key may belong to a nested object.
+        // Ignore the match if it may be a key of a nested object.
         let is_outermost = memchr::memrchr(b'{', &line[..at]) == Some(0);
         let value = line[at + key.needle().len()..].strip_prefix(b":").filter(|_| is_outermost)?;
         value.trim_ascii_start().strip_prefix(b"\"")

@@ -13,7 +13,8 @@ use serde_json::{Map, Value as Json, json};
 /// full value.
 const VALUE_CHARS: usize = 400;
 
-/// If a witness's description is shorter than this, its summary also describes the event itself.
+/// If a witness's claim is shorter than this many bytes, the witness's summary also states what the
+/// node did.
 const TERSE_BYTES: usize = 40;
 
 /// Defines a struct that can be read from any JSON: a field that is absent or has another type

@@ -8,11 +8,11 @@ use crate::lines::LINE_BYTES_MAX;
 #[derive(Debug, Default)]
 pub(super) struct Chunk {
     pub bytes: Vec<u8>,
-    /// Only the last chunk may end without a newline.
+    /// Whether this is the last chunk, the only chunk that may end without a newline.
     pub is_last: bool,
 }
 
-/// Holds at most one chunk and the start of the next.
+/// A reader of chunks. It buffers at most one chunk and the start of the next.
 pub(super) struct Chunks<R> {
     source: R,
     /// The bytes after the last newline.

@@ -71,7 +71,7 @@ fn infer(mut completions: Vec<Timed>) -> Result<Vec<Batch>, End> {
     split_keys(&mut completions);
     let is_word = |event: &Event| event.kind == EventKind::Ok && event.value.as_name().is_some();
     let has_words = completions.iter().any(|timed| is_word(&timed.event));
-    // For each completion, the invocation that follows it.
+    // For each completion, the inferred invocation of the same process's next operation.
     let mut followers: Vec<Option<Timed>> = vec![None; completions.len()];
     let mut last: HashMap<i64, (usize, Option<u64>)> = HashMap::new();
     let mut first = Vec::new();
@@ -127,9 +127,10 @@ fn argument(event: &Event, has_words: bool) -> Option<Value> {
         (TXN, EventKind::Fail) if value.as_list().is_none() => return Some(Value::list([])),
         ("release" | "unlock" | "transfer" | "crash", _) | (_, EventKind::Fail) => true,
         ("contains" | "remove" | "echo" | "watch" | "committed", _) => false,
-        // Kafka's micro-operations keep their arguments.
+        // The completion of a Kafka `send` or `poll` repeats the invocation's arguments.
         ("send" | "poll", _) => event.key.is_none() && value.as_list().is_some(),
-        // An append to a log returns an index.
+        // An append to a log may return an index instead of its argument, so only a text value is
+        // taken to be the argument.
         ("append", EventKind::Ok) => value.as_text().is_some() && !value.is_acknowledgement(),
         (_, EventKind::Info) if value.as_name().is_some() => has_words,
         _ => *value != Value::Null && !value.is_acknowledgement(),

@@ -31,12 +31,12 @@ impl From<io::Error> for ReadError {
 
 /// Reads one event at a time.
 pub(super) trait EventReader: Send {
-    /// Must not be called after an error or the end.
+    /// Reads the next event. Must not be called after an error or the end of the file.
     fn next(&mut self) -> Result<Parsed, ReadError>;
 }
 
-/// The error for a value that is still open at the end of a file. It applies if the file ends with
-/// a newline, which rules out a torn write.
+/// The error for a value that is still unclosed at the end of a file. Use it only if the file ends
+/// with a newline, because otherwise the cause may be a torn write.
 pub(super) fn not_closed(began: u64) -> ReadError {
     ReadError::Malformed(
         began,

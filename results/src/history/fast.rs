@@ -136,7 +136,8 @@ impl<'a> Parser<'a, '_> {
             match field {
                 Field::Process if self.peek()? == b'"' => {
                     let name = self.string()?;
-                    // A quoted number, such as "3", is a process id and takes the fallback.
+                    // A quoted number, such as "3", is a process id. Leave such a line to
+                    // serde_json.
                     if !name.first()?.is_ascii_alphabetic() {
                         return None;
                     }
@@ -168,7 +169,7 @@ impl<'a> Parser<'a, '_> {
             f: Cow::Borrowed(f.or_else(|| may_be_unnamed(kind?, &value).then_some(TXN))?),
             time_ns: time_ns.and_then(|time| u64::try_from(time).ok()),
             key: (key != Value::Null).then_some(key),
-            // Objects as values take the fallback.
+            // The fast path never parses an object value, so there is no `KeyedValue`.
             named: None,
             value,
             failure,
@@ -356,7 +357,7 @@ impl<'a> Parser<'a, '_> {
         }
         let (text, rest) = (&self.rest[..at], &self.rest[at + 1..]);
         self.rest = rest;
-        // Invalid UTF-8 takes the fallback, because serde_json may accept it in an ignored field.
+        // Leave a line with invalid UTF-8 to serde_json, which may accept it in an ignored field.
         (is_ascii || std::str::from_utf8(text).is_ok()).then_some(text)
     }
 

@@ -100,7 +100,7 @@ pub(super) fn process_of_client(name: &str) -> Option<i64> {
 /// placeholder becomes process 0. Otherwise each such transaction gets its own process.
 pub(super) const ANONYMOUS: i64 = i64::MIN;
 
-/// The default `f`, because Elle's histories omit it.
+/// The operation name of an event that has no `f`, as in Elle's histories.
 pub(super) const TXN: &str = "txn";
 
 /// Whether `f` may be absent: the event is a transaction, a `fail` or an `info`.

@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
-/// Uses `pread`, so readers of the same file do not share an offset.
+/// A reader of a byte range. It uses pread(2), so readers of the same file do not share an offset.
 pub(super) struct Part {
     pub file: Arc<File>,
     pub at: u64,

@@ -26,8 +26,8 @@ pub(super) trait Format {
         false
     }
 
-    /// Whether values are read as `[key, value]` whenever all of them are pairs. If false, that
-    /// reading needs an unambiguous invocation, such as a read of `[key, null]`.
+    /// Whether values are read as `[key, value]` whenever all of them are pairs. If false, values
+    /// are read that way only if some invocation is unambiguous, such as a read of `[key, null]`.
     fn are_pairs_keys(&self) -> bool {
         false
     }

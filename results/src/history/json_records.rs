@@ -33,8 +33,8 @@ impl Format for JsonSequence {
 /// Classifies a JSON file by its first object.
 pub(super) fn content(start: &[u8]) -> Content {
     match layout(start).1 {
-        // One known field name identifies a history. Invalid values are reported when the file is
-        // read.
+        // One known field name is enough to classify the file as a history. Invalid values are
+        // reported when the file is read.
         Some(first) if ["process", "type", "f"].iter().any(|it| first.get(it).is_some()) => {
             Content::History
         }
@@ -74,7 +74,7 @@ pub(super) struct JsonRecords<R> {
     position: Position,
     /// The object that was read last.
     record: Vec<u8>,
-    /// All objects share one line, so their ordinals serve as line numbers.
+    /// Whether all objects share one line, in which case their ordinals serve as line numbers.
     numbers_records: bool,
     count: u64,
     /// The maximum size of an object.

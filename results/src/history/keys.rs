@@ -78,7 +78,8 @@ impl Fields<'_> {
         let is_cas = self.f == "cas";
         match self.value.as_list() {
             _ if is_transaction(&self.value) => Shape::Plain,
-            // Jepsen's Kafka workload has lists of partitions, and its own micro-operations.
+            // In Jepsen's Kafka workload, a list holds partitions or Kafka micro-operations, and is
+            // never a `[key, value]` pair.
             _ if matches!(&*self.f, "assign" | "subscribe") => Shape::Plain,
             Some([first, _]) if is_send_or_poll(first) => Shape::Plain,
             Some([key, answer]) if takes_no_argument(&self.f) => match (key, answer) {

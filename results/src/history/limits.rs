@@ -22,13 +22,13 @@ pub const PIPE_BYTES_HELD: usize = 64 << 20;
 /// The memory that the sorter may use before it spills to disk.
 pub(super) const SORT_BUFFER_BYTES: usize = 16 << 20;
 
-/// Interned operation names. Histories have only a handful.
+/// The maximum number of interned operation names. Real histories have only a handful.
 pub(super) const NAMES_MAX: usize = 64;
 
 /// Slots in the cache of recent strings.
 pub(super) const TEXT_CACHE_SLOTS: usize = 256;
 
-/// Longer strings are not interned.
+/// The maximum length of an interned string.
 pub(super) const SHARED_TEXT_BYTES_MAX: usize = 32;
 
 /// The maximum number of files in an archive. Jepsen stores with node logs have a few thousand.

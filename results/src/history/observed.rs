@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 
 use super::form::Form;
 
-/// An error that observes the state.
+/// An error that reveals the state of the object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Observed {
     KeyDoesNotExist,
@@ -56,7 +56,7 @@ const NAMES: [(&str, Observed); 12] = [
 /// The map fields that may name an error, in order of precedence.
 const FIELDS: [&str; 6] = ["code", "type", "name", "error", "text", "message"];
 
-/// Longer texts are prose, and match none of [`NAMES`].
+/// The maximum length of an error name. A longer text is prose, and matches none of [`NAMES`].
 const NAME_BYTES_MAX: usize = 40;
 
 /// Classifies an error name or message.

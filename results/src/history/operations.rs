@@ -185,7 +185,8 @@ impl FieldCensus {
         }
     }
 
-    /// An error for a field that no operation has, on the first line that needs it.
+    /// Returns an error if an essential field is absent from every operation. The error cites the
+    /// first line that needs the field.
     fn missing(&self) -> Option<ReadError> {
         let (line, problem) = match *self {
             FieldCensus { first: Some(line), has_return: false, .. } => {

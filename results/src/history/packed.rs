@@ -25,7 +25,7 @@ pub(super) fn put_text(text: &str, out: &mut Vec<u8>) {
     out.extend_from_slice(text.as_bytes());
 }
 
-/// The recursion is bounded, because the parsers limit nesting.
+/// Encodes a value. The recursion is bounded, because the parsers limit nesting.
 pub(super) fn put_value(value: &Value, out: &mut Vec<u8>) {
     match value {
         Value::Null => out.push(NULL),

@@ -20,12 +20,12 @@ use super::{json_log, observed};
 use crate::lines::LINE_BYTES_MAX;
 
 struct Text {
-    /// Unrelated lines are interleaved.
+    /// Whether the file is a log, in which unrelated lines are interleaved with the operations.
     is_log: bool,
     is_json: bool,
 }
 
-/// A log whose lines are wrapped in JSON.
+/// Recognises a Jepsen log whose lines are wrapped in JSON.
 pub(super) fn recognise_json(start: &[u8]) -> Option<Box<dyn Format>> {
     json_log::is_log(start).then(|| Box::new(Text { is_log: true, is_json: true }) as _)
 }
@@ -54,7 +54,7 @@ impl Format for Text {
 struct Printed<R> {
     source: R,
     line: u64,
-    /// Unrelated lines are interleaved.
+    /// Whether the file is a log, in which unrelated lines are interleaved with the operations.
     is_log: bool,
     is_json: bool,
     /// The last event had an error, which the following lines may continue.
@@ -176,7 +176,8 @@ impl<R: BufRead + Send> EventReader for Printed<R> {
 
 const TYPES: [&[u8]; 4] = [b":invoke", b":ok", b":fail", b":info"];
 
-/// Recognises Jepsen's log lines. The first operation may come long after the start of a log.
+/// Whether a line is a Jepsen log line. Such lines identify a log even if its first operation comes
+/// after the prefix that format detection reads.
 fn is_logged(line: &[u8]) -> bool {
     let has = |word: &[u8]| memchr::memmem::find(line, word).is_some();
     has(b"jepsen") && [&b"INFO"[..], b"WARN", b"DEBUG"].iter().any(|level| has(level))

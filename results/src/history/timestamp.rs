@@ -10,7 +10,7 @@ use crate::date::EPOCH;
 /// The fixed-point scale, which preserves nine decimals.
 const UNIT: i128 = 1_000_000_000;
 
-/// One nanosecond, if the file's unit is nanoseconds.
+/// The fixed-point value of one nanosecond, for a file whose times are in nanoseconds.
 pub(super) const NANOSECOND: i128 = UNIT;
 
 /// `i64::MAX`, a common marker for an operation that never returned.

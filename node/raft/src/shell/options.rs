@@ -24,7 +24,8 @@ const SNAPSHOT_CHUNK_BYTES: &str = "snapshot_chunk_bytes";
 const LEASE_DRIFT_PERMILLE: &str = "lease_drift_permille";
 const STEADY_TIMEOUTS: &str = "steady_timeouts";
 
-/// With smaller chunks, a snapshot would take longer to send than the log that it replaces.
+/// The minimum snapshot chunk size. With smaller chunks, a snapshot would take longer to send than
+/// the log that it replaces.
 const CHUNK_BYTES_MIN: u64 = 64;
 
 impl Options {

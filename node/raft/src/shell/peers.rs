@@ -25,7 +25,7 @@ const REDIAL_AFTER_MAX: Duration = Duration::from_millis(200);
 /// A connection that lasts this long resets the backoff.
 const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(1);
 const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
-/// Avoids a busy loop when accept fails, for example with EMFILE.
+/// The delay after a failed accept(2). It avoids a busy loop on a persistent error such as EMFILE.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// The send queues of all peers.

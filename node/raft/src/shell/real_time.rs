@@ -31,7 +31,7 @@ use super::{client_codec, peer_codec};
 
 /// The limit on inputs batched before their effects are executed.
 const INPUTS_PER_TURN_MAX: usize = 256;
-/// A timer that fires this late means that the process was not scheduled.
+/// If a timer fires this late, the process is assumed to have been paused or starved of CPU.
 const LATE: Duration = Duration::from_millis(20);
 /// The time allowed for connections to read pending input after a late timer.
 const GRACE: Duration = Duration::from_millis(2);

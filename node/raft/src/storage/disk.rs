@@ -28,8 +28,9 @@ impl AppendFile {
     }
 
     /// Preallocates space for `bytes` more bytes, unless they already fit. The file is extended
-    /// with zeros, and gets a reserve equal to its current length, clamped to the range `ahead`.
-    /// [`super::log_files`] explains why the log is preallocated.
+    /// with zeros to hold these bytes plus a reserve. The size of the reserve is the file's current
+    /// length, clamped to the range `ahead`. [`super::log_files`] explains why the log is
+    /// preallocated.
     ///
     /// # Errors
     /// A system call failed.

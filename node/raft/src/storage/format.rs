@@ -31,7 +31,7 @@ use crate::core::{
 };
 
 pub const WAL_FORMAT: u32 = 2;
-/// Larger batches are split into several frames.
+/// The maximum size of a frame's body. A larger batch of records is split into several frames.
 pub const FRAME_BODY_BYTES_MAX: usize = 64 << 20;
 
 const MAGIC: [u8; 8] = *b"wwraft\0\0";
@@ -222,7 +222,7 @@ fn frame_at(
     let length = reader.u32()?;
     let crc = reader.u32()?;
     let sequence = reader.u64()?;
-    // Frames are never empty, so a zero length is preallocated space.
+    // Frames are never empty, so a length of zero marks the start of preallocated space.
     if length == 0 || length as usize > FRAME_BODY_BYTES_MAX || !plausible(sequence) {
         return None;
     }

@@ -154,7 +154,7 @@ impl Drop for LogFiles {
 }
 
 impl Supply {
-    /// The size to preallocate after a file of `before` bytes.
+    /// The size to preallocate for the next file, if the previous file reached `before` bytes.
     fn length(self, before: u64) -> u64 {
         match self {
             Supply::Ahead => before.clamp(*AHEAD_BYTES.start(), *AHEAD_BYTES.end()),

@@ -10,10 +10,12 @@ use whitewater_raft::bugs::Bugs;
 use super::cluster::{Cluster, FaultRates};
 use super::simulation::draw;
 
-/// Enough seeds for all of `draw`'s cluster sizes, fault rates and snapshot settings.
+/// The number of seeds. It is large enough for `draw` to produce every cluster size, fault rate and
+/// snapshot setting.
 const SCHEDULES: u64 = 192;
 const SECONDS: u64 = 3;
-/// The cluster-wide limit per virtual second. The observed peak is less than half of it.
+/// The limit on messages that the whole cluster sends per virtual second. The observed peak is less
+/// than half of this limit.
 const SENT_PER_SECOND_MAX: u64 = 1_000;
 
 #[test]

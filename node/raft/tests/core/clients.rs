@@ -39,7 +39,8 @@ impl Clients {
     /// Invokes a read.
     pub fn read(&mut self) -> RequestToken {
         let token = self.allocate_token();
-        // Writes are identified by their values, so reads use a disjoint range.
+        // A write's operation id is the value that it writes, so reads take their ids from a
+        // disjoint range.
         let operation = 1_000_000 + token.0 as i64;
         self.invoke(token, operation, None)
     }
@@ -67,8 +68,8 @@ impl Clients {
         self.events.push(event);
     }
 
-    /// Completes an operation with its first result. An error leaves it open, because it may be
-    /// retried.
+    /// Completes an operation with its first result. After an error the operation stays open,
+    /// because the client may retry it.
     pub fn answered(&mut self, token: RequestToken, answer: &Answer) {
         let Some(&operation) = self.operations.get(&token.0) else { return };
         if !is_result(answer) {

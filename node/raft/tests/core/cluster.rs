@@ -249,7 +249,8 @@ impl Cluster {
         self.oracle.violate(Property::Liveness, what);
     }
 
-    /// Whether there is a leader, and all its members have applied up to `goal`.
+    /// Whether there is a leader, and every running member of the leader's configuration has
+    /// applied the log up to `goal`.
     fn members_have_applied(&self, goal: Option<Index>) -> bool {
         let rafts = || self.hosts.iter().filter_map(|(id, host)| Some((id, host.raft.as_ref()?)));
         let leader = rafts().find(|(_, raft)| raft.status().role == "leader");

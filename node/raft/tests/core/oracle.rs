@@ -1,8 +1,9 @@
 //! Checks Raft's properties on a simulated cluster, independently of the `checker` crate.
 //!
 //! The oracle trusts disks, messages and entry contents, but not a node's commit index. It counts
-//! an entry as committed once a quorum has made the entry durable during the entry's own term. This
-//! must hold in every configuration that the log has had since that entry.
+//! an entry as committed once a quorum has made the entry durable during the entry's own term. A
+//! quorum is required in the configuration in force at that entry, and in every later configuration
+//! in the log.
 
 use std::collections::BTreeMap;
 
@@ -145,9 +146,9 @@ impl Oracle {
             }
             TraceKind::Leader(_) => self.on_leader(node, term),
             TraceKind::Append(append) => {
-                // The appended index need not follow the end of our copy of the log. It is lower if
-                // the node dropped entries without tracing that, and higher only if the node is
-                // buggy.
+                // An appended entry need not directly follow the oracle's copy of the log. The
+                // entry's index is lower if the node truncated its log without a trace event, and
+                // higher only if the node is buggy.
                 let mut log = std::mem::take(&mut view.log);
                 for entry in &append.ents {
                     log.truncate(entry.0 as usize - 1);

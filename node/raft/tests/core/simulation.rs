@@ -69,8 +69,8 @@ struct RunResult {
     broken: BTreeMap<Property, String>,
     /// The checker's findings on the traces.
     judged: Judged,
-    /// The checker's findings on correct nodes' traces after events were removed at random. Each is
-    /// a false positive.
+    /// The checker's findings on correct nodes' traces after events were removed at random. Any
+    /// such finding is a false positive.
     damaged: BTreeMap<Invariant, String>,
     /// How many requests were answered with a result.
     answered: usize,

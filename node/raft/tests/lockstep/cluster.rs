@@ -51,7 +51,7 @@ struct Node {
     wake_ns: Option<u64>,
     /// The number of syncs that this incarnation requested.
     syncs: u64,
-    /// A separate stream per node, so that nodes do not affect each other's draws.
+    /// Each node has its own random stream, so that nodes do not affect each other's draws.
     rng: ChaCha8Rng,
 }
 
@@ -300,7 +300,7 @@ impl Cluster {
         let text = json!({"src": "c1", "dest": dest, "body": body}).to_string();
         self.pending.insert(self.msg_id, body["key"].as_u64().unwrap());
         self.at(self.now_ns + MS, Event::Deliver { dest, text });
-        // Rotate targets, in case the current one never replies.
+        // Switch to another node periodically, in case the current node never replies.
         if self.msg_id.is_multiple_of(16) {
             self.target += 1;
         }

@@ -87,8 +87,9 @@ impl SingleNode {
     }
 }
 
-/// A node's peers, and the time and deliveries of each step after `init`. In both scenarios, the
-/// first write holds term and vote, and the second and third hold one entry each.
+/// A node's peers, and the time and deliveries of each step after `init`. In every test scenario,
+/// the node's first disk write holds its term and vote, and its second and third writes hold one
+/// log entry each.
 type Scenario = (&'static [&'static str], Vec<(u64, Vec<&'static str>)>);
 
 fn scenarios() -> [Scenario; 2] {

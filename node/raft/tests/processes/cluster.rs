@@ -155,8 +155,8 @@ impl Cluster {
         let stream = TcpStream::connect(&self.configs[node].client_addr).ok()?;
         stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         let reader = BufReader::new(stream.try_clone().unwrap());
-        // Message ids restart with each connection, so the client name must be new. Otherwise the
-        // node would deduplicate its commands as retries.
+        // Message ids restart with each connection, so each connection needs a new client name.
+        // Otherwise the node would mistake new commands for retries and deduplicate them.
         static CLIENTS: AtomicU64 = AtomicU64::new(1);
         let name = format!("c{}", CLIENTS.fetch_add(1, Ordering::Relaxed));
         Some(Client { name, node: node.clone(), stream, reader, msg_id: 0 })

@@ -59,8 +59,8 @@ impl Record {
         }
     }
 
-    /// Moves the fields of a nested struct into this record, which is where older versions of the
-    /// suite store them.
+    /// Moves the fields of a nested struct into this record, to match the flat layout of older
+    /// versions of the suite.
     pub fn flatten(&mut self, name: &str) {
         let nested = Record::from(self.take(name));
         self.0.extend(nested.0);
