@@ -62,7 +62,7 @@ impl StatusLine {
 /// Writes `status.jsonl`.
 pub type StatusLogWriter = JsonLogWriter<StatusRecord>;
 
-/// Reads the records of a run; none if they were not recorded.
+/// Reads the records of a run. The result is empty if none were recorded.
 ///
 /// # Errors
 /// As for [`read_samples`].
@@ -86,7 +86,7 @@ fn read<T: DeserializeOwned>(path: &Path) -> Result<Vec<T>, Error> {
     Ok(read_json_log(path, what)?.records)
 }
 
-/// Reads the samples of a run for the checker; none if they were not recorded.
+/// Reads the samples of a run for the checker. The result is empty if none were recorded.
 ///
 /// # Errors
 /// [`Error::Io`]; [`Error::Line`] for a malformed line, except a torn last one.
@@ -107,8 +107,8 @@ pub fn read_samples_under(path: &Path, faults: &[FaultEvent]) -> Result<Samples,
     for record in read_status_log(path)? {
         while let Some(kill) = kills.next_if(|it| it.time <= record.time) {
             let killed = kill.evidence["node"].as_str().map(NodeId::new);
-            // Resets before each of the next two samples, because the first may be a late reply
-            // from the old process.
+            // Reset the comparison before each of the next two samples, because the first may be a
+            // late reply from the old process.
             resets.extend(kill.targets.iter().cloned().chain(killed).map(|node| (node, 2)));
         }
         if let Some(left @ 1..) = resets.get_mut(&record.node) {

@@ -32,7 +32,7 @@ impl SuppressedOutput {
         SuppressedOutput { node, incarnation, log_from, log_to: None, sdk_from }
     }
 
-    /// Whether it includes this byte of a node's log.
+    /// Whether the suppressed output includes this byte of a node's log.
     pub fn covers(&self, node: &NodeId, offset: u64) -> bool {
         self.node == *node && (self.log_from..self.log_to.unwrap_or(u64::MAX)).contains(&offset)
     }

@@ -313,7 +313,7 @@ fn push_trace_events(events: &[Json], entry_ops: &EntryOps, steps: &mut Vec<Step
             "start" if number(event, "inc") > 0 && event["last"].is_null() => {
                 format!("{node} restarts")
             }
-            // Partial traces may repeat an event, and lack any field.
+            // Partial traces may repeat an event, and may omit any field.
             "leader" if !led.insert((node, number(event, "inc"), term)) => continue,
             "leader" if event["granted_by"][0].is_null() => format!("{node} leads term {term}"),
             "commit"

@@ -48,7 +48,7 @@ pub(crate) struct TraceEnd {
 }
 
 impl TraceEnds {
-    /// No trace is limited.
+    /// Returns limits under which every trace is read in full.
     pub fn unlimited() -> TraceEnds {
         TraceEnds {
             lengths: Lengths::default(),

@@ -49,8 +49,8 @@ pub const TRACE_LINE_BYTES_MAX: usize = 1 << 30;
 /// Items read between polls of `should_stop`.
 const STOP_POLL_ITEMS: u64 = 1_024;
 
-/// The events around each violation, from a second pass over the traces; empty for other findings.
-/// Reading ends when `should_stop` returns true.
+/// Returns the events around each violation, from a second pass over the traces. Other findings get
+/// no events. Reading ends when `should_stop` returns true.
 ///
 /// # Errors
 /// [`Error::Io`] if an existing file cannot be read.

@@ -262,7 +262,7 @@ pub struct FaultCount {
     pub injected: u64,
     /// The number of injections with evidence of an effect.
     pub effective: u64,
-    /// The number of times that it was skipped as inapplicable.
+    /// The number of times that the fault was skipped as inapplicable.
     #[serde(default)]
     pub skipped: u64,
 }

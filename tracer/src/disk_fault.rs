@@ -27,7 +27,7 @@ pub struct DiskFault {
     pub effect: DiskEffect,
     /// The number of matching operations that succeed before the fault takes effect.
     pub skip: u64,
-    /// It affects only one operation. A disk stall ignores this.
+    /// Whether the fault affects only one operation. A disk stall ignores this flag.
     pub once: bool,
 }
 

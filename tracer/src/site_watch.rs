@@ -6,8 +6,9 @@
 pub enum SiteWatch {
     /// Every hit of the sites with this name, on one host or on all.
     Named(String, Option<usize>),
-    /// Each host's first hit of the sites in a random sample, except those that the census counted
-    /// before the first such watch. Frequent sites are soon counted, so this finds rare ones.
+    /// Each host's first hit of the sites in a random sample. Sites that the census counted before
+    /// the first `New` watch was set are excluded. The census soon counts all frequently executed
+    /// sites, so this watch finds rarely executed ones.
     New {
         /// Draws the sample.
         seed: u64,

@@ -32,7 +32,7 @@ pub(crate) enum Stop {
     Held,
     /// A syscall-exit-stop or, while syscalls are logged, a syscall-entry-stop.
     SyscallExit,
-    /// It created this thread or process.
+    /// The tracee created this thread or process.
     Clone(Pid, CloneKind),
     Exec,
     VforkDone,
@@ -42,7 +42,7 @@ pub(crate) enum Stop {
     Interrupt,
     /// Group-stop or `PTRACE_INTERRUPT`.
     Group,
-    /// With the raw wait status.
+    /// The thread exited with this raw wait status.
     Exited(i32),
 }
 
@@ -85,7 +85,7 @@ pub(crate) fn is_sleeping(thread: Pid) -> bool {
 
 /// The content of `/proc/TID/status`; empty if the thread is gone.
 pub(crate) fn status(thread: Pid) -> String {
-    // The size is unknown to `std::fs::read`, which would read it in many parts.
+    // `std::fs::read` cannot know the size of this file, and would use many small reads.
     let mut bytes = vec![0; PAGE_BYTES as usize];
     let read = std::fs::File::open(format!("/proc/{thread}/status"))
         .and_then(|mut file| std::io::Read::read(&mut file, &mut bytes));

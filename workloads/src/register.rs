@@ -28,7 +28,7 @@ pub(crate) struct Register {
     streams: ClientStreams,
     /// By key: the last value read or successfully written, which the next CAS expects.
     keys: LiveKeys<Option<u64>>,
-    /// By client.
+    /// Each client's fraction of reads.
     read_shares: Vec<f64>,
     has_cas: bool,
     finals: FinalReads,

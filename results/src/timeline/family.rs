@@ -11,7 +11,7 @@ use super::{Detail, Step};
 use crate::manifest::RunManifest;
 use crate::{RunDir, trace_file};
 
-/// The run's family, unless its events are Raft's.
+/// The run's protocol family, unless that family uses Raft's events.
 pub(super) fn of(run: &RunDir) -> Option<&'static Family> {
     let manifest = RunManifest::read(&run.manifest()).ok()?;
     trace_file::family_of(&manifest).filter(|family| **family != raft::FAMILY)

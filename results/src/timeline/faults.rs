@@ -127,7 +127,7 @@ fn effect(event: &FaultEvent, group: Option<Group>) -> String {
     }
 }
 
-/// `twins are partitioned: n1, n2, n3 | n4, n5`.
+/// Describes a twins fault: `twins are partitioned: n1, n2, n3 | n4, n5`.
 fn twins(event: &FaultEvent) -> String {
     let rounds = event.params.get("rounds").and_then(Json::as_array).into_iter().flatten();
     let sides = |round: &Vec<Json>| round.iter().filter_map(names).collect::<Vec<_>>().join(" | ");

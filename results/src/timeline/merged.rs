@@ -89,7 +89,7 @@ pub struct Filter {
     pub nodes: Vec<NodeId>,
     /// The kinds.
     pub kinds: Vec<Kind>,
-    /// Applies to operations only.
+    /// The key to select. This filter applies to operations only.
     pub key: Option<String>,
 }
 

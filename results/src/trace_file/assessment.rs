@@ -133,7 +133,7 @@ pub fn assess(
         }
     };
     let supply = supply(observed.as_ref(), manifest);
-    // A system without observers or a `describe` command has promised no trace.
+    // A system without observers or a `describe` command is not expected to have traces.
     if supply.events.is_none()
         && manifest.versions.protocol.is_none()
         && has_no_traces(run, &manifest.nodes)?

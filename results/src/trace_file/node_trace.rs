@@ -227,8 +227,8 @@ impl TraceFile {
                 .parse(line.bytes)
                 .inspect(|event| fact = Fact::supplementing(event, line.bytes).map(Box::new)),
         };
-        // If only an event-specific field is invalid, only the checks that need this event have a
-        // gap.
+        // If only an event-specific field is invalid, the gap affects only the checks that need
+        // this event.
         let mut parsed = parsed.or_else(|error| {
             let problem = format!("line {number}: {}", describe_json_error(&error));
             let head = TraceEvent::parse_head(line.bytes, &problem);

@@ -25,7 +25,7 @@ use crate::tracee::Visit;
 /// The number of cached analyses per file, one for each scope.
 const SCOPES_MAX: usize = 4;
 
-/// A file's sites, or why it has none. Files of the operating system need no reason.
+/// A file's sites, or the reason why it has none. Operating system files have no reason to report.
 type Reading = Result<Arc<Image>, Option<String>>;
 
 /// The breakpoints of a machine.
@@ -98,7 +98,8 @@ impl Breakpoints {
     fn note_unsupported(&mut self, path: &Path, why: &str) {
         let name = PathBuf::from(path.file_name().unwrap_or_default());
         let sentence = format!("{} {why}", name.to_string_lossy().escape_debug());
-        // An interpreter's libraries have the same reason as its executable, so report it once.
+        // An interpreter's libraries lack sites for the same reason as its executable, so report
+        // that reason once.
         let is_repeated = |it: &String| {
             *it == sentence || (it.ends_with(why) && why == NoSites::Interpreter.to_string())
         };

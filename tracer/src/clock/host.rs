@@ -49,7 +49,7 @@ impl HostClock {
         }
     }
 
-    /// Whether it runs at another rate than virtual time.
+    /// Whether this clock's rate differs from that of virtual time.
     pub(crate) fn drifts(&self, now: Nanos) -> bool {
         self.skew.read(now + SECOND) != self.skew.read(now) + SECOND
     }

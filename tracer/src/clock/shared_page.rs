@@ -44,7 +44,7 @@ struct Wake {
     count: AtomicU64,
 }
 
-/// When the queue is full, `FUTEX_WAKE` traps.
+/// The capacity of the wakeup queue. When the queue is full, `FUTEX_WAKE` traps.
 pub(crate) const WAKES_MAX: usize = 64;
 /// Virtual time that clock reads may consume before a thread yields.
 pub(crate) const READS_NS: u64 = LOOKS_MAX * CLOCK_READ_NS;
@@ -114,7 +114,7 @@ impl SharedPage {
 
     /// Budget spent since the last call.
     pub(crate) fn take_spent(&mut self) -> u64 {
-        // Trampolines decrement before they test, so it can be negative.
+        // Trampolines decrement the budget before they test it, so the budget can be negative.
         let left = self.layout().budget.load(Ordering::Relaxed).max(0);
         (std::mem::replace(&mut self.budget, left) - left).max(0).cast_unsigned()
     }

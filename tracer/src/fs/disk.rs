@@ -37,7 +37,7 @@ pub(crate) struct Disk {
 #[derive(Clone, Debug)]
 pub(crate) struct Barrier {
     start: Seq,
-    /// `None`: all files and directories.
+    /// The files and byte ranges that the sync covers; `None` for all files and directories.
     ranges: Option<Vec<(Inode, Range<u64>)>>,
     is_data_only: bool,
 }
@@ -89,7 +89,8 @@ impl Disk {
         Ok(Some(file))
     }
 
-    /// At the limit, writes back the least recently changed file, preferably an unmapped one.
+    /// If the limit of tracked files is reached, writes back the least recently changed file,
+    /// preferably an unmapped one.
     fn make_room(&mut self) {
         if self.files.len() < limits::UNSYNCED_FILES_MAX {
             return;
@@ -202,7 +203,7 @@ impl Disk {
     ) -> Vec<(Inode, Range<u64>)> {
         let resolve = |mapping: &Mapping| {
             let bytes = mapping.bytes_at(addresses)?;
-            // On btrfs and overlayfs, stat(2) reports another device than /proc does.
+            // On btrfs and overlayfs, stat(2) and /proc report different device numbers.
             let (inode, file) = self.files.iter_mut().find(|(inode, it)| {
                 inode.1 == mapping.inode.1
                     && (inode.0 == mapping.inode.0 || path_of(&it.file) == mapping.path)

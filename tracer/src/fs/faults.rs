@@ -26,7 +26,7 @@ pub struct DiskFaultHit {
 pub(crate) struct Operation {
     pub(crate) writes: bool,
     pub(crate) syncs: bool,
-    /// The length to which a short write would cut it; `None` if it cannot be shortened.
+    /// The length of the operation after a short write; `None` if it cannot be shortened.
     pub(crate) short_length: Option<u64>,
 }
 

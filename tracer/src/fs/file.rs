@@ -39,11 +39,11 @@ pub(super) struct TrackedFile {
     pub(super) unsynced: Unsynced,
     /// The sequence number of the latest change. Unlike the inode number, it is deterministic.
     pub(super) changed: Seq,
-    /// It has had a shared mapping, so `msync` can refer to it.
+    /// Whether the file has had a shared mapping, so that `msync` can refer to it.
     pub(super) is_mapped: bool,
-    /// Why power loss leaves it intact.
+    /// The reason why power loss leaves the file intact, if it does.
     pub(super) not_covered: Option<&'static str>,
-    /// With a writable mapping: the non-zero sectors as of their last scan.
+    /// For a file with a writable mapping, a copy of the non-zero sectors as of their last scan.
     shadow: Option<BTreeMap<u64, Box<[u8]>>>,
     /// The range of sizes that the file can have after the latest change, which may have failed.
     sizes: RangeInclusive<u64>,

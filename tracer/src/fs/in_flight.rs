@@ -13,8 +13,8 @@ use crate::time::Nanos;
 
 /// The longest ordinary sync of each kind of disk.
 const SPEEDS_NS: [usize; 4] = [500_000, 2_000_000, 5_000_000, 10_000_000];
-/// The longest slow sync. It outlasts the 20 ms after which Go's runtime hands the processor of a
-/// blocked thread to another, and is well below usual election timeouts.
+/// The maximum duration of a slow sync. It exceeds the 20 ms after which Go's runtime hands a
+/// blocked thread's P to another thread, and is well below usual election timeouts.
 pub(crate) const SLOW_SYNC_NS: Nanos = 30_000_000;
 
 /// A sync that has begun.
@@ -40,11 +40,11 @@ pub(crate) struct Request {
 
 #[derive(Debug, Default)]
 pub(crate) struct InFlight {
-    /// Selects the speeds of disks. `None`: syncs take no time.
+    /// The seed that selects the speed of each disk. If it is `None`, syncs take no time.
     pub(crate) speed_seed: Option<u64>,
-    /// By the number of the blocked thread.
+    /// The pending syncs, keyed by the number of the blocked thread.
     pub(crate) syncs: BTreeMap<u32, Flush>,
-    /// By completion time and submission order.
+    /// The pending AIO requests, keyed by completion time and submission order.
     pub(crate) requests: BTreeMap<(Nanos, u64), Request>,
     /// An eventfd for each thread that is blocked in `io_getevents`.
     pub(crate) waiters: Vec<(ProcessIndex, Weak<OwnedFd>)>,

@@ -61,7 +61,8 @@ impl Inodes {
         Ok(Inodes { began, devices, anonymous_devices: 0, entries })
     }
 
-    /// The virtual number of a device. Anonymous ones are allocated system-wide, at mount time.
+    /// The virtual number of a device. Anonymous devices are renumbered, because the kernel
+    /// allocates their numbers system-wide at mount time.
     pub(crate) fn device(&mut self, real: u64) -> u64 {
         let device = self.devices.entry(real).or_insert_with(|| {
             let is_anonymous = libc::major(real) == 0;
@@ -91,8 +92,8 @@ impl Inodes {
         (device, *number)
     }
 
-    /// The virtual number of a directory entry. It consumes no sequence number, because other
-    /// programs change directories such as `/tmp`.
+    /// The virtual inode number of a directory entry. A new number is a hash of the name instead of
+    /// the next in sequence, because untraced programs change directories such as `/tmp`.
     pub(crate) fn identify_entry(&mut self, dir: Inode, name: &[u8], number: u64) -> u64 {
         let mut hasher = FxHasher::default();
         hasher.write_u64(self.identify(dir).1);
@@ -111,7 +112,7 @@ impl Inodes {
         now: Timestamp,
     ) -> &mut Times {
         let old = real.filter(|it| it.change < self.began);
-        // Reads update the real atime.
+        // Use the mtime as the atime, because any read may have updated the real atime.
         let first = old.map_or(Times::all(now), |it| Times { access: it.modify, ..it });
         self.entries.entry(inode).or_default().times.get_or_insert(first)
     }

@@ -73,7 +73,7 @@ struct Location {
 #[derive(Clone, Copy, Debug)]
 struct Writer {
     host: usize,
-    /// The host's power losses before the write.
+    /// The number of power losses that the host had before the write.
     losses: u32,
 }
 
@@ -86,7 +86,7 @@ struct FileState {
     marker: Option<Writer>,
     /// The hosts with a shared mapping, which see later writes without a syscall.
     mappers: Vec<usize>,
-    /// It holds data from before the run.
+    /// Whether the file holds data from before the run.
     is_leftover: bool,
     first_reader: Option<usize>,
     is_private: bool,

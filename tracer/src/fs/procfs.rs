@@ -112,9 +112,9 @@ pub(crate) fn normalize(
                 _ if value.ends_with(" kB") => &format!("{PROGRAM_KIB} kB"),
                 _ if name.ends_with("ctxt_switches") => "0",
                 "State" if value.trim_start().starts_with(TRACED) => "S (sleeping)",
-                // Counts queued signals across all processes of the user.
+                // The real value counts the queued signals of all the user's processes.
                 "SigQ" => "0/1024",
-                // The run is pinned to whichever CPU is free.
+                // The real mask varies, because the run is pinned to whichever CPU is free.
                 "Cpus_allowed" => "f",
                 "Cpus_allowed_list" => "0-3",
                 _ => return None,

@@ -30,7 +30,8 @@ pub(crate) struct Resize {
     pub(crate) seq: Seq,
     pub(crate) before: u64,
     pub(crate) after: u64,
-    /// `truncate` and `fallocate` are journaled at once, an append only at writeback.
+    /// Whether the change is journaled at once, as `truncate` and `fallocate` are. An append is
+    /// journaled only at writeback.
     pub(crate) is_journaled: bool,
 }
 
@@ -50,7 +51,7 @@ pub(crate) struct Unsynced {
 pub(crate) struct Rollback {
     pub(crate) size: u64,
     pub(crate) sectors: BTreeMap<u64, Content>,
-    /// Neither ext4 nor XFS can produce it.
+    /// Whether only POSIX allows this outcome: neither ext4 nor XFS can produce it.
     pub(crate) needs_posix: bool,
 }
 

@@ -26,7 +26,8 @@ pub type Sink = Arc<dyn Fn(Line) + Send + Sync>;
 pub struct Request {
     /// Freezes before anything happens at or after this time.
     pub at: Nanos,
-    /// Runs on from `at` to the first syscall entry or signal whose text contains this.
+    /// If set, execution continues past `at` to the first syscall entry or signal whose text
+    /// contains this string.
     pub before: Option<String>,
     /// Logs the syscalls of this interval.
     pub log: Option<(Range<Nanos>, Sink)>,

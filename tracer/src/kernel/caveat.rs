@@ -10,7 +10,7 @@ pub struct Caveat {
     pub program: String,
     /// The name of its host.
     pub host: String,
-    /// A predicate, such as "called io_uring_setup, which is unsupported".
+    /// What the program did, such as "called io_uring_setup, which is unsupported".
     pub what: String,
     /// Whether real time or real randomness may have reached the run.
     pub may_diverge: bool,

@@ -10,7 +10,7 @@ use rustc_hash::FxHashMap;
 use crate::arch::signatures::name_of;
 use crate::kernel::caveat::Caveat;
 
-/// The most differing inputs that an explanation names.
+/// The maximum number of differing inputs that an explanation names.
 const NAMED_MAX: usize = 3;
 
 /// The kind of a step, which decides the meaning of its value.
@@ -59,7 +59,7 @@ struct Input {
 pub struct Journal {
     entries: Vec<Entry>,
     actors: Vec<Actor>,
-    /// By thread number.
+    /// The index in `actors` of each thread's current actor, by thread number.
     current: Vec<u32>,
     /// The thread that ran last, by host.
     latest: FxHashMap<usize, u32>,

@@ -93,7 +93,7 @@ impl Kernel {
         self.processes[index].name = executable_name(process);
         self.name_in_journal(thread);
         self.timers.retain(|it| !matches!(it.id, TimerId::Posix(of, _) if of == index));
-        // Descriptors with close-on-exec have released their locks.
+        // The exec has closed the close-on-exec descriptors, which releases their locks.
         self.scheduler.wake_contenders();
         // Injecting syscalls discards the watchdog's signal.
         self.scheduler[thread].has_interrupt = false;
@@ -142,7 +142,7 @@ impl Kernel {
         }
     }
 
-    /// The caller must block spawns.
+    /// Kills a program. The caller must block spawns.
     pub(crate) fn kill_program(&mut self, program: ProcessId) -> Result<(), TraceError> {
         if !self.programs[program].mark_exited() {
             return Ok(());
@@ -154,7 +154,7 @@ impl Kernel {
             for process in self.processes.live(program) {
                 let id = self.processes[process].id;
                 namespaces.extend(std::fs::File::open(format!("/proc/{id}/ns/mnt")));
-                // The last chance to see mappings that became writable.
+                // This is the last chance to detect mappings that have become writable.
                 disk.resolve(&Mapping::shared_of(id), &(0..u64::MAX));
             }
         }
@@ -187,7 +187,8 @@ impl Kernel {
         Ok(crashes)
     }
 
-    /// Handles a thread's exit, which ends its process unless it called `exit`.
+    /// Handles a thread's exit. The whole process ends, unless the thread called `exit` and other
+    /// threads remain.
     pub(crate) fn on_thread_exit(&mut self, at: usize, status: i32) -> Result<(), TraceError> {
         let Thread { process, host, is_signalled, .. } = self.scheduler[at];
         self.scheduler[at].mark_exited();
@@ -220,7 +221,7 @@ impl Kernel {
     fn kill_processes(&mut self, program: ProcessId) {
         let processes = self.processes.live(program);
         for process in &processes {
-            // It may have exited already.
+            // The process may have exited already.
             let _ = kill(self.processes[*process].id, Signal::SIGKILL);
         }
         for process in processes {

@@ -19,7 +19,8 @@ use crate::scheduler::watchdog::INTERRUPT;
 use crate::time::{Nanos, SECOND};
 use crate::tracee::{self, Stop, Until};
 
-/// Kernel-internal errnos: the first restarts a syscall under `SA_RESTART`, the second always.
+/// Kernel-internal errnos. The first restarts a syscall only under `SA_RESTART`; the second always
+/// restarts it.
 const ERESTARTSYS: i64 = -512;
 const ERESTARTNOINTR: i64 = -513;
 const EINTR: i64 = -(Errno::EINTR as i64);
@@ -71,7 +72,7 @@ impl Kernel {
         Ok(self.scheduler[at].signal != 0 || self.scheduler[at].has_exited())
     }
 
-    /// Wakes a thread if it can take one of these signals. Returns those that it will take.
+    /// Wakes a thread if it can take one of these signals. Returns the signals that it will take.
     fn offer_signals(&mut self, at: usize, signals: &Signals) -> Result<u64, TraceError> {
         let thread = &mut self.scheduler[at];
         let masked = signals.pending() & signals.blocked;

@@ -60,10 +60,10 @@ pub(crate) struct Kernel {
     pub(crate) outputs: Vec<Output>,
     pub(crate) pipes: Pipes,
     pub(crate) watch: Option<Watch>,
-    /// Recorded on request.
+    /// The crash points that programs have passed; `None` unless the caller asked to record them.
     pub(crate) crash_points: Option<Vec<CrashPoint>>,
     pub(crate) in_flight: InFlight,
-    /// In the order of their creation.
+    /// The timers, in creation order.
     pub(crate) timers: Vec<Timer>,
     pub(crate) inodes: Inodes,
     pub(crate) outside: Outside,
@@ -224,7 +224,8 @@ impl Kernel {
         self.wait_logging(at, false)
     }
 
-    /// With `logs`, syscall-stops only go to the log: the scheduler and the clocks must not see them.
+    /// Waits for the next ptrace stop. If `logs` is set, syscall-stops are only logged, because the
+    /// scheduler and the clocks must not see them.
     fn wait_logging(&mut self, at: usize, logs: bool) -> Result<Stop, TraceError> {
         let Thread { id, process, .. } = self.scheduler[at];
         self.watchdog.slice(Some((id, self.processes[process].id)));

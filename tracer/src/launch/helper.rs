@@ -53,7 +53,7 @@ const COMMAND: &str = "--";
 #[derive(Debug)]
 pub(crate) struct Launched {
     pub(crate) program: Pid,
-    /// PID 1 of its namespace. Killing it kills the rest.
+    /// PID 1 of the program's PID namespace. Killing it kills every process in the namespace.
     pub(crate) init: Pid,
     pub(crate) udp_injector: Option<UdpInjector>,
 }
@@ -110,7 +110,7 @@ pub(crate) fn launch(
         launched.ok_or_else(|| failed(why.to_owned()))
     });
     if launched.is_err() {
-        // It may have exited already.
+        // The helper may have exited already.
         let _ = kill(outer, Signal::SIGKILL);
     }
     tracee::reap(outer);

@@ -65,7 +65,8 @@ pub(super) fn enter_image(mut rootfs: Rootfs, machine: &Path) -> Result<(), Stri
 
 fn mount_proc() -> Result<(), String> {
     make_private().map_err(failed("make mounts private"))?;
-    // Fails where /proc is partly masked, as in containers; it then shows the outer PIDs.
+    // Mounting fails where /proc is partly masked, as in containers. /proc then shows the PIDs of
+    // the outer namespace.
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     let _ = mount(Some("proc"), "/proc", Some("proc"), flags, None::<&str>);
     Ok(())

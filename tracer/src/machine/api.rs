@@ -74,14 +74,14 @@ impl Machine {
         })
     }
 
-    /// Keeps the files that programs create in `/` and `/tmp` below `folder`, instead of the
-    /// machine's. Call this before starting any program.
+    /// Stores the files that programs create in `/` and `/tmp` below `folder`, instead of in the
+    /// machine's folder. Call this before starting any program.
     pub fn keep_roots_in(&mut self, folder: PathBuf) {
         self.roots = folder;
     }
 
     /// Draws all further scheduling decisions, random bytes, sync times and outcomes of power loss
-    /// from this seed. The scheduling strategy and the speeds of the disks stay.
+    /// from this seed. The scheduling strategy and the disk speeds do not change.
     pub fn reseed(&mut self, seed: u64) {
         // Mixing keeps random bytes fresh even if a seed is used twice.
         let mut random = Random::new(Random::new(self.seed).next() ^ seed);
@@ -217,7 +217,8 @@ impl Machine {
         self.kernel.kill_program(program)
     }
 
-    /// Makes syncs take virtual time, at a speed drawn per host. They take effect when they return.
+    /// Makes syncs take virtual time, at a speed drawn per host. A sync takes effect when it
+    /// returns.
     pub fn delay_syncs(&mut self) {
         self.kernel.in_flight.speed_seed = Some(self.seed);
     }
@@ -244,7 +245,7 @@ impl Machine {
         self.kernel.watch = Some(Watch::new(dir, filter));
     }
 
-    /// The file events of the latest [`Machine::run`]. They must be taken before the next.
+    /// The file events of the latest [`Machine::run`]. Take them before the next run.
     pub fn take_file_events(&mut self) -> Vec<FileEvent> {
         self.kernel.watch.as_mut().map(|it| std::mem::take(&mut it.events)).unwrap_or_default()
     }
@@ -383,7 +384,7 @@ impl Machine {
     pub fn signal(&mut self, program: ProcessId, number: i32) {
         let _guard = block_spawns();
         for process in self.kernel.processes.live(program) {
-            // It may have exited already.
+            // The process may have exited already.
             let _ = kill(self.kernel.processes[process].id, Signal::try_from(number).ok());
         }
         // A ptrace request fails only for a tracee that is gone, which the next run notices.
@@ -400,7 +401,7 @@ impl Machine {
         self.kernel.disk_faults.remove(id);
     }
 
-    /// The hits since the previous call.
+    /// Takes the disk fault hits since the previous call.
     pub fn take_disk_fault_hits(&mut self) -> Vec<DiskFaultHit> {
         std::mem::take(&mut self.kernel.disk_faults.hits)
     }

@@ -30,8 +30,8 @@ impl Machine {
         self.kernel.pipes.add_input(Box::new(source))
     }
 
-    /// Keeps the scheduler's random delays below `most`, or 100 µs if that is more. It is for
-    /// programs with short timeouts.
+    /// Keeps the scheduler's random delays below `most`, or below 100 µs if that is greater. Use
+    /// this for programs with short timeouts.
     pub fn limit_delays(&mut self, most: Nanos) {
         self.kernel.scheduler.limit_delays(most);
     }

@@ -43,7 +43,7 @@ impl Machine {
         }
     }
 
-    /// The hit that ended the latest [`Machine::run`]. It must be taken before the next.
+    /// The hit that ended the latest [`Machine::run`]. Take it before the next run.
     pub fn take_site_hit(&mut self) -> Option<SiteHit> {
         self.kernel.breakpoints.table.hit.take()
     }

@@ -29,7 +29,7 @@ pub(crate) fn run_thread(kernel: &mut Kernel, at: usize) -> Result<(), TraceErro
     match (kernel.scheduler[at].result.take(), kernel.scheduler[at].at_syscall_entry) {
         (Some(result), true) => kernel.skip_syscall(at, result)?,
         (Some(result), false) => kernel.override_result(at, result)?,
-        // Retry the syscall at which it blocked.
+        // Retry the syscall at which the thread blocked.
         (None, true) => {
             if !handle_syscall(kernel, at)? {
                 return Ok(());
@@ -176,7 +176,7 @@ fn remove_from_others(kernel: &mut Kernel, visit: Visit, original: u8) {
     let remove = |byte| if byte == INT3 { original } else { byte };
     for (process, address) in breakpoints.copies_of(visit) {
         if !breakpoints.table.is_new_on(visit, processes[process].host) {
-            // If its main thread is in no ptrace stop, the process keeps the breakpoint.
+            // If the process's main thread is not in a ptrace stop, the breakpoint stays.
             let _ = tracee::change_code(processes[process].id, address, remove);
         }
     }
@@ -331,6 +331,6 @@ enum StepOutcome {
     Loop(Loop),
     /// The thread is making progress.
     Work,
-    /// It made a syscall, received a signal or exited.
+    /// The thread made a syscall, received a signal or exited.
     Stopped(Stop),
 }

@@ -103,7 +103,8 @@ impl Source {
         format!("/proc/self/fd/{}", self.0.as_raw_fd()).into()
     }
 
-    /// Bind-mounts the source recursively: a user namespace may not separate it from its submounts.
+    /// Bind-mounts the source recursively, because the kernel does not let a user namespace
+    /// separate a mount from its submounts.
     pub(crate) fn bind(&self, target: &Path) -> io::Result<()> {
         Ok(mount(Some(&self.path()), target, NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE)?)
     }

@@ -127,7 +127,7 @@ pub fn set_mac_address(name: &str, address: [u8; 6]) -> nix::Result<()> {
     set_link_attribute(name, libc::IFLA_ADDRESS, &address)
 }
 
-/// Keeps a link that is still down from getting an IPv6 link-local address.
+/// Disables the IPv6 link-local address of a link. The link must still be down.
 pub fn disable_autoconfiguration(name: &str) -> nix::Result<()> {
     let mode = encode(&[], &[(IFLA_INET6_ADDR_GEN_MODE, &[IN6_ADDR_GEN_MODE_NONE])])?;
     let families = encode(&[], &[(libc::AF_INET6 as u16, &mode)])?;

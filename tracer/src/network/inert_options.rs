@@ -30,7 +30,8 @@ fn kind(option: (i32, i32)) -> Result<Kind, Errno> {
         (SOL_SOCKET, libc::SO_ZEROCOPY) | (SOL_TCP, libc::TCP_ULP | libc::TCP_ZEROCOPY_RECEIVE) => {
             return Err(Errno::ENOPROTOOPT);
         }
-        // The default of a connected socket. Some libraries size their writes by it.
+        // This is the default of a connected socket. Some libraries size their writes by this
+        // value.
         (SOL_SOCKET, libc::SO_SNDBUF) => Kind::Buffer(87_040, 4_608),
         (SOL_SOCKET, libc::SO_RCVBUF) => Kind::Buffer(131_072, 2_304),
         (SOL_SOCKET, libc::SO_BINDTODEVICE) => Kind::Name(""),
@@ -70,7 +71,7 @@ impl InertOptions {
         let value = match (kind(option)?, bytes) {
             (Kind::Name(_), _) => name(bytes),
             (Kind::Flag(_), _) => u32::from(integer(bytes)? != 0).to_le_bytes().to_vec(),
-            // ip(7) also takes a single byte.
+            // As in ip(7), an IP-level option may also be a single byte.
             (Kind::Integer(_), [] | [_]) if option.0 == IPPROTO_IP => {
                 u32::from(bytes.first().copied().unwrap_or(0)).to_le_bytes().to_vec()
             }

@@ -17,7 +17,7 @@ pub(crate) struct Options {
     pub(crate) reuse_address: u32,
     pub(crate) reuse_port: u32,
     pub(crate) v6_only: u32,
-    /// `SO_LINGER`. Only 0 has an effect.
+    /// The `SO_LINGER` timeout. Only a timeout of 0 has an effect.
     pub(crate) linger_s: Option<u32>,
 }
 

@@ -28,7 +28,7 @@ impl Side {
 pub struct Packet {
     /// Its connection.
     pub connection: ConnectionId,
-    /// The destination address.
+    /// The end of the connection that receives the packet.
     pub to: Side,
     /// The source host.
     pub from_host: usize,

@@ -20,7 +20,7 @@ use crate::tracee;
 /// `SO_COOKIE`: a socket ID that is never reused.
 pub(crate) type Cookie = u64;
 
-/// Identifies a bound socket. They are numbered in the order of `bind` calls.
+/// Identifies a bound socket. Sockets are numbered in the order of `bind` calls.
 pub(crate) type BindingId = u64;
 
 #[derive(Clone, Debug, Default)]
@@ -93,7 +93,7 @@ pub(crate) fn read_address_for(
         return Err(Errno::EINVAL);
     }
     let named = i32::from(u16::from_le_bytes(tracee::read(thread, at).ok_or(Errno::EFAULT)?));
-    // For compatibility, `bind` takes a zeroed `sockaddr_in` for `INADDR_ANY`.
+    // For compatibility, `bind` treats a zeroed `sockaddr_in` as `INADDR_ANY`.
     if !socket.is_v6
         && let Some([0, 0, high, low, 0, 0, 0, 0]) = tracee::read(thread, at)
     {

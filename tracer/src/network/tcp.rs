@@ -231,7 +231,7 @@ impl Network {
             };
             *is_writable || self.connections.get(id).is_some_and(reads)
         });
-        // Of duplicates, keep the writable entry.
+        // If an endpoint is listed twice, keep its writable entry.
         ready.sort_unstable_by_key(|(id, side, is_writable)| (*id, *side, !is_writable));
         ready.dedup_by_key(|(id, side, _)| (*id, *side));
         ready
@@ -341,7 +341,7 @@ impl Network {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 Err(_) => {
-                    // After `SHUT_RD` alone, the peer notices nothing.
+                    // If the tracee only called `shutdown(SHUT_RD)`, its peer notices nothing.
                     is_broken = is_ready(stream, PollFlags::POLLHUP);
                     written += end.backlog.len();
                     end.backlog.clear();
@@ -352,7 +352,7 @@ impl Network {
             self.busy.insert((id, to));
         }
         if end.fin_received && end.backlog.is_empty() {
-            // The program may have closed it.
+            // The program may have closed its socket.
             let _ = stream.shutdown(Shutdown::Write);
         }
         connection.ends[to.other() as usize].in_flight -=

@@ -75,7 +75,7 @@ impl UdpInjector {
     pub(crate) fn deliver(&self, datagram: &Datagram) -> io::Result<()> {
         let nowhere = SocketAddrV4::new(*datagram.to.ip(), 0);
         sendto(&self.raw, &packet(datagram), SendFlags::empty(), &nowhere)?;
-        // A barrier: loopback is FIFO, so the echo arrives after the datagram.
+        // Use an echo as a barrier: loopback is FIFO, so the echo arrives after the datagram.
         let own = SocketAddrV4::new(Ipv4Addr::LOCALHOST, 0);
         sendto(&self.echo, b"echo", SendFlags::empty(), &own)?;
         let mut asked = [PollFd::new(self.echo.as_fd(), PollFlags::POLLIN)];

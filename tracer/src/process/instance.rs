@@ -27,7 +27,7 @@ pub(crate) struct Instance {
     power_loss: Option<PowerLoss>,
     /// Whether its shared file mappings go to the `mmap` handler.
     pub(crate) traces_mappings: bool,
-    /// If it runs in an image: the mounts of its layer and its volumes.
+    /// For a program that runs in an image, the mounts of its writable layer and its volumes.
     pub(crate) image_mounts: Option<Vec<u64>>,
     random: Random,
 }

@@ -20,10 +20,10 @@ pub(crate) struct Process {
     /// The name of its executable.
     pub(crate) name: String,
     pub(crate) host: usize,
-    /// Inherited by children.
+    /// The program that the process belongs to. Children inherit it.
     pub(crate) program: ProcessId,
     pub(crate) parent: Option<ProcessIndex>,
-    /// Its POSIX timers so far.
+    /// The number of POSIX timers that the process has created.
     pub(crate) timers_created: i32,
     /// Its real CPU time, as last measured.
     cpu_time: Duration,
@@ -55,7 +55,8 @@ impl Process {
         }
     }
 
-    /// Must be called before the process may exit: the clock is gone once it is reaped.
+    /// Measures the process's CPU time. Call this before the process can exit, because its CPU-time
+    /// clock disappears when it is reaped.
     pub(crate) fn measure_cpu_time(&mut self) {
         if let Ok(time) = ClockId::pid_cpu_clock_id(self.id).and_then(ClockId::now) {
             self.cpu_time = time.into();
@@ -104,7 +105,7 @@ impl ProcessTable {
         self.0.len() - 1
     }
 
-    /// Includes processes that have exited.
+    /// The processes of a host, including those that have exited.
     pub(crate) fn on_host(&self, host: usize) -> impl Iterator<Item = &Process> {
         self.0.iter().filter(move |process| process.host == host)
     }

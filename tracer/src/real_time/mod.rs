@@ -393,7 +393,7 @@ mod tests {
             unsafe {
                 command.pre_exec(move || {
                     let calls = filter()?;
-                    // Keep it open across exec, so that the test can duplicate it.
+                    // Keep the descriptor open across exec, so that the test can duplicate it.
                     fcntl(&calls, FcntlArg::F_SETFD(FdFlag::empty())).map_err(io::Error::from)?;
                     let number = std::os::fd::IntoRawFd::into_raw_fd(calls);
                     let mut pipe = File::from_raw_fd(made);

@@ -11,7 +11,7 @@ const CALLS: usize = 150_000;
 /// PCT change points per run.
 const CHANGES: usize = 3;
 const PREEMPT_ONE_IN: usize = 32;
-/// The seed picks one of these rates.
+/// One syscall in this many is delayed. The seed picks one of the values.
 const DELAY_ONE_IN: [usize; 2] = [64, 512];
 /// The minimum delay, and the maximums that the seed picks from.
 const DELAY_NS_MIN: u64 = 50_000;

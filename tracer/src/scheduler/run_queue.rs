@@ -9,7 +9,7 @@ use crate::scheduler::spin::SpinState;
 use crate::scheduler::thread::{Condition, State, Thread, Wait};
 use crate::time::Nanos;
 
-/// Indexed by thread. An index is valid until [`Scheduler::remove_exited`].
+/// The scheduler is indexed by thread. An index is valid until [`Scheduler::remove_exited`].
 #[derive(Default)]
 pub(crate) struct Scheduler {
     pub(super) now: Nanos,
@@ -17,13 +17,13 @@ pub(crate) struct Scheduler {
     policy: Policy,
     /// Buffers for the runnable threads and their priorities.
     ready: (Vec<usize>, Vec<u64>),
-    /// By host.
+    /// Whether each host is paused.
     pub(super) paused: Vec<bool>,
     /// The thread that ran last, unless it was preempted.
     current: Option<Pid>,
     /// Time slices so far.
     pub(super) slices: u64,
-    /// Syscalls in the current slice: preemption points, and the others.
+    /// The syscall counts of the current time slice, for preemption points and for other syscalls.
     slice_calls: u32,
     slice_other_calls: u32,
     /// Emulated instructions in the current slice.
@@ -127,8 +127,8 @@ impl Scheduler {
         self.paused[thread.host] || thread.is_stopped
     }
 
-    /// Charges virtual time if threads have kept each other runnable for long, which would otherwise
-    /// starve timers and the network. Returns whether it did.
+    /// Advances virtual time if threads have kept each other runnable for long, which would
+    /// otherwise starve timers and the network. Returns whether time advanced.
     pub(crate) fn charge_if_busy(&mut self) -> bool {
         let is_due = self.calls - self.busy_since > limits::TURN_CALLS_MAX.into();
         if is_due {

@@ -13,9 +13,9 @@ use crate::time::Nanos;
 /// Spin detection state of a thread since its last intercepted syscall.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SpinState {
-    /// Watchdog interrupts since it was last descheduled.
+    /// The number of watchdog interrupts since the thread was last descheduled.
     interrupts: u32,
-    /// Set while it is parked at the head of a spin loop.
+    /// Set while the thread is parked at the head of a spin loop.
     in_loop: Option<Loop>,
     /// Consecutive backoffs.
     loops: u32,
@@ -88,7 +88,8 @@ impl Starvation {
         self.is_detected() && self.has_only_woken()
     }
 
-    /// Whether it may have to yield at its next syscall, which must then not bypass the tracer.
+    /// Whether the thread may have to yield at its next syscall. If so, that syscall must not
+    /// bypass the tracer.
     pub(super) fn needs_stop(&self) -> bool {
         self.is_detected() && self.calls == 0
     }
@@ -105,13 +106,14 @@ impl Starvation {
 /// Detects a thread whose only syscalls are polls with a zero timeout.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BusyPolling {
-    /// Syscalls since the latest such poll.
+    /// The number of syscalls since the latest zero-timeout poll.
     pub(super) calls: u64,
     streak: u64,
 }
 
 impl BusyPolling {
-    /// Counts such a poll. Returns the time for which it may block, with linear backoff.
+    /// Counts a zero-timeout poll. Returns the time for which the poll may block, with linear
+    /// backoff.
     pub(crate) fn poll(&mut self) -> Option<Nanos> {
         self.streak = if std::mem::take(&mut self.calls) == 1 { self.streak + 1 } else { 0 };
         let excess = self.streak.checked_sub(limits::BUSY_POLLS)?;

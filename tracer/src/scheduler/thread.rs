@@ -33,9 +33,9 @@ pub(crate) struct Thread {
     pub(crate) transferred: u64,
     /// The file of the pending read or write, which another thread may close.
     pub(crate) file: Option<Inode>,
-    /// A signal that it can take arrived while it was not blocked.
+    /// Whether a deliverable signal arrived while the thread was not waiting.
     pub(crate) is_signalled: bool,
-    /// A signal that it blocks may be pending.
+    /// Whether a signal that the thread has masked may be pending.
     pub(crate) has_masked_signal: bool,
     /// The watchdog's signal is pending.
     pub(crate) has_interrupt: bool,
@@ -48,14 +48,14 @@ pub(crate) struct Thread {
     /// PCT priority; the highest runs first.
     pub(super) priority: u64,
     pub(crate) at_syscall_entry: bool,
-    /// It was last resumed for a single step.
+    /// Whether the thread was last resumed for a single step.
     pub(crate) is_stepping: bool,
     pub(super) spinning: SpinState,
     pub(crate) starvation: Starvation,
     pub(crate) polling: BusyPolling,
     /// The time slice for which a polled descriptor is known to be ready.
     pub(crate) ready_in: Option<u64>,
-    /// It called `exit`, as opposed to `exit_group`.
+    /// Whether the thread called `exit`, as opposed to `exit_group`.
     pub(crate) is_exiting: bool,
 }
 
@@ -86,7 +86,7 @@ pub(crate) enum Condition {
         expected: u32,
         bits: u32,
     },
-    /// Any of these becomes ready.
+    /// One of these descriptors becomes ready.
     Descriptors(Descriptors),
     /// A lock, a semaphore, a message queue or a FIFO may have become available.
     Release,
@@ -104,9 +104,10 @@ pub(crate) enum Condition {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FutexKey {
-    /// By address.
+    /// A private futex, identified by process and address.
     Private(ProcessIndex, u64),
-    /// By host, file and offset. Each host numbers its System V segments from 0.
+    /// A shared futex, identified by host, file and offset. The host is needed because each host
+    /// numbers its System V segments from 0.
     Shared(usize, Inode, u64),
 }
 
@@ -162,7 +163,7 @@ impl Thread {
         matches!(self.state, State::InVfork(_))
     }
 
-    /// The event for which it is blocked.
+    /// The event that the thread is waiting for.
     pub(crate) fn condition(&self) -> Option<&Condition> {
         match &self.state {
             State::Blocked(wait) => Some(&wait.on),
@@ -212,7 +213,7 @@ impl Thread {
         self.state = State::Runnable;
     }
 
-    /// The thread must be in a ptrace stop.
+    /// Returns the registers. The thread must be in a ptrace stop.
     pub(crate) fn registers(&mut self) -> Result<Registers, TraceError> {
         if self.registers.is_none() {
             self.registers = Some(tracee::registers(self.id)?);

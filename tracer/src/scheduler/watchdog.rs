@@ -95,7 +95,7 @@ fn watch((slice, changed): &(Mutex<Slice>, Condvar)) {
                 let name = number.map_or("a system call".into(), name_of);
                 slice.killed_in = Some(format!("blocked in {name}"));
                 slice.running = None;
-                // It may have exited already.
+                // The process may have exited already.
                 let _ = kill(process, Signal::SIGKILL);
             } else if cpu_time.saturating_sub(since.2) > limits::SPIN_TIME && !slice.is_interrupted
             {

@@ -9,7 +9,7 @@ use crate::inspect::request::{Hit, Line, Request};
 use crate::time::Nanos;
 use crate::tracee::{self, Phase};
 
-/// A syscall log. It never modifies tracees, but they must be in a ptrace stop to be read.
+/// A syscall log. Logging never modifies a tracee, but can read one only during a ptrace stop.
 pub(crate) struct SyscallLog {
     pub(crate) request: Request,
     pub(crate) hit: Option<Hit>,

@@ -5,11 +5,11 @@ use crate::arch::decode::decode;
 /// The maximum distance, in instructions, of searches along straight-line code.
 pub(super) const NEARBY: usize = 12;
 
-/// Targets are relative to the function, and `None` if they are indirect.
+/// The kind of an instruction. Targets are relative to the function, and `None` if indirect.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Op {
     Plain,
-    /// It has the `lock` prefix.
+    /// An instruction with the `lock` prefix.
     Atomic,
     Call(Option<i64>),
     /// The condition code and the target.
@@ -25,7 +25,7 @@ pub(super) struct Instruction<'a> {
     pub(super) bytes: &'a [u8],
     /// The bytes after the prefixes.
     pub(super) body: &'a [u8],
-    /// The number of direct jumps to it.
+    /// The number of direct jumps to this instruction.
     pub(super) jumps: u32,
 }
 

@@ -55,7 +55,7 @@ struct Reader<'a, 'file> {
     project: Project,
     symbols: FxHashMap<u32, Option<Rc<Symbol>>>,
     files: FxHashMap<u32, Option<Arc<str>>>,
-    /// By the entry of the function.
+    /// The kind of each synchronisation function, keyed by the function's entry.
     operations: FxHashMap<i64, Kind>,
     wrapper_id: Option<u8>,
     /// The directory of the standard library's source, unless paths are trimmed.
@@ -86,7 +86,8 @@ impl Reader<'_, '_> {
                 "runtime.asyncPreempt" if func.is_assembly => {
                     async_preempt = Some(table.offset(func));
                 }
-                // `FuncIDWrapper` varies between versions, but this function always has it.
+                // The value of `FuncIDWrapper` varies between Go versions, but this function's ID
+                // is always that value.
                 "runtime.deferreturn" => {
                     self.wrapper_id = Some(func.id);
                     let file = table.files(func, 1).and_then(|it| self.file(func, it.at(0)));

@@ -50,7 +50,8 @@ pub enum Kind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Site {
-    /// Unique in its image: `FUNCTION`, `FILE:LINE`, or such as `FUNCTION+unlock.2`.
+    /// A name that is unique in the image: `FUNCTION`, `FILE:LINE`, or a form such as
+    /// `FUNCTION+unlock.2`.
     pub name: String,
     /// Its position in the function.
     pub kind: Kind,
@@ -64,7 +65,7 @@ pub struct Site {
     pub line: u32,
     /// For an entry, the size of the function's machine code.
     pub bytes: u32,
-    /// False if it is outside the scope, and only present because it was named.
+    /// False if the site is outside the scope, and is present only because it was named.
     pub is_in_scope: bool,
     pub(crate) points: Vec<Point>,
 }
@@ -141,7 +142,7 @@ struct Candidate {
     line: u32,
     /// For an entry, the size of this copy.
     bytes: u32,
-    /// It is the entry of an inlined copy.
+    /// Whether this is the entry of an inlined copy.
     is_inlined: bool,
     is_in_scope: bool,
     point: Point,
@@ -152,7 +153,7 @@ struct Filter<'a> {
     scope: &'a Scope,
     /// The functions that [`Scope::named`] may refer to.
     functions: Vec<&'a str>,
-    /// Its `FILE:LINE` entries. `FILE` selects paths by [`has_suffix`].
+    /// The `FILE:LINE` entries of `Scope::named`. `FILE` selects paths by [`has_suffix`].
     lines: Vec<(&'a str, u32)>,
 }
 
@@ -191,7 +192,8 @@ fn has_suffix(name: &str, suffix: &str) -> bool {
 
 /// Merges the copies of each site, and names the sites.
 fn merge(mut candidates: Vec<Candidate>) -> Vec<Site> {
-    /// Equal for the copies of a site, and ordered as the sites of a function are numbered.
+    /// The sort key. All copies of a site have the same key, and the key order is the order in
+    /// which a function's sites are numbered.
     fn key(it: &Candidate) -> (Kind, &str, u32, u64) {
         match (it.kind, it.line) {
             (Kind::Entry, _) => (it.kind, &it.function, 0, 0),

@@ -10,7 +10,7 @@ pub(crate) enum Action {
     Passthrough,
     /// The syscall is skipped and returns this value.
     Return(i64),
-    /// The handler has executed it.
+    /// The handler has already executed the syscall.
     Done,
     /// The thread blocks until the deadline or the condition.
     Block(Option<Nanos>, Condition),

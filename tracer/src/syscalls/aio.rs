@@ -328,7 +328,8 @@ fn complete(kernel: &mut Kernel, request: Request) -> Result<(), TraceError> {
 fn notify(kernel: &mut Kernel, process: ProcessIndex, eventfd: Option<OwnedFd>) {
     let waiters = kernel.in_flight.waiters.extract_if(.., |(owner, _)| *owner == process);
     for eventfd in waiters.filter_map(|(_, it)| it.upgrade()).chain(eventfd.map(Arc::new)) {
-        // This fails only if the counter is full, and thus readable.
+        // The write fails only if the counter is full, in which case the eventfd is already
+        // readable.
         let _ = nix::unistd::write(&eventfd, &1_u64.to_ne_bytes());
     }
 }

@@ -43,7 +43,7 @@ pub(super) fn rest(thread: Pid, r: &Registers, mut done: u64) -> [u64; 2] {
     rest.unwrap_or_default()
 }
 
-/// Addresses and lengths. `None` if the syscall has none, or will fail.
+/// The addresses and lengths of the buffers. `None` if the syscall has no buffers, or will fail.
 pub(super) fn buffers(thread: Pid, r: &Registers) -> Option<Vec<[u64; 2]>> {
     let [vector, count] = match r.number() {
         libc::SYS_read

@@ -83,7 +83,7 @@ pub(super) fn write(file: &OpenFile, offset: Option<u64>, bytes: u64, flags: i32
     }
 }
 
-/// Decides an operation's outcome, and drops the dirty pages if that is part of it.
+/// Decides an operation's outcome, and drops the file's dirty pages if the fault requires that.
 pub(super) fn decide(
     kernel: &mut Kernel,
     at: usize,

@@ -70,7 +70,7 @@ pub(crate) fn handle_syscall(kernel: &mut Kernel, at: usize) -> Result<bool, Tra
         Action::Exited => return Ok(false),
     }
     let thread = &kernel.scheduler[at];
-    // It may have stopped or killed its own process.
+    // The thread may have stopped or killed its own process.
     Ok(!thread.is_stopped && !thread.has_exited())
 }
 

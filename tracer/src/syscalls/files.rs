@@ -53,7 +53,8 @@ pub(super) fn leave_intact(
     kernel.disk_of(at).map_or(Ok(()), |disk| disk.leave_intact(file, why)).map_err(untrackable)
 }
 
-/// Handles a write, sync or resize of the descriptor in the first argument, which is a crash point.
+/// Handles a write, sync or resize of the descriptor in the first argument. Each of these
+/// operations is a crash point.
 pub(super) fn change_file(
     kernel: &mut Kernel,
     at: usize,

@@ -1,7 +1,7 @@
 //! File locks, System V semaphores and message queues, and POSIX message queues.
 //!
-//! The kernel keeps their state. A blocking call is tried in its non-blocking form, and again after
-//! each call that may release something.
+//! The kernel keeps the state of these objects. A blocking call is tried in its non-blocking form,
+//! and is retried after each call that may release a resource.
 
 use nix::errno::Errno;
 use nix::libc;

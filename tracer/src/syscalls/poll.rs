@@ -101,8 +101,8 @@ pub(super) fn has_ready_signalfd(kernel: &mut Kernel, at: usize, polled: &Descri
     masked != 0 && read.any(|(it, _)| mask_of(it.as_raw_fd()).is_some_and(|it| it & masked != 0))
 }
 
-/// Lets the tracee poll an epoll set that may hold a ready signalfd. If the tracer did, the kernel
-/// would find the signalfd idle, and drop it from the ready list.
+/// Makes the tracee itself poll an epoll set that may hold a ready signalfd. If the tracer polled
+/// the set, the kernel would find the signalfd idle, and drop it from the ready list.
 fn probe_epoll(
     kernel: &mut Kernel,
     at: usize,

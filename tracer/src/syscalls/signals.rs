@@ -86,7 +86,7 @@ pub(super) fn sys_sigtimedwait(
     Ok(Action::Retry(deadline, Condition::Signal))
 }
 
-/// Handles `pause` and `rt_sigsuspend`. With a pending signal the latter returns at once.
+/// Handles `pause` and `rt_sigsuspend`. If a signal is pending, `rt_sigsuspend` returns at once.
 pub(super) fn sys_sigsuspend(kernel: &mut Kernel, at: usize, r: &Registers) -> Action {
     match unblocks_signal(kernel.scheduler[at].id, r) {
         true => Action::Passthrough,

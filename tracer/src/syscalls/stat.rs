@@ -21,7 +21,7 @@ struct Layout {
     mode: usize,
     inode: usize,
     blocks: usize,
-    /// Access, modification, change and birth.
+    /// The offsets of the access, modification, change and birth times.
     times: [usize; 4],
     bytes: usize,
 }
@@ -99,7 +99,7 @@ fn virtualize(
     let now = kernel.file_time(at);
     let real = is_stored.then_some(Times { access, modify, change, birth });
     let Times { access, modify, change, birth } = *kernel.inodes.times(inode, real, now);
-    // For a file of an image, these times only record when it was unpacked.
+    // For a file in a container image, these times only record when the image was unpacked.
     let is_unpacked = is_in_image(kernel, at) && real.is_some_and(|it| it.change == change);
     let (change, birth) = if is_unpacked { (modify, modify) } else { (change, birth) };
     // `struct stat` has no birth time, and its layout uses the ctime offset for both. Write in
@@ -154,7 +154,7 @@ pub(super) fn sys_getdents(
 fn virtualize_entries(kernel: &mut Kernel, at: usize, r: &Registers, mut rest: &[u8]) -> Vec<u8> {
     let path = tracee::path_of_fd(kernel.scheduler[at].id, r.arg(0));
     let dir = kernel.process(at).dup_fd(r.arg(0)).and_then(|it| inode_of(&it).ok());
-    // A record has `d_ino`, `d_off` and `d_reclen`, then `d_type` in the newer call.
+    // A record has `d_ino`, `d_off` and `d_reclen`. In `getdents64`, `d_type` follows them.
     let name_at = if r.number() == libc::SYS_getdents64 { 19 } else { 18 };
     let (mut visible, mut names, mut records) = (Vec::new(), Vec::new(), Vec::new());
     while let Some(&[low, high]) = rest.get(16..18)

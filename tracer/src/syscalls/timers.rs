@@ -254,7 +254,7 @@ fn send_signal(
     let timer = &mut kernel.timers[timer];
     let process = kernel.processes[timer.process].id;
     let TimerId::Posix(_, number) = timer.id else {
-        // It may have exited already.
+        // The process may have exited already.
         let _ = nix::sys::signal::kill(process, nix::sys::signal::Signal::SIGALRM);
         return;
     };

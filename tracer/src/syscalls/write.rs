@@ -217,7 +217,7 @@ pub(super) fn sys_copy(
     let source = kernel.process(at).dup_fd(from).inspect(|it| files::record_read(kernel, at, it));
     if source.and_then(|it| fstat(&it).ok()).is_some_and(|it| RANDOM_DEVICES.contains(&it.st_rdev))
     {
-        // Callers then fall back to read(2), which is emulated.
+        // After EINVAL, programs fall back to read(2), which is emulated.
         return Ok(Action::error(nix::errno::Errno::EINVAL));
     }
     let file = match OpenFile::of(kernel, at, to) {

@@ -150,7 +150,7 @@ impl Generator for MessageStreams {
 
     fn last(&mut self, client: usize) -> Option<Operation> {
         self.turn += 1;
-        // A stream's final operations are sequential, so one client makes them all.
+        // A stream's final operations are sequential, so a single client performs them all.
         let own = self.live().skip(client).step_by(self.draws.clients());
         // Use a negative value, which cannot collide with the main phase's positive values.
         let fresh = -(self.turn as i64);

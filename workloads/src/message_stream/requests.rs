@@ -91,8 +91,8 @@ impl Mix {
             _ if config["bucket"] == true => {}
             0 | 1 => config["max_messages"] = one_of(&[5, 40], draw).into(),
             2 => config["max_per_subject"] = one_of(&[1, 8], draw).into(),
-            // No TTL with a mirror: it may miss an expired message, and so never catch up with the
-            // final `fence` message.
+            // Do not combine a TTL with a mirror: the mirror may miss an expired message, and so
+            // never catch up with the final `fence` message.
             3 if config["mirror"].is_null() => config["ttl"] = TTL_S.into(),
             _ => {}
         }
@@ -186,7 +186,8 @@ impl Mix {
                 ("fetch", json!({ "consumer": name, "limit": one_of(&[1, 4, 16], draw) }))
             }
             _ => {
-                // Leave some unacknowledged, so that acks are out of order and deliveries time out.
+                // Leave some messages unacknowledged, so that acks are out of order and deliveries
+                // time out.
                 let mut sequences = Vec::from_iter(consumer.held.iter().copied());
                 draw.shuffle(&mut sequences);
                 sequences.truncate(one_of(&[1, 4, 16], draw));

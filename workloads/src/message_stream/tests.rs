@@ -15,7 +15,7 @@ use crate::{Keys, Settings};
 #[derive(Clone, Default)]
 struct Consumer {
     subjects: Vec<Json>,
-    /// The highest sequence number that it has passed.
+    /// The highest sequence number that the consumer has passed.
     cursor: u64,
     pending: BTreeSet<u64>,
 }

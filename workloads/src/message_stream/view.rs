@@ -27,7 +27,7 @@ pub(super) struct ConsumerView {
     pub stage: Stage,
     /// The value of its first `subscribe`.
     pub config: Json,
-    /// Fetched, and not yet acknowledged.
+    /// The messages that were fetched and are not yet acknowledged.
     pub held: BTreeSet<u64>,
     is_drained: bool,
 }
@@ -47,7 +47,8 @@ pub(super) struct StreamView {
     /// The number of publishes and subscribes so far. The stream is dropped when this reaches a
     /// limit.
     pub age: u64,
-    /// Once it is due to be dropped: the nodes that are still to be scanned, once for each attempt.
+    /// The nodes that must still be scanned before the stream is dropped, with one entry per
+    /// attempt. `None` until the stream is due to be dropped.
     pub parting_scans: Option<Vec<NodeId>>,
     is_fenced: bool,
     final_scans: usize,

@@ -78,7 +78,7 @@ pub(crate) struct Revisioned {
     nodes: Vec<NodeId>,
     known: StoreView,
     watches: Watches,
-    /// A stack; `None` before the final phase.
+    /// A stack of the outstanding final operations; `None` before the final phase.
     finals: Option<Vec<Final>>,
 }
 

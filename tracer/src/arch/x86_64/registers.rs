@@ -24,7 +24,7 @@ pub(crate) trait SyscallAbi: Sized {
     fn ip(&self) -> u64;
     fn sp(&self) -> u64;
     fn snapshot(&self) -> Snapshot;
-    /// -1 makes the kernel skip the syscall.
+    /// Sets the syscall number. A number of -1 makes the kernel skip the syscall.
     fn with_number(self, number: i64) -> Self;
     fn with_arg(self, index: usize, value: u64) -> Self;
     fn with_result(self, result: i64) -> Self;

@@ -97,7 +97,8 @@ mod tests {
         code.extend([MOV_EAX, 202, 0, 0, 0]);
         code.extend(SYSCALL);
         code.extend([0x89, 0x44, 0x24, 0x20, RET]);
-        // These are not sites: one is followed by other instructions, and one ends the code.
+        // Neither `syscall` is a site: the first is followed by an unrecognised instruction, and
+        // the second is at the end of the code.
         code.extend(SYSCALL);
         code.extend([0x89, 0x44, 0x24, 0x20, 0x90]);
         code.extend(SYSCALL);

@@ -104,7 +104,8 @@ unsafe extern "C" {
     static whitewater_wake_end: u8;
 }
 
-/// The template for a site with this syscall number, or a variable one. `None` if it always traps.
+/// The template for a site with this syscall number; `call` is `None` if the number is not
+/// constant. Returns `None` if the syscall must always trap.
 pub(crate) fn template(call: Option<u32>) -> Option<&'static [u8]> {
     let (from, to) = match call.map(i64::from) {
         None | Some(libc::SYS_read | libc::SYS_write) => {

@@ -99,7 +99,8 @@ impl Network {
         }
     }
 
-    /// Acknowledges an arriving segment. Returns false if its endpoint is gone; the reply is an RST.
+    /// Acknowledges an arriving segment. Returns false if the destination endpoint is gone, in
+    /// which case the reply is an RST.
     pub(super) fn acknowledge(&mut self, id: ConnectionId, to: Side, bytes: usize) -> bool {
         let Some(connection) = self.connections.get_mut(&id) else { return false };
         if connection.ends[to as usize].stream.is_none() {
@@ -180,7 +181,7 @@ impl Network {
         ids
     }
 
-    /// Stops dropping segments. A dropped one is retransmitted at once, and gets an RST.
+    /// Stops dropping segments. Any dropped segment is retransmitted at once, and gets an RST.
     pub(crate) fn heal_half_open(&mut self, id: ConnectionId) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         if connection.black_hole.take().is_some_and(|dropped| dropped > 0) {

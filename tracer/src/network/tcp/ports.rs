@@ -75,7 +75,7 @@ impl Network {
         ids.retain(|id| {
             let is_open = self.bindings[id].is_open();
             if !is_open && let Some(closed) = self.bindings.remove(id) {
-                // The folder is removed with the machine anyway.
+                // Ignore errors: the machine's folder is removed later anyway.
                 let _ = std::fs::remove_file(closed.path);
             }
             is_open

@@ -12,7 +12,7 @@ use crate::symbols::code::{Code, Op};
 #[derive(Default)]
 pub(super) struct Frame {
     pub(super) symbol: Rc<Symbol>,
-    /// The compiler made it, as for a method value or a `defer` statement.
+    /// Whether the compiler generated the function, as for a method value or a `defer` statement.
     pub(super) is_wrapper: bool,
     parent: usize,
     /// The innermost frame, from this one outwards, that is neither standard library nor wrapper.
@@ -48,7 +48,7 @@ pub(super) struct Body<'a> {
 }
 
 impl<'a> Body<'a> {
-    /// `describe` gives the symbol of a name, and whether a function ID is that of wrappers.
+    /// `describe` maps a name to its symbol, and reports whether a function ID marks a wrapper.
     pub(super) fn new(
         table: &Table<'_>,
         func: &Func<'_>,

@@ -52,7 +52,7 @@ impl Code<'_> {
         join.filter(is_exclusive).unwrap_or(atomic + 1)
     }
 
-    /// `start` and the next few instructions that run exactly when it does.
+    /// Returns `start` and the next few instructions that execute if and only if `start` does.
     pub(super) fn straight_line(&self, start: usize) -> impl Iterator<Item = u32> {
         let follows = move |it: &usize| {
             *it == start || self.0[it - 1].op == Op::Plain && self.0[*it].jumps == 0

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use crate::symbols::Kind;
 
-/// Hosts whose first path element is the owner. Any other host belongs to one project.
+/// Code hosts on which the first path element names the owner. Any other host is taken to belong to
+/// a single project.
 const FORGES: [&str; 9] = [
     "bitbucket.org",
     "codeberg.org",
@@ -40,7 +41,8 @@ impl Project {
         Project(roots)
     }
 
-    /// A cheap prefilter on a function's name. If it is false, so is [`Symbol::is_own`].
+    /// A cheap prefilter on a function's name. If it returns false, [`Symbol::is_own`] is false
+    /// too.
     pub(super) fn may_have(&self, name: &str) -> bool {
         self.0.iter().any(|root| name.starts_with(root.as_str())) || name.contains('%')
     }
@@ -54,7 +56,7 @@ impl Project {
 /// The facts that follow from a function's name.
 #[derive(Default)]
 pub(super) struct Symbol {
-    /// With `[...]` for type arguments, as in stack traces.
+    /// The function's name, with `[...]` for type arguments, as in stack traces.
     pub(super) function: Arc<str>,
     pub(super) package: Arc<str>,
     pub(super) is_own: bool,

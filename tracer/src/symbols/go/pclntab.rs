@@ -47,7 +47,7 @@ fn locate(elf: &Elf<'_>, address: u64) -> Option<(u64, u64)> {
 
 /// The header's address, and the data from there on.
 pub(super) fn find<'a>(elf: &Elf<'a>) -> Option<(u64, &'a [u8])> {
-    // An external linker merges the table of a PIE into the last of these.
+    // An external linker merges the table of a PIE into the last of these sections.
     [".gopclntab", ".data.rel.ro.gopclntab", ".data.rel.ro"].iter().find_map(|name| {
         let section = elf.section_by_name(name)?;
         let data = section.data().ok()?;
@@ -82,7 +82,7 @@ fn module_data(elf: &Elf<'_>, header: u64, names: u64) -> Option<Vec<u8>> {
 pub(super) struct Values(pub(super) Vec<(u32, i32)>);
 
 impl Values {
-    /// -1 where the table has no value, as in the runtime.
+    /// The value at `pc`, or -1 if the table has none, as in Go's runtime.
     pub(super) fn at(&self, pc: u32) -> i32 {
         self.0.get(self.0.partition_point(|it| it.0 <= pc)).map_or(-1, |it| it.1)
     }

@@ -1,4 +1,5 @@
-//! Source lines and inlined calls, from DWARF. A damaged unit is used up to the damage.
+//! Reads source lines and inlined calls from DWARF. A damaged compilation unit is read up to the
+//! first error.
 
 use std::borrow::Cow;
 use std::io::Read as _;
@@ -46,7 +47,7 @@ impl Frame<'_> {
     }
 }
 
-/// An index of `Source::files`, and a line. The default is unknown.
+/// An index into `Source::files`, and a line. The default value means an unknown location.
 type Location = (u32, u32);
 
 struct Row {
@@ -66,7 +67,7 @@ struct Inlined {
 
 #[derive(Default)]
 pub(super) struct Source {
-    /// The first is `unknown`, the empty path.
+    /// The source paths. The first entry is the empty path, which stands for an unknown file.
     files: Vec<Arc<str>>,
     unknown: Arc<str>,
     /// Sorted. A sequence ends with an unknown location.
@@ -109,7 +110,7 @@ impl Source {
                 index
             };
             let count = unit.line_program.as_ref().map_or(0, |it| it.header().file_names().len());
-            // Files count from 1 before DWARF 5, where 0 is the unit's own name.
+            // Before DWARF 5, file indices start at 1, and index 0 is the unit's own name.
             let first = u64::from(unit.header.version() < 5);
             let paths = (first..first + count as u64).map(|it| path_of(&dwarf, unit, it));
             let mut files = vec![0; first as usize];
@@ -198,7 +199,8 @@ impl Source {
     }
 }
 
-/// Empty if it is absent or not needed. `None` if it is damaged or exceeds the budget.
+/// Reads a debug section. The result is empty if the section is absent or not needed, and `None` if
+/// it is damaged or exceeds the budget.
 fn section<'a>(elf: &Elf<'a>, id: gimli::SectionId, budget: &mut u64) -> Option<Cow<'a, [u8]>> {
     let is_needed =
         !["loc", "mac", "names", "types", "aranges"].iter().any(|it| id.name().contains(it));
@@ -238,7 +240,7 @@ struct Parser<'a> {
     units: &'a [Unit<'a>],
     text: &'a Text<'a>,
     source: Source,
-    /// By the address of the string.
+    /// A cache of names, keyed by the address of the string.
     names: FxHashMap<*const u8, Arc<Name>>,
     /// The start, index and end of each range of an inlined call.
     spans: Vec<(u64, usize, u64)>,
@@ -331,7 +333,7 @@ impl<'a> Parser<'a> {
         mut link: Option<AttributeValue<Slice<'a>>>,
     ) -> Option<Arc<Name>> {
         let mut name = None;
-        // From a concrete instance to an abstract one, and on to a declaration.
+        // Follow references from a concrete instance to an abstract one, and then to a declaration.
         for _ in 0..4 {
             let offset: UnitOffset = match link {
                 Some(AttributeValue::UnitRef(offset)) => offset,

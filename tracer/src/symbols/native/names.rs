@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use crate::symbols::Kind;
 
-/// Back references let a short symbol expand exponentially.
+/// The maximum length of a demangled name. Back references let a short symbol expand exponentially.
 pub(super) const NAME_BYTES_MAX: usize = 4_096;
 
 /// A function's name, and the properties derived from it.
 #[derive(Debug, Default)]
 pub(super) struct Name {
-    /// Without hash, parameters and generic arguments. Empty if unknown.
+    /// The name without hash, parameters and generic arguments. Empty if unknown.
     pub(super) text: Arc<str>,
     /// The Rust crate; empty for other languages.
     pub(super) package: Box<str>,

@@ -32,7 +32,7 @@ fn is_listed(list: &str, name: &str) -> bool {
     list.split(' ').any(|it| it.strip_suffix('*').map_or(it == name, |it| name.starts_with(it)))
 }
 
-/// The reason, if its path shows that a file is not part of the product.
+/// Returns the reason to reject a file, if its path shows that it is not part of the product.
 pub(super) fn refusal(path: &Path, file_name: &str) -> Option<NoSites> {
     let stem = file_name.split('.').next().unwrap_or_default();
     let is_named = |list| {
@@ -51,7 +51,8 @@ pub(super) fn refusal(path: &Path, file_name: &str) -> Option<NoSites> {
     (is_named(SYSTEM) || (is_library && is_installed)).then_some(NoSites::Foreign)
 }
 
-/// A source file is outside toolchains, system headers, Cargo's registry and bundled allocators.
+/// Whether a source file is outside toolchains, system headers, Cargo's registry and bundled
+/// allocators.
 pub(super) fn is_own_file(file: &str) -> bool {
     let toolchains =
         ["/registry/src/", "/rustlib/src/", "/include/c++/", "/lib/gcc/", "/usr/include/"];
@@ -92,7 +93,7 @@ impl Product {
         Product { file_name, is_foreign, crates, runtime, has_sources: false }
     }
 
-    /// The function is `main`, or in its crate.
+    /// Whether the function is `main`, or is in a crate that defines a `main`.
     pub(super) fn defines_main(&self, name: &Name) -> bool {
         self.crates.contains(&name.package) || (self.crates.is_empty() && &*name.text == "main")
     }

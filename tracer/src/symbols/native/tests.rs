@@ -130,7 +130,7 @@ fn a_static_libc_is_not_own_code() {
         return eprintln!("SKIPPED a_static_libc_is_not_own_code: it needs libc.a");
     }
     let Some(sites) = sites("gcc -static", &[]) else { return };
-    // A few of its thousand functions precede `__libc_start_main`.
+    // A few of static glibc's thousand or so functions precede `__libc_start_main`.
     assert!(functions(&sites).len() < 15, "{:?}", functions(&sites));
     assert_eq!(lines(&sites, "put", Kind::Unlock), [0]);
 }

@@ -13,7 +13,7 @@ use crate::symbols::{Elf, Kind, relocations};
 
 /// Linkers emit one or two executable segments. A damaged file could have thousands.
 const SEGMENTS_MAX: usize = 4;
-/// `core::mem::drop` only calls a destructor.
+/// The maximum size of an instance of `core::mem::drop`, which only calls a destructor.
 const DROP_BYTES_MAX: u64 = 64;
 const ENDBR64: &[u8] = &[0xf3, 0x0f, 0x1e, 0xfa];
 

@@ -115,7 +115,7 @@ fn route(
     Ok(((host, SocketAddr::new(source, port)), (to_host, to)))
 }
 
-/// Reports the outcome of the handshake, once.
+/// Reports the outcome of the handshake. The outcome is reported only once.
 fn finish(
     kernel: &mut Kernel,
     at: usize,

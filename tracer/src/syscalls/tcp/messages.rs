@@ -35,7 +35,7 @@ pub(in crate::syscalls) fn without_address(
     if receives && flags & libc::MSG_ERRQUEUE != 0 {
         return Ok(Action::error(Errno::EAGAIN));
     }
-    // As with `net.ipv4.tcp_fastopen=0`.
+    // Reject TCP Fast Open, as Linux does with `net.ipv4.tcp_fastopen=0`.
     if !receives && flags & libc::MSG_FASTOPEN != 0 {
         return Ok(Action::error(Errno::EOPNOTSUPP));
     }

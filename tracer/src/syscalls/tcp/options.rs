@@ -63,7 +63,7 @@ fn set(socket: &mut Socket, option: (i32, i32), value: &[u8]) -> Result<(), Errn
     Ok(())
 }
 
-/// Decodes a `timeval`. A negative one expires at once, and 0 never does.
+/// Decodes a `timeval`. A negative timeout expires at once, and a zero timeout never expires.
 fn timeout(value: &[u8]) -> Result<Option<Duration>, Errno> {
     let [seconds, micros] = value.as_chunks().0 else { return Err(Errno::EINVAL) };
     match (i64::from_le_bytes(*seconds), u64::from_le_bytes(*micros)) {
