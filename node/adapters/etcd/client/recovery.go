@@ -11,9 +11,11 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"io"
+	"math"
 	"sync"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
 // fence admits requests while its context is not cancelled.
@@ -102,14 +104,17 @@ func prepare(ctx context.Context, node string, r recoveryRequest, persist func()
 
 // prepareForce makes the commit index durable, because --force-new-cluster discards the log beyond
 // it. etcd syncs the commit index only together with a later entry, so this function sends two
-// requests. Neither creates a revision, and the first is synced before the second is applied.
+// requests, and the first is synced before the second is applied. The survivor may lose the second
+// entry after applying it, so the requests must change nothing: they revoke a lease that does not
+// exist.
 func prepareForce(ctx context.Context, node string, r recoveryRequest) (Fields, error) {
 	return nil, prepare(ctx, node, r, func() error {
-		lease, err := at(node).Grant(ctx, awaitedTTL)
-		if err != nil {
-			return err
+		for range 2 {
+			if _, err := at(node).Revoke(ctx, math.MaxInt64); !is(err, rpctypes.ErrLeaseNotFound) {
+				return err
+			}
 		}
-		return errorOf(at(node).Revoke(ctx, lease.ID))
+		return nil
 	})
 }
 
