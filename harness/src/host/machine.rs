@@ -40,9 +40,11 @@ pub fn unix_ns() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_nanos() as u64)
 }
 
-/// A random default seed. Nine digits are easy to retype.
+/// The default seed: nine random digits, which are easy to retype. The end-to-end tests fix it with
+/// `WHITEWATER_DEFAULT_SEED`, so that none passes or fails by the luck of its draws.
 pub(crate) fn fresh_seed() -> u64 {
-    entropy() % 1_000_000_000
+    let fixed = std::env::var("WHITEWATER_DEFAULT_SEED").ok().and_then(|it| it.parse().ok());
+    fixed.unwrap_or_else(|| entropy() % 1_000_000_000)
 }
 
 /// Random bits from the operating system, for default seeds and names.

@@ -101,7 +101,7 @@ fn a_maelstrom_node_needs_no_system_file_and_is_judged_as_by_maelstrom() {
         let node = copies(&scene, name);
         let done = scene.whitewater(&format!(
             "run --workload {workload} --node {node} --nodes 3 --clients 3 --rate 100 --time-limit 2s \
-             --faults partition --min-ok 20 --start-limit 10m --recovery-limit 10m --format json --out out"
+             --faults partition-one --seed 1 --min-ok 20 --start-limit 10m --recovery-limit 10m --format json --out out"
         ));
         let verdict = done.expect(code).json();
         let sent = &verdict["stats"]["messages"]["between_nodes"]["sent"];

@@ -117,6 +117,7 @@ impl Scene {
         let child = command
             .current_dir(self.dir.path())
             .env(MARK, &self.mark)
+            .env("WHITEWATER_DEFAULT_SEED", "1")
             .env_remove("RUST_BACKTRACE")
             .envs(env.iter().copied())
             .stdin(Stdio::null())
