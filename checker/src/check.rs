@@ -328,9 +328,9 @@ pub(crate) fn judge_register(
         && key.calls.iter().any(|call| !call.required)
         && key.calls.iter().any(|call| matches!(call.op, RegisterOp::NotEqual(_)))
     {
-        // First try with fewer `Interferers` (indeterminate calls that can only explain a failed
-        // cas). They stay open for a long time, which slows the search, and few histories need
-        // them. A linearization that omits them is still valid.
+        // Some indeterminate calls can only serve to explain a failed cas. They slow the search, and
+        // few histories need them, so try without them first. A linearization may always omit an
+        // indeterminate call.
         for interferers in [Interferers::Omitted, Interferers::Unobserved] {
             let mut calls = key.calls.clone();
             models::Register::refine_for(&mut calls, key.model.initial_number(), interferers);
@@ -549,7 +549,7 @@ fn combine(history: &History, judged: Vec<Judged>) -> Result<Verdict, ModelError
     })
 }
 
-/// The violation with the earlier cut.
+/// The violation that appears in the shorter prefix of the history.
 pub(crate) fn earlier_of(one: Box<Violation>, two: Box<Violation>) -> Box<Violation> {
     if two.cut.line < one.cut.line { two } else { one }
 }

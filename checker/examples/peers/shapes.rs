@@ -23,9 +23,9 @@ enum Unknown {
     None,
     /// 1% of the writes and cas operations are indeterminate. They take effect soon or never.
     OnePercent,
-    /// Exactly this many writes and cas operations are indeterminate. Of those that time out before
-    /// taking effect, half never take effect. Most of the others take effect much later, when reads
-    /// may observe them. A search that uses such a write too early notices only thousands of
+    /// Exactly this many writes and cas operations are indeterminate, and many of them take effect
+    /// long after their timeout. This is hard for a backtracking search: if it linearizes such a
+    /// write too early, it reaches the contradiction only thousands of
     /// operations later.
     PiledUp(u64),
 }

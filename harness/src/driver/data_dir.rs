@@ -7,8 +7,8 @@ use crate::coordinator::event::DataChange;
 
 pub fn apply(change: DataChange, data: &Path) -> io::Result<()> {
     let (backup, original) = (data.with_extension("backup"), data.with_extension("original"));
-    // If the original is already set aside, `data` is a replacement that the node has not accepted.
-    // Delete it instead of overwriting the original.
+    // If `original` exists, `data` is an empty or stale directory from an earlier fault, on which
+    // the node never started successfully. Delete it, and keep `original`.
     let set_aside = || if original.exists() { remove(data) } else { fs::rename(data, &original) };
     match change {
         DataChange::Backup => {
@@ -18,7 +18,7 @@ pub fn apply(change: DataChange, data: &Path) -> io::Result<()> {
         }
         DataChange::Empty => set_aside().and_then(|()| fs::create_dir(data)),
         DataChange::Stale => set_aside().and_then(|()| fs::rename(&backup, data)),
-        // There is nothing to restore if the member was replaced in the meantime.
+        // A membership change may have replaced the node since, and deleted `original`.
         DataChange::Restore if !original.exists() => Ok(()),
         DataChange::Restore => remove(data).and_then(|()| fs::rename(&original, data)),
         DataChange::Commit => remove(&original),

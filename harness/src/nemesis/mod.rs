@@ -72,7 +72,7 @@ pub struct FaultKind {
     pub group: Option<Group>,
     /// A one-line description.
     pub summary: &'static str,
-    /// The promise without which the fault could break a correct system.
+    /// The guarantee that a system must declare for this fault to be within its fault model.
     pub assumes: Option<Assumption>,
     /// The capability that it requires of the backend or the nodes.
     pub needs: Option<Need>,
@@ -133,7 +133,7 @@ pub enum Need {
     Upgrade,
     /// Nodes have several processes.
     Processes,
-    /// As `Processes`, and the traces stay valid if a process restarts within an incarnation.
+    /// Nodes have several processes, and restarting one of them does not invalidate the node's trace.
     ProcessRestarts,
     /// A second process can run with the identity of a node.
     Twins,

@@ -16,8 +16,8 @@ use super::{Options, System};
 /// The bounds of `confirmations` and `block_interval`.
 const CONFIRMATIONS: std::ops::RangeInclusive<u32> = 2..=10_000;
 const BLOCK_INTERVAL_MAX: Duration = Duration::from_hours(1);
-/// The lower bound of [`Confirmation::disturbance_max`]. Random faults last at least about this
-/// long, so every run would exceed a shorter tolerance.
+/// The shortest fault that a system with a confirmation depth must tolerate
+/// ([`Confirmation::disturbance_max`]). Random faults are no shorter than this.
 const DISTURBANCE_MIN: Duration = Duration::from_millis(500);
 
 /// The table `[promises]` of a system file.

@@ -28,7 +28,7 @@ pub const COLUMNS: [&str; 13] = [
 ];
 /// The columns that sort numerically.
 const NUMBERS: [&str; 2] = ["nodes", "seed"];
-/// The most runs without a verdict that are examined, newest first.
+/// The list includes at most this many runs that have no verdict yet, newest first.
 const UNJUDGED_MAX: usize = 50;
 
 /// The runs, newest first.

@@ -25,7 +25,7 @@ use crate::net::FaultCounters;
 
 pub const MS: Nanos = 1_000_000;
 const NODES: usize = 5;
-/// The number of clients. It is also the operator's client index.
+/// The number of clients. Administrative requests, such as membership changes, use the next index.
 pub const CLIENTS: usize = 4;
 
 /// The options of a simulated run: malfunctions other than faults, each with its start time.
@@ -49,7 +49,7 @@ pub struct SimOptions {
     pub exit_on_damage: Option<ExitStatus>,
     /// Restarted nodes never answer.
     pub never_recovers: bool,
-    /// No node ever leads, and the system is of this family.
+    /// The name of a protocol family without a stable leader. If set, no node reports being leader.
     pub leaderless: Option<&'static str>,
     /// Whether actions are kept as text.
     pub keep_log: bool,
@@ -137,7 +137,7 @@ pub struct Simulator {
     left_at: BTreeMap<NodeId, u64>,
     applied: u64,
     healed: bool,
-    /// Nodes with corrupted files that no incarnation has accepted yet.
+    /// Nodes whose files were corrupted, and that have not started successfully since.
     damaged: BTreeSet<NodeId>,
     auditor: Auditor,
     log: Vec<String>,

@@ -25,11 +25,11 @@ use crate::manifest::Manifest;
 use crate::run::RunResult;
 pub use bisect::{Probe, is_significant};
 
-/// A branch heals its faults at the time of the finding, plus a client timeout, plus this margin.
-/// If it ran longer, an unrelated later occurrence of the bug would count as this failure.
+/// Each rerun heals its faults this long after the original violation and a client timeout.
+/// Otherwise an unrelated later occurrence of the bug would count as the same failure.
 const MARGIN: Duration = Duration::from_millis(500);
-/// The number of events listed after the rise in the failure rate. Random draws made during the
-/// rise take effect slightly later.
+/// `explain` finds the interval in which the failure rate of reruns jumps. It also lists this many
+/// events after that interval, because a random draw takes effect slightly after it is made.
 const EVENTS_AFTER: usize = 6;
 
 /// The result of `explain`.

@@ -163,7 +163,8 @@ fn damaged_binaries_do_not_panic() {
     let cache = ReadCache::new(&file);
     let elf = Elf::parse(&cache).unwrap();
     let mut ranges = Vec::from_iter(elf.sections().filter_map(|it| it.file_range()));
-    // The headers, and the tables, in which package main comes last.
+    // Add the ELF header, the pclntab header, the whole pclntab, and its second half, which has the
+    // functions of package main.
     let (table, size) = elf.section_by_name(".gopclntab").unwrap().file_range().unwrap();
     ranges.extend([(0, 2048), (table, 72), (table, size), (table + size / 2, size / 2)]);
     ranges.retain(|it| it.1 > 0);
