@@ -92,6 +92,8 @@ pub mod symbols;
 mod syscalls;
 #[cfg(target_arch = "x86_64")]
 mod tracee;
+#[cfg(target_arch = "x86_64")]
+mod users;
 
 #[cfg(not(target_arch = "x86_64"))]
 pub use arch::*;

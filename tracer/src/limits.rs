@@ -22,6 +22,12 @@ pub const SPIN_NS_MAX: u64 = 100_000_000;
 pub(crate) const STARVED_ROUNDS_MAX: u32 = 4;
 /// Consecutive polls with a zero timeout after which a thread is busy-polling.
 pub const BUSY_POLLS: u64 = 8;
+/// Repetitions of `sched_yield`, or of `stat` for one file, after which a thread is busy-waiting.
+pub(crate) const BUSY_WAITS: u64 = 2_000;
+/// The growth of a busy-waiting thread's delay per repetition.
+pub(crate) const BUSY_WAIT_STEP_NS: u64 = 10_000;
+/// Syscalls within one second of virtual time after which a busy loop is reported.
+pub(crate) const BUSY_LOOP_CALLS: u64 = 400_000;
 /// Real time for which a thread may block in an unintercepted syscall.
 pub const SLICE_MAX: Duration = Duration::from_secs(20);
 /// Virtual cost of a clock read, so that busy-waits on the clock terminate.

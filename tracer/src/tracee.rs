@@ -239,6 +239,19 @@ pub(crate) fn set_registers(thread: Pid, registers: Registers) -> Result<(), Tra
     ptrace::setregs(thread, registers).map_err(refused("set the registers of", thread))
 }
 
+/// Sets the signal mask of a stopped thread, and returns the previous one.
+pub(crate) fn swap_signal_mask(thread: Pid, mut mask: u64) -> Result<u64, TraceError> {
+    let mut previous = 0_u64;
+    for (request, set) in
+        [(libc::PTRACE_GETSIGMASK, &mut previous), (libc::PTRACE_SETSIGMASK, &mut mask)]
+    {
+        // SAFETY: the kernel reads or writes the 8 bytes of `set`.
+        let done = unsafe { libc::ptrace(request, thread.as_raw(), 8_usize, &raw mut *set) };
+        Errno::result(done).map_err(refused("set the signal mask of", thread))?;
+    }
+    Ok(previous)
+}
+
 /// Reads tracee memory; `None` if it is unmapped.
 pub(crate) fn read<const BYTES: usize>(thread: Pid, address: u64) -> Option<[u8; BYTES]> {
     let mut bytes = [0; BYTES];

@@ -45,6 +45,9 @@ pub mod real_time {
         Err(io::Error::other(Unsupported))
     }
 
+    #[doc(hidden)]
+    pub use filter as filter_users;
+
     /// Clocks that cannot be set.
     #[derive(Debug)]
     pub struct Clocks(OwnedFd);
@@ -52,6 +55,11 @@ pub mod real_time {
     impl Clocks {
         /// Takes the descriptor that [`filter`] would return.
         pub fn new(calls: OwnedFd) -> Clocks {
+            Clocks(calls)
+        }
+
+        #[doc(hidden)]
+        pub fn for_users(calls: OwnedFd) -> Clocks {
             Clocks(calls)
         }
 

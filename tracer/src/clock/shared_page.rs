@@ -17,8 +17,9 @@ use nix::sys::mman::{MapFlags, ProtFlags, mmap, munmap};
 use crate::launch::root;
 use crate::limits::{CLOCK_READ_NS, LOOKS_MAX};
 
-/// The address of the page in every tracee, far from where runtimes allocate.
-pub(crate) const ADDRESS: u64 = 0x6660_0000_1000;
+/// The address of the page in every tracee. It is below the executable, where runtimes do not
+/// allocate, and within the range that ThreadSanitizer and MemorySanitizer leave to the program.
+pub(crate) const ADDRESS: u64 = 0x5500_0010_1000;
 const BYTES: NonZeroUsize = NonZeroUsize::new(4_096).unwrap();
 
 #[repr(C)]

@@ -11,6 +11,7 @@ pub(crate) mod loss;
 pub(crate) mod mappings;
 pub(crate) mod outside;
 pub(crate) mod procfs;
+pub(crate) mod sysfs;
 pub(crate) mod unsynced;
 pub(crate) mod watch;
 

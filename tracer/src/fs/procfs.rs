@@ -29,6 +29,16 @@ pub(crate) fn boot_id(host: usize) -> String {
     uuid(&mut Random::new(host as u64))
 }
 
+/// `/proc/stat` of an idle machine. `boot_time` is in seconds since the epoch.
+pub(crate) fn system_stat(processors: u32, boot_time: u64) -> String {
+    let names = [" ".to_owned()].into_iter().chain((0..processors).map(|it| it.to_string()));
+    let cpus = String::from_iter(names.map(|it| format!("cpu{it} 0 0 0 0 0 0 0 0 0 0\n")));
+    format!(
+        "{cpus}intr 0\nctxt 0\nbtime {boot_time}\nprocesses 1\nprocs_running 1\nprocs_blocked 0\n\
+         softirq 0 0 0 0 0 0 0 0 0 0 0\n"
+    )
+}
+
 /// Replaces each word that is a decimal number, apart from the first `kept` words of a line.
 fn zeroed(text: &str, kept: usize) -> String {
     let line = |line: &str| {
@@ -82,9 +92,6 @@ pub(crate) fn normalize(
                 ("Hugepagesize", 2 << 10),
             ];
             Some(figures.map(|(name, kib)| format!("{name}: {kib} kB\n")).concat())
-        }
-        "stat" if name == "stat" => {
-            Some("cpu  0 0 0 0 0 0 0 0 0 0\ncpu0 0 0 0 0 0 0 0 0 0 0\n".to_owned())
         }
         "stat" => {
             // `comm` may contain spaces.
@@ -168,7 +175,7 @@ pub(crate) fn mounts(text: &str, inodes: &mut Inodes) -> Option<String> {
         let device = format!("{}:{}", libc::major(device), libc::minor(device));
         let root = if rest.contains(" - cgroup") { root } else { "/" };
         // In an image, the real options would show the host's users and file systems.
-        let is_bound = is_image && !rest.starts_with("/ ") && !rest.starts_with("/proc");
+        let is_bound = is_image && !rest.starts_with("/ ") && !rest.starts_with("/proc ");
         let point = rest.split(' ').next()?;
         let rest = if is_bound { &format!("{point} rw - tmpfs tmpfs rw") } else { rest };
         let _ = writeln!(normalize, "{} {} {device} {root} {rest}", number(id), number(parent));

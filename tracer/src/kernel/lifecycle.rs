@@ -10,6 +10,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::arch::registers::SyscallAbi as _;
+use crate::arch::vdso_stubs::{PAGE, code, find_syscall};
 use crate::clock::timers::TimerId;
 use crate::error::TraceError;
 use crate::fs::file::link_of;
@@ -124,6 +125,11 @@ impl Kernel {
                 _ => {}
             }
             cursor += 16;
+        }
+        if let Some(ids) = self.processes[index].deferred_ids.take()
+            && let Some(call) = find_syscall(code()).filter(|_| self.patcher.has_pages(index))
+        {
+            crate::users::switch(process, PAGE + call, ids)?;
         }
         self.patch_executable(thread);
         self.breakpoints.on_exec(&self.scheduler[thread]);

@@ -74,6 +74,8 @@ pub(crate) struct Kernel {
     /// A tracee has made a FIFO, so an `open` may block.
     pub(crate) has_fifos: bool,
     pub(crate) caveats: Vec<Caveat>,
+    /// The first caveat about a busy loop.
+    pub(crate) busy_loop: Option<Caveat>,
     /// The host under a debugger, and its syscall log.
     pub(crate) inspected: Option<(usize, SyscallLog)>,
     /// Stops that waitpid reported while another thread was awaited.
@@ -116,6 +118,7 @@ impl Kernel {
             proc_text: None,
             has_fifos: false,
             caveats: Vec::new(),
+            busy_loop: None,
             is_page_ahead: false,
             inspected: None,
             pending_stops: BTreeMap::new(),

@@ -117,10 +117,12 @@ pub(crate) fn launch(
     launched
 }
 
-/// Disables Go's signal-based preemption.
-fn runtime_environment(environment: &BTreeMap<String, String>) -> [(String, String); 1] {
-    let go = environment.get("GODEBUG").map(|own| format!("{own},")).unwrap_or_default();
-    [("GODEBUG".to_owned(), format!("{go}asyncpreemptoff=1"))]
+/// Disables Go's signal-based preemption, and LeakSanitizer, which needs ptrace itself.
+fn runtime_environment(environment: &BTreeMap<String, String>) -> [(&'static str, String); 2] {
+    [("GODEBUG", "asyncpreemptoff=1"), ("LSAN_OPTIONS", "detect_leaks=0")].map(|(name, option)| {
+        let own = environment.get(name).map(|own| format!("{own},")).unwrap_or_default();
+        (name, own + option)
+    })
 }
 
 /// Traces the helper and its children up to the exec. `None` if one exited first.

@@ -13,7 +13,7 @@ use std::path::Path;
 use nix::mount::{MsFlags, mount};
 
 use crate::namespaces::mounts::{
-    NEW_ROOT, NamedPaths, Source, entries, failed, make_private, mount_private_shm,
+    NEW_ROOT, NamedPaths, SDK_LIBRARY, Source, entries, failed, make_private, mount_private_shm,
 };
 use crate::namespaces::rootfs::{Access, Rootfs};
 
@@ -21,6 +21,8 @@ use crate::namespaces::rootfs::{Access, Rootfs};
 pub(crate) const MACHINE: &str = "/.whitewater/machine";
 /// The name of `/etc/hosts` in that folder.
 pub(crate) const HOSTS: &str = "hosts";
+/// The name of an image's `/sys` in that folder.
+pub(crate) const SYSFS: &str = "sys";
 /// Where tracees see the real `/tmp`.
 pub(crate) const REAL_TMP: &str = "/.whitewater/tmp";
 const TMP: &str = "/tmp";
@@ -49,7 +51,11 @@ pub(super) fn enter(
     for (source, target) in mounts {
         // Mount points are created only in the host's own root.
         let is_own = target.parent() == Some(Path::new("/")) || target == Path::new(MACHINE);
-        let bound = if is_own { source.bind_creating(target) } else { source.bind(target) };
+        let bound = match is_own {
+            true => source.bind_creating(target),
+            false if target == Path::new(SDK_LIBRARY) => source.provide_sdk_library(),
+            false => source.bind(target),
+        };
         bound.map_err(failed(format!("bind-mount {}", target.display())))?;
     }
     Ok(())
@@ -60,6 +66,7 @@ pub(super) fn enter_image(mut rootfs: Rootfs, machine: &Path) -> Result<(), Stri
     mount_proc()?;
     rootfs.mounts.push((Access::Records, machine.to_owned(), MACHINE.into()));
     rootfs.mounts.push((Access::Records, machine.join(HOSTS), "/etc/hosts".into()));
+    rootfs.mounts.insert(0, (Access::ReadOnly, machine.join(SYSFS), "/sys".into()));
     rootfs.enter()
 }
 

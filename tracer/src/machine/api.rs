@@ -147,6 +147,11 @@ impl Machine {
     ) -> Result<ProcessId, TraceError> {
         self.kernel.unix_sockets.forget(host);
         if let Some(image) = image {
+            let sys = self.folder.join(root::SYSFS);
+            if !sys.exists() {
+                let written = crate::fs::sysfs::write(&sys, self.kernel.scheduler.processors());
+                written.map_err(|error| TraceError::own("write /sys", &error))?;
+            }
             let stored = image
                 .mounts
                 .iter()
@@ -260,6 +265,12 @@ impl Machine {
     pub fn caller_environ(&self, connection: ConnectionId) -> Option<Vec<u8>> {
         let process = self.kernel.network.holder((connection, Side::Caller))?.process;
         std::fs::read(format!("/proc/{process}/environ")).ok()
+    }
+
+    /// The first busy loop that was found. It is also among the caveats, but a caller may want to
+    /// report it at once, because the run may take very long.
+    pub fn busy_loop(&self) -> Option<&Caveat> {
+        self.kernel.busy_loop.as_ref()
     }
 
     /// The destination port of a connection's SYN; `None` once the connection is closed.

@@ -1,13 +1,17 @@
 //! Runs one time slice of a thread: dispatches its ptrace stops, steps over breakpoints, and
 //! preempts spin loops.
 
+use std::os::unix::ffi::OsStrExt as _;
+
 use nix::libc;
 
 use crate::arch::registers::{INT3, Registers, Snapshot, SyscallAbi as _};
+use crate::arch::signatures::name_of;
 use crate::arch::{rdrand, trampoline};
 use crate::breakpoints::goroutine;
 use crate::breakpoints::table::Verdict;
 use crate::error::TraceError;
+use crate::kernel::digest::hash;
 use crate::kernel::state::Kernel;
 use crate::limits;
 use crate::scheduler::spin::{Loop, LoopFinder, control_flow, first_instruction};
@@ -72,6 +76,9 @@ fn handle_stop(kernel: &mut Kernel, at: usize, stop: Stop) -> Result<bool, Trace
             if kernel.is_frozen() {
                 return Ok(false);
             }
+            if delays_busy_thread(kernel, at, &r) {
+                return Ok(false);
+            }
             let is_exempt = !is_preemption_point(&r)
                 && kernel.scheduler.exempts_call(r.number() == libc::SYS_close);
             Ok((is_exempt || !kernel.scheduler.preempts(at)) && handle_syscall(kernel, at)?)
@@ -112,6 +119,30 @@ fn handle_stop(kernel: &mut Kernel, at: usize, stop: Stop) -> Result<bool, Trace
             Ok(false)
         }
     }
+}
+
+/// Deschedules a busy-waiting thread at syscall entry, and returns whether it did. A busy loop of
+/// another kind is only reported.
+fn delays_busy_thread(kernel: &mut Kernel, at: usize, r: &Registers) -> bool {
+    let id = kernel.scheduler[at].id;
+    if kernel.scheduler.reveals_busy_loop() {
+        let (thread, call) = (tracee::inner_tid(id).unwrap_or(0), name_of(r.number()));
+        let what =
+            format!("seems to be in a busy loop (thread {thread}, at {call}), which slows the run");
+        kernel.caveat(at, what, false);
+        kernel.busy_loop = kernel.busy_loop.take().or(kernel.caveats.last().cloned());
+    }
+    let path =
+        |index| tracee::read_path(id, r.arg(index)).map(|it| hash(it.as_os_str().as_bytes()));
+    let call = match r.number() {
+        libc::SYS_sched_yield => Some(0),
+        libc::SYS_stat | libc::SYS_lstat => path(0),
+        // An empty path stands for a descriptor, which may be another file each time.
+        libc::SYS_newfstatat | libc::SYS_statx if r.arg(0) as i32 == libc::AT_FDCWD => path(1),
+        _ => None,
+    };
+    let delay = kernel.scheduler[at].waiting.repeat(call);
+    delay.inspect(|it| kernel.scheduler.deschedule(at, *it)).is_some()
 }
 
 /// Handles a breakpoint. Returns the result of a single step over it, or `None` if the thread has

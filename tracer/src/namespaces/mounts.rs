@@ -11,6 +11,8 @@ use nix::mount::{MsFlags, mount};
 use nix::sys::stat::Mode;
 
 const SHM: &str = "/dev/shm";
+/// Where the Antithesis SDKs look for their native library.
+pub const SDK_LIBRARY: &str = "/usr/lib/libvoidstar.so";
 const NONE: Option<&str> = None;
 /// The top mount on `/`. A process keeps its old root until chroot(2), but `..` crosses mounts.
 pub(crate) const NEW_ROOT: &str = "/..";
@@ -82,6 +84,15 @@ pub fn mount_private_shm(named: &NamedPaths) -> io::Result<()> {
     kept.iter().try_for_each(|(source, path)| source.bind_creating(path))
 }
 
+/// Makes this file appear as [`SDK_LIBRARY`], if the kernel allows that. Its directory must hold no
+/// other file.
+///
+/// # Errors
+/// The file cannot be opened, or cannot replace the host's own library.
+pub fn provide_sdk_library(file: &Path) -> io::Result<()> {
+    Source::open(file)?.provide_sdk_library()
+}
+
 /// The sorted names in a directory; none if it is unreadable.
 pub(crate) fn entries(directory: &Path) -> Vec<OsString> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
@@ -107,6 +118,25 @@ impl Source {
     /// separate a mount from its submounts.
     pub(crate) fn bind(&self, target: &Path) -> io::Result<()> {
         Ok(mount(Some(&self.path()), target, NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE)?)
+    }
+
+    pub(crate) fn provide_sdk_library(&self) -> io::Result<()> {
+        let target = Path::new(SDK_LIBRARY);
+        if target.exists() {
+            return self.bind(target);
+        }
+        // A mount point cannot be created in the host's /usr/lib, so overlay that directory. If
+        // this fails, the SDKs write their output file instead.
+        let (file, lib) = (fs::read_link(self.path())?, target.with_file_name(""));
+        let table = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+        let mut points = table.lines().filter_map(|line| line.split(' ').nth(4));
+        let would_hide_mounts = points.any(|point| point.starts_with("/usr/lib/"));
+        if !would_hide_mounts && let Ok(own) = Source::open(&file.with_file_name("")) {
+            let layers = format!("lowerdir={}:{}", own.path().display(), lib.display());
+            let _ =
+                mount(Some("overlay"), &lib, Some("overlay"), MsFlags::MS_RDONLY, Some(&*layers));
+        }
+        Ok(())
     }
 
     /// Like [`Source::bind`], but first creates a missing mount point.

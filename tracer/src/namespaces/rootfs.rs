@@ -16,6 +16,10 @@ use super::mounts::{NEW_ROOT, Source, failed, make_private};
 /// Where a container sees the caller's executable and its libraries.
 pub const OWN_PROGRAMS: &str = "/.whitewater/bin";
 
+/// A FIFO for the container's output. The real PID 1 is not part of the container, but programs log
+/// to its descriptors. Whoever starts the container must read this FIFO, if it exists.
+pub const OUTPUT: &str = "/proc/1/fd/1";
+
 /// Relative paths keep the mount table independent of the host. `xino` gives all files one device.
 /// Without `index`, a layer can be mounted again while the tracer holds files of the old mount.
 const OPTIONS: &str = "lowerdir=lower,upperdir=upper,workdir=work,userxattr,xino=on,index=off";
@@ -114,9 +118,13 @@ impl Rootfs {
             symlink(format!("/proc/self/fd{fd}"), format!("/dev/{name}"))
                 .map_err(failed("fill /dev"))?;
         }
-        // Both writes may fail harmlessly. The second lets any user bind low ports, as in Docker.
-        let _ = fs::write("/etc/hostname", format!("{}\n", self.hostname));
+        // Most containers work without the following, so failures are ignored.
+        let _ = mount_terminals();
+        let _ = mount_output();
+        let _ = resolve_all_addresses();
+        // This lets any user bind low ports, as in Docker.
         let _ = fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0");
+        let _ = fs::write("/etc/hostname", format!("{}\n", self.hostname));
         nix::unistd::sethostname(&self.hostname).map_err(|it| failed("set the hostname")(it.into()))
     }
 
@@ -132,6 +140,30 @@ impl Rootfs {
         Source::open("/proc".as_ref())?.bind(&Path::new(NEW_ROOT).join("proc"))?;
         std::env::set_current_dir(NEW_ROOT)?;
         chroot(".")
+    }
+}
+
+fn mount_terminals() -> io::Result<()> {
+    ["/dev/pts", "/dev/mqueue"].iter().try_for_each(fs::create_dir)?;
+    symlink("pts/ptmx", "/dev/ptmx")?;
+    let (flags, options) = (MsFlags::MS_NOSUID | MsFlags::MS_NOEXEC, "newinstance,ptmxmode=0666");
+    mount(Some("devpts"), "/dev/pts", Some("devpts"), flags, Some(options))?;
+    Ok(mount(Some("mqueue"), "/dev/mqueue", Some("mqueue"), flags, NONE)?)
+}
+
+/// Creates [`OUTPUT`].
+fn mount_output() -> io::Result<()> {
+    mount(Some("tmpfs"), "/proc/1/fd", Some("tmpfs"), MsFlags::MS_NOSUID, NONE)?;
+    nix::unistd::mkfifo(OUTPUT, Mode::from_bits_truncate(0o600))?;
+    symlink("/dev/null", "/proc/1/fd/0").and_then(|()| symlink("1", "/proc/1/fd/2"))
+}
+
+/// Makes glibc return every address that `/etc/hosts` has for a name, as Docker's DNS does.
+fn resolve_all_addresses() -> io::Result<()> {
+    let settings = fs::read_to_string("/etc/host.conf").unwrap_or_default();
+    match settings.lines().any(|line| line.starts_with("multi")) {
+        true => Ok(()),
+        false => fs::write("/etc/host.conf", format!("multi on\n{settings}")),
     }
 }
 

@@ -3,6 +3,7 @@
 mod failure;
 mod ports;
 mod state;
+mod table;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, Read as _, Write as _};

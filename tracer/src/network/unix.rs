@@ -28,7 +28,9 @@ impl UnixSockets {
         address: u64,
         length: u64,
     ) {
-        let Some(name) = file_name(thread, address, length) else { return };
+        // The harness's own sockets are no part of the system under test.
+        let name = file_name(thread, address, length).filter(|it| !it.starts_with(b".whitewater"));
+        let Some(name) = name else { return };
         if is_bind {
             self.bound.insert((name, host));
         } else if !self.bound.contains(&(name.clone(), host))

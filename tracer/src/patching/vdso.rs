@@ -93,7 +93,7 @@ pub(crate) fn replace(
 }
 
 /// Executes a syscall in the tracee, and restores its registers.
-fn inject_syscall(
+pub(crate) fn inject_syscall(
     process: Pid,
     instruction: u64,
     number: i64,

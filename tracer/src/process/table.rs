@@ -25,6 +25,8 @@ pub(crate) struct Process {
     pub(crate) parent: Option<ProcessIndex>,
     /// The number of POSIX timers that the process has created.
     pub(crate) timers_created: i32,
+    /// The uid and gid that it gets at its next exec.
+    pub(crate) deferred_ids: Option<crate::users::Ids>,
     /// Its real CPU time, as last measured.
     cpu_time: Duration,
     pidfd: Option<OwnedFd>,
@@ -45,6 +47,7 @@ impl Process {
             id,
             name: executable_name(id),
             timers_created: 0,
+            deferred_ids: None,
             cpu_time: Duration::ZERO,
             host,
             program,

@@ -1,4 +1,4 @@
-//! The seccomp filter for real-time clock faults.
+//! The seccomp filter for clock faults and user switches in real time.
 
 use std::io;
 use std::os::fd::{FromRawFd as _, OwnedFd};
@@ -47,8 +47,9 @@ const fn call_with(number: i64, argument: u32, value: u32) -> [sock_filter; 5] {
 }
 
 /// The BPF program. It intercepts `brk(0)` and `arch_prctl(ARCH_SET_FS)`, one of which precedes a
-/// new program's vDSO lookup, and the syscalls that read a clock or take an absolute timeout.
-fn instructions() -> Vec<sock_filter> {
+/// new program's vDSO lookup, and the syscalls that switch the user. With `has_clocks`, it also
+/// intercepts the syscalls that read a clock or take an absolute timeout.
+fn instructions(has_clocks: bool) -> Vec<sock_filter> {
     const fn number(number: i64, others: u8) -> sock_filter {
         skip_unless(number as u32, others)
     }
@@ -60,6 +61,11 @@ fn instructions() -> Vec<sock_filter> {
     ];
     instructions.extend(call_with(libc::SYS_brk, 0, 0));
     instructions.extend(call_with(libc::SYS_arch_prctl, 0, ARCH_SET_FS));
+    instructions.extend(crate::users::CALLS.into_iter().flat_map(|it| [number(it, 1), NOTIFY]));
+    if !has_clocks {
+        instructions.push(ALLOW);
+        return instructions;
+    }
     instructions.extend(call_with(libc::SYS_clock_nanosleep, 1, libc::TIMER_ABSTIME as u32));
     instructions.extend([
         number(libc::SYS_gettimeofday, 1),
@@ -107,7 +113,18 @@ fn instructions() -> Vec<sock_filter> {
 /// # Errors
 /// As seccomp(2): `EBUSY` if such a filter is there already, `EACCES` where it is forbidden.
 pub fn install() -> io::Result<OwnedFd> {
-    let mut instructions = instructions();
+    install_program(instructions(true))
+}
+
+/// Like [`install`], for programs that get no clock faults.
+///
+/// # Errors
+/// As for [`install`].
+pub fn install_for_users() -> io::Result<OwnedFd> {
+    install_program(instructions(false))
+}
+
+fn install_program(mut instructions: Vec<sock_filter>) -> io::Result<OwnedFd> {
     let program =
         libc::sock_fprog { len: instructions.len() as u16, filter: instructions.as_mut_ptr() };
     let install = || {

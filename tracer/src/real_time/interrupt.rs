@@ -1,4 +1,4 @@
-//! Restarts a blocked syscall, so that its absolute timeout is translated again.
+//! Interrupts a blocked syscall of an untraced thread.
 
 use nix::libc;
 use nix::sys::ptrace::{self, Options};
@@ -11,12 +11,25 @@ use crate::tracee::Stop;
 /// `ERESTART_RESTARTBLOCK` to `ERESTARTSYS`. The kernel's own restart would keep the old deadline.
 const INTERRUPTED: std::ops::RangeInclusive<i64> = -516..=-512;
 
-/// Restarts the thread's syscall if its timeout is at `address`. Returns whether the thread exists.
+/// Restarts the thread's syscall if its timeout is at `address`, so that the timeout is translated
+/// again. Returns whether the thread exists.
 pub(super) fn restart_syscall(thread: i32, address: u64) -> bool {
     let thread = Pid::from_raw(thread);
-    match ptrace::seize(thread, Options::empty()) {
+    while_interrupted(thread, |registers| {
+        if waits_until(&registers, address) {
+            let again = registers.calling(registers.ip() - SYSCALL_BYTES, registers.number());
+            // If this fails, the thread keeps its old deadline.
+            let _ = tracee::set_registers(thread, again.with_number(-1));
+        }
+    })
+}
+
+/// Attaches to a thread, and calls `act` if that has interrupted a syscall. Returns whether the
+/// thread exists.
+pub(super) fn while_interrupted(thread: Pid, act: impl FnOnce(Registers)) -> bool {
+    match ptrace::seize(thread, Options::PTRACE_O_TRACESYSGOOD) {
         Ok(()) => {}
-        // If another tracer is attached, the thread keeps its old deadline.
+        // Another tracer may be attached.
         Err(errno) => return errno != nix::errno::Errno::ESRCH,
     }
     let stop = match ptrace::interrupt(thread) {
@@ -35,12 +48,9 @@ pub(super) fn restart_syscall(thread: i32, address: u64) -> bool {
     };
     if signal.is_none()
         && let Ok(registers) = tracee::registers(thread)
-        && waits_until(&registers, address)
+        && INTERRUPTED.contains(&registers.result())
     {
-        let again =
-            registers.calling(registers.ip() - SYSCALL_BYTES, registers.number()).with_number(-1);
-        // If this fails, the thread keeps its old deadline.
-        let _ = tracee::set_registers(thread, again);
+        act(registers);
     }
     ptrace::detach(thread, signal).is_ok()
 }
@@ -51,5 +61,5 @@ fn waits_until(registers: &Registers, address: u64) -> bool {
         libc::SYS_clock_nanosleep => registers.arg(2),
         _ => return false,
     };
-    at == address && INTERRUPTED.contains(&registers.result())
+    at == address
 }

@@ -1,4 +1,4 @@
-//! Clock faults for programs that run in real time.
+//! Clock faults and user switches for programs that run in real time.
 //!
 //! A process calls [`filter`] before exec. A supervisor that owns the [`Clocks`] then receives
 //! seccomp notifications at program startup, to patch the vDSO, and for clock syscalls and absolute
@@ -10,6 +10,7 @@
 mod adjustments;
 mod filter;
 mod interrupt;
+mod users;
 mod vdso;
 
 use std::collections::BTreeMap;
@@ -22,11 +23,14 @@ use nix::errno::Errno;
 use nix::libc::{self, c_int};
 
 use crate::real_time::adjustments::Adjustments;
+use crate::real_time::users::DeferredSwitches;
 use crate::real_time::vdso::Vdso;
 use vdso::{base_offset, is_wall_clock};
 
 pub use crate::skew::ClockError;
 pub use filter::install as filter;
+#[doc(hidden)]
+pub use filter::install_for_users as filter_users;
 
 /// The clocks of a process tree.
 #[derive(Debug)]
@@ -35,6 +39,9 @@ pub struct Clocks {
     adjustments: Adjustments,
     /// The latest absolute timeout of each thread.
     waits: BTreeMap<u32, Wait>,
+    switches: DeferredSwitches,
+    /// False if the filter is [`filter_users`].
+    patches_vdso: bool,
 }
 
 /// An absolute timeout.
@@ -81,7 +88,14 @@ impl AsFd for Clocks {
 impl Clocks {
     /// Takes the notification descriptor from [`filter`].
     pub fn new(calls: OwnedFd) -> Clocks {
-        Clocks { calls, adjustments: Adjustments::default(), waits: BTreeMap::new() }
+        let (adjustments, waits, switches) = Default::default();
+        Clocks { calls, adjustments, waits, switches, patches_vdso: true }
+    }
+
+    /// Takes the notification descriptor from [`filter_users`], and leaves the clocks alone.
+    #[doc(hidden)]
+    pub fn for_users(calls: OwnedFd) -> Clocks {
+        Clocks { patches_vdso: false, ..Clocks::new(calls) }
     }
 
     /// Inherits the skew of the previous incarnation.
@@ -152,12 +166,16 @@ impl Clocks {
         let [first, second, third, fourth, ..] = call.data.args;
         match i64::from(call.data.nr) {
             libc::SYS_brk | libc::SYS_arch_prctl => {
-                if let Some(vdso) = Vdso::of(thread as i32).filter(|_| self.is_pending(call)) {
+                if self.patches_vdso
+                    && let Some(vdso) = Vdso::of(thread as i32).filter(|_| self.is_pending(call))
+                {
                     // On failure the process keeps the real clock, which `set` reports.
                     let _ = vdso.patch(&self.adjustments);
                 }
+                self.switches.start_program(call);
                 Response::Continue
             }
+            number if crate::users::CALLS.contains(&number) => self.switches.set_id(call),
             libc::SYS_clock_nanosleep => {
                 self.translate(call, third, first as c_int);
                 Response::Continue

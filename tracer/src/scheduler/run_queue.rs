@@ -7,7 +7,7 @@ use crate::process::table::ProcessIndex;
 use crate::scheduler::policy::{Decision, Policy};
 use crate::scheduler::spin::SpinState;
 use crate::scheduler::thread::{Condition, State, Thread, Wait};
-use crate::time::Nanos;
+use crate::time::{Nanos, SECOND};
 
 /// The scheduler is indexed by thread. An index is valid until [`Scheduler::remove_exited`].
 #[derive(Default)]
@@ -30,6 +30,8 @@ pub(crate) struct Scheduler {
     slice_traps: u64,
     /// The value of `calls` when the machine was last idle, or was last charged for being busy.
     busy_since: u64,
+    /// The start of the current second of virtual time, and the intercepted syscalls in it.
+    second: (Nanos, u64),
     /// A thread may be waiting for a [`Condition::Release`].
     pub(super) has_contenders: bool,
     /// No thread is runnable, and no timer is pending.
@@ -137,6 +139,14 @@ impl Scheduler {
         is_due
     }
 
+    /// Counts an intercepted syscall. Returns true for the one that makes the current second of
+    /// virtual time a busy loop.
+    pub(crate) fn reveals_busy_loop(&mut self) -> bool {
+        let (start, calls) = self.second;
+        self.second = if self.now - start < SECOND { (start, calls + 1) } else { (self.now, 0) };
+        self.second.1 == limits::BUSY_LOOP_CALLS
+    }
+
     /// Notes that no thread is runnable, and that time advances to `time`.
     pub(crate) fn idle_until(&mut self, time: Nanos) {
         self.busy_since = self.calls;
@@ -213,6 +223,7 @@ impl Scheduler {
     pub(crate) fn count_calls(&mut self, at: usize, calls: u64) {
         self.calls += calls;
         self.threads[at].polling.calls += calls;
+        self.threads[at].waiting.calls += calls;
         self.threads[at].starvation.calls += calls;
         self.threads[at].spinning = SpinState::default();
     }

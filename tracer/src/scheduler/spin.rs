@@ -121,6 +121,28 @@ impl BusyPolling {
     }
 }
 
+/// Detects a thread that repeats one syscall which cannot end its wait, such as `sched_yield`.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct BusyWaiting {
+    /// The number of counted syscalls since the latest candidate.
+    pub(super) calls: u64,
+    /// A hash of that candidate's number and arguments.
+    call: Option<u64>,
+    streak: u64,
+}
+
+impl BusyWaiting {
+    /// Counts an intercepted syscall, which is `None` unless it is a candidate. Returns a delay that
+    /// grows linearly with the streak. A native scheduler could impose the same delay.
+    pub(crate) fn repeat(&mut self, call: Option<u64>) -> Option<Nanos> {
+        let is_repeated =
+            std::mem::take(&mut self.calls) <= 1 && call.is_some() && call == self.call;
+        (self.call, self.streak) = (call, if is_repeated { self.streak + 1 } else { 0 });
+        let excess = self.streak.checked_sub(limits::BUSY_WAITS)?;
+        Some(((excess + 1) * limits::BUSY_WAIT_STEP_NS).min(limits::TURN_NS))
+    }
+}
+
 /// A cycle of register states.
 #[derive(Clone, Debug)]
 pub(crate) struct Loop {

@@ -11,7 +11,7 @@ use crate::clock::host::ClockKind;
 use crate::error::TraceError;
 use crate::fs::directory::Inode;
 use crate::process::table::ProcessIndex;
-use crate::scheduler::spin::{BusyPolling, SpinState, Starvation};
+use crate::scheduler::spin::{BusyPolling, BusyWaiting, SpinState, Starvation};
 use crate::time::Nanos;
 use crate::tracee;
 use crate::tracee::Until;
@@ -53,6 +53,7 @@ pub(crate) struct Thread {
     pub(super) spinning: SpinState,
     pub(crate) starvation: Starvation,
     pub(crate) polling: BusyPolling,
+    pub(crate) waiting: BusyWaiting,
     /// The time slice for which a polled descriptor is known to be ready.
     pub(crate) ready_in: Option<u64>,
     /// Whether the thread called `exit`, as opposed to `exit_group`.
@@ -142,6 +143,7 @@ impl Thread {
             spinning: SpinState::default(),
             starvation: Starvation::default(),
             polling: BusyPolling::default(),
+            waiting: BusyWaiting::default(),
             ready_in: None,
             is_exiting: false,
         }

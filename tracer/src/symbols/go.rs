@@ -28,7 +28,7 @@ pub(super) fn read(
     filter: &Filter,
 ) -> Result<(Vec<Candidate>, Option<GoRuntime>), NoSites> {
     let header = pclntab::find(elf).ok_or(NoSites::GoVersion)?;
-    let table = Table::parse(elf, header).ok_or(NoSites::Format)?;
+    let table = Table::parse(elf, header).ok_or(NoSites::GoLayout)?;
     let build_info = elf.section_by_name(".go.buildinfo").and_then(|it| it.data().ok());
     let mut reader = Reader {
         table: &table,

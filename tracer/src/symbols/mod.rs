@@ -121,6 +121,9 @@ pub enum NoSites {
     /// Its version of Go is unsupported, or its pclntab is obfuscated.
     #[error("is a Go program without a function table of Go 1.18 or later")]
     GoVersion,
+    /// Its function table is damaged, or a newer version of Go has changed the layout.
+    #[error("is a Go program whose function table has an unknown layout, perhaps of a newer Go")]
+    GoLayout,
 }
 
 /// Sections are read on demand.

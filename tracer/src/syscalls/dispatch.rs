@@ -28,7 +28,7 @@ use crate::syscalls::time::{
     sys_adjtimex, sys_clock_gettime, sys_clock_nanosleep, sys_gettimeofday, sys_nanosleep, sys_time,
 };
 use crate::syscalls::write::{sys_copy, sys_splice, sys_write};
-use crate::syscalls::{aio, files, ipc, mmap, stat, sync, timers};
+use crate::syscalls::{aio, files, ipc, mmap, stat, sync, timers, users};
 
 /// Whether the scheduler may preempt a thread at the entry of this syscall.
 pub(crate) fn is_preemption_point(r: &Registers) -> bool {
@@ -224,6 +224,7 @@ fn dispatch(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, Trac
             }
             Action::Passthrough
         }
+        call if crate::users::CALLS.contains(&call) => return users::sys_set_id(kernel, at, &r),
         _ => system_info(kernel, at, &r),
     };
     Ok(next)

@@ -22,5 +22,6 @@ mod tcp;
 pub(crate) mod time;
 pub(crate) mod timers;
 mod udp;
+mod users;
 mod watch;
 mod write;

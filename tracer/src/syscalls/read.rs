@@ -11,6 +11,7 @@ use rustix::net::SocketType;
 use rustix::net::sockopt::{Timeout, socket_type};
 
 use crate::arch::registers::{Registers, SyscallAbi as _};
+use crate::clock::host::ClockKind;
 use crate::error::TraceError;
 use crate::fs::file::{link_of, proc_path};
 use crate::fs::procfs;
@@ -23,6 +24,7 @@ use crate::syscalls::action::Action;
 use crate::syscalls::buffers::{self, gather, length, scatter};
 use crate::syscalls::poll::{ERR_OR_HUP, has_ready_signalfd};
 use crate::syscalls::socket_io::{block_until_timeout, pending_error};
+use crate::time::SECOND;
 use crate::tracee;
 
 /// Device numbers of `/dev/random` and `/dev/urandom`.
@@ -131,9 +133,6 @@ fn read_proc(kernel: &mut Kernel, at: usize, r: &Registers, file: &OwnedFd) -> O
     if !path.starts_with("/proc") && !path.starts_with("/sys") {
         return None;
     }
-    if path.ends_with("net/tcp") || path.ends_with("net/tcp6") {
-        kernel.caveat(at, "read /proc/net/tcp, which lists no sockets".to_owned(), false);
-    }
     let Thread { number, host, .. } = kernel.scheduler[at];
     let from = offset(r).or_else(|| Some(lseek(file, 0, Whence::SeekCur).ok()?.cast_unsigned()))?;
     // Offsets refer to the normalized text, so successive partial reads must see the same text.
@@ -143,6 +142,13 @@ fn read_proc(kernel: &mut Kernel, at: usize, r: &Registers, file: &OwnedFd) -> O
         (Some((.., text)), _) => text,
         (_, "/proc/sys/kernel/random/uuid") => procfs::uuid(kernel.random_of(at)),
         (_, "/proc/sys/kernel/random/boot_id") => procfs::boot_id(host),
+        (_, "/proc/stat") => {
+            let [real, uptime] = [ClockKind::Real, ClockKind::Monotonic]
+                .map(|kind| kernel.host(at).clock.read(kind, kernel.scheduler.now()));
+            procfs::system_stat(kernel.scheduler.processors(), real.saturating_sub(uptime) / SECOND)
+        }
+        (_, path) if path.ends_with("/net/tcp") => kernel.network.table(host, false),
+        (_, path) if path.ends_with("/net/tcp6") => kernel.network.table(host, true),
         (_, path) if path.ends_with("/mountinfo") => procfs::mounts(&read()?, &mut kernel.inodes)?,
         (_, path) => procfs::normalize(path, kernel.scheduler.now(), read)?,
     };

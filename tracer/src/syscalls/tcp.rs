@@ -17,6 +17,7 @@ pub(super) use self::messages::without_address;
 pub(super) use self::options::{sys_getsockopt, sys_outq, sys_setsockopt};
 use crate::arch::registers::{Registers, SYSCALL_BYTES, SyscallAbi as _};
 use crate::error::TraceError;
+use crate::fs::directory::inode_of;
 use crate::kernel::state::Kernel;
 use crate::network::packet::Side;
 use crate::network::socket::{
@@ -39,7 +40,9 @@ pub(super) fn sys_socket(
     r: Registers,
 ) -> Result<Action, TraceError> {
     if (r.arg(0) as i32, r.arg(2) as i32) == (libc::AF_NETLINK, libc::NETLINK_SOCK_DIAG) {
-        kernel.caveat(at, "used sock_diag(7), which lists no TCP sockets".to_owned(), false);
+        // It would list no TCP sockets. As on a kernel without it, ss(8) reads /proc/net/tcp.
+        kernel.caveat(at, "used sock_diag(7), which is unsupported".to_owned(), false);
+        return Ok(Action::error(Errno::EPROTONOSUPPORT));
     }
     let is_v6 = r.arg(0) as i32 == libc::AF_INET6;
     let is_stream = r.arg(1) as i32 & 0xf == libc::SOCK_STREAM;
@@ -150,7 +153,9 @@ pub(super) fn sys_listen(
             Action::error(Errno::EINVAL)
         }
         Some(binding) => {
-            kernel.network.listen(binding).map_or_else(Action::error, |()| Action::Passthrough)
+            let inode = kernel.process(at).dup_fd(r.arg(0)).and_then(|it| inode_of(&it).ok());
+            let listened = kernel.network.listen(binding, inode.map_or(0, |it| it.1));
+            listened.map_or_else(Action::error, |()| Action::Passthrough)
         }
         None => {
             let address = socket.unspecified();

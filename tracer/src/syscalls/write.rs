@@ -47,13 +47,16 @@ pub(super) fn sys_write(
         Err(end) => return Ok(end),
     };
     let kind = SFlag::from_bits_truncate(file.st_mode) & SFlag::S_IFMT;
-    // stdout and stderr are logs, not data files.
-    if kind == SFlag::S_IFREG && r.arg(0) <= 2 {
+    // stdout and stderr are logs, unless a shell has redirected them to a file that power loss
+    // affects.
+    if kind == SFlag::S_IFREG
+        && r.arg(0) <= 2
+        && !kernel.disk_of(at).is_some_and(|disk| disk.contains(&descriptor))
+    {
         let now = kernel.file_time(at);
         let inode = (file.st_dev, file.st_ino);
         kernel.inodes.modify(inode, now);
         kernel.outside.write(kernel.actor(at), &descriptor, inode, None);
-        files::leave_intact(kernel, at, &descriptor, "written through stdout or stderr")?;
         return Ok(Action::Passthrough);
     }
     if kernel.keeps_journal() {

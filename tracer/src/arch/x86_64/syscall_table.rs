@@ -35,7 +35,8 @@ const GROUPS: &[Group] = &[
     (
         Class::Emulated,
         "nanosleep clock_nanosleep sched_yield",
-        "block in virtual time; a relative sleep lasts at least 1 ms",
+        "block in virtual time; a relative sleep lasts at least 1 ms. A thread that only yields, or \
+         only polls one file with `stat`, sleeps for up to 10 ms per call",
     ),
     (
         Class::Emulated,
@@ -122,6 +123,11 @@ const GROUPS: &[Group] = &[
          their times, which may lie in the virtual future. Stores through a mapping, reads and changes of mode update no time",
     ),
     (Class::Filtered, "exit_group", "records the process's CPU time, then runs natively"),
+    (
+        Class::Filtered,
+        "setuid setgid setreuid setregid setresuid setresgid",
+        "where the user namespace maps one id, the process enters a nested one that maps the new id",
+    ),
     (Class::Filtered, "pread64 preadv preadv2", "as `read`"),
     (
         Class::Filtered,
@@ -166,8 +172,8 @@ const GROUPS: &[Group] = &[
     (
         Class::Native,
         "rt_sigaction rt_sigprocmask rt_sigreturn rt_sigpending sigaltstack restart_syscall getpid
-         getppid gettid getpgrp getpgid setpgid getsid setsid getuid geteuid getgid getegid setuid
-         setgid setreuid setregid setresuid getresuid setresgid getresgid setfsuid setfsgid getgroups
+         getppid gettid getpgrp getpgid setpgid getsid setsid getuid geteuid getgid getegid
+         getresuid getresgid setfsuid setfsgid getgroups
          setgroups capget capset getrlimit setrlimit prlimit64 prctl arch_prctl personality
          modify_ldt set_thread_area get_thread_area set_tid_address set_robust_list get_robust_list
          seccomp landlock_create_ruleset landlock_add_rule landlock_restrict_self kcmp uname

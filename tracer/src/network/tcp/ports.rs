@@ -26,6 +26,8 @@ pub(super) struct Binding {
     path: PathBuf,
     options: Options,
     is_listening: bool,
+    /// The inode of the tracee's socket, once it listens.
+    inode: u64,
     /// Includes both addresses, because the connection may be closed before `accept`.
     accept_queue: VecDeque<(ConnectionId, [SocketAddr; 2])>,
 }
@@ -110,7 +112,8 @@ impl Network {
         self.next_binding += 1;
         let name = format!("{host}-{id}");
         let (path, accept_queue) = (self.folder.join(&name), VecDeque::new());
-        let binding = Binding { host, address, path, options, is_listening: false, accept_queue };
+        let binding =
+            Binding { host, address, path, options, is_listening: false, inode: 0, accept_queue };
         self.bindings.insert(id, binding);
         self.ports.entry((host, address.port())).or_default().push(id);
         Ok((id, Path::new(root::MACHINE).join(name)))
@@ -122,12 +125,19 @@ impl Network {
         }
     }
 
-    pub(crate) fn listen(&mut self, id: BindingId) -> Result<(), Errno> {
+    pub(crate) fn listen(&mut self, id: BindingId, inode: u64) -> Result<(), Errno> {
         let Binding { host, address, options, .. } =
             *self.bindings.get(&id).ok_or(Errno::EINVAL)?;
         self.check_conflicts(host, address, options, Some(id))?;
-        self.bindings.get_mut(&id).ok_or(Errno::EINVAL)?.is_listening = true;
+        let binding = self.bindings.get_mut(&id).ok_or(Errno::EINVAL)?;
+        (binding.is_listening, binding.inode) = (true, inode);
         Ok(())
+    }
+
+    /// The address and inode of each listening socket of a host.
+    pub(super) fn listeners(&self, host: usize) -> impl Iterator<Item = (SocketAddr, u64)> {
+        let own = self.bindings.values().filter(move |it| it.host == host && it.is_listening);
+        own.filter(|it| it.is_open()).map(|it| (it.address, it.inode))
     }
 
     /// Resets the connections that wait for `accept`.

@@ -1,6 +1,7 @@
 //! The function table of Go 1.18 and later, as `runtime/symtab.go` reads it.
 
 use std::fs::File;
+use std::ops::Range;
 
 use object::elf::R_X86_64_RELATIVE;
 use object::read::elf::Rela as _;
@@ -13,6 +14,9 @@ use crate::symbols::{Elf, relocations};
 const SIGNATURE: &[u8] = b"\xff\xff\xff\0\0\x01\x08";
 const GO_1_18: u8 = 0xf0;
 const GO_1_20: u8 = 0xf1;
+
+/// The index of `gofunc` among the words of the module data, from Go 1.20 to 1.26.
+const GOFUNC_WORD: usize = 40;
 
 const FUNC_FLAG_ASM: u8 = 4;
 pub(super) const PCDATA_UNSAFE_POINT: usize = 0;
@@ -76,6 +80,24 @@ fn module_data(elf: &Elf<'_>, header: u64, names: u64) -> Option<Vec<u8>> {
     }
     let start = memchr::memmem::find(&data, [header, names].map(u64::to_le_bytes).as_flattened())?;
     Some(data.split_off(start))
+}
+
+/// The field `gofunc` of the module data. `table` holds the addresses of the pclntab.
+///
+/// Releases move this field without changing the magic number. Since Go 1.26 it points into the
+/// pclntab, and the next field is the end of that table, which identifies both.
+fn gofunc_address(module: &[u8], is_go_1_18: bool, table: Range<u64>) -> Option<u64> {
+    let field = |index| word(module, index);
+    let is_gofunc = |index: &usize| {
+        let (start, end) = (field(*index).unwrap_or(0), field(index + 1).unwrap_or(0));
+        table.start < start && start < end && end <= table.end
+    };
+    match (GOFUNC_WORD..GOFUNC_WORD + 16).find(is_gofunc) {
+        _ if is_go_1_18 => field(GOFUNC_WORD - 2),
+        Some(index) => field(index),
+        // Before Go 1.26 the next field is the slice `textsectmap`, whose length equals its capacity.
+        None => field(GOFUNC_WORD).filter(|_| field(GOFUNC_WORD + 2) == field(GOFUNC_WORD + 3)),
+    }
 }
 
 /// A pc-value table: the end of each range of a function's code, and its value.
@@ -146,7 +168,9 @@ impl<'a> Table<'a> {
         // Since Go 1.26, the header lacks the start of the text.
         let module = module_data(elf, address, address.checked_add(word(data, 4)?)?)?;
         let (min_pc, text) = (word(&module, 20)?, word(&module, 22)?);
-        let (offset, size) = locate(elf, word(&module, if is_go_1_18 { 38 } else { 40 })?)?;
+        let gofunc =
+            gofunc_address(&module, is_go_1_18, address..address.checked_add(data.len() as u64)?)?;
+        let (offset, size) = locate(elf, gofunc)?;
         let functab = data.get(word(data, 8)? as usize..)?;
         (text.checked_add(u32_at(functab, 0)?.into())? == min_pc).then_some(())?;
         let func = |index: usize| {
