@@ -1,4 +1,5 @@
-//! Lists the sources that the program embeds, and links it at a fixed address.
+//! Lists the sources that the program embeds, compiles the library of the Antithesis SDKs, and links
+//! the program at a fixed address.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -34,7 +35,31 @@ fn main() -> io::Result<()> {
     // Adding an adapter edits `built_in.rs`, so watching that file picks up new adapters.
     println!("cargo::rerun-if-changed=src/system/built_in.rs");
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
+    compile_sdk_library(&out)?;
     fs::write(out.join("files_in.rs"), code + "}\n")
+}
+
+/// Ignores `CFLAGS`, because the library is loaded into other people's programs.
+fn compile_sdk_library(out: &Path) -> io::Result<()> {
+    const SOURCE: &str = "src/host/voidstar.c";
+    println!("cargo::rerun-if-changed={SOURCE}");
+    let mut compiler = std::process::Command::new(cc::Build::new().get_compiler().path());
+    compiler.args([
+        "-O1",
+        "-shared",
+        "-nostdlib",
+        "-fPIC",
+        "-fno-stack-protector",
+        "-s",
+        SOURCE,
+        "-o",
+    ]);
+    #[expect(clippy::disallowed_methods, reason = "a build script has no traced runs")]
+    let status = compiler.arg(out.join("libvoidstar.so")).status()?;
+    status
+        .success()
+        .then_some(())
+        .ok_or_else(|| io::Error::other(format!("cannot compile {SOURCE}")))
 }
 
 /// Links the program without PIE. Every node and guardian is a process of this program, and

@@ -6,7 +6,7 @@
 mod breach;
 mod service;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
 use std::path::Path;
 
@@ -21,8 +21,8 @@ pub use service::{
     BlindSpot, LivenessFailure, NodeAnswers, Outcomes, Periods, Response, Responses, Service,
 };
 
-/// The error in the history for a driver command that was killed so that an `eventually_` command
-/// could run.
+/// The error in the history for a command that was killed so that an `eventually_` command
+/// could run, or because it is an entrypoint.
 pub const STOPPED: &str = "stopped";
 
 /// The kind of a `txn` with a write.
@@ -96,9 +96,9 @@ pub struct Internal {
     pub commands: Option<CommandResults>,
     #[serde(default, skip_serializing_if = "HistoryModel::is_inferred")]
     pub history_model: HistoryModel,
-    /// The service of each node, in a run of a Compose file.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub services: BTreeMap<NodeId, String>,
+    /// Present if the nodes were not ready in time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unready: Option<Unready>,
     /// In runs without `service`: whether a node sent data to the commands under faults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nodes_replied: Option<bool>,
@@ -120,10 +120,11 @@ pub struct Internal {
 impl Manifest {
     /// The id of the node with this id or service name.
     pub fn node_named<'a>(&'a self, name: &'a str) -> &'a str {
-        let service = self.internal.services.iter().find(|it| it.1 == name);
-        service
-            .filter(|_| self.nodes.iter().all(|it| it.as_str() != name))
-            .map_or(name, |it| it.0.as_str())
+        let is_named = |it: &&NodeId| {
+            self.services.get(it).is_some_and(|service| service == name || self.label(it) == name)
+        };
+        let is_id = self.nodes.iter().any(|it| it.as_str() == name);
+        self.nodes.iter().find(is_named).filter(|_| !is_id).map_or(name, NodeId::as_str)
     }
 
     /// The nodes, followed by the client program if its log has the output of test commands.
@@ -175,6 +176,15 @@ impl DerefMut for Manifest {
     }
 }
 
+/// Why the nodes were not ready in time.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Unready {
+    /// The first node that was waited for.
+    pub node: Option<NodeId>,
+    /// The part of the node contract that the nodes seem to break.
+    pub suspect: Option<BreachKind>,
+}
+
 /// The outcomes of a run's test commands.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct CommandResults {
@@ -200,6 +210,9 @@ pub struct CommandResults {
     pub history_bytes_before_kill: Option<u64>,
     /// The first failure for each combination of command and exit status.
     pub failures: Vec<CommandFailure>,
+    /// The signs of readiness that the run went on without, and the commands that it left out.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub notes: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -71,6 +71,8 @@ impl Sandbox {
             is_piped: false,
             network: None,
             sets_clocks: false,
+            switches_users: false,
+            sdk_library: None,
             stop_signal: Default::default(),
         }
     }

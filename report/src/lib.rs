@@ -89,6 +89,7 @@ pub fn of_run_with_histories(
     let mut histories = Vec::from_iter(histories);
     histories.sort_by_key(|(_, verdict)| verdict.verdict != results::Overall::Violation);
     let pages = histories.iter().take(3).map(|it| page::of_history(&it.0, &it.1, should_stop));
+    let verdict = &manifest.with_service_names(verdict);
     Ok(page::of_run(run, &manifest, verdict, pages.collect::<Result<_, _>>()?, next, should_stop))
 }
 

@@ -27,7 +27,13 @@ pub fn sdk_files(node_dir: &Path, incarnation: u32) -> [PathBuf; 2] {
     ["local", "sdk"].map(|name| node_dir.join(format!("{SDK_DIR}/{incarnation}/{name}.jsonl")))
 }
 
-/// The client program's [`sdk_files`] that are not empty. They are in the run directory, where
+/// The file to which the SDKs' native library appends the records of all processes of an
+/// incarnation. Older runs lack it.
+pub fn library_file(node_dir: &Path, incarnation: u32) -> PathBuf {
+    node_dir.join(format!("{SDK_DIR}/{incarnation}/library.jsonl"))
+}
+
+/// The client program's [`sdk_files`] and [`library_file`]s that are not empty. They are in the run directory, where
 /// each invocation of a test command counts as an incarnation.
 pub fn client_sdk_files(run: &RunDir) -> Vec<PathBuf> {
     let is_used = |path: &PathBuf| compressed::find(path).metadata().is_ok_and(|it| it.len() > 0);
@@ -35,7 +41,8 @@ pub fn client_sdk_files(run: &RunDir) -> Vec<PathBuf> {
     let mut numbers: Vec<u32> =
         entries.filter_map(|it| it.file_name().to_str()?.parse().ok()).collect();
     numbers.sort_unstable();
-    numbers.into_iter().flat_map(|it| sdk_files(run.path(), it)).filter(is_used).collect()
+    let files = |it| sdk_files(run.path(), it).into_iter().chain([library_file(run.path(), it)]);
+    numbers.into_iter().flat_map(files).filter(is_used).collect()
 }
 
 /// The condition that an assertion imposes.

@@ -4,6 +4,7 @@
 //! outcome `running`, and can still be checked.
 
 pub(crate) mod compat;
+mod service_names;
 
 use std::collections::BTreeMap;
 use std::ops::Not;
@@ -407,6 +408,9 @@ pub struct RunManifest {
     /// Whether a term may have several leaders, ordered by node id.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub several_leaders_a_term: bool,
+    /// The service of each node, in a run of a Compose file.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub services: BTreeMap<NodeId, String>,
     /// Fields that this crate does not interpret, such as those of newer versions.
     #[serde(flatten)]
     pub unknown: Map<String, Json>,
@@ -441,8 +445,11 @@ impl RunManifest {
         self.nodes.iter().filter(|node| !self.byzantine.contains(node)).cloned().collect()
     }
 
-    /// A node's id, with a note such as `n5 (twin of n2)` if the node is Byzantine.
+    /// A node's service name or id, with a note such as `n5 (twin of n2)` if the node is Byzantine.
     pub fn label(&self, node: &NodeId) -> String {
+        if let Some(name) = self.service_name(node.as_str()) {
+            return name;
+        }
         match self.twins.get(node) {
             Some(original) => format!("{node} (twin of {original})"),
             None if self.correct_nodes().contains(node) => node.to_string(),

@@ -19,6 +19,9 @@ pub struct SuppressedOutput {
     /// For each of [`crate::assertions::sdk_files`], the number of records before the suppressed
     /// output.
     pub sdk_from: [usize; 2],
+    /// The same for [`crate::assertions::library_file`].
+    #[serde(default)]
+    pub library_from: usize,
 }
 
 impl SuppressedOutput {
@@ -29,7 +32,7 @@ impl SuppressedOutput {
         log_from: u64,
         sdk_from: [usize; 2],
     ) -> SuppressedOutput {
-        SuppressedOutput { node, incarnation, log_from, log_to: None, sdk_from }
+        SuppressedOutput { node, incarnation, log_from, log_to: None, sdk_from, library_from: 0 }
     }
 
     /// Whether the suppressed output includes this byte of a node's log.

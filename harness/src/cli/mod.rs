@@ -253,7 +253,7 @@ fn usage_error(error: &dyn std::fmt::Display) -> u8 {
 /// Prints an error with its context and returns its exit code.
 fn failed(error: anyhow::Error) -> u8 {
     output::print_error(&format!("{error:#}"));
-    if error.is::<UsageError>() {
+    if error.is::<UsageError>() && !crate::driver::storage::is_lack_of_space(&error.to_string()) {
         exit_code::USAGE
     } else if error.is::<NotReproduced>() {
         exit_code::UNKNOWN

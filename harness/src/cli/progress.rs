@@ -55,20 +55,22 @@ impl Rate {
 struct Bar {
     bar: ProgressBar,
     rate: Rate,
-    breach: FirstBreach,
+    warnings: Warnings,
 }
 
-/// Shows the first breach of the node contract once, as soon as it is known.
+/// Shows the first breach of the node contract and the first busy loop once, as soon as they are
+/// known.
 #[derive(Default)]
-struct FirstBreach {
-    is_shown: bool,
+struct Warnings {
+    are_shown: [bool; 2],
 }
 
-impl FirstBreach {
+impl Warnings {
     fn take(&mut self, snapshot: &Snapshot) -> Option<String> {
-        let breach = snapshot.breach.as_ref().filter(|_| !self.is_shown)?;
-        self.is_shown = true;
-        Some(format!("a node breaks the node contract: {breach}"))
+        let breach =
+            snapshot.breach.as_ref().map(|it| format!("a node breaks the node contract: {it}"));
+        let mut all = [breach, snapshot.busy_loop.clone()].into_iter().zip(&mut self.are_shown);
+        all.find_map(|(text, is_shown)| text.filter(|_| !std::mem::replace(is_shown, true)))
     }
 }
 
@@ -78,14 +80,14 @@ impl Bar {
         let bar = ProgressBar::with_draw_target(Some(length.as_millis() as u64), target);
         let style = ProgressStyle::with_template("{bar:12} {msg}").expect("a constant template");
         bar.set_style(style);
-        Bar { bar, rate: Rate::default(), breach: FirstBreach::default() }
+        Bar { bar, rate: Rate::default(), warnings: Warnings::default() }
     }
 }
 
 impl Watcher for Bar {
     fn show(&mut self, elapsed: Duration, snapshot: &Snapshot) {
-        if let Some(breach) = self.breach.take(snapshot) {
-            self.bar.suspend(|| output::print_note(&breach));
+        if let Some(warning) = self.warnings.take(snapshot) {
+            self.bar.suspend(|| output::print_note(&warning));
         }
         let per_second = self.rate.update(elapsed, snapshot.totals.all());
         self.bar.set_position(elapsed.as_millis() as u64);
@@ -107,13 +109,13 @@ struct Lines {
     rate: Rate,
     next: Duration,
     phase: &'static str,
-    breach: FirstBreach,
+    warnings: Warnings,
 }
 
 impl Watcher for Lines {
     fn show(&mut self, elapsed: Duration, snapshot: &Snapshot) {
-        if let Some(breach) = self.breach.take(snapshot) {
-            output::print_note(&breach);
+        if let Some(warning) = self.warnings.take(snapshot) {
+            output::print_note(&warning);
         }
         // A deadline this far ahead was set by the previous run.
         let is_new_run = self.next > elapsed + LINE_EVERY;
@@ -206,7 +208,7 @@ mod tests {
 
     #[test]
     fn a_breach_is_shown_once() {
-        let mut shown = FirstBreach::default();
+        let mut shown = Warnings::default();
         assert_eq!(shown.take(&Snapshot::default()), None);
         let snapshot = Snapshot { breach: Some("n1 sent {}".into()), ..Snapshot::default() };
         assert!(shown.take(&snapshot).unwrap().ends_with("n1 sent {}"));

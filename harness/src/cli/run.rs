@@ -190,8 +190,8 @@ fn notes(prepared: &Prepared, verbose: bool) {
     }
     if prepared.syncs_go_unseen() {
         output::print_note(
-            "kills do not lose unsynced writes: the node supports neither `late-sync` nor \
-             `forgetful-disk`, and has no `promises.power_loss` (docs/reference/faults.md#power-loss)",
+            "kills keep unsynced writes, so a missing fsync goes unnoticed; to test that, see \
+             `promises.power_loss` (docs/reference/faults.md#power-loss)",
         );
     }
     if prepared.ignores_date() {

@@ -10,7 +10,7 @@ use clap::builder::styling::Style;
 use report::meaning::{self, Remedy};
 use results::coverage::{Coverage, Report};
 use results::evidence::Evidence;
-use results::{Check, CheckVerdict, Overall, RunVerdict};
+use results::{Check, CheckVerdict, Overall, RunDir, RunManifest, RunVerdict};
 use serde_json::Value as Json;
 
 use super::output::{BOLD, DIM, GREEN, PLAIN, RED, YELLOW};
@@ -32,11 +32,17 @@ const AFTER_LINES: usize = 2;
 
 /// Writes a verdict. With `verbose`, also lists every check.
 pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
+    let directory = verdict.stats.get("directory").and_then(Json::as_str);
+    let manifest = directory
+        .and_then(|it| RunManifest::read(&RunDir::open(it.as_ref()).ok()?.manifest()).ok());
+    let named =
+        manifest.filter(|it| !it.services.is_empty()).map(|it| it.with_service_names(verdict));
+    let verdict = named.as_ref().unwrap_or(verdict);
     if verbose {
         checks(page, verdict);
         page.gap();
     }
-    let run = verdict.stats.get("directory").and_then(Json::as_str).map(shown);
+    let run = directory.map(shown);
     match verdict.verdict {
         Overall::Valid => valid(page, verdict),
         Overall::Violation => {

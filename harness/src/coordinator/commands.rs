@@ -17,11 +17,11 @@ use workloads::random::Stream;
 
 use super::command_service::{CommandService, Replies, Stage};
 use super::event::{Action, ClientIndex, Complete, Ending, Invoke, Nanos, Note, Traffic, nanos};
-use super::{Plan, Totals, end_of_log, limits};
+use super::{Plan, Selection, Totals, end_of_log, limits};
 use crate::host::guardian::ExitStatus;
 use crate::manifest::{CommandFailure, CommandResults, STOPPED};
-use crate::programs::runner::{ENTRYPOINT, Exited, Request, Survey};
-use crate::system::test_commands::{Kind, TestCommand, TestCommands, Violation};
+use crate::programs::runner::{Exited, Lost, Request, Survey};
+use crate::system::test_commands::{ENTRYPOINT, Kind, TestCommand, Violation};
 
 /// The time between two starts if the rate is not limited.
 const INTERVAL_MIN: Duration = Duration::from_millis(1);
@@ -40,52 +40,21 @@ const CRASH_GRACE: Duration = Duration::from_secs(1);
 /// invocation as its id.
 const SURVEY_IDS: u32 = 1 << 31;
 
-/// The commands of one run.
-#[derive(Clone, Debug)]
-pub struct Selection {
-    pub commands: Vec<TestCommand>,
-    timeout: Duration,
-    /// Whether a ready node is known to serve.
-    has_ready: bool,
-    /// Whether health checks exchange data with the nodes.
-    has_health_traffic: bool,
-}
-
-impl Selection {
-    /// Draws a template. From that template, draws a first command, a final command, and either one
-    /// singleton driver or all the other drivers.
-    pub fn draw(all: &TestCommands, seed: u64) -> Selection {
-        let mut draw = Stream::new(seed, "test-template").at(0);
-        let template = draw.pick(&all.templates).cloned().unwrap_or_default();
-        let mut one = |is_candidate: fn(Kind) -> bool| {
-            draw.pick(&Vec::from_iter(template.iter().filter(|it| is_candidate(it.kind)))).copied()
-        };
-        let first = one(|kind| kind == Kind::First);
-        let last = one(|kind| matches!(kind, Kind::Eventually | Kind::Finally));
-        let singleton = one(Kind::is_driver).filter(|it| it.kind == Kind::Singleton);
-        let is_selected = |it: &&TestCommand| match it.kind {
-            Kind::Before | Kind::Anytime | Kind::After => true,
-            Kind::Parallel | Kind::Serial => singleton.is_none(),
-            _ => [first, last, singleton].contains(&Some(*it)),
-        };
-        let commands = template.iter().filter(is_selected).cloned().collect();
-        let has_ready = !all.ready.is_empty();
-        let has_health_traffic = has_ready || all.client.is_some();
-        Selection { commands, timeout: all.timeout(), has_ready, has_health_traffic }
-    }
-
-    /// An upper bound of the time that the commands take outside the faults.
-    pub fn extra_time(&self) -> Duration {
-        let alone = self.commands.iter().filter(|it| !it.kind.runs_under_faults()).count();
-        self.timeout.saturating_mul(alone as u32 + 1)
-    }
-}
-
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kill {
     Hang,
-    /// The command is stopped because an `eventually_` command follows.
+    /// The command is stopped because an `eventually_` command follows, or because it is endless.
     Stop,
+}
+
+/// The state of the setup that containers do before any command runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Setup {
+    Unasked,
+    /// The nodes are ready, so the runner can be asked.
+    Due,
+    Awaited,
+    Complete,
 }
 
 struct Running {
@@ -99,6 +68,9 @@ struct Running {
 
 pub(super) struct Scheduler {
     selection: Selection,
+    setup: Setup,
+    /// Whether a driver was killed with its node.
+    has_lost_driver: bool,
     /// For each client: its process id in the history, and its running command.
     slots: Vec<(i64, Option<Running>)>,
     /// The commands that run next, one at a time.
@@ -140,10 +112,13 @@ impl Scheduler {
         let seconds = |rate: f64| Duration::try_from_secs_f64(1.0 / rate).unwrap_or(Duration::MAX);
         let election = nanos(Duration::from_millis(plan.timing.election_timeout_ms_max));
         let selection = plan.commands.clone()?;
-        // Health checks can be mistaken for the commands' traffic only in real time. In lockstep,
+        // Other traffic can be mistaken for that of the commands only in real time. In lockstep,
         // the tracer attributes each connection to its process.
-        let has_shared_links = selection.has_health_traffic && !plan.is_deterministic;
+        let has_shared_links =
+            selection.shares_links && !plan.is_deterministic || selection.is_embedded;
         Some(Scheduler {
+            setup: if selection.has_setup { Setup::Unasked } else { Setup::Complete },
+            has_lost_driver: false,
             service: CommandService::new(&selection.commands, has_shared_links),
             selection,
             slots: (0..plan.clients as i64).map(|process| (process, None)).collect(),
@@ -187,6 +162,15 @@ impl Scheduler {
         self.due = now.saturating_add(if serves { 0 } else { self.settle });
         self.queue = self.of(|kind| matches!(kind, Kind::Before | Kind::First)).into();
         self.survey_due = self.awaits_service.then_some(self.due);
+        if self.setup == Setup::Unasked {
+            self.setup = Setup::Due;
+        }
+    }
+
+    /// Undoes [`Scheduler::prepare`], because a node restarts before any command has run.
+    pub fn postpone(&mut self) {
+        self.queue.clear();
+        self.survey_due = None;
     }
 
     /// Starts the drivers. One driver is queued first, because the final commands may rely on a
@@ -249,11 +233,21 @@ impl Scheduler {
         self.service.finish(running.map(|it| (it.command.name.as_str(), it.replies)));
         self.survey_due = self.awaits_service.then_some(now);
         self.queue = self.of(|kind| kind.phase() == Kind::After.phase()).into();
+        // As in Antithesis, `finally_` commands may rely on drivers that have completed.
+        if self.has_lost_driver
+            && let Some(at) = self.queue.iter().position(|it| it.kind == Kind::Finally)
+        {
+            let name = self.queue.remove(at).map(|it| it.name).unwrap_or_default();
+            self.results
+                .notes
+                .insert(format!("{name} did not run, because a driver was killed with its node"));
+        }
         self.due = now.saturating_add(if self.queue.is_empty() { 0 } else { self.settle });
-        let stops = self.queue.iter().any(|it| it.kind == Kind::Eventually);
+        let stops =
+            self.selection.is_endless || self.queue.iter().any(|it| it.kind == Kind::Eventually);
         for running in self.slots.iter_mut().filter_map(|slot| slot.1.as_mut()) {
             running.deadline = Some(now.saturating_add(nanos(self.selection.timeout)));
-            if stops && running.command.kind.is_driver() {
+            if stops {
                 self.kills.push(running.kill(now, Kill::Stop));
             }
         }
@@ -265,7 +259,10 @@ impl Scheduler {
     }
 
     fn have_commands_ended(&self, now: Nanos) -> bool {
-        now >= self.due && self.queue.is_empty() && self.running().next().is_none()
+        self.setup == Setup::Complete
+            && now >= self.due
+            && self.queue.is_empty()
+            && self.running().next().is_none()
     }
 
     pub fn next_wakeup(&self, now: Nanos) -> Option<Nanos> {
@@ -298,6 +295,7 @@ impl Scheduler {
             out.push(self.attempt(self.slots.len() + 1, id, request));
         }
         if self.ending.is_none()
+            && self.setup == Setup::Complete
             && now >= self.due
             && let Some(client) = self.slots.iter().position(|slot| slot.1.is_none())
             && let Some(command) = self.next(now)
@@ -310,6 +308,10 @@ impl Scheduler {
     fn next_request(&mut self, now: Nanos) -> Option<(u32, Request)> {
         if self.is_asking {
             return None;
+        }
+        if self.setup == Setup::Due {
+            self.setup = Setup::Awaited;
+            return Some((SURVEY_IDS, Request::AwaitSetup));
         }
         if let Some(&first) = self.kills.first() {
             return Some((
@@ -432,6 +434,12 @@ impl Scheduler {
     ) {
         let Some((_, slot)) = self.slots.get_mut(client) else {
             self.is_asking = false;
+            let notes = field::<Vec<String>>(reply, "notes");
+            if self.setup == Setup::Awaited {
+                self.setup = Setup::Complete;
+                self.ending = notes.clone().err().map(Ending::NeverServed);
+            }
+            self.results.notes.extend(notes.unwrap_or_default());
             if let Ok(survey) = field(reply, "survey") {
                 self.surveyed(now, survey, out);
             }
@@ -457,15 +465,25 @@ impl Scheduler {
         now: Nanos,
         client: ClientIndex,
         Running { command, invocation, kill, mut replies, .. }: Running,
-        Exited { status, tail, history_bytes }: Exited,
+        Exited { status, tail, history_bytes, lost }: Exited,
         out: &mut Vec<Action>,
     ) {
+        if lost == Some(Lost::BeforeItsStart) && command.kind.runs_under_faults() {
+            return self.complete(
+                client,
+                &command,
+                invocation,
+                Outcome::Fail("its node is down".into()),
+                out,
+            );
+        }
         let kill = kill.filter(|_| matches!(status, ExitStatus::Signal { signal: 9, .. }));
         let is_ok = status == ExitStatus::Code { code: 0 };
         self.service.assume_reply(now, &mut replies);
         let described = match kill {
             Some(Kill::Hang) => format!("hung for {}", results::Span(self.selection.timeout)),
             Some(Kill::Stop) => STOPPED.to_owned(),
+            None if lost.is_some() => "killed with its node".to_owned(),
             None => status.to_string(),
         };
         let is_idle = self.awaits_service && command.kind.runs_under_faults() && replies.are_none();
@@ -476,6 +494,9 @@ impl Scheduler {
             }
             true if is_idle => Outcome::Fail("no node sent data to it".to_owned()),
             true => Outcome::Ok(invocation.into()),
+            false if kill == Some(Kill::Stop) && self.selection.is_endless && !is_idle => {
+                Outcome::Ok(invocation.into())
+            }
             false => Outcome::Info(described.clone()),
         };
         self.complete(client, &command, invocation, outcome, out);
@@ -490,7 +511,9 @@ impl Scheduler {
             let earliest = self.results.history_bytes_before_kill.get_or_insert(history_bytes);
             *earliest = history_bytes.min(*earliest);
         }
-        if is_ok || kill == Some(Kill::Stop) {
+        let is_lost = lost.is_some() && command.kind.runs_under_faults();
+        self.has_lost_driver |= is_lost && command.kind.is_driver();
+        if is_ok || is_lost || kill == Some(Kill::Stop) {
             self.service.succeeded(&command.name, replies, !is_ok);
             let is_load = command.kind.is_driver()
                 || command.kind == Kind::Anytime && self.of(Kind::is_driver).is_empty();

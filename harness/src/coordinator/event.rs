@@ -66,6 +66,8 @@ pub enum Culprit {
     Launch(String),
     /// The process of this name.
     Process(String),
+    /// A container's command, which signalled `setup_complete` and exited with 0.
+    Completed,
 }
 
 /// An input of the coordinator.
@@ -145,7 +147,11 @@ pub enum Event {
         node: NodeId,
         /// A phrase to follow the node's name, such as `does not answer`.
         problem: String,
+        /// The part of the node contract that it seems to break.
+        suspect: Option<BreachKind>,
     },
+    /// A test has asked for a period without faults.
+    Quiet(std::time::Duration),
     /// The reply to [`Action::Count`]: a fault's effects on messages and connections so far.
     Counted { fault: FaultId, counters: FaultCounters },
     /// A node wrote a trace event. Reported only while [`super::Coordinator::armed`] asks for it.
@@ -354,6 +360,8 @@ pub enum Note {
     Commands(crate::manifest::CommandResults),
     /// Whether the nodes served the test commands.
     Service(crate::manifest::Service),
+    /// The nodes were not ready in time.
+    Unready(crate::manifest::Unready),
     /// The cluster serves; the workload begins.
     WorkloadBegan,
     /// A node exited by itself.

@@ -2,6 +2,7 @@
 
 mod evidence;
 mod planning;
+mod quiet;
 mod records;
 mod source;
 mod stages;
@@ -105,6 +106,9 @@ pub struct Faults {
     clock_errors_max: BTreeMap<&'static str, Nanos>,
     aim: Aim,
     active: BTreeMap<FaultId, ActiveFault>,
+    /// The end of the quiet period that tests have asked for.
+    quiet_until: Nanos,
+    test_hosts: Vec<NodeId>,
     /// The fault phase is over.
     is_closed: bool,
     /// Recently healed faults, whose evidence may still arrive.
@@ -178,6 +182,8 @@ impl Faults {
             clock_errors_max: setup.clock_errors_max,
             aim: Aim::default(),
             active: BTreeMap::new(),
+            quiet_until: 0,
+            test_hosts: Vec::new(),
             is_closed: false,
             healed: VecDeque::new(),
             effective: BTreeSet::new(),
@@ -288,8 +294,8 @@ impl Faults {
         }
         self.advance_traps(now, out);
         while let Some(pending) = self.queue.pop_due(now) {
-            if !pending.is_scripted && self.starvation.is_starved(now, self.clients.len() as u64) {
-                skip(&pending, now, starvation::REASON, out);
+            if let Some(why) = self.why_withheld(&pending, now) {
+                skip(&pending, now, why, out);
                 continue;
             }
             let may_wait = pending.postponed < nanos(limits::TURN_TIMEOUT);

@@ -14,6 +14,7 @@ mod clients;
 mod command_service;
 mod commands;
 pub mod event;
+mod exits;
 mod faults;
 mod host_load;
 mod lie_requests;
@@ -33,6 +34,7 @@ mod recovery;
 mod rejoin;
 mod replicas;
 mod restarts;
+mod selection;
 mod successes;
 mod support;
 #[cfg(test)]
@@ -40,6 +42,7 @@ mod tests;
 mod totals;
 mod transient;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use checker::families::{Confirmation, Family};
@@ -50,8 +53,6 @@ use results::scenario::Branch;
 use tracer::SiteWatch;
 use workloads::generator::Generators;
 
-use crate::host::crash_log;
-use crate::host::guardian::ExitStatus;
 use crate::manifest::BreachKind::{self, Malformed};
 use crate::nemesis::heuristics::Heuristic;
 use crate::nemesis::moments::Seen;
@@ -59,8 +60,8 @@ use crate::nemesis::stall::{Stalls, is_stall};
 use crate::system::model;
 use aim::Aim;
 use clients::Clients;
-pub use commands::Selection;
-use event::{Action, Armed, Culprit, Ending, Event, Invoke, Nanos, Note, Traffic, nanos};
+use event::{Action, Armed, Ending, Event, Invoke, Nanos, Note, Traffic, nanos};
+pub use exits::{ExitRule, end_of_log};
 use faults::{Faults, Setup};
 use host_load::HostLoad;
 pub use limits::{ORDERLY_STOP, OVERDUE_MAX};
@@ -70,6 +71,7 @@ use operator::Operator;
 use phases::Phase;
 pub use plan::Plan;
 use replicas::Replicas;
+pub use selection::Selection;
 pub use support::REJECTIONS;
 use support::Support;
 pub use totals::Totals;
@@ -80,7 +82,12 @@ pub struct Coordinator {
     time_limit: Nanos,
     /// The time at which a branch ends the workload early.
     heal_at: Nanos,
+    /// The time of the first start.
+    began: Nanos,
     start_limit: Duration,
+    exit_rules: BTreeMap<NodeId, ExitRule>,
+    /// The part of the node contract that a node's answers to health checks seem to break.
+    suspect: Option<BreachKind>,
     recovery_limit: Nanos,
     awaits_service: bool,
     /// See [`RecoveryWait::extend_if`].
@@ -139,6 +146,8 @@ pub struct Snapshot {
     pub waits_for: String,
     /// The first breach of the node contract.
     pub breach: Option<String>,
+    /// The first thread that slows a traced run by spinning. The driver sets it.
+    pub busy_loop: Option<String>,
 }
 
 impl Coordinator {
@@ -173,7 +182,10 @@ impl Coordinator {
             support: Some(Support::new(&plan.workload, plan.clients, plan.client_nodes.len())),
             heal_at: Nanos::MAX,
             time_limit: nanos(plan.pace.length),
+            began: 0,
             start_limit: plan.start_limit,
+            exit_rules: plan.exit_rules,
+            suspect: None,
             recovery_limit: nanos(plan.recovery_limit),
             awaits_service: plan.awaits_service,
             may_extend: plan.awaits_service && plan.is_deterministic,
@@ -210,6 +222,7 @@ impl Coordinator {
                     .with_membership(plan.membership),
             })
             .with_aim(plan.aim)
+            .with_test_hosts(plan.test_hosts)
             .with_upgrade_hook(plan.upgrade_hook),
             clients: Clients::new(
                 plan.seed,
@@ -232,6 +245,7 @@ impl Coordinator {
     /// Starts all nodes.
     pub fn begin(&mut self, now: Nanos) -> Vec<Action> {
         let mut out = Vec::new();
+        self.began = now;
         self.phase = Phase::Starting { until: now.saturating_add(nanos(self.start_limit)) };
         self.nodes.start_missing(&mut out);
         out
@@ -333,6 +347,7 @@ impl Coordinator {
             unready: if is_starting { self.unready() } else { Vec::new() },
             waits_for: if is_starting { self.why_not_serving() } else { String::new() },
             breach: self.breach.clone(),
+            busy_loop: None,
         }
     }
 
@@ -477,7 +492,11 @@ impl Coordinator {
                     self.stop(now, Ending::Unsupported(why), out);
                 }
             }
-            Event::Problem { node, problem } => self.nodes.set_problem(&node, problem),
+            Event::Problem { node, problem, suspect } => {
+                self.suspect = suspect.or(self.suspect);
+                self.nodes.set_problem(&node, problem);
+            }
+            Event::Quiet(period) => self.faults.keep_quiet(now, period),
             Event::Counted { fault, counters } => self.faults.counted(fault, &counters, now, out),
             Event::Traced { node, event, late } => {
                 self.seen(now, &Seen::Trace { node: &node, event: &event }, late);
@@ -528,138 +547,6 @@ impl Coordinator {
         }
     }
 
-    fn start_failed(
-        &mut self,
-        now: Nanos,
-        node: NodeId,
-        incarnation: u32,
-        why: String,
-        out: &mut Vec<Action>,
-    ) {
-        if self.nodes.exited(&node, incarnation).is_some() {
-            self.stop_unstarted(now, &node, &why, out);
-        }
-    }
-
-    fn stop_unstarted(&mut self, now: Nanos, node: &NodeId, why: &str, out: &mut Vec<Action>) {
-        let why = format!("node {node} could not be started: {why}");
-        let ending = match self.phase {
-            Phase::Starting { .. } => Ending::NeverServed(why),
-            // The node has started successfully before, so this failure means that the machine or
-            // the executable has changed.
-            _ => Ending::HarnessFailed(why),
-        };
-        self.stop(now, ending, out);
-    }
-
-    #[expect(clippy::too_many_arguments, reason = "the parts of one event, and the context")]
-    fn exited(
-        &mut self,
-        now: Nanos,
-        node: NodeId,
-        incarnation: u32,
-        status: ExitStatus,
-        by_us: bool,
-        excuse: Option<String>,
-        culprit: Option<Culprit>,
-        log_tail: Vec<String>,
-        out: &mut Vec<Action>,
-    ) {
-        let Some(killed_by) = self.nodes.exited(&node, incarnation) else { return };
-        self.faults.operator.lie_requests.exited(&node);
-        self.faults.restarts.exited(&node, &status.to_string(), now, out);
-        if by_us {
-            self.faults.killed(&node, &killed_by, &status.to_string(), now, out);
-            if !matches!(self.phase, Phase::Stopping { .. }) {
-                // The fault may have been healed before the process exited.
-                self.nodes.start_if_free(&node, out);
-            }
-            return;
-        }
-        let is_memory_fault = !self.nodes.byzantine.contains(&node)
-            && crash_log::is_memory_fault(status, &log_tail, self.nodes.has_corrupt_files(&node));
-        if let Some(fault) = self.nodes.stopped_by_storage(&node, incarnation, out) {
-            self.faults.refused(&node, fault, &status.to_string(), now, out);
-            if !matches!(self.phase, Phase::Stopping { .. }) {
-                self.nodes.start_if_free(&node, out);
-            }
-            if is_memory_fault {
-                // An ENOSPC in the node's log does not excuse the exit: it may be injected.
-                let (status, excuse) = (status.to_string(), None);
-                let exit = Note::UnexpectedExit { node, incarnation, status, excuse, log_tail };
-                out.push(Action::Note(exit));
-            }
-            return;
-        }
-        let described = match culprit {
-            Some(Culprit::Launch(why)) => {
-                let Some(excuse) = excuse else {
-                    return self.stop_unstarted(now, &node, &why, out);
-                };
-                let why = format!("node {node} could not be started: {excuse}; {why}");
-                return self.stop(now, Ending::HarnessFailed(why), out);
-            }
-            Some(Culprit::Process(name)) => format!("{status} in process `{name}`"),
-            None => status.to_string(),
-        };
-        if let Some(rejoin) = &mut self.faults.operator.rejoin
-            && rejoin.expects_exit(now, &node, status, &log_tail)
-        {
-            return self.nodes.retire(&node, out);
-        }
-        let lost_data = &mut self.faults.restarts.lost_data;
-        if excuse.is_none()
-            && (self.transient.excuses(&node, incarnation, status, &log_tail)
-                || !is_memory_fault && lost_data.refuses(&node, incarnation, &described, now, out))
-        {
-            if !self.is_stopping() {
-                self.nodes.start_if_free(&node, out);
-            }
-            return;
-        }
-        self.faults.restarts.crashed(&node);
-        if !self.durable {
-            self.nodes.stay_down(&node);
-        }
-        let foreign_kill = matches!(status, ExitStatus::Signal { signal: 9, .. }).then(|| {
-            "it died of a SIGKILL that the harness did not send (out of memory?)".to_owned()
-        });
-        let excuse = excuse.or(foreign_kill);
-        // A node that has been ready and crashes under a test command is not misconfigured.
-        let is_preparing = matches!(self.phase, Phase::Preparing);
-        let is_tested = self.commands.as_ref().is_some_and(|it| it.has_begun());
-        if matches!(self.phase, Phase::Starting { .. }) || is_preparing && !is_tested {
-            let ending = match excuse {
-                Some(excuse) => Ending::HarnessFailed(format!(
-                    "node {node} ended ({described}) before it ever served: {excuse}"
-                )),
-                None => Ending::NeverServed(format!(
-                    "node {node} ended ({described}) before it ever served; {}",
-                    end_of_log(&log_tail)
-                )),
-            };
-            self.stop(now, ending, out);
-            return;
-        }
-        if excuse.is_none() && self.nodes.byzantine.contains(&node) {
-            if !self.is_stopping() {
-                self.nodes.revive(&node, out);
-            }
-            return;
-        }
-        self.support = None;
-        out.push(Action::Note(Note::UnexpectedExit {
-            node,
-            incarnation,
-            status: described,
-            excuse,
-            log_tail,
-        }));
-        if is_preparing {
-            self.stop(now, Ending::Completed, out);
-        }
-    }
-
     /// Counts the completions in `out`, and ends the run if the workload is unsupported.
     fn check_support(&mut self, now: Nanos, out: &mut Vec<Action>) {
         let Some(support) = &mut self.support else { return };
@@ -688,13 +575,5 @@ impl Coordinator {
         if self.breaches <= limits::BREACHES_NOTED {
             out.push(Action::Note(Note::Breach { node, kind, what }));
         }
-    }
-}
-
-/// The tail of a node's log, as the last clause of an error message.
-pub fn end_of_log(lines: &[String]) -> String {
-    match lines.is_empty() {
-        true => "it printed nothing".to_owned(),
-        false => format!("the end of its log:\n  {}", lines.join("\n  ")),
     }
 }

@@ -69,6 +69,8 @@ pub struct Node {
     continuing: bool,
     /// Whether it is never started again.
     stays_down: bool,
+    /// Whether it has ended as intended, after signalling `setup_complete`.
+    pub has_completed: bool,
     /// Whether a membership change holds the node down.
     is_retired: bool,
     /// The fault that corrupted its files, until the node exits or answers a health check.
@@ -114,6 +116,7 @@ impl Nodes {
                 unconfirmed_stops: BTreeSet::new(),
                 continuing: false,
                 stays_down: false,
+                has_completed: false,
                 is_retired: false,
                 damaged_by: None,
                 is_corrupt: false,
@@ -268,6 +271,14 @@ impl Nodes {
     pub fn stay_down(&mut self, id: &NodeId) {
         if let Some(node) = self.get_mut(id) {
             node.stays_down = true;
+        }
+    }
+
+    /// Keeps a container down that has done its work, and stops waiting for it.
+    pub fn complete(&mut self, id: &NodeId) {
+        if let Some(node) = self.get_mut(id) {
+            (node.stays_down, node.is_retired, node.has_completed) = (true, true, true);
+            node.report = Report::NoStatus { serves: false };
         }
     }
 

@@ -16,6 +16,7 @@ use super::replicas::Replicas;
 use super::support::Support;
 use crate::host::guardian::NodeSignal;
 use crate::manifest::LivenessFailure::{Membership, UnresponsiveNode};
+use crate::manifest::{BreachKind, Unready};
 
 pub(super) enum Phase {
     /// Nodes start and elect a leader.
@@ -201,6 +202,8 @@ impl Coordinator {
         match &self.phase {
             Phase::Starting { until } => {
                 if let Some(why) = self.version_mismatch() {
+                    let suspect = Some(BreachKind::Hello);
+                    out.push(Action::Note(Note::Unready(Unready { node: None, suspect })));
                     return Some(self.begin_stop(now, Ending::NeverServed(why), out));
                 }
                 if self.serves() {
@@ -211,6 +214,11 @@ impl Coordinator {
                     return Some(Phase::Preparing);
                 }
                 (now >= *until).then(|| {
+                    let is_silent = self.nodes.iter().any(|it| it.report == Report::Silent);
+                    let disagree = !is_silent && self.nodes.leader().is_some();
+                    let suspect = if disagree { Some(BreachKind::Status) } else { self.suspect };
+                    let node = self.unready().into_iter().next();
+                    out.push(Action::Note(Note::Unready(Unready { node, suspect })));
                     let breach = self.breach.as_ref();
                     let breach = breach.map_or(String::new(), |what| format!("; {what}"));
                     let why = format!(

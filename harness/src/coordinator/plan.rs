@@ -31,6 +31,9 @@ pub struct Plan {
     pub client_nodes: Vec<NodeId>,
     /// The number of nodes, counted from the last, that are exempt from faults.
     pub spared: usize,
+    pub exit_rules: BTreeMap<NodeId, super::ExitRule>,
+    /// The hosts of test services, which get network faults only.
+    pub test_hosts: Vec<NodeId>,
     /// Seed of every random choice.
     pub seed: u64,
     /// Number of clients.

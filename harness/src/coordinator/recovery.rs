@@ -341,7 +341,9 @@ impl RecoveryWait {
             probes: self.probes,
             late_probes: self.late_probes,
             is_extended: self.is_extended,
-            were_all_running: nodes.iter().all(|node| node.process != Process::None),
+            were_all_running: nodes
+                .iter()
+                .all(|node| node.process != Process::None || node.has_completed),
             answers: answers.nodes.clone().unwrap_or_default(),
         }
     }

@@ -1,45 +1,58 @@
 //! Prepares the command line, environment and files of the client program.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
 
 use protocol::NodeId;
 use results::assertions::{CLIENT_PROGRAM, SDK_DIR};
 use tracer::rootfs::{Access, Rootfs};
 
-use super::container::{complete_env, own_command};
+use super::container::{NODE_FOLDER, complete_env, own_command};
 use super::node_files::{Launcher, PrepareError, anchored, prepare_supervisor, write_file};
 use crate::coordinator::Selection;
-use crate::host::supervisor::container::{READY, RECORDS};
-use crate::host::{antithesis, supervisor};
+use crate::coordinator::event::Event;
+use crate::host::antithesis::{self, QUIET_REQUESTS, STOP_FAULTS, STOP_FAULTS_NAME};
+use crate::host::supervisor;
+use crate::host::supervisor::container::{Lifecycle, READY, RECORDS};
 use crate::net::Ports;
-use crate::programs::runner::{self, Readiness, Request};
+use crate::programs::runner::{self, ContainerState, Readiness, Request};
 use crate::programs::{http_client, line_client};
 use crate::system::test_commands::TestCommands;
-use crate::system::{MAIN_PROCESS, Places, fill};
+use crate::system::{Container, MAIN_PROCESS, Places, fill, sdk_library};
+
+/// The nodes' directories, within the run directory.
+const NODES: &str = "nodes";
 
 /// A client program that is ready to start.
 pub struct ClientStart {
     pub argv: Vec<String>,
     pub env: BTreeMap<String, String>,
-    /// The subdirectories of the run directory to which it writes.
+    /// The subdirectories of the run directory that it uses.
     pub directories: Vec<&'static str>,
-
     pub rootfs: Option<Rootfs>,
+    /// The library to provide on the host. A `rootfs` has its own.
+    pub sdk_library: Option<PathBuf>,
 }
 
 impl Launcher {
-    /// Writes the client program's files. `folder` is the run directory as the program sees it.
-    ///
-    /// # Errors
-    /// `PrepareError`.
-    pub fn prepare_client(&self, folder: &Path) -> Result<ClientStart, PrepareError> {
+    fn client_places(&self) -> Result<Places, PrepareError> {
         let mut places = self.places.clone();
         for (name, value) in &self.options {
             places.set_option(name, value);
         }
         let name = CLIENT_PROGRAM.into();
         self.system.set_node_places(&mut places, &name, &self.nodes, &self.byzantine)?;
+        Ok(places)
+    }
+
+    /// Writes the client program's files. `folder` is the run directory as the program sees it.
+    ///
+    /// # Errors
+    /// `PrepareError`.
+    pub fn prepare_client(&self, folder: &Path) -> Result<ClientStart, PrepareError> {
+        let places = self.client_places()?;
         let (mut env, mut directories) = (self.system.client_env(&places)?, Vec::new());
         let whitewater = fill("{whitewater}", &places)?;
         let port = self.system.ports.on_own_host(Ports::CLIENT).to_string();
@@ -68,23 +81,34 @@ impl Launcher {
                 runner::SUBCOMMAND.into(),
                 folder.join(&path).display().to_string(),
             ];
-            directories.push(runner::DIRECTORY);
+            directories.extend([runner::DIRECTORY, READY]);
+            directories.extend(commands.is_project.then_some(NODES));
+            let script = run.join(READY).join(STOP_FAULTS_NAME);
+            write_file(&script, antithesis::STOP_FAULTS_SCRIPT.as_bytes())?;
+            std::fs::set_permissions(&script, Permissions::from_mode(0o755))
+                .map_err(|source| results::Error::Io { doing: "create", path: script, source })?;
             if let Some((role, container)) = container {
-                let mounts = directories
-                    .drain(..)
-                    .map(|it| (Access::Records, run.join(it), folder.join(it)));
+                let mounts = directories.drain(..).filter(|it| *it != READY).map(|it| {
+                    self.records_mount(
+                        if it == NODES { Access::ReadOnly } else { Access::Records },
+                        it,
+                    )
+                });
                 let rootfs = rootfs.insert(self.rootfs(None, container, mounts.collect())?);
                 env = places.fill_env(&role.env);
+                antithesis::prepare(run, folder, 0, &mut env)?;
                 spec.env.extend(complete_env(&mut env, container, rootfs));
                 spec.cwd.clone_from(&container.workdir);
+                spec.awaits = self.awaits(role);
                 spec.entrypoint = places.fill_all(
                     &[role.command.clone().unwrap_or_default(), role.args.clone()].concat(),
                 )?;
                 // An entry point of `sleep` or `tail` only keeps a container alive, and would delay
                 // the start.
-                if spec.entrypoint.first().is_some_and(|it| {
+                let is_idle = |it: &String| {
                     ["sleep", "tail"].iter().any(|name| Path::new(it).ends_with(name))
-                }) {
+                };
+                if !commands.entrypoint && spec.entrypoint.first().is_some_and(is_idle) {
                     spec.entrypoint.clear();
                 }
                 let command = own_command(runner::SUBCOMMAND, &folder.join(&path));
@@ -97,7 +121,10 @@ impl Launcher {
                         env: BTreeMap::new(),
                     }],
                     is_traced: self.scratch.is_some(),
-                    container: Some(self.lifecycle((role, container), Vec::new(), &places)?),
+                    container: Some(Lifecycle {
+                        workdir: container.workdir.clone(),
+                        ..Default::default()
+                    }),
                     stop_signal: Default::default(),
                 };
                 prepare_supervisor(&run.join(runner::DIRECTORY), &supervision)?;
@@ -106,16 +133,54 @@ impl Launcher {
                     &folder.join(runner::DIRECTORY).join(supervisor::DIRECTORY),
                     &env,
                 )?;
-            } else if self.system.has_images() {
-                write_file(&run.join(READY).join("clients"), b"")?;
-                directories.push(READY);
             }
             write_file(
                 &run.join(path),
                 &serde_json::to_vec_pretty(&spec).expect("a spec is JSON"),
             )?;
         }
-        Ok(ClientStart { argv, env, directories, rootfs })
+        let has_tests = self.system.commands.as_ref().is_some_and(TestCommands::are_for_antithesis);
+        let needs_library = (self.system.antithesis || has_tests) && rootfs.is_none();
+        let sdk_library = needs_library.then(sdk_library).transpose()?;
+        Ok(ClientStart { argv, env, directories, rootfs, sdk_library })
+    }
+
+    /// Writes the spec of the runner inside a node, and returns its command. That is empty if the
+    /// node has no test commands.
+    pub(super) fn prepare_agent(
+        &self,
+        node: &NodeId,
+        container: &Container,
+        env: BTreeMap<String, String>,
+    ) -> Result<Vec<String>, PrepareError> {
+        let Some(commands) = self.system.commands.as_ref().filter(|_| self.has_agent(node)) else {
+            return Ok(Vec::new());
+        };
+        let mut spec =
+            self.runner_spec(commands, Vec::new(), RECORDS.as_ref(), self.client_places()?)?;
+        spec.env.extend(env);
+        (spec.cwd, spec.node) = (container.workdir.clone(), Some(node.to_string()));
+        let path = Path::new(supervisor::DIRECTORY).join(runner::SPEC);
+        let text = serde_json::to_vec_pretty(&spec).expect("a spec is JSON");
+        write_file(&self.run_dir.node_dir(node).join(&path), &text)?;
+        Ok(own_command(runner::SUBCOMMAND, &Path::new(NODE_FOLDER).join(path)))
+    }
+
+    /// Sets `ANTITHESIS_STOP_FAULTS` in a run with test commands. `folder` is the run directory as
+    /// the program sees it.
+    pub(super) fn offer_stop_faults(&self, folder: &Path, env: &mut BTreeMap<String, String>) {
+        let script = folder.join(READY).join(STOP_FAULTS_NAME).display().to_string();
+        env.extend(self.system.commands.as_ref().map(|_| (STOP_FAULTS.to_owned(), script)));
+    }
+
+    /// Returns an event if a program has asked for a quiet period since the previous call.
+    pub(super) fn poll_quiet(&mut self) -> Option<Event> {
+        self.system.commands.as_ref()?;
+        let path = self.run_dir.path().join(READY).join(QUIET_REQUESTS);
+        path.metadata().ok().filter(|it| it.len() > self.quiet_requests_read)?;
+        let text = std::fs::read_to_string(path).ok()?;
+        let read = std::mem::replace(&mut self.quiet_requests_read, text.len() as u64);
+        antithesis::quiet_period(text.get(read as usize..)?).map(Event::Quiet)
     }
 
     fn runner_spec(
@@ -129,30 +194,51 @@ impl Launcher {
         let cwd = folder.join(runner::DIRECTORY);
         let history = cwd.join(runner::HISTORY).display().to_string();
         places.set("history", &history);
-        let mut spec = runner::Spec { cwd, records: folder.to_owned(), ..Default::default() };
+        let mut spec = runner::Spec {
+            cwd,
+            records: folder.to_owned(),
+            start_limit: self.start_limit,
+            is_project: commands.is_project,
+            ..Default::default()
+        };
         let serving = self.system.client_nodes(&self.nodes);
         spec.env = places.fill_env(&commands.env);
         spec.env.insert("WHITEWATER_HISTORY".to_owned(), history);
+        self.offer_stop_faults(folder, &mut spec.env);
         let names = Vec::from_iter(serving.iter().map(NodeId::as_str));
         spec.env.insert("WHITEWATER_NODES".to_owned(), names.join(" "));
         for command in Selection::draw(commands, self.seed).commands {
-            spec.commands.insert(command.name, anchored(places.fill_all(&command.argv)?));
+            let mut argv = places.fill_all(&command.argv)?;
+            match &command.role {
+                Some(role) => {
+                    let nodes = self.system.nodes_named(role, &self.nodes);
+                    spec.homes.insert(
+                        command.name.clone(),
+                        nodes.iter().map(NodeId::to_string).collect(),
+                    );
+                }
+                None => argv = anchored(argv),
+            }
+            spec.commands.insert(command.name, argv);
         }
         for node in &self.nodes {
             places.set("node", node.as_str());
             let readiness = match commands.ready.is_empty() || !serving.contains(node) {
                 true => match self.container(node) {
-                    Some((role, it)) if role.job || !it.healthcheck.is_empty() => {
-                        Readiness::Container(Vec::new())
-                    }
-                    Some((_, it)) => Readiness::Container(it.tcp_ports.clone()),
+                    Some((role, it)) => Readiness::Container(ContainerState {
+                        ports: it.tcp_ports.clone(),
+                        awaits: self.awaits(role),
+                        has_check: !it.healthcheck.is_empty(),
+                        is_job: role.job,
+                        is_test_service: role.tests == Some(crate::system::Tests::Service),
+                    }),
                     None => Readiness::Ports(self.system.ready_ports(serving.contains(node))),
                 },
                 false => Readiness::Command(anchored(places.fill_all(&commands.ready)?)),
             };
             spec.nodes.insert(node.to_string(), readiness);
         }
-        spec.client = commands.client.as_ref().map(|it| {
+        spec.client = commands.client.as_ref().filter(|_| !client.is_empty()).map(|it| {
             let checks = (!it.offers("after-start")).then_some("after_start");
             let own = Request::OWN_TYPES.into_iter().chain(checks).map(str::to_owned);
             (anchored(client), own.collect())

@@ -13,12 +13,14 @@ use std::process::{Command, Stdio};
 use std::sync::LazyLock;
 
 use protocol::NodeId;
+use results::assertions::SDK_DIR;
+use tracer::mounts::SDK_LIBRARY;
 use tracer::rootfs::{Access, OWN_PROGRAMS, Rootfs};
 
 use super::launcher::{Launcher, PrepareError};
-use crate::host::supervisor::container::{self, Lifecycle, READY, RECORDS};
+use crate::host::supervisor::container::{self, Hook, Lifecycle, Marker, READY, RECORDS};
 use crate::programs::runner;
-use crate::system::{Container, Places, Role, Volume};
+use crate::system::{Container, Places, Role, Tests, Volume, readdress, sdk_library};
 
 /// The mount point of a node's directory, for traced nodes and images. It would shadow a real
 /// directory of this name.
@@ -26,6 +28,9 @@ pub const NODE_FOLDER: &str = "/whitewater-node";
 
 /// The size limit of a volume's initial content, which each run has to copy.
 const VOLUME_BYTES_MAX: u64 = 1 << 30;
+
+/// Larger files of a volume are not searched for static addresses.
+const READDRESSED_BYTES_MAX: u64 = 1 << 20;
 
 /// This executable's dynamic loader and libraries, as ldd(1) lists them; none if it is static.
 static LIBRARIES: LazyLock<Vec<PathBuf>> = LazyLock::new(|| {
@@ -126,7 +131,25 @@ impl Launcher {
             self.storage(Some(node)).join("data"),
             Path::new(NODE_FOLDER).join("data"),
         );
-        self.rootfs(Some(node), container, vec![own, data]).map(Some)
+        let mut mounts = vec![own, data];
+        if self.has_agent(node) {
+            mounts.extend(
+                [SDK_DIR, runner::DIRECTORY].map(|it| self.records_mount(Access::Records, it)),
+            );
+        }
+        self.rootfs(Some(node), container, mounts).map(Some)
+    }
+
+    /// Mounts a subdirectory of the run directory below [`RECORDS`].
+    pub(super) fn records_mount(&self, access: Access, name: &str) -> (Access, PathBuf, PathBuf) {
+        (access, self.run_dir.path().join(name), Path::new(RECORDS).join(name))
+    }
+
+    /// Whether test commands may run inside this node.
+    pub(super) fn has_agent(&self, node: &NodeId) -> bool {
+        let role = self.system.roles.of(node, &self.nodes).map(|it| &it.0);
+        let mut commands = self.system.commands.iter().flat_map(|it| it.templates.iter().flatten());
+        role.is_some() && commands.any(|it| it.role.as_ref() == role)
     }
 
     /// Creates the missing volumes of a node or of the test commands. `mounts` are the mounts that
@@ -139,24 +162,23 @@ impl Launcher {
     ) -> Result<Rootfs, PrepareError> {
         let failed =
             |doing, path: PathBuf| move |source| results::Error::Io { doing, path, source };
-        mounts.push((
-            Access::Records,
-            self.run_dir.path().join(READY),
-            Path::new(RECORDS).join(READY),
-        ));
+        mounts.push(self.records_mount(Access::Records, READY));
         for (_, path, _) in &mounts {
             fs::create_dir_all(path).map_err(failed("create", path.clone()))?;
         }
         let own = crate::system::fill("{whitewater}", &self.places)?;
         mounts.push((Access::ReadOnly, own.into(), in_image("whitewater".as_ref())));
         mounts.extend(LIBRARIES.iter().map(|it| (Access::ReadOnly, it.clone(), in_image(it))));
+        if self.system.antithesis || node.is_none() {
+            mounts.push((Access::ReadOnly, sdk_library()?, SDK_LIBRARY.into()));
+        }
         if self.scratch.is_none() {
-            // Mount /sys only in real time: the host's sysfs would make lockstep runs differ
-            // between machines.
+            // In lockstep, the tracer provides a /sys that is the same on every machine.
             mounts.push((Access::ReadOnly, "/sys".into(), "/sys".into()));
             mounts.push((Access::Records, self.run_dir.hosts(), "/etc/hosts".into()));
         }
-        for volume in &container.volumes {
+        let has_own_library = |it: &&Volume| it.target == SDK_LIBRARY && self.system.antithesis;
+        for volume in container.volumes.iter().filter(|it| !has_own_library(it)) {
             let (path, target) = (self.volume_path(node, volume), PathBuf::from(&volume.target));
             if volume.tmpfs && volume.name.is_none() {
                 mounts.push((Access::Memory, path, target));
@@ -198,7 +220,9 @@ impl Launcher {
         fs::create_dir_all(to.parent().unwrap_or(to))?;
         match source.map(fs::canonicalize) {
             Some(Ok(from)) => {
-                copy(&from, to, &self.run_dir.path().canonicalize()?, &mut { VOLUME_BYTES_MAX })
+                let (run, addresses) =
+                    (self.run_dir.path().canonicalize()?, &self.system.addresses);
+                copy(&from, to, (&run, addresses), &mut { VOLUME_BYTES_MAX })
             }
             Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => fs::create_dir_all(to)
@@ -206,30 +230,37 @@ impl Launcher {
         }
     }
 
-    /// The supervisor's instructions. The supervisor creates the `signals` once the container is
-    /// ready.
+    /// The markers that a role's command waits for.
+    pub(super) fn awaits(&self, role: &Role) -> Vec<(String, Marker)> {
+        let lists = [(&role.depends_on, Marker::Healthy), (&role.starts_after, Marker::Started)];
+        let of_node = |node: &NodeId| {
+            let name = &self.system.roles.of(node, &self.nodes)?.0;
+            Some((node.to_string(), lists.iter().find(|it| it.0.contains(name))?.1))
+        };
+        self.nodes.iter().filter_map(of_node).collect()
+    }
+
+    /// The supervisor's instructions for an incarnation.
     pub(super) fn lifecycle(
         &self,
         (role, container): (&Role, &Container),
-        signals: Vec<String>,
+        (node, incarnation): (&NodeId, u32),
         places: &Places,
     ) -> Result<Lifecycle, PrepareError> {
-        let is_awaited = |node: &&NodeId| {
-            self.system
-                .roles
-                .of(node, &self.nodes)
-                .is_some_and(|it| role.depends_on.contains(&it.0))
+        let fill = |hook: &Hook| {
+            let (command, env) = (places.fill_all(&hook.command)?, places.fill_env(&hook.env));
+            Ok::<_, PrepareError>(Hook { command, env, workdir: hook.workdir.clone() })
         };
         Ok(Lifecycle {
             workdir: container.workdir.clone(),
-            awaits: self.nodes.iter().filter(is_awaited).map(NodeId::to_string).collect(),
-            healthcheck: if signals.is_empty() {
-                Vec::new()
-            } else {
-                places.fill_all(&container.healthcheck)?
-            },
-            signals,
+            awaits: self.awaits(role),
+            subjects: vec![node.to_string(), format!("{node}.{incarnation}")],
+            healthcheck: places.fill_all(&container.healthcheck)?,
+            hooks: role.post_start.iter().map(fill).collect::<Result<_, _>>()?,
+            agent: Vec::new(),
             is_job: role.job,
+            stays: role.tests == Some(Tests::Service),
+            restarts: role.restarts().is_some(),
         })
     }
 
@@ -252,14 +283,25 @@ impl Launcher {
 }
 
 /// Copies a tree in sorted order, without `.git` and the directories of `run` and earlier runs.
-fn copy(from: &Path, to: &Path, run: &Path, bytes_left: &mut u64) -> io::Result<()> {
+/// Replaces the `addresses` in its text files.
+fn copy(
+    from: &Path,
+    to: &Path,
+    (run, addresses): (&Path, &BTreeMap<String, String>),
+    bytes_left: &mut u64,
+) -> io::Result<()> {
     let file = from.symlink_metadata()?;
     let too_large = || io::Error::other("it has over 1 GiB; put the files into the image");
     *bytes_left = bytes_left.checked_sub(file.len().max(4096)).ok_or_else(too_large)?;
     if file.is_symlink() {
         return symlink(fs::read_link(from)?, to);
     } else if file.is_file() {
-        fs::copy(from, to)?;
+        let may_change = !addresses.is_empty() && file.len() <= READDRESSED_BYTES_MAX;
+        let text = may_change.then(|| fs::read_to_string(from).ok()).flatten();
+        match text.filter(|it| !it.contains('\0')) {
+            Some(text) => fs::write(to, readdress(&text, addresses))?,
+            None => drop(fs::copy(from, to)?),
+        }
     } else if file.is_dir() {
         fs::create_dir_all(to)?;
         let mut names =
@@ -273,7 +315,7 @@ fn copy(from: &Path, to: &Path, run: &Path, bytes_left: &mut u64) -> io::Result<
                         .any(|it| dir.join("latest").join(it).exists())
         };
         for name in names.iter().filter(|it| *it != ".git" && !holds_runs(from.join(it))) {
-            copy(&from.join(name), &to.join(name), run, bytes_left)?;
+            copy(&from.join(name), &to.join(name), (run, addresses), bytes_left)?;
         }
     } else {
         return Ok(());

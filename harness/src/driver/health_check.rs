@@ -19,6 +19,8 @@ use super::reply::{Expected, raft_status};
 use crate::coordinator::event::{BreachKind, Event, Report};
 use crate::system::Extensions;
 
+const PROBLEM_BYTES_MAX: usize = 500;
+
 /// The checks of one node.
 #[derive(Clone, Debug)]
 pub struct HealthCheck {
@@ -161,8 +163,18 @@ impl HealthCheck {
                 }
                 Some(report) => {
                     let asked = self.asked().to_owned();
-                    let problem =
-                        || format!("answers `{asked}` with {}", describe_reply(&answer.reply));
+                    let is_start = self.asked == Asked::AfterStart;
+                    let problem = || match &answer.reply {
+                        AnyReply::Known(Reply::Error { text, .. })
+                            if is_start && !text.is_empty() =>
+                        {
+                            format!(
+                                "is not ready: {}",
+                                &text[..text.floor_char_boundary(PROBLEM_BYTES_MAX)]
+                            )
+                        }
+                        reply => format!("answers `{asked}` with {}", describe_reply(reply)),
+                    };
                     let mut events = self.events(incarnation, report, problem);
                     if let (Asked::Probe, AnyReply::Known(Reply::Error { code, .. })) =
                         (self.asked, &answer.reply)
@@ -324,7 +336,7 @@ impl HealthCheck {
             return None;
         }
         self.problem.clone_from(&problem);
-        Some(Event::Problem { node: self.node.clone(), problem })
+        Some(Event::Problem { node: self.node.clone(), problem, suspect: None })
     }
 
     pub fn polled(&self, incarnation: u32, report: Report) -> Event {

@@ -25,6 +25,9 @@ pub struct Launcher {
     pub upgraded: BTreeSet<NodeId>,
     /// The initialisation state of each node.
     pub init_states: BTreeMap<NodeId, InitState>,
+    /// The length of the requests for quiet periods that have been read.
+    pub quiet_requests_read: u64,
+    pub start_limit: std::time::Duration,
     /// All nodes, twins included.
     pub nodes: Vec<NodeId>,
     pub byzantine: Byzantine,

@@ -30,5 +30,6 @@ pub use drive_error::DriveError;
 pub use node_files::{Launcher, log_tail};
 pub use real_time::{RealTime, RealTransport, Setup};
 pub use record::digest::{DIGEST_FORMAT, digest_format};
+pub use record::kept_data::tidy_containers;
 pub use record::recorder::Recorder;
 pub use watcher::Watcher;

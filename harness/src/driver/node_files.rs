@@ -18,12 +18,14 @@ use super::{data_dir, limits};
 use crate::coordinator::event::{Change, DataChange};
 use crate::host::crash_log;
 use crate::host::guardian::StartNode;
+use crate::host::supervisor::container::{Lifecycle, RECORDS};
 use crate::host::supervisor::{self, DIRECTORY, EXIT_CAUSE, INIT_LOG, INITIALIZED, SPEC};
 use crate::net::Addresses;
 use crate::net::{Ports, netns};
 
 use crate::system::{
     Byzantine, MAIN_PROCESS, NodeSpec, Places, RestartData, SystemError, Upgrade, file_path, fill,
+    sdk_library,
 };
 
 impl Launcher {
@@ -278,15 +280,18 @@ impl Launcher {
         if self.system.antithesis {
             crate::host::antithesis::prepare(&node_dir, folder, incarnation, &mut env)?;
         }
+        let has_image = container.is_some();
         if let Some(((role, container), rootfs)) = container {
+            self.offer_stop_faults(RECORDS.as_ref(), &mut env);
             let of_image =
                 container.image.stop_signal.as_ref().filter(|_| system.stop_signal.is_none());
             stop_signal = of_image.and_then(|it| it.parse().ok()).unwrap_or(stop_signal);
             let mut supervision = self.supervision(&spec, argv, &places, |argv| argv)?;
             let of_loader = complete_env(&mut env, container, &rootfs);
             supervision.processes.iter_mut().for_each(|it| it.env.extend(of_loader.clone()));
-            let signals = vec![node.to_string(), format!("{node}.{incarnation}")];
-            supervision.container = Some(self.lifecycle((role, container), signals, &places)?);
+            let lifecycle = self.lifecycle((role, container), (node, incarnation), &places)?;
+            let agent = self.prepare_agent(node, container, of_loader)?;
+            supervision.container = Some(Lifecycle { agent, ..lifecycle });
             (supervision.user, supervision.is_traced) =
                 (Some(container.user), self.scratch.is_some());
             prepare_supervisor(&node_dir, &supervisor::Spec { stop_signal, ..supervision })?;
@@ -335,6 +340,8 @@ impl Launcher {
             network: None,
             sets_clocks: self.sets_clocks,
             stop_signal,
+            switches_users: has_image && tracer::check_architecture().is_ok(),
+            sdk_library: (self.system.antithesis && !has_image).then(sdk_library).transpose()?,
         })
     }
 

@@ -31,6 +31,7 @@ pub fn explain_exit(node_dir: &Path, status: ExitStatus) -> (ExitStatus, Option<
         }
         ExitCause::Process { name, status } => (status, Some(Culprit::Process(name))),
         ExitCause::Terminated(status) => (status, None),
+        ExitCause::Completed => (ExitStatus::Code { code: 0 }, Some(Culprit::Completed)),
     }
 }
 

@@ -1,16 +1,22 @@
 //! Runs one command under the tracer, with random stalls.
 
 pub mod inputs;
+mod private_tmp;
 mod stalls;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use tracer::inspect::Request;
 use tracer::symbols::Site;
-use tracer::{AccessKind, Courier, Exit, Host, Machine, Output, Program, SiteWatch, TraceError};
+use tracer::{
+    AccessKind, Caveat, Courier, Exit, Host, Machine, Output, Program, SiteWatch, TraceError,
+};
 
+use self::private_tmp::PrivateTmp;
 use self::stalls::Schedule;
 use crate::driver::sim::processor::CpuPin;
 use crate::driver::storage;
@@ -30,7 +36,10 @@ pub type Sink = Arc<dyn Fn(bool, &[u8]) + Send + Sync>;
 pub struct Setup<'a> {
     pub command: &'a [String],
     pub time_limit: Duration,
+    pub wall_limit: Duration,
     pub max_stall: Duration,
+    /// Receives a description of the first busy loop, as soon as it is found.
+    pub warn: fn(&str),
     /// CLOCK_REALTIME at the start.
     pub begins_ns: u64,
     pub keeps_journal: bool,
@@ -47,6 +56,7 @@ pub enum End {
     Exited(Exit),
     Deadlock,
     TimeLimit,
+    WallLimit,
     Frozen,
     Cancelled,
 }
@@ -61,6 +71,9 @@ pub struct Stall {
 pub struct Execution {
     pub machine: Machine,
     pub stalls: Vec<Stall>,
+    /// The number of stalls before the output first reported a failed test.
+    pub stalls_before_failure: Option<usize>,
+    has_reported_failure: Arc<AtomicBool>,
     /// The digest after each step in which a thread ran. A frozen replay yields a prefix of the
     /// original run's digests.
     pub digests: Vec<u64>,
@@ -69,7 +82,19 @@ pub struct Execution {
     schedule: Schedule,
     breakpoint: Option<SiteWatch>,
     time_limit: Duration,
+    wall_limit: Duration,
+    warn: Option<fn(&str)>,
+    tmp: PrivateTmp,
     _cpu_pin: Option<CpuPin>,
+}
+
+/// Whether output has a line with which Go, Rust, Python, GoogleTest or TAP reports a failed test.
+fn reports_failure(output: &[u8]) -> bool {
+    output.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).any(|line| {
+        ["--- FAIL", "[  FAILED  ]", "not ok "].iter().any(|it| line.starts_with(it.as_bytes()))
+            || line.strip_suffix(b"ED").unwrap_or(line).ends_with(b" ... FAIL")
+            || line == b"FAILED"
+    })
 }
 
 impl Setup<'_> {
@@ -84,6 +109,7 @@ impl Setup<'_> {
         let mut machine = Machine::new(seed, vec![host], scratch.path()).context(no_files)?;
         machine.keep_roots_in(roots.path().to_owned());
         machine.begin_at(self.begins_ns);
+        machine.delay_syncs();
         machine.limit_delays(self.max_stall.as_nanos().try_into().unwrap_or(u64::MAX));
         if self.keeps_journal {
             machine.keep_journal();
@@ -95,14 +121,21 @@ impl Setup<'_> {
         if site.is_some() || !self.max_stall.is_zero() {
             machine.find_sites(Sites::default().scope(Vec::from_iter(site.clone())), 1);
         }
-        let (stdout, stderr) = (Arc::clone(sink), Arc::clone(sink));
+        let has_reported_failure = Arc::<AtomicBool>::default();
+        let pipe = |is_stderr| {
+            let (sink, has_failed) = (Arc::clone(sink), Arc::clone(&has_reported_failure));
+            move |bytes: &[u8]| {
+                has_failed.fetch_or(reports_failure(bytes), Relaxed);
+                sink(is_stderr, bytes);
+            }
+        };
         let program = Program::builder(self.command)
             .context("cannot use the working directory")?
             .envs(inputs::environment())
             .mount(tmpdir, inputs::TMPDIR)
             .stdin(machine.input_pipe(inputs::stdin)?)
-            .stdout(machine.output_pipe(move |bytes| stdout(false, bytes))?)
-            .stderr(machine.output_pipe(move |bytes| stderr(true, bytes))?);
+            .stdout(machine.output_pipe(pipe(false))?)
+            .stderr(machine.output_pipe(pipe(true))?);
         match machine.start(HOST, program.build()) {
             Err(error @ TraceError::Start { .. }) => return Err(usage(error).into()),
             started => started?,
@@ -110,6 +143,11 @@ impl Setup<'_> {
         Ok(Execution {
             machine,
             stalls: Vec::new(),
+            stalls_before_failure: None,
+            has_reported_failure,
+            wall_limit: self.wall_limit,
+            warn: Some(self.warn),
+            tmp: PrivateTmp::at(roots.path().join(format!("{HOST}/tmp"))),
             digests: Vec::new(),
             scratch,
             roots,
@@ -127,6 +165,7 @@ impl Execution {
         // The end time and id of each stall in progress.
         let mut held: Vec<(Duration, u32)> = Vec::new();
         let (mut courier, mut now, mut is_active) = (Courier::new(0), Duration::ZERO, true);
+        let began = Instant::now();
         while !is_cancelled() {
             let ended = held.extract_if(.., |it| it.0 <= now);
             is_active |= ended.inspect(|it| machine.end_stall(it.1)).count() > 0;
@@ -142,6 +181,14 @@ impl Execution {
             let outputs = courier.run(machine, until.as_nanos() as u64)?;
             now = Duration::from_nanos(machine.now());
             is_active = digests.last() != Some(&machine.digest());
+            if self.has_reported_failure.load(Relaxed) {
+                self.stalls_before_failure.get_or_insert(stalls.len());
+            }
+            if let Some(found) = machine.busy_loop()
+                && let Some(warn) = self.warn.take()
+            {
+                warn(&format!("{} {}", found.program, found.what));
+            }
             for (watch, site) in machine.take_site_hit().into_iter().flat_map(|it| it.watches) {
                 let id = stalls.len() as u32;
                 is_active = true;
@@ -165,6 +212,7 @@ impl Execution {
                 _ if machine.is_frozen() => End::Frozen,
                 _ if machine.is_quiescent() && held.is_empty() => End::Deadlock,
                 _ if now > *time_limit => End::TimeLimit,
+                _ if began.elapsed() > self.wall_limit => End::WallLimit,
                 _ => continue,
             });
         }
@@ -173,7 +221,8 @@ impl Execution {
 
     /// The ways in which the run differed from a native one, or may not repeat.
     pub fn caveats(&self) -> Vec<String> {
-        let traced = self.machine.caveats().iter().map(|it| {
+        let is_unreported = |it: &&Caveat| Some(*it) != self.machine.busy_loop();
+        let traced = self.machine.caveats().iter().filter(is_unreported).map(|it| {
             let effect = if it.may_diverge { ", so a seed may not repeat" } else { "" };
             format!("{} {}{effect}", it.program, it.what)
         });
@@ -186,7 +235,7 @@ impl Execution {
                 .or_else(|| first(AccessKind::Write, "wrote files that other runs can see"));
         let is_full = storage::is_nearly_full(self.roots.path());
         let disk = is_full.then(|| "the disk of the temporary files is nearly full".to_owned());
-        traced.chain(files).chain(disk).collect()
+        traced.chain(files).chain(self.tmp.discarded()).chain(disk).collect()
     }
 
     /// The reason why the command has no sites; `None` if it has some.
@@ -194,5 +243,23 @@ impl Execution {
         let has_none = self.machine.coverage().all(|(_, mut sites)| sites.next().is_none());
         let last = self.machine.files_without_sites().last();
         has_none.then(|| last.map_or("the command has no sites", String::as_str))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::reports_failure;
+
+    #[test]
+    fn only_the_reports_of_test_runners_count_as_failures() {
+        for text in [
+            "ok\n    --- FAIL: TestA (0.1s)\n",
+            "test a ... FAILED\n",
+            "not ok 3 - b",
+            "a (B) ... FAIL",
+        ] {
+            assert!(reports_failure(text.as_bytes()), "{text}");
+        }
+        assert!(!reports_failure(b"FAILED to connect\nFAILOVER\n--- PASS: TestFAIL"));
     }
 }

@@ -1,27 +1,69 @@
-//! Gives each incarnation, and the client program, its own files for the Antithesis SDK's output.
+//! The environment that Antithesis gives to programs: the SDKs' library and output files, and the
+//! command that stops faults.
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::Duration;
 
 use results::Error;
-use results::assertions::sdk_files;
+use results::assertions::{SDK_DIR, library_file, sdk_files};
 
-/// Creates the files in `dir`, and puts their paths in `env`. The program sees `dir` at `seen_as`.
+/// `voidstar.c`, compiled.
+pub const LIBRARY: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/libvoidstar.so"));
+/// The variable that names the library's output file.
+pub const LIBRARY_OUTPUT: &str = "WHITEWATER_SDK_OUTPUT";
+/// The library's output file if that variable is unset.
+pub const LIBRARY_OUTPUT_LINK: &str = "/dev/.whitewater-sdk";
+/// The variable that names the output file of SDKs that do not use the library.
+pub const LOCAL_OUTPUT: &str = "ANTITHESIS_SDK_LOCAL_OUTPUT";
+
+pub const STOP_FAULTS: &str = "ANTITHESIS_STOP_FAULTS";
+/// The file name of the program that [`STOP_FAULTS`] names.
+pub const STOP_FAULTS_NAME: &str = ".stop-faults";
+/// That program. It appends its argument to [`QUIET_REQUESTS`] in its own directory.
+pub const STOP_FAULTS_SCRIPT: &str = r#"#!/bin/sh
+case $1 in '' | *[!0-9.]*) echo 'usage: $ANTITHESIS_STOP_FAULTS SECONDS' >&2; exit 2 ;; esac
+echo "$1" >>"${0%/*}/.quiet"
+"#;
+pub const QUIET_REQUESTS: &str = ".quiet";
+
+/// Creates the output files of an incarnation in `dir`, and puts their paths in `env`. The program
+/// sees `dir` at `seen_as`.
 pub fn prepare(
     dir: &Path,
     seen_as: &Path,
     incarnation: u32,
     env: &mut BTreeMap<String, String>,
 ) -> Result<(), Error> {
-    for path in sdk_files(dir, incarnation) {
+    for path in sdk_files(dir, incarnation).into_iter().chain([library_file(dir, incarnation)]) {
         std::fs::create_dir_all(path.parent().unwrap_or(dir))
             .and_then(|()| std::fs::write(&path, ""))
             .map_err(|source| Error::Io { doing: "create", path, source })?;
     }
-    let [file, mut dir] = sdk_files(seen_as, incarnation);
+    let ([file, mut dir], library) =
+        (sdk_files(seen_as, incarnation), library_file(seen_as, incarnation));
     dir.pop();
-    for (name, path) in [("ANTITHESIS_SDK_LOCAL_OUTPUT", file), ("ANTITHESIS_OUTPUT_DIR", dir)] {
+    for (name, path) in
+        [(LOCAL_OUTPUT, file), ("ANTITHESIS_OUTPUT_DIR", dir), (LIBRARY_OUTPUT, library)]
+    {
         env.insert(name.to_owned(), path.display().to_string());
     }
     Ok(())
+}
+
+/// Whether any incarnation with output files in `dir` has signalled `setup_complete`.
+pub fn has_signalled_setup(dir: &Path) -> bool {
+    let has_signal = |file: std::fs::DirEntry| {
+        let text = std::fs::read(file.path()).unwrap_or_default();
+        memchr::memmem::find(&text, b"\"antithesis_setup\"").is_some()
+    };
+    // Some projects write the signal to a file of another name.
+    let listings = (0..).map_while(|it| dir.join(format!("{SDK_DIR}/{it}")).read_dir().ok());
+    listings.flatten().flatten().any(has_signal)
+}
+
+/// The longest quiet period that is requested in these lines of [`QUIET_REQUESTS`].
+pub fn quiet_period(lines: &str) -> Option<Duration> {
+    let seconds = lines.lines().filter_map(|line| line.parse().ok());
+    seconds.map(|it| Duration::try_from_secs_f64(it).unwrap_or(Duration::MAX)).max()
 }

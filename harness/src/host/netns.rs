@@ -14,9 +14,9 @@ const INSIDE: &str = "eth0";
 const OUTSIDE: &str = "others";
 const PREFIX_LENGTH: u8 = 24;
 
-/// Creates both namespaces and stays in the proxy namespace. Returns the node namespace and a
-/// sock_diag socket inside it.
-pub(crate) fn create(own: Ipv4Addr, others: &[Ipv4Addr]) -> Result<[OwnedFd; 2], (Errno, String)> {
+/// Creates both namespaces and stays in the proxy namespace. Returns the node namespace, and a
+/// sock_diag socket and `/proc/net/sockstat` inside it.
+pub(crate) fn create(own: Ipv4Addr, others: &[Ipv4Addr]) -> Result<[OwnedFd; 3], (Errno, String)> {
     let failed = |what: &'static str| move |errno: Errno| (errno, format!("cannot {what}"));
     let namespace = || {
         let file = File::open("/proc/self/ns/net").map(OwnedFd::from);
@@ -30,6 +30,8 @@ pub(crate) fn create(own: Ipv4Addr, others: &[Ipv4Addr]) -> Result<[OwnedFd; 2],
         .map_err(|[_, errno]| failed("create a network namespace")(errno))?;
     let inner = namespace()?;
     let sock_diag = open_sock_diag().map_err(failed("open a sock_diag socket"))?;
+    let sockstat = File::open("/proc/self/net/sockstat").or_else(|_| File::open("/dev/null"));
+    let sockstat = sockstat.map_err(|_| failed("open /dev/null")(Errno::ENOENT))?;
     nix::sched::unshare(network).map_err(failed("create the proxy namespace"))?;
     let outer = namespace()?;
     netlink::create_veth_pair(OUTSIDE, INSIDE, inner.as_fd())
@@ -45,7 +47,7 @@ pub(crate) fn create(own: Ipv4Addr, others: &[Ipv4Addr]) -> Result<[OwnedFd; 2],
     }
     netlink::add_address(INSIDE, own, PREFIX_LENGTH).map_err(failed("set the node's address"))?;
     setns(&outer, network).map_err(failed("leave the node's namespace"))?;
-    Ok([inner, sock_diag])
+    Ok([inner, sock_diag, sockstat.into()])
 }
 
 /// Opens a sock_diag socket in the current namespace.

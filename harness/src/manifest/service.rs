@@ -77,7 +77,8 @@ impl LivenessFailure {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum BlindSpot {
-    /// In real time, health checks use the same links as the commands.
+    /// In real time, health checks or nodes use the same links as the commands. In any mode, a
+    /// command may use an embedded product without a link.
     SharedLinks,
     /// The tracer sees a connection to a Unix socket, but not its data.
     UnixSocket,

@@ -1,6 +1,7 @@
 //! Resolves a due fault into a plan: scripted choices are kept, and the others are drawn.
 
 use protocol::NodeId;
+use results::fault_group::Group;
 use results::link::Link;
 use serde_json::Value as Json;
 use workloads::random::Draw;
@@ -14,6 +15,11 @@ use super::{
 const LINK_DESCRIPTIONS: [&str; 6] = ["sides", "bridge", "blocked", "ring", "zones", "spared"];
 
 impl FaultKind {
+    /// Whether it also affects the links of an Antithesis project's test services.
+    pub fn reaches_test_hosts(&self) -> bool {
+        matches!(self.group, Some(Group::Partition | Group::Delay))
+    }
+
     /// The plan of a due fault of this kind, or the reason to skip it.
     pub fn resolve(
         &self,

@@ -19,6 +19,7 @@ use super::counters::LiveCounters;
 use super::effect::{Delivery, FaultId};
 use super::io_threads;
 use super::limits;
+use super::netns::NetNamespace;
 use super::record::{MessageFate, MessageRecord, message_kind};
 use super::rule::Fate;
 use super::shared::{LinkState, Published, Shared};
@@ -40,6 +41,8 @@ pub(super) enum FlowEnd {
 pub(super) struct Flow {
     shared: Arc<Shared>,
     link: Arc<LinkState>,
+    /// The sender's namespace, if it is a node that has one.
+    source: Option<Arc<NetNamespace>>,
     table: watch::Receiver<Arc<Published>>,
     pending: Pending,
     kinds: Vec<Arc<str>>,
@@ -130,6 +133,7 @@ impl Flow {
         Flow {
             shared: Arc::clone(shared),
             link: Arc::clone(link),
+            source: shared.namespaces.get(&link.link.from).cloned(),
             table: shared.table.subscribe(),
             pending: Pending { items: VecDeque::new(), late: Vec::new(), bytes: 0, sink },
             kinds: Vec::new(),
@@ -198,9 +202,7 @@ impl Flow {
                         self.queue_partial_tail(&decoder);
                     }
                     Ok(len) => {
-                        if let Some(incarnation) = self.unreported_sender.take() {
-                            self.shared.senders.record_send(&self.link.link.from, incarnation);
-                        }
+                        self.note_sender().await;
                         self.rewrite(&mut buffer[..len]);
                         decoder.push(&buffer[..len]);
                         if let Err(breach) = self.take_frames(&mut decoder) {
@@ -238,9 +240,7 @@ impl Flow {
             if len == 0 {
                 return Ok(0);
             }
-            if let Some(incarnation) = self.unreported_sender.take() {
-                self.shared.senders.record_send(&self.link.link.from, incarnation);
-            }
+            self.note_sender().await;
             self.rewrite(&mut buffer[..len]);
             if !self.table.borrow().rules(self.link.index).is_empty() {
                 return Ok(len);
@@ -254,6 +254,17 @@ impl Flow {
                 // Grow the buffer for bulk transfers.
                 buffer.resize(2 * len, 0);
             }
+        }
+    }
+
+    /// Called for each chunk that is read, before it is forwarded.
+    async fn note_sender(&mut self) {
+        let first = self.unreported_sender.take();
+        if let Some(incarnation) = first {
+            self.shared.senders.record_send(&self.link.link.from, incarnation);
+        }
+        if let Some(netns) = &self.source {
+            netns.publish_ports(first.is_some()).await;
         }
     }
 

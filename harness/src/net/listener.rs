@@ -4,7 +4,7 @@
 //! socket filter drops incoming SYNs, so that a connect times out as in a real partition.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::SocketAddrV4;
 use std::sync::Arc;
 
 use tokio::net::TcpListener;
@@ -23,8 +23,7 @@ pub(super) struct PeerListeners {
     pub(super) proxy: Box<dyn Fn(u16) -> Proxy + Send>,
     /// The namespace of the dialling node.
     pub(super) netns: Arc<NetNamespace>,
-    /// The peer's address.
-    pub(super) address: Ipv4Addr,
+    pub(super) peer: Arc<NetNamespace>,
     /// The ports on which the peer listens.
     pub(super) ports: watch::Receiver<BTreeSet<u16>>,
     /// The ports of the system file.
@@ -50,7 +49,8 @@ impl PeerListeners {
                     let listener = ProxyListener {
                         proxy: Arc::new((self.proxy)(port)),
                         netns: Arc::clone(&self.netns),
-                        address: SocketAddrV4::new(self.address, port),
+                        peer: Arc::clone(&self.peer),
+                        address: SocketAddrV4::new(self.peer.address, port),
                         ports: self.ports.clone(),
                     };
                     tasks.spawn(listener.run())
@@ -68,8 +68,25 @@ impl PeerListeners {
 struct ProxyListener {
     proxy: Arc<Proxy>,
     netns: Arc<NetNamespace>,
+    peer: Arc<NetNamespace>,
     address: SocketAddrV4,
     ports: watch::Receiver<BTreeSet<u16>>,
+}
+
+/// Counts a listener among the open ones of a peer's port, until it is dropped.
+struct StandIn<'a>(&'a NetNamespace, u16);
+
+impl StandIn<'_> {
+    fn new(peer: &NetNamespace, port: u16) -> StandIn<'_> {
+        peer.stand_ins.send_modify(|it| *it.open.entry(port).or_default() += 1);
+        StandIn(peer, port)
+    }
+}
+
+impl Drop for StandIn<'_> {
+    fn drop(&mut self) {
+        self.0.stand_ins.send_modify(|it| *it.open.entry(self.1).or_insert(1) -= 1);
+    }
 }
 
 impl ProxyListener {
@@ -82,6 +99,7 @@ impl ProxyListener {
             }
             match self.netns.listen(self.address).await {
                 Ok(listener) => {
+                    let _stand_in = StandIn::new(&self.peer, port);
                     let has_closed = async {
                         let _ = self.ports.wait_for(|ports| !ports.contains(&port)).await;
                     };

@@ -59,5 +59,5 @@ pub use router::{Arrival, Decision, Endpoint, Latency, Payload, Router, RouterCo
 #[cfg(target_arch = "x86_64")]
 pub(crate) use shaper::{Piece, Shaper};
 pub use shared::FramingBreach;
-pub use table::{LinkTable, TableError};
+pub use table::{CLIENTS_HOST, LinkTable, TableError};
 pub use tap::{Rewrite, Tap};

@@ -94,7 +94,6 @@ pub struct Network {
     publishing: Mutex<()>,
     /// The route to each node's client port.
     routes: BTreeMap<NodeId, Route>,
-    namespaces: BTreeMap<NodeId, Arc<NetNamespace>>,
     udp_proxy: Option<Arc<UdpProxy>>,
     /// The client program's endpoint name.
     program: Option<NodeId>,
@@ -149,6 +148,7 @@ impl Network {
             sink,
             table: watch::Sender::new(Arc::new(published)),
             links,
+            namespaces: namespaces.as_ref().map(|it| it.nodes.clone()).unwrap_or_default(),
             open: OpenConnections::default(),
             counters: CounterRegistry::default(),
             mitm: Mutex::default(),
@@ -168,7 +168,6 @@ impl Network {
             all_gone,
             publishing: Mutex::new(()),
             routes: BTreeMap::new(),
-            namespaces: BTreeMap::new(),
             udp_proxy: None,
             program: None,
             _subnet: subnet,
@@ -193,7 +192,6 @@ impl Network {
             network.start_listeners(&namespaces, &alive);
             let ports = namespaces.ports.of(Protocol::Udp).collect();
             network.udp_proxy = Some(UdpProxy::begin(&network.shared, &namespaces.nodes, ports));
-            network.namespaces = namespaces.nodes;
             network.program = namespaces.clients.map(|(name, _)| name);
         }
         Ok(network)
@@ -216,6 +214,7 @@ impl Network {
         for (from, netns) in namespaces.nodes.iter().chain(clients) {
             for (to, target) in namespaces.nodes.iter().filter(|(to, _)| *to != from) {
                 let Some((forward, reverse)) = self.shared.pair(from, to) else { continue };
+                target.stand_ins.send_modify(|it| it.peers += 1);
                 let (shared, alive) = (Arc::clone(&self.shared), alive.clone());
                 let (from, far) = (netns.address, Arc::clone(target));
                 let listeners = PeerListeners {
@@ -227,7 +226,7 @@ impl Network {
                         alive: alive.clone(),
                     }),
                     netns: Arc::clone(netns),
-                    address: target.address,
+                    peer: Arc::clone(target),
                     ports: target.ports(),
                     declared: namespaces.ports.of(Protocol::Tcp).collect(),
                 };
@@ -372,7 +371,7 @@ impl Network {
 
     /// The node's network namespace, if it has one.
     pub fn namespace(&self, node: &NodeId) -> Option<&Arc<NetNamespace>> {
-        self.namespaces.get(node)
+        self.shared.namespaces.get(node)
     }
 
     /// The first few breaches of the declared peer framing.
@@ -383,14 +382,14 @@ impl Network {
     /// Attributes the node's new connections to this incarnation. Call this before starting it.
     pub fn set_incarnation(&self, node: &NodeId, incarnation: u32) {
         self.shared.senders.set(node, incarnation);
-        if let Some(netns) = self.namespaces.get(node) {
+        if let Some(netns) = self.shared.namespaces.get(node) {
             netns.set_running(true);
         }
     }
 
     /// Closes the listeners that represent a node, after its exit.
     pub fn has_ended(&self, node: &NodeId) {
-        if let Some(netns) = self.namespaces.get(node) {
+        if let Some(netns) = self.shared.namespaces.get(node) {
             netns.set_running(false);
         }
     }

@@ -111,6 +111,9 @@ impl Proxy {
                 return Dialled::GivenUp;
             }
         }
+        if let Some(netns) = self.shared.namespaces.get(&self.forward.link.from) {
+            netns.publish_ports(true).await;
+        }
         match self.target.dial().await {
             Ok(far) => Dialled::To(far),
             Err(error) => {

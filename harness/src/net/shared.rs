@@ -54,6 +54,8 @@ pub struct FramingBreach {
 }
 
 pub(super) struct Shared {
+    /// Empty if the nodes are on loopback.
+    pub(super) namespaces: BTreeMap<NodeId, Arc<super::netns::NetNamespace>>,
     pub(super) clock: Box<dyn Fn() -> u64 + Send + Sync>,
     pub(super) sink: Option<mpsc::Sender<MessageRecord>>,
     pub(super) table: watch::Sender<Arc<Published>>,

@@ -7,6 +7,9 @@ use protocol::NodeId;
 use super::effect::{Effect, FaultId, Link, TcpEffect};
 use super::rule::LinkRule;
 
+/// The name of the client program's host, also in the links of faults.
+pub const CLIENTS_HOST: &str = "clients";
+
 /// The active rules of every link. A link without an entry delivers everything.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LinkTable {
@@ -24,7 +27,8 @@ impl LinkTable {
         self.rules.entry(link).or_default().push(LinkRule { fault, effect });
     }
 
-    /// Moves `lose-reply` rules from the clients' links to those of the shared client program.
+    /// Moves to the links of the shared client program the rules of [`CLIENTS_HOST`], and the
+    /// `lose-reply` rules of single clients.
     pub(crate) fn through_program(
         &self,
         program: &NodeId,
@@ -32,6 +36,8 @@ impl LinkTable {
     ) -> LinkTable {
         let mut table = LinkTable::new();
         for (link, rules) in self.iter() {
+            let end = |id: &NodeId| if id.as_str() == CLIENTS_HOST { program } else { id }.clone();
+            let link = &Link::new(end(&link.from), end(&link.to));
             let shared = Link::new(link.from.clone(), program.clone());
             for rule in rules {
                 let loses_replies = matches!(rule.effect, Effect::Tcp(TcpEffect::LoseReply { .. }));

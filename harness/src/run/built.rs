@@ -29,7 +29,8 @@ impl Built {
         before_build: impl FnOnce(&System) -> Result<(), UsageError>,
     ) -> Result<Built, SetupError> {
         let usage = |error: &dyn std::fmt::Display| UsageError(error.to_string());
-        let mut system = System::load(&scenario.system).map_err(|e| usage(&e))?;
+        let system = System::load_for(&scenario.system, Some(&scenario.workload));
+        let mut system = system.map_err(|e| usage(&e))?;
         check_mode(scenario.mode, &system)?;
         let mut places = Places::of_this_binary()
             .map_err(|e| UsageError(format!("cannot find the directory of this executable: {e}")))?

@@ -236,7 +236,7 @@ fn resolve_with(
     let mut scenario = scenario.without_reserved_options()?;
     let gst = gst::Request::take(&mut scenario);
     let name = scenario.system.clone().unwrap_or_else(|| Settings::default().system);
-    let system = System::load(&name).ok().map(adapt);
+    let system = System::load_for(&name, scenario.workload.as_deref()).ok().map(adapt);
     let defaults = system.as_ref().and_then(|it| it.scenario(&name));
     let defaults = defaults.map(PartialSettings::without_reserved_options).transpose()?;
     let sources = Sources { system: system.as_ref(), defaults };

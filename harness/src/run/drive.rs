@@ -9,8 +9,8 @@ use tokio::sync::mpsc;
 use super::Prepared;
 use super::execute::Repeatable;
 use super::wall_limit::WallLimit;
-use crate::coordinator::Selection;
 use crate::coordinator::event::Ending;
+use crate::coordinator::{Selection, end_of_log};
 use crate::driver::sim::lockstep::{Lockstep, LockstepSetup};
 use crate::driver::storage;
 use crate::driver::{RealTime, RealTransport, Recorder, Setup, Watcher};
@@ -76,7 +76,7 @@ impl Prepared {
         let longer = if scenario.wall_limit.is_none() { longer } else { Duration::ZERO };
         let limit = scenario.wall_limit().saturating_add(longer);
         let (wall_limit, interrupts) = WallLimit::start(limit, interrupts);
-        let (ending, mut recorder, end) = match transport {
+        let (mut ending, mut recorder, end) = match transport {
             Some(transport) => {
                 let setup = Setup { plan, launcher, recorder, transport, began };
                 let (ending, recorder) =
@@ -118,6 +118,9 @@ impl Prepared {
             }
         };
         let is_reached = wall_limit.end().await;
+        if let Ending::NeverServed(why) = &mut ending {
+            *why = start_error(why, &recorder);
+        }
         recorder
             .update(|manifest| {
                 manifest.times.end = Some(end);
@@ -130,6 +133,22 @@ impl Prepared {
             .map_err(|e| format!("cannot record how the run ended: {}", storage::explain(&e)))?;
         Ok(ending)
     }
+}
+
+/// Adds to the reason why a cluster never served what a user needs to find the cause.
+fn start_error(why: &str, recorder: &Recorder) -> String {
+    let manifest = recorder.manifest();
+    // The lines after the first quote a log.
+    let (first, quoted) = why.split_at(why.find('\n').unwrap_or(why.len()));
+    let mut error = manifest.name_services(first, &[]) + quoted;
+    if let Some(node) = manifest.internal.unready.as_ref().and_then(|it| it.node.as_ref()) {
+        error += &format!("; {}", end_of_log(&recorder.log_tail(node)));
+    }
+    let notes = manifest.internal.commands.iter().flat_map(|it| &it.notes);
+    for caveat in manifest.caveats.iter().chain(notes) {
+        error += &format!("\ncaveat: {}", manifest.name_services(caveat, &[]));
+    }
+    error
 }
 
 fn outcome(ending: &Ending) -> RunOutcome {

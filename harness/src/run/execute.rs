@@ -5,14 +5,14 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use results::manifest::RunOutcome;
-use results::{HarnessFailure, RunDir, RunVerdict};
+use results::{HarnessFailure, Overall, RunDir, RunVerdict};
 use tokio::sync::mpsc;
 
 use super::{Prepared, UsageError};
 use crate::coordinator::event::Ending;
 use crate::driver::Watcher;
 use crate::driver::sim::lockstep::{Stats, Transcript};
-use crate::driver::storage;
+use crate::driver::{storage, tidy_containers};
 use crate::host::{logging, machine};
 use crate::judge::{self, JudgeError};
 use crate::manifest::Manifest;
@@ -122,6 +122,8 @@ impl Prepared {
                 RunResult::Judged(Box::new(judge_and_keep(&run_dir, unrecorded)))
             }
         };
+        let is_valid = matches!(&result, RunResult::Judged(it) if it.verdict == Overall::Valid);
+        tidy_containers(&run_dir, &self.nodes(), is_valid);
         let Repeatable { transcript, stats, digest, .. } = repeatable;
         Ok(Finished { run_dir, result, stats, driven_in, transcript, digest })
     }

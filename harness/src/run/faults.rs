@@ -196,7 +196,13 @@ fn script(
             stall::check(script).map_err(wrong)?;
         }
         nemesis::plan_from_params(kind, &script.targets, &script.params).map_err(wrong)?;
-        let known = |id: &protocol::NodeId| id.as_str().starts_with('@') || nodes.contains(id);
+        let test_hosts = system.test_hosts(&nodes);
+        if !kind.reaches_test_hosts() && script.targets.iter().any(|it| test_hosts.contains(it)) {
+            return Err(wrong("a test service gets only partitions and delays".into()));
+        }
+        let known = |id: &protocol::NodeId| {
+            id.as_str().starts_with('@') || nodes.contains(id) || test_hosts.contains(id)
+        };
         if let Some(unknown) = script.targets.iter().find(|id| !known(id)) {
             return Err(wrong(format!("there is no node `{unknown}` of {}", scenario.nodes)));
         }

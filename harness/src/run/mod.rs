@@ -18,6 +18,7 @@ mod notes;
 pub(crate) mod page;
 mod prepared;
 mod recorded;
+mod service_names;
 mod setup;
 mod wall_limit;
 mod workloads;

@@ -10,7 +10,7 @@ use super::faults::{self, Faults};
 use super::links::Links;
 use super::recorded::Compatibility;
 use super::workloads::Workloads;
-use super::{Hooks, SetupError, UsageError, maelstrom};
+use super::{Hooks, SetupError, UsageError, maelstrom, service_names};
 use crate::host::command::Watch;
 use crate::nemesis::heuristics::Heuristics;
 use crate::system::test_commands::TestCommands;
@@ -45,6 +45,7 @@ impl Prepared {
     pub fn new_watched(scenario: Settings, watch: Watch) -> Result<Prepared, SetupError> {
         // Most mistakes are reported before the build, which may take minutes.
         let built = Built::new(&scenario, watch, |system| {
+            let scenario = service_names::resolve(scenario.clone(), system)?;
             let workloads = check(&scenario, system)?;
             faults::operations(&scenario, workloads.has_own()).map(drop)
         })?;
@@ -52,6 +53,7 @@ impl Prepared {
     }
 
     fn with_system(scenario: Settings, built: Built) -> Result<Prepared, UsageError> {
+        let scenario = service_names::resolve(scenario, &built.system)?;
         let workloads = check(&scenario, &built.system)?;
         built.check(&scenario)?;
         Ok(Prepared {
@@ -200,7 +202,8 @@ fn check(scenario: &Settings, system: &System) -> Result<Workloads, UsageError> 
 fn check_roles(scenario: &Settings, system: &System) -> Result<(), UsageError> {
     system.check_node_count(scenario.nodes).map_err(UsageError)?;
     let nodes = system.nodes(scenario.nodes);
-    let spared = &nodes[nodes.len() - system.spared(&nodes)..];
+    let mut spared = nodes[nodes.len() - system.spared(&nodes)..].to_vec();
+    spared.retain(|it| system.role(it, &nodes).is_none_or(|it| it.spared || it.job));
     if let Some(node) = spared.iter().find(|node| {
         scenario.fault.iter().flat_map(|it| &it.targets).any(|it| it.as_str() == node.as_str())
     }) {

@@ -12,7 +12,7 @@ use workloads::generator::Generators;
 
 use super::faults::clock_errors_max;
 use super::{Prepared, maelstrom};
-use crate::coordinator::{Plan, Selection};
+use crate::coordinator::{ExitRule, Plan, Selection};
 use crate::driver::Launcher;
 use crate::host::machine;
 use crate::judge::note_parts;
@@ -49,6 +49,8 @@ impl Prepared {
             scratch: None,
             upgraded: Default::default(),
             init_states: BTreeMap::new(),
+            quiet_requests_read: 0,
+            start_limit: scenario.start_limit.0,
             nodes: self.nodes(),
             byzantine: self.byzantine(seed),
             places: self.built.places.clone(),
@@ -115,6 +117,11 @@ impl Prepared {
                 .iter()
                 .map(|it| (it.clone(), self.built.system.process_names(it, &nodes)))
                 .collect(),
+            exit_rules: ExitRule::of(&self.built.system, &nodes),
+            test_hosts: match self.compatibility.awaits_service {
+                true => self.built.system.test_hosts(&nodes),
+                false => Vec::new(),
+            },
             client_nodes: self.client_nodes(seed),
             spared: self.built.system.spared(&nodes),
             probe: scenario
@@ -249,7 +256,7 @@ impl Prepared {
             manifest.internal.history_model = commands.history.clone();
         }
         manifest.internal.service = self.compatibility.awaits_service.then(Default::default);
-        manifest.internal.services = self.built.system.services(nodes);
+        manifest.services = self.built.system.services(nodes);
         note_parts(&mut manifest, &parts);
         manifest
     }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use results::shown;
 
@@ -17,6 +18,10 @@ use crate::host::command::{Watch, finish_watched};
 static REBUILD: AtomicBool = AtomicBool::new(false);
 /// The cached outputs that this process has used.
 static SEEN: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
+
+/// A shared lock on each cached output that this process may run, which keeps others from
+/// rebuilding it.
+static IN_USE: Mutex<BTreeMap<PathBuf, File>> = Mutex::new(BTreeMap::new());
 
 /// Makes this process rebuild each cached build once.
 pub fn force_rebuilds() {
@@ -105,9 +110,13 @@ fn build_cached(system: &System, places: &Places, watch: Watch) -> Result<(), Sy
     let stamp = Stamp::new(system, places, &output)?;
     let reason = || if is_forced { Some("--rebuild") } else { stamp.why_outdated() };
     let cannot = |source| SystemError::Cache { path: folder.to_owned(), source };
+    mark_in_use(&output, true);
+    let is_outdated = reason().is_some();
+    mark_in_use(&output, !is_outdated);
     // Hold the lock during the build: a concurrent run may need the same output.
-    let lock = reason().map(|_| lock(folder, &output)).transpose().map_err(cannot)?;
+    let lock = is_outdated.then(|| lock(folder, &output)).transpose().map_err(cannot)?;
     let Some(reason) = lock.as_ref().and_then(|_| reason()) else {
+        mark_in_use(&output, true);
         stamp.adopt();
         if is_first {
             let hint = match system.build_inputs.is_empty() && system.version.is_none() {
@@ -121,6 +130,7 @@ fn build_cached(system: &System, places: &Places, watch: Watch) -> Result<(), Sy
     let argv = places.fill_all(&system.build)?;
     let name = [&system.name].into_iter().chain(&system.version).map(String::as_str);
     let name = name.collect::<Vec<_>>().join(" ");
+    let exclusive = await_users(&output, system.build_limit.0).map_err(cannot)?;
     anstream::eprintln!("building {name} in {} ({reason})", shown(folder));
     stamp.invalidate().map_err(cannot)?;
     // Delete the old output, because a build may expect it to be missing. Never delete files
@@ -130,6 +140,8 @@ fn build_cached(system: &System, places: &Places, watch: Watch) -> Result<(), Sy
         output.exists().then(|| remove(output.as_path())).transpose().map_err(cannot)?;
     }
     run(system, places, &argv, Some(folder), watch)?;
+    drop(exclusive);
+    mark_in_use(&output, true);
     match output.exists() {
         true => stamp.record().map_err(cannot),
         false => Err(SystemError::Command {
@@ -149,4 +161,43 @@ fn lock(folder: &Path, output: &Path) -> std::io::Result<File> {
         lock.lock()?;
     }
     Ok(lock)
+}
+
+/// The file that the users of an output lock; `None` outside the cache, or if it is read-only.
+fn users_file(output: &Path) -> Option<File> {
+    cache::holds(output).then(|| File::create(super::stamp::users_path(output)).ok())?
+}
+
+/// Takes or releases this process's entry in [`IN_USE`]. Taking it waits for a running build.
+fn mark_in_use(output: &Path, is_used: bool) {
+    let mut in_use = IN_USE.lock().unwrap_or_else(PoisonError::into_inner);
+    if !is_used {
+        in_use.remove(output);
+    } else if !in_use.contains_key(output)
+        && let Some(file) = users_file(output)
+    {
+        drop(in_use);
+        if file.try_lock_shared().is_err() {
+            anstream::eprintln!("waiting for another run to build {}", shown(output));
+            let _ = file.lock_shared();
+        }
+        IN_USE.lock().unwrap_or_else(PoisonError::into_inner).insert(output.to_owned(), file);
+    }
+}
+
+/// Waits until no other process uses the output. Returns a lock that keeps new users out.
+fn await_users(output: &Path, limit: Duration) -> std::io::Result<Option<File>> {
+    let (Some(file), began) = (users_file(output), Instant::now()) else { return Ok(None) };
+    let is_free = || !matches!(file.try_lock(), Err(fs::TryLockError::WouldBlock));
+    if !is_free() {
+        anstream::eprintln!("waiting for the runs that use {} to end", shown(output));
+    }
+    while !is_free() {
+        if began.elapsed() > limit {
+            let why = "another whitewater still runs this build; set WHITEWATER_CACHE to use another cache";
+            return Err(std::io::Error::other(why));
+        }
+        std::thread::sleep(Duration::from_millis(200));
+    }
+    Ok(Some(file))
 }

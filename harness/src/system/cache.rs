@@ -37,6 +37,22 @@ pub fn relocate(system: &str, path: &Path) -> Option<PathBuf> {
     Some(write_files(system).ok()??.join(path.file_name()?)).filter(|it| it.is_file())
 }
 
+/// Extracts the native library of the Antithesis SDKs into a directory of its own.
+///
+/// # Errors
+/// The cache is not writable.
+pub fn sdk_library() -> Result<PathBuf, SystemError> {
+    let library = crate::host::antithesis::LIBRARY;
+    let folder = folder("voidstar", &blake3::hash(library).to_hex()[..16]);
+    let path = std::path::absolute(folder.join("libvoidstar.so")).unwrap_or_default();
+    if std::fs::read(&path).ok().as_deref() != Some(library) {
+        let write = |()| results::write_atomically(&path, library).map_err(std::io::Error::other);
+        let written = std::fs::create_dir_all(&folder).and_then(write);
+        written.map_err(|source| SystemError::Cache { path: folder, source })?;
+    }
+    Ok(path)
+}
+
 /// Extracts a built-in system's embedded files, and returns their directory. `None` if it has none.
 ///
 /// # Errors

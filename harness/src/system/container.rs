@@ -11,7 +11,7 @@ use super::image::{self, Image};
 use super::placeholder::literal;
 use super::roles::Role;
 use super::{Places, System, SystemError, User, cache, compose, fill};
-use crate::net::{Port, Protocol, netns};
+use crate::net::{CLIENTS_HOST, Port, Protocol, netns};
 
 /// The prefix of an image's entry among the programs in a run's manifest.
 const PROGRAM_PREFIX: &str = "image ";
@@ -103,15 +103,18 @@ pub fn is_compose(path: &Path) -> bool {
 }
 
 impl System {
-    /// Loads a Compose file as a system.
-    pub(super) fn of_compose(path: &Path) -> Result<System, SystemError> {
+    /// Loads a Compose file as a system. With `needs_workload`, a service may become the workload.
+    pub(super) fn of_compose(path: &Path, needs_workload: bool) -> Result<System, SystemError> {
         let (mut places, file) = (Places::default(), path.canonicalize().unwrap_or_default());
         places.set("system_dir", file.parent().unwrap_or(path).display().to_string());
         places.set("brace", "{");
         // A missing image is reported when the system is prepared.
-        let has_tests = |reference: &str| {
-            open(reference, &places)
-                .is_ok_and(|it| it.resolve("/opt/antithesis/test/v1".as_ref()).is_some())
+        let inspect = |reference: &str| {
+            let facts = open(reference, &places).map(|it| compose::ImageFacts {
+                has_tests: it.resolve(compose::TEST_DIR.as_ref()).is_some(),
+                serves: !it.ports.is_empty() || !it.healthcheck.is_empty(),
+            });
+            facts.unwrap_or_default()
         };
         let variables = std::cell::RefCell::new(BTreeMap::new());
         let variable = |name: &str| {
@@ -121,8 +124,9 @@ impl System {
                 .or_insert(std::env::var(name).ok())
                 .clone()
         };
-        let translation = compose::translate(path, &variable, &has_tests);
-        let translation = translation.map_err(SystemError::Malformed)?;
+        let environment =
+            compose::Environment { variable: &variable, inspect: &inspect, needs_workload };
+        let translation = compose::translate(path, &environment).map_err(SystemError::Malformed)?;
         let system =
             System::parse(&translation.text, &format!("the translation of {}", path.display()))?;
         Ok(System { compose: Some(translation), variables: variables.take(), ..system })
@@ -138,6 +142,18 @@ impl System {
     pub fn services(&self, nodes: &[NodeId]) -> BTreeMap<NodeId, String> {
         let service = |it: &NodeId| Some((it.clone(), self.roles.of(it, nodes)?.0.clone()));
         nodes.iter().filter(|_| self.compose.is_some()).filter_map(service).collect()
+    }
+
+    /// The nodes that a name stands for: a role, or `ROLE-N` for one of its nodes.
+    pub fn nodes_named(&self, name: &str, nodes: &[NodeId]) -> Vec<NodeId> {
+        let of_role = |role: &str| {
+            let has_role = |it: &&NodeId| self.roles.of(it, nodes).is_some_and(|it| it.0 == role);
+            Vec::from_iter(nodes.iter().filter(has_role).cloned())
+        };
+        let replica = name.rsplit_once('-').and_then(|(role, number)| {
+            of_role(role).into_iter().nth(number.parse::<usize>().ok()?.checked_sub(1)?)
+        });
+        Some(of_role(name)).filter(|it| !it.is_empty()).unwrap_or(Vec::from_iter(replica))
     }
 
     /// Why a fault cannot be applied to this system's containers, if it would leave their files in
@@ -202,18 +218,22 @@ impl System {
         Ok(())
     }
 
+    /// The role of a node, or of the clients' host.
+    fn role_of_host(&self, node: Option<&NodeId>, nodes: &[NodeId]) -> Option<&Role> {
+        match node {
+            Some(node) => self.role(node, nodes),
+            None => self.commands.as_ref().and_then(|it| it.container.as_ref()),
+        }
+    }
+
     /// The names of a node or of the clients' host, the hostname first.
     pub fn hostnames(&self, node: Option<&NodeId>, nodes: &[NodeId]) -> Vec<String> {
         let name = |it| self.roles.of(it, nodes).map(|role| &role.0);
         let before = nodes.iter().take_while(|it| Some(*it) != node);
         let replica = before.filter(|it| name(it) == node.and_then(name)).count() + 1;
-        let role = match node {
-            Some(node) => self.role(node, nodes),
-            None => self.commands.as_ref().and_then(|it| it.container.as_ref()),
-        };
-        let own = role.into_iter().flat_map(|it| &it.hostnames);
+        let own = self.role_of_host(node, nodes).into_iter().flat_map(|it| &it.hostnames);
         let own = own.map(|it| it.replace("{replica}", &replica.to_string()));
-        own.chain([node.map_or("clients", NodeId::as_str).to_owned()]).collect()
+        own.chain([node.map_or(CLIENTS_HOST, NodeId::as_str).to_owned()]).collect()
     }
 
     /// The content of `/etc/hosts` on every host of a run. A configured host name shadows an equal
@@ -223,6 +243,12 @@ impl System {
         let lines = hosts.chain([(netns::CLIENTS, None)]).map(|(address, node)| {
             let mut names = self.hostnames(node, nodes);
             names.pop_if(|id| self.all_roles().any(|role| role.hostnames.contains(id)));
+            // The first name of a line is the canonical one.
+            if let Some(domain) = self.role_of_host(node, nodes).and_then(|it| it.domain.as_ref()) {
+                let canonical = format!("{}.{domain}", names[0]);
+                names.retain(|it| *it != canonical);
+                names.insert(0, canonical);
+            }
             format!("{address} {}\n", names.join(" "))
         });
         format!("127.0.0.1 localhost\n::1 localhost\n{}", String::from_iter(lines))
@@ -245,23 +271,34 @@ impl System {
                 && !it.contains(|it: char| it == '/' || it.is_whitespace())
         };
         for role in self.all_roles() {
-            let mut names =
-                role.hostnames.iter().chain(role.volumes.iter().flat_map(|it| &it.name));
+            let hosts = role.hostnames.iter().chain(&role.domain);
+            let mut names = hosts.chain(role.volumes.iter().flat_map(|it| &it.name));
             if let Some(name) = names.find(|it| !is_name(it)) {
                 return Err(format!("{name:?} is not a valid name of a host or volume"));
             }
             let is_known =
                 |name: &&String| roles.iter().any(|it| it.0 == **name && has_image(&it.1));
-            if let Some(name) = role.depends_on.iter().find(|it| !is_known(it)) {
-                return Err(format!("`depends_on`: `{name}` is no role with an image"));
+            if let Some(name) =
+                role.depends_on.iter().chain(&role.starts_after).find(|it| !is_known(it))
+            {
+                return Err(format!(
+                    "`depends_on`, `starts_after`: `{name}` is no role with an image"
+                ));
+            }
+            if role.post_start.iter().any(|it| it.command.is_empty()) {
+                return Err("`post_start` has an empty command".to_owned());
             }
             let lists = role.volumes.len()
                 + role.depends_on.len()
+                + role.starts_after.len()
+                + role.post_start.len()
                 + role.expose.len()
                 + role.hostnames.len();
-            let has_keys =
-                role.user.is_some() || role.workdir.is_some() || role.healthcheck.is_some();
-            if !has_image(role) && (lists > 0 || has_keys || role.job) {
+            let has_keys = role.user.is_some()
+                || role.workdir.is_some()
+                || role.healthcheck.is_some()
+                || role.restarts().is_some();
+            if !has_image(role) && (lists > 0 || has_keys || role.job || role.tests.is_some()) {
                 return Err(
                     "a role has keys of a container, such as `volumes`, but no `image`".to_owned()
                 );
@@ -285,7 +322,8 @@ impl Role {
             User::Uid(uid) => uid.to_string(),
             User::Name(name) => name.clone(),
         });
-        let (uid, gid, home) = image.account(user.as_deref())?;
+        let (uid, gid, home) =
+            image.account(user.as_deref(), tracer::check_architecture().is_ok())?;
         let mut env = BTreeMap::from([("PATH".into(), DEFAULT_PATH.into()), ("HOME".into(), home)]);
         env.extend(image.env.clone());
         let mut volumes = self.volumes.clone();

@@ -4,6 +4,7 @@
 //! messages, and the fault model that the system claims to tolerate. Unknown keys are rejected with
 //! file and line. The built-in systems, including `raft`, are such files too.
 
+mod addresses;
 mod backend;
 mod binary;
 mod build;
@@ -54,10 +55,12 @@ use workloads::Keys;
 
 use crate::manifest::Manifest;
 use crate::net::Ports;
+pub use addresses::readdress;
 pub use backend::Backend;
 pub use build::{build, build_client, build_decoder, force_rebuilds};
 use built_in::{BUILT_IN, File};
 pub use byzantine::Byzantine;
+pub use cache::sdk_library;
 pub use client::{Action, Client};
 pub use container::{Container, Volume, is_compose, recall_images};
 pub use error::SystemError;
@@ -67,7 +70,7 @@ pub use membership::{Membership, Restart, RestartData};
 pub use options::Options;
 pub use placeholder::{Places, fill};
 pub use promises::{Promises, Reads};
-pub use roles::{Commands, MAIN_PROCESS, NodeSpec, Process, Role, Roles};
+pub use roles::{Commands, MAIN_PROCESS, NodeSpec, Process, RestartPolicy, Role, Roles, Tests};
 pub use sites::Sites;
 pub use templates::{FileTemplate, Join, file_path};
 pub use timing::ElectionTimeouts;
@@ -129,6 +132,9 @@ pub struct System {
     /// Whether nodes get files for the assertions of the Antithesis SDK.
     #[serde(default)]
     pub antithesis: bool,
+    /// Addresses to replace in the text files of containers' volumes.
+    #[serde(default)]
+    pub addresses: BTreeMap<String, String>,
     /// The scenario's `[env]`: literal values that override `env`, for nodes only.
     #[serde(skip)]
     pub scenario_env: BTreeMap<String, String>,
@@ -341,13 +347,24 @@ impl System {
         System::load_latest(name_or_path)?.at_version(name_or_path, version)
     }
 
+    /// Like [`System::load`], for a run with this workload, or with the default one.
+    ///
+    /// # Errors
+    /// As for [`System::load`].
+    pub fn load_for(name: &str, workload: Option<&str>) -> Result<System, SystemError> {
+        match is_compose(name.as_ref()) && workload.is_none_or(|it| it == test_commands::WORKLOAD) {
+            true => System::of_compose(name.as_ref(), true),
+            false => System::load(name),
+        }
+    }
+
     fn load_latest(name_or_path: &str) -> Result<System, SystemError> {
         if let Some((name, text, _)) = BUILT_IN.iter().find(|(name, ..)| *name == name_or_path) {
             return System::parse(text, &format!("built-in system {name}"));
         }
         let path = Path::new(name_or_path);
         if is_compose(path) {
-            return System::of_compose(path);
+            return System::of_compose(path, false);
         }
         if !path.exists() && !name_or_path.contains('/') && !name_or_path.ends_with(".toml") {
             return Err(SystemError::Unknown {

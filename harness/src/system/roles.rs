@@ -8,6 +8,7 @@ use toml::Spanned;
 
 use super::System;
 use super::templates::{FileTemplate, file_path};
+use crate::host::supervisor::container::Hook;
 
 /// The name of the process that runs `command`.
 pub const MAIN_PROCESS: &str = "main";
@@ -76,19 +77,59 @@ pub struct Role {
     pub volumes: Vec<super::Volume>,
     /// An empty list disables the image's health check.
     pub healthcheck: Option<Vec<String>>,
+    /// The domain that `hostname -f` appends to the hostname.
+    pub domain: Option<String>,
+    /// The roles whose commands must have started before its command starts.
+    pub starts_after: Vec<String>,
     /// The roles that must be healthy, or have completed, before its command starts.
     pub depends_on: Vec<String>,
     pub expose: Vec<crate::net::Port>,
     /// Whether its command is a one-shot job, which must exit with 0.
     pub job: bool,
+    /// The exits after which it is restarted, until the cluster first serves.
+    pub restart: Option<RestartPolicy>,
+    /// Whether it is also restarted later, without a finding.
+    pub may_exit: bool,
+    /// Commands that run in the container after its first start.
+    pub post_start: Vec<Hook>,
+    /// Set if the container has test commands, which run inside it.
+    pub tests: Option<Tests>,
     /// Set by [`System::open_images`].
     #[serde(skip)]
     pub container: Option<super::Container>,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum RestartPolicy {
+    Always,
+    /// After any exit but one with code 0.
+    OnFailure,
+}
+
+/// What a container with test commands holds besides them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Tests {
+    /// The product, so it gets all faults.
+    Product,
+    /// Nothing else, so it gets only network faults.
+    Service,
+}
+
 impl Role {
     pub fn is_spared(&self) -> bool {
-        self.spared || self.job
+        self.spared || self.job || self.tests == Some(Tests::Service)
+    }
+
+    /// The restart policy, which `may_exit` implies. A job has none.
+    pub fn restarts(&self) -> Option<RestartPolicy> {
+        self.restart.or(self.may_exit.then_some(RestartPolicy::Always)).filter(|_| !self.job)
+    }
+
+    /// Whether its container exposes a port or has a health check.
+    pub fn serves(&self) -> bool {
+        !self.expose.is_empty() || self.container.iter().any(|it| !it.healthcheck.is_empty())
     }
 }
 

@@ -36,7 +36,7 @@ impl<'a> Stamp<'a> {
     ) -> Result<Stamp<'a>, SystemError> {
         let name = output.file_name().unwrap_or_default().to_string_lossy();
         let path = output.with_file_name(format!(".{name}.inputs"));
-        let own = [output, &path, &output.with_file_name(LOCK)];
+        let own = [output, &path, &output.with_file_name(LOCK), &users_path(output)];
         let mut seen = own.iter().filter_map(|it| it.canonicalize().ok()).collect();
         let mut hasher = blake3::Hasher::new();
         for pattern in places.fill_all(&system.build_inputs)? {
@@ -119,4 +119,10 @@ fn hash(path: &Path, hasher: &mut blake3::Hasher, seen: &mut BTreeSet<PathBuf>) 
     }
     hasher.update(&[0]);
     Ok(())
+}
+
+/// The file that the runs which use a build's output hold a shared lock on.
+pub(super) fn users_path(output: &Path) -> PathBuf {
+    let name = output.file_name().unwrap_or_default().display();
+    output.with_file_name(format!(".whitewater-users-{name}"))
 }

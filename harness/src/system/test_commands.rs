@@ -5,16 +5,20 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
+use protocol::NodeId;
 use results::Span;
 use serde::Deserialize;
 
 use super::placeholder::literal;
-use super::{Client, Commands, Places, Role, System, fill, is_program};
+use super::{Client, Commands, Container, Places, Role, Roles, System, Tests, fill, is_program};
 use crate::manifest::HistoryModel;
-use crate::net::{Ports, Protocol};
+use crate::net::{CLIENTS_HOST, Ports, Protocol};
 
 /// The workload name that selects a system file's own `[commands]`.
 pub const WORKLOAD: &str = "commands";
+
+/// The name of the main command of the tests' image.
+pub const ENTRYPOINT: &str = "entrypoint";
 
 /// The features of a client program that are independent of its workloads.
 const KEPT_FEATURES: [&str; 5] = ["setup", "after-start", "status", "transfer", "upgrade"];
@@ -110,7 +114,12 @@ pub struct TestCommand {
     /// With placeholders.
     pub argv: Vec<String>,
     pub violations: Vec<Violation>,
+    /// The role in whose nodes it runs; `None` for the clients' host.
+    pub role: Option<String>,
 }
+
+/// Test commands by the name of their template.
+type Templates = BTreeMap<String, Vec<TestCommand>>;
 
 /// The table `[commands]`.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
@@ -121,6 +130,8 @@ pub struct TestCommands {
     after: Commands,
     /// An Antithesis test template, or a directory of templates.
     directory: Option<String>,
+    /// Whether the entrypoint of `container` is the only driver.
+    pub entrypoint: bool,
     violations: Violations,
     timeout: Option<Span>,
     /// Exits with 0 if the node `{node}` is ready.
@@ -132,6 +143,12 @@ pub struct TestCommands {
     /// The commands of each template. A run uses one template.
     #[serde(skip)]
     pub templates: Vec<Vec<TestCommand>>,
+    /// Whether the tests are those of an Antithesis project: they come with the images.
+    #[serde(skip)]
+    pub is_project: bool,
+    /// Whether a command runs inside a product that exposes no port, such as an embedded database.
+    #[serde(skip)]
+    pub is_embedded: bool,
     /// Executables in a template whose names have no known prefix.
     #[serde(skip)]
     pub ignored: Vec<String>,
@@ -163,6 +180,11 @@ impl TestCommands {
     /// How long a command may run without faults.
     pub fn timeout(&self) -> Duration {
         self.timeout.map_or(TIMEOUT, |it| it.0)
+    }
+
+    /// Whether the commands may expect the environment of Antithesis.
+    pub fn are_for_antithesis(&self) -> bool {
+        self.directory.is_some() || self.entrypoint
     }
 
     /// Loads the commands from a workload file, a directory or a program. For the latter two, the
@@ -201,7 +223,7 @@ impl TestCommands {
             _ => self.violations.after.clone(),
         };
         let default = || Vec::from_iter(strict.then_some(Violation::Nonzero));
-        TestCommand { name, kind, argv, violations: given.unwrap_or_else(default) }
+        TestCommand { name, kind, argv, violations: given.unwrap_or_else(default), role: None }
     }
 
     /// The commands of `before`, `during` and `after`.
@@ -229,11 +251,11 @@ impl TestCommands {
     /// The template in a directory or, if `may_descend`, those in its subdirectories.
     fn read(
         &self,
+        container: Option<&Container>,
         dir: &Path,
         may_descend: bool,
         ignored: &mut Vec<String>,
-    ) -> Result<Vec<Vec<TestCommand>>, String> {
-        let container = self.container.as_ref().and_then(|it| it.container.as_ref());
+    ) -> Result<Templates, String> {
         let on_host = |path: &Path| {
             container.map_or(path.to_owned(), |it| it.host_path(path).unwrap_or_default())
         };
@@ -264,22 +286,46 @@ impl TestCommands {
             }
         }
         if !own.is_empty() {
-            return Ok(vec![own]);
+            let name = dir.file_name().unwrap_or_default().display().to_string();
+            return Ok(Templates::from([(name, own)]));
         }
-        Ok(below
-            .iter()
-            .map(|it| self.read(it, false, ignored))
-            .collect::<Result<Vec<_>, _>>()?
-            .concat())
+        let mut templates = Templates::new();
+        for dir in below {
+            templates.extend(self.read(container, &dir, false, ignored)?);
+        }
+        Ok(templates)
     }
 
-    fn find_templates(&mut self, places: &Places) -> Result<(), String> {
+    /// As in Antithesis, the templates of one name in several containers form one template.
+    fn find_templates(&mut self, places: &Places, roles: &Roles) -> Result<(), String> {
         let mut templates = vec![Vec::new()];
-        if let Some(directory) = &self.directory {
+        if self.entrypoint {
+            if self.container.is_none() || self.directory.is_some() {
+                return Err("`commands.entrypoint` needs `container`, and no `directory`".into());
+            }
+            templates[0].push(self.command(ENTRYPOINT.into(), Kind::Singleton, Vec::new(), true));
+        } else if let Some(directory) = &self.directory {
             let directory = fill(directory, places).map_err(|error| error.to_string())?;
             let path = std::path::absolute(&directory).map_err(|error| error.to_string())?;
-            let mut ignored = Vec::new();
-            templates = self.read(&path, true, &mut ignored)?;
+            let testing = Vec::from_iter(roles.0.iter().filter(|it| it.1.tests.is_some()));
+            let (mut merged, mut ignored) = (Templates::new(), Vec::new());
+            if self.container.is_some() || testing.is_empty() {
+                let container = self.container.as_ref().and_then(|it| it.container.as_ref());
+                merged = self.read(container, &path, true, &mut ignored)?;
+            }
+            for (name, role) in testing {
+                let found = self.read(role.container.as_ref(), &path, true, &mut ignored);
+                for (template, commands) in found.map_err(|why| format!("{name}: {why}"))? {
+                    let template = merged.entry(template).or_default();
+                    for mut command in commands {
+                        if template.iter().any(|it| it.name == command.name) {
+                            command.name = format!("{}@{name}", command.name);
+                        }
+                        template.push(TestCommand { role: Some(name.clone()), ..command });
+                    }
+                }
+            }
+            templates = merged.into_values().collect();
             self.ignored = ignored;
             if templates.is_empty() {
                 let prefixes = PREFIXES.map(|it| it.0).join(", ");
@@ -338,7 +384,13 @@ impl System {
             return Err(format!("commands need the `ports` of system {name}, to reach its nodes"));
         }
         commands.container.iter_mut().try_for_each(|it| it.open_image(places))?;
-        commands.find_templates(places)?;
+        // The user's own commands replace those of the images.
+        let roles = if workload == WORKLOAD { &self.roles } else { &Roles::default() };
+        commands.find_templates(places, roles)?;
+        let testing = || roles.0.iter().map(|it| &it.1).filter(|it| it.tests.is_some());
+        commands.is_project = commands.are_for_antithesis()
+            && (commands.container.is_some() || testing().next().is_some());
+        commands.is_embedded = testing().any(|it| it.tests == Some(Tests::Product) && !it.serves());
         let words = commands.templates.iter().flatten().flat_map(|it| &it.argv);
         let names_history = words.chain(commands.env.values()).any(|it| it.contains("{history}"));
         commands.history.required |= names_history;
@@ -358,6 +410,17 @@ impl System {
         self.action.clear();
         (self.client, self.commands, self.membership) = (Some(client), Some(commands), None);
         Ok(())
+    }
+
+    /// The hosts of an Antithesis project's test services, whose links also get network faults.
+    pub fn test_hosts(&self, nodes: &[NodeId]) -> Vec<NodeId> {
+        let Some(commands) = self.commands.as_ref().filter(|it| it.is_project) else {
+            return Vec::new();
+        };
+        let is_test_service = |it: &Role| it.tests == Some(Tests::Service) && !it.spared;
+        let others = nodes.iter().filter(|it| self.role(it, nodes).is_some_and(is_test_service));
+        let own = commands.container.iter().filter(|it| !it.spared).map(|_| CLIENTS_HOST.into());
+        own.chain(others.cloned()).collect()
     }
 
     /// A node is ready when it listens on one of these TCP ports.

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use results::exit_code::{USAGE, VALID, VIOLATION};
+use results::exit_code::{UNKNOWN, USAGE, VALID, VIOLATION};
 
 use crate::own_networks::allows_with;
 use crate::scene::{Outcome, Scene, check};
@@ -25,7 +25,8 @@ services:
     volumes: ["data:/data"]
   tests:
     image: ./image
-    volumes: ["./tests:/opt/antithesis/test/v1"]
+    command: [/signal/signal]
+    volumes: ["./scripts:/signal:ro", "./tests:/opt/antithesis/test/v1"]
 volumes: { data: }
 x-whitewater:
   timing: { election_timeout_ms_min: 100, election_timeout_ms_max: 200 }
@@ -42,9 +43,15 @@ for file in /layer /data/file /host/file; do
   tee $file <<<written
 done
 : >/whitewater-node/started
-cd /.whitewater/bin
+exec /scripts/serve"#;
+
+/// Serves `status` on port 7001.
+const SERVE: &str = r#"cd /.whitewater/bin
 for loader in ./ld-*; do :; done
 exec $loader --library-path . ./whitewater reference-node --mode tcp --config /whitewater-node/node.json"#;
+
+const SIGNAL: &str =
+    r#"echo '{"antithesis_setup":{"status":"complete"}}' >>$ANTITHESIS_OUTPUT_DIR/sdk.jsonl"#;
 
 pub fn install(root: &Path, program: &str) {
     let listed = Command::new("ldd").arg(program).output().unwrap().stdout;
@@ -61,11 +68,13 @@ fn project(name: &str) -> Option<Scene> {
     if !allows_with(&scene, "traced-programs", Some("bash")) {
         return None;
     }
-    ["/bin/bash", "/bin/sleep", "/bin/chown", "/usr/bin/tee"]
+    ["/bin/bash", "/bin/sh", "/bin/sleep", "/bin/chown", "/usr/bin/tee"]
         .iter()
         .for_each(|it| install(&scene.path("image"), it));
     scene.file("compose.yml", COMPOSE);
     script(&scene, "scripts/db", DB);
+    script(&scene, "scripts/serve", SERVE);
+    script(&scene, "scripts/signal", SIGNAL);
     script(&scene, "host/kept", "");
     let ask = crate::test_commands::ASK.replace("tcp/n1/7001", "tcp/db/7001 || exit 0");
     script(&scene, "tests/main/parallel_driver_ask", &format!("({ask}) || true"));
@@ -107,4 +116,200 @@ fn power_loss_reaches_the_layer_and_the_printed_system_file_runs() {
     assert!(faults.contains("layer"), "{faults}");
     let log = std::fs::read_to_string(scene.only_run("out").join("nodes/n1/log")).unwrap();
     assert!(log.starts_with("began"), "/dev/stderr does not truncate it: {log}");
+}
+
+/// Writes a Compose file whose services have the image and the scripts, and the keys that follow
+/// their names.
+fn compose(scene: &Scene, services: &[(&str, &str)]) {
+    let line = |(name, keys): &(&str, &str)| {
+        let tests = format!("./{name}:/opt/antithesis/test/v1/main");
+        let tests = if scene.path(name).exists() { &*tests } else { "/unused" };
+        format!(
+            "  {name}: {{ image: ./image, volumes: [./scripts:/scripts, shared:/shared, {tests}], {keys} }}\n"
+        )
+    };
+    let settings =
+        "x-whitewater: { timing: { election_timeout_ms_min: 50, election_timeout_ms_max: 100 } }";
+    let services = String::from_iter(services.iter().map(line));
+    scene.file("compose.yml", format!("services:\n{services}volumes: {{ shared: }}\n{settings}"));
+}
+
+fn ask(host: &str) -> String {
+    crate::test_commands::ASK.replace("tcp/n1/", &format!("tcp/{host}/"))
+}
+
+const SERVER: (&str, &str) = ("db", "command: [/scripts/serve], expose: [7001]");
+const IDLE: &str = "command: [sleep, '999']";
+
+fn reason(outcome: &Outcome, name: &str) -> String {
+    check(&outcome.json(), name)["reason"].as_str().unwrap().to_owned()
+}
+
+#[test]
+fn tests_of_several_services_wait_for_a_helper_and_get_network_faults() {
+    let Some(scene) = project("compose-services") else { return };
+    for name in ["one", "two"] {
+        let text =
+            format!("test -e /shared/seeded; test $HOSTNAME = {name}\n({}) || true", ask("db"));
+        script(&scene, &format!("{name}/parallel_driver_{name}"), &text);
+    }
+    let helper = "command: [bash, -c, 'sleep 2; : >/shared/seeded; /scripts/signal']";
+    compose(&scene, &[SERVER, ("helper", helper), ("one", IDLE), ("two", IDLE)]);
+    let faults =
+        "--mode lockstep --faults partition-one --fault-interval 300ms --fault-duration 200ms";
+    for flags in [&format!("{faults} --repeat 2"), "--faults none"] {
+        whitewater(&scene, &format!("{RUN} --rate 20 {flags} --out out")).expect(VALID);
+    }
+    let ran = whitewater(&scene, &format!("{RUN} {faults} --out faults")).expect(VALID);
+    assert!(["_one (", "_two ("].iter().all(|it| reason(&ran, "commands").contains(it)), "{ran}");
+    let faults = std::fs::read_to_string(scene.only_run("faults").join("faults.jsonl")).unwrap();
+    assert!(faults.contains("clients->n1") && faults.contains("n3->n1"), "{faults}");
+
+    script(&scene, "two/parallel_driver_two", "exit 3");
+    let failed = whitewater(&scene, &format!("{RUN} --mode lockstep --faults none --out out"));
+    assert!(reason(&failed.expect(VIOLATION), "commands").contains("parallel_driver_two"));
+}
+
+#[test]
+fn commands_that_die_with_their_product_are_no_finding_and_can_stop_the_faults() {
+    let Some(scene) = project("compose-inside") else { return };
+    script(&scene, "db/parallel_driver_slow", &format!("({}) || exit 0\nsleep 0.3", ask("db")));
+    compose(
+        &scene,
+        &[("db", "command: [bash, -c, '/scripts/signal; /scripts/serve'], expose: [7001]")],
+    );
+    let history = |out| {
+        whitewater(&scene, &format!("{RUN} {KILLS} --rate 20 --out {out}")).expect(VALID);
+        std::fs::read_to_string(scene.only_run(out).join("history.jsonl")).unwrap()
+    };
+    assert!(history("killed").contains("killed with its node"));
+    let quiet = "test -e /shared/once && exit; : >/shared/once; $ANTITHESIS_STOP_FAULTS 2";
+    script(&scene, "db/first_quiet", quiet);
+    history("quiet");
+    let faults = std::fs::read_to_string(scene.only_run("quiet").join("faults.jsonl")).unwrap();
+    let first = |text| faults.find(text).unwrap_or_else(|| panic!("{text}: {faults}"));
+    assert!(first("ANTITHESIS_STOP_FAULTS") < first("\"inject\""));
+}
+
+#[test]
+fn the_library_reports_for_a_process_without_an_environment_and_an_entrypoint_needs_an_oracle() {
+    let Some(scene) = project("compose-library") else { return };
+    let source = scene.file("always.c", r#"
+        #include <dlfcn.h>
+        #include <string.h>
+        int main(int count, char **words) {
+            void (*report)(char *, size_t) = dlsym(dlopen("/usr/lib/libvoidstar.so", RTLD_NOW), "fuzz_json_data");
+            report(words[1], strlen(words[1]));
+        }"#);
+    let program = scene.path("scripts/always");
+    assert!(
+        Command::new("cc")
+            .arg(source)
+            .arg("-ldl")
+            .arg("-o")
+            .arg(&program)
+            .status()
+            .unwrap()
+            .success()
+    );
+    scene.file("image/usr/lib/libvoidstar.so", "a stub");
+    let always = |holds: bool| {
+        let record = serde_json::json!({ "antithesis_assert": {
+            "assert_type": "always", "hit": true, "must_hit": true, "condition": holds, "message": "planted",
+        } });
+        format!("(exec -c /scripts/always '{record}')")
+    };
+    let run = |in_server: &str, in_workload: &str| {
+        script(&scene, "scripts/db", &format!("{in_server}\nexec /scripts/serve"));
+        script(
+            &scene,
+            "scripts/load",
+            &format!("{SIGNAL}\nwhile sleep 0.1; do ({}) || true\n{in_workload}\ndone", ask("db")),
+        );
+        compose(
+            &scene,
+            &[
+                ("db", "command: [/scripts/db], expose: [7001]"),
+                ("load", "command: [/scripts/load]"),
+            ],
+        );
+        whitewater(&scene, &format!("{RUN} --mode lockstep --faults none --out out"))
+    };
+    run("", &always(true)).expect(VALID);
+    assert!(reason(&run("", "").expect(UNKNOWN), "commands").contains("no `always` assertion"));
+    assert!(reason(&run(&always(false), "").expect(VIOLATION), "assertions").contains("planted"));
+    let text = whitewater(&scene, "check out/latest").words();
+    assert!(text.contains("db ") && !text.contains("n1 "), "{text}");
+
+    // On the host, the library is overlaid on /usr/lib.
+    let on_host = always(false).replace("exec -c /scripts/always", &program.display().to_string());
+    script(&scene, "host/parallel_driver_a", &format!("{on_host}\n{}", ask("db")));
+    compose(&scene, &[SERVER]);
+    for mode in ["lockstep", "tcp"] {
+        let ran = whitewater(
+            &scene,
+            &format!("{RUN} --commands host --mode {mode} --faults none --out out"),
+        );
+        assert!(reason(&ran.expect(VIOLATION), "assertions").contains("planted"));
+    }
+}
+
+#[test]
+fn a_container_switches_users_restarts_until_it_serves_and_runs_its_hook() {
+    let Some(scene) = project("compose-life") else { return };
+    if !allows_with(&scene, "traced-programs", Some("setpriv")) {
+        return;
+    }
+    install(&scene.path("image"), "/usr/bin/setpriv");
+    script(&scene, "ask", &ask("db"));
+    script(
+        &scene,
+        "scripts/db",
+        r#"test $UID = 70 || exec setpriv --reuid 70 --regid 71 --clear-groups $0
+        test ${GROUPS[0]} = 71; sleep 1; test -e /hooked; test -e /shared/up
+        echo through-$((0 + 1)) >/proc/1/fd/1; exec /scripts/serve"#,
+    );
+    let hook = "post_start: [{ command: [bash, -c, ': >/hooked'] }]";
+    let late = "command: [bash, -c, 'sleep 2; : >/shared/up; exec sleep 999'], healthcheck: { test: [CMD, absent] }";
+    let run = |restart: &str, flags: &str| {
+        let db = format!("command: [/scripts/db], expose: [7001], restart: '{restart}', {hook}");
+        compose(&scene, &[("db", &db), ("late", late)]);
+        whitewater(&scene, &format!("{RUN} --commands ./ask --faults none --out out {flags}"))
+    };
+    for mode in ["--mode lockstep", "--mode tcp"] {
+        let verdict = run("on-failure", mode).expect(VALID).json();
+        assert!(
+            verdict["stats"]["caveats"].to_string().contains("health check of n2"),
+            "{verdict}"
+        );
+        assert!(whitewater(&scene, "logs out/latest --node db").words().contains("through-1"));
+    }
+    assert!(
+        run("no", "--mode lockstep").expect(USAGE).words().contains("node db ended (exit code 1)")
+    );
+}
+
+#[test]
+fn a_start_error_names_the_service_its_dependency_and_the_end_of_its_log() {
+    let Some(scene) = project("compose-unready") else { return };
+    script(&scene, "ask", &ask("db"));
+    compose(
+        &scene,
+        &[
+            (
+                "db",
+                "command: [/scripts/serve], depends_on: { store: { condition: service_healthy } }",
+            ),
+            ("store", "command: [sleep, '999'], healthcheck: { test: 'echo no quorum; exit 1' }"),
+        ],
+    );
+    let error = whitewater(
+        &scene,
+        &format!("{RUN} --commands ./ask --mode lockstep --start-limit 5s --out out"),
+    );
+    let error = error.expect(USAGE).words();
+    assert!(
+        error.contains("db is not ready: it depends on store, whose health check fails: no quorum"),
+        "{error}"
+    );
 }

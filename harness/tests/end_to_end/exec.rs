@@ -105,3 +105,16 @@ fn a_stall_exposes_a_race_that_repeats_and_stops_in_gdb() {
         exec("--seed 1 --site absent true").expect(UNKNOWN);
     }
 }
+
+#[test]
+fn a_wall_limit_is_no_failure_and_discarded_files_are_named() {
+    let Some(scene) = scene(None) else { return };
+    scene.file("script", "while sleep 0.001; do :; done");
+    let stopped = scene.whitewater("exec --seed 1 --wall-limit 1ms sh script").expect(UNKNOWN);
+    assert!(stopped.words().contains("stopped by --wall-limit"), "{stopped}");
+    let touched = scene.whitewater("exec --seed 1 mkdir /tmp/whitewater-discarded").expect(VALID);
+    assert!(
+        touched.words().contains("change to \"/tmp/whitewater-discarded\" is discarded"),
+        "{touched}"
+    );
+}

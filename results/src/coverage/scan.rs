@@ -13,7 +13,9 @@ use serde_json::Value as Json;
 
 use super::counter::Counter;
 use super::{Coverage, DECISIONS, ELECTIONS, KINDS};
-use crate::assertions::{Assertion, Assertions, CLIENT_PROGRAM, client_sdk_files, sdk_files};
+use crate::assertions::{
+    Assertion, Assertions, CLIENT_PROGRAM, client_sdk_files, library_file, sdk_files,
+};
 use crate::checkpoints::name_within;
 use crate::lines::{self, Lines};
 use crate::manifest::AsRunManifest;
@@ -217,6 +219,14 @@ impl Scanned {
                 files.into_iter().zip(suppressed.map_or([usize::MAX; 2], |it| it.sdk_from))
             {
                 self.read_sdk_file(run, path, (node, incarnation), judged);
+            }
+            let path = library_file(&run.node_dir(node), incarnation);
+            if compressed::find(&path).exists() {
+                let judged = suppressed.map_or(usize::MAX, |it| it.library_from);
+                self.read_sdk_file(run, path, (node, incarnation), judged);
+            } else {
+                // The checkpoints tell whether the file was lost.
+                self.files.push(path);
             }
         }
     }

@@ -21,6 +21,7 @@ use crate::host::shell::quoted;
 use crate::search::frontend::usage;
 
 const TIME_LIMIT: Span = Span(Duration::from_secs(600));
+const WALL_LIMIT: Span = Span(Duration::from_secs(30 * 60));
 const MAX_STALL: Span = Span(Duration::from_millis(50));
 
 /// Flags of `exec`.
@@ -33,6 +34,9 @@ pub struct Arguments {
     /// Virtual time after which the command counts as hung.
     #[arg(long, value_name = "TIME", default_value_t = TIME_LIMIT)]
     time_limit: Span,
+    /// Real time after which a seed is given up, with exit code 3.
+    #[arg(long, value_name = "TIME", default_value_t = WALL_LIMIT)]
+    wall_limit: Span,
     /// The longest stall or delay of a thread. Keep it well below the command's timeouts; 0s
     /// disables stalls.
     #[arg(long, value_name = "TIME", default_value_t = MAX_STALL)]

@@ -11,7 +11,7 @@ use tracer::{Exit, Journal};
 use crate::cli::output;
 use crate::cli::text::plain;
 use crate::cli::verdict_text::plural;
-use crate::exec::{End, Setup, Sink, Stall};
+use crate::exec::{End, Execution, Setup, Sink, Stall};
 use crate::host::guardian::ExitStatus;
 
 /// The exit code of timeout(1).
@@ -71,6 +71,7 @@ pub struct Ran {
     /// The first difference between this run and a repetition of its seed.
     pub divergence: Option<String>,
     stalls: Vec<Stall>,
+    stalls_before_failure: Option<usize>,
     journal: Option<Journal>,
 }
 
@@ -87,8 +88,17 @@ fn run_once(setup: &Setup, seed: u64, is_live: bool, is_cancelled: &dyn Fn() -> 
         let why = it.why_no_sites().filter(|_| !setup.max_stall.is_zero() && end != End::Cancelled);
         notes.extend(why.map(|why| format!("no stalls: {why}")));
         let (time, journal) = (it.machine.now(), it.machine.take_journal());
-        let (digests, stalls) = (it.digests, it.stalls);
-        Ok(Ran { end, time, digests, notes, divergence: None, stalls, journal })
+        let Execution { digests, stalls, stalls_before_failure, .. } = it;
+        Ok(Ran {
+            end,
+            time,
+            digests,
+            notes,
+            divergence: None,
+            stalls,
+            stalls_before_failure,
+            journal,
+        })
     });
     (std::mem::take(&mut printed.lock().unwrap_or_else(PoisonError::into_inner)), ran)
 }
@@ -106,8 +116,8 @@ pub fn run(
         for _ in 1..times {
             let (text, again) = run_once(setup, seed, false, is_cancelled);
             let again = again?;
-            if again.end == End::Cancelled {
-                return Ok(if ran.has_failed() { ran } else { again });
+            if again.is_undecided() || ran.is_undecided() {
+                return Ok(if ran.has_failed() || ran.is_undecided() { ran } else { again });
             }
             let is_same = (ran.end, &ran.digests) == (again.end, &again.digests);
             if !is_same || text.hash.finalize() != printed.hash.finalize() {
@@ -123,7 +133,11 @@ pub fn run(
 
 impl Ran {
     pub fn has_failed(&self) -> bool {
-        !matches!(self.end, End::Exited(Exit::Code(0)) | End::Frozen | End::Cancelled)
+        !matches!(self.end, End::Exited(Exit::Code(0)) | End::Frozen) && !self.is_undecided()
+    }
+
+    pub fn is_undecided(&self) -> bool {
+        matches!(self.end, End::Cancelled | End::WallLimit)
     }
 
     /// The exit code, and its cause.
@@ -135,16 +149,23 @@ impl Ran {
             }
             End::Deadlock => (HUNG, "deadlock (all threads wait without a timeout)".to_owned()),
             End::TimeLimit => (HUNG, "hung (killed by --time-limit)".to_owned()),
+            End::WallLimit => (exit_code::UNKNOWN, "stopped by --wall-limit".to_owned()),
             End::Frozen | End::Cancelled => (exit_code::UNKNOWN, "interrupted".to_owned()),
         }
     }
 
-    /// Prints the result, and the last `shown` stalls.
+    /// Prints the result, and the last `shown` stalls before the first failed test.
     pub fn print(&self, seed: u64, shown: usize) {
         let (what, time) = (self.status().1, Duration::from_nanos(self.time).as_secs_f64());
         let stalls = plural(self.stalls.len() as u64, "stall");
         output::print_command(&format!("seed {seed}: {what} at {time:.3}s, after {stalls}"));
-        for Stall { at, lasts, site } in &self.stalls[self.stalls.len().saturating_sub(shown)..] {
+        let is_partial = |end: &usize| (1..usize::MAX).contains(&shown) && *end < self.stalls.len();
+        let end = self.stalls_before_failure.filter(is_partial);
+        if let Some(end) = end {
+            output::print_command(&format!("  {end} of them preceded the first failed test"));
+        }
+        let end = end.unwrap_or(self.stalls.len());
+        for Stall { at, lasts, site } in &self.stalls[end.saturating_sub(shown)..end] {
             let file = site.file.rsplit('/').next().filter(|it| !it.is_empty());
             let place = file.map(|file| format!(" ({file}:{})", site.line)).unwrap_or_default();
             let (at, name) = (at.as_secs_f64(), &site.name);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::sync::Once;
 
 use results::exit_code;
 
@@ -9,7 +10,7 @@ use super::seed::{self, Outcome, Ran};
 use super::{Arguments, gdb};
 use crate::cli::terminal::Terminal;
 use crate::cli::{failed, output, runtime};
-use crate::exec::{End, Setup, inputs};
+use crate::exec::{Setup, inputs};
 use crate::host::machine;
 use crate::search::executor::{self, Strategy};
 use crate::search::interrupts::Interrupts;
@@ -19,7 +20,7 @@ use crate::search::interrupts::Interrupts;
 const AHEAD_PER_JOB: u64 = 4;
 /// Maximum number of distinct notes for passing seeds. Each seed may name a different file.
 const NOTES_MAX: usize = 10;
-/// How many of a failing run's last stalls are listed.
+/// How many of the last stalls before a failure are listed.
 const LAST_STALLS: usize = 5;
 
 struct Series<'a> {
@@ -43,7 +44,12 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let setup = Setup {
         command: &arguments.command,
         time_limit: arguments.time_limit.0,
+        wall_limit: arguments.wall_limit.0,
         max_stall: arguments.max_stall.0,
+        warn: |text| {
+            static FIRST: Once = Once::new();
+            FIRST.call_once(|| output::print_note(text));
+        },
         begins_ns: arguments.date.map_or(tracer::EPOCH_NS, crate::run::begins_ns),
         keeps_journal: arguments.repeat > 1,
     };
@@ -65,7 +71,11 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     });
     let Series { passed, failed, chosen, error, .. } = series;
     if count > 1 {
-        output::print_progress(&format!("{passed} of {count} seeds passed, and {failed} failed"));
+        let open = Some(count - passed - failed).filter(|it| *it > 0);
+        let open = open.map_or(String::new(), |it| format!("; {it} without a result"));
+        output::print_progress(&format!(
+            "{passed} of {count} seeds passed, and {failed} failed{open}"
+        ));
     }
     let debugs = arguments.uses_gdb() && !interrupts.was_signalled() && (failed > 0 || count == 1);
     match chosen {
@@ -133,9 +143,9 @@ impl Series<'_> {
         ran.print(seed, if self.arguments.verbose { usize::MAX } else { shown });
         match &ran.divergence {
             Some(why) => output::print_error(&format!("seed {seed} does not repeat: {why}")),
-            None => self.passed += u64::from(!has_failed && ran.end != End::Cancelled),
+            None => self.passed += u64::from(!has_failed && !ran.is_undecided()),
         }
-        if self.failed == 0 && ran.end != End::Cancelled {
+        if self.failed == 0 && !ran.is_undecided() {
             self.chosen = Some((seed, ran));
         }
         self.failed += u64::from(has_failed);

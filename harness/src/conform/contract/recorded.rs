@@ -17,6 +17,8 @@ pub struct Run {
     pub dir: RunDir,
     pub manifest: Manifest,
     pub checks: Vec<Check>,
+    /// Whether the nodes rejected the workload.
+    pub is_unsupported: bool,
 }
 
 impl Run {
@@ -30,6 +32,7 @@ impl Run {
         if let Some(excuse) = manifest.exits.iter().find_map(|exit| exit.excuse.as_ref()) {
             bail!("run {}: {excuse}", finished.run_dir.path().display());
         }
+        let is_unsupported = matches!(finished.result, RunResult::Unsupported(_));
         let checks = match finished.result {
             RunResult::Judged(verdict) => {
                 let mut reasons = verdict.harness_failures.iter().map(|it| &it.reason);
@@ -40,7 +43,7 @@ impl Run {
             }
             RunResult::NeverServed(_) | RunResult::Unsupported(_) => Vec::new(),
         };
-        Ok(Run { dir: finished.run_dir, manifest, checks })
+        Ok(Run { dir: finished.run_dir, manifest, checks, is_unsupported })
     }
 
     /// The reason of a check, if it has this verdict.

@@ -15,33 +15,25 @@ use crate::conform::Status;
 use crate::host::crash_log;
 use crate::manifest::BreachKind;
 
-/// A run whose cluster never served records only an error message. The first of these phrases that
-/// occurs in the message selects the rule.
-const STARTUP_PHRASES: &[(&str, Rule)] = &[
-    ("`in_reply_to`", Rule::InReplyTo),
-    ("of the node contract, this program", Rule::Hello),
-    ("answers `status` with error 10", Rule::Status),
-    ("most do not agree", Rule::Status),
-    ("does not support the workload", Rule::ReadWrite),
-    ("without a newline", Rule::Lines),
-];
+fn rule_of(kind: BreachKind) -> Rule {
+    match kind {
+        BreachKind::Malformed => Rule::Lines,
+        BreachKind::Addressing => Rule::Addressing,
+        BreachKind::InReplyTo => Rule::InReplyTo,
+        BreachKind::Framing => Rule::Framing,
+        BreachKind::Init => Rule::Starts,
+        BreachKind::Hello => Rule::Hello,
+        BreachKind::Status => Rule::Status,
+        BreachKind::Idle => Rule::Idle,
+        BreachKind::Wake => Rule::Wakes,
+        BreachKind::Halt => Rule::Halts,
+        BreachKind::Nondeterministic => Rule::Deterministic,
+    }
+}
 
 pub fn breaches(run: &Run, found: &mut Findings) {
     for (breach, kind) in run.manifest.breaches.iter().zip(&run.manifest.internal.breach_kinds) {
-        let rule = match kind {
-            BreachKind::Malformed => Rule::Lines,
-            BreachKind::Addressing => Rule::Addressing,
-            BreachKind::InReplyTo => Rule::InReplyTo,
-            BreachKind::Framing => Rule::Framing,
-            BreachKind::Init => Rule::Starts,
-            BreachKind::Hello => Rule::Hello,
-            BreachKind::Status => Rule::Status,
-            BreachKind::Idle => Rule::Idle,
-            BreachKind::Wake => Rule::Wakes,
-            BreachKind::Halt => Rule::Halts,
-            BreachKind::Nondeterministic => Rule::Deterministic,
-        };
-        found.fail(rule, &breach.what);
+        found.fail(rule_of(*kind), &breach.what);
     }
 }
 
@@ -53,8 +45,9 @@ pub fn exit_text(exit: &UnexpectedExit) -> String {
 pub fn startup(run: &Run, found: &mut Findings) {
     match &run.manifest.outcome {
         RunOutcome::NeverServed { reason } if run.manifest.breaches.is_empty() => {
-            let known = STARTUP_PHRASES.iter().find(|(phrase, _)| reason.contains(phrase));
-            found.fail(known.map_or(Rule::Starts, |(_, rule)| *rule), reason)
+            let suspect = run.manifest.internal.unready.as_ref().and_then(|it| it.suspect);
+            let otherwise = if run.is_unsupported { Rule::ReadWrite } else { Rule::Starts };
+            found.fail(suspect.map_or(otherwise, rule_of), reason)
         }
         RunOutcome::Failed { reason } => found.fail(Rule::ClientRuns, reason),
         _ if run.manifest.times.ready.is_some() => found.pass(Rule::Starts),

@@ -1,5 +1,7 @@
 //! Plans a due fault: passes the state of the cluster and of the run to `FaultKind::resolve`.
 
+use protocol::NodeId;
+
 use super::Faults;
 use crate::coordinator::nodes::Nodes;
 use crate::coordinator::pending_fault::PendingFault;
@@ -8,6 +10,10 @@ use crate::nemesis::heuristics::Heuristic;
 use crate::nemesis::{Context, NodeView, Plan, Skip, View};
 
 impl Faults {
+    pub fn with_test_hosts(self, test_hosts: Vec<NodeId>) -> Self {
+        Faults { test_hosts, ..self }
+    }
+
     /// The plan of a due fault. `views` is the current [`Nodes::view`].
     pub(super) fn plan(
         &self,
@@ -15,12 +21,31 @@ impl Faults {
         views: &[NodeView],
         nodes: &Nodes,
     ) -> Result<Plan, Skip> {
-        let views = &views[..views.len() - nodes.spared];
         let PendingFault { id, kind, targets, params, .. } = pending;
+        let mut views = views[..views.len() - nodes.spared].to_vec();
+        views.retain(|view| !nodes.iter().any(|it| it.id == view.id && it.has_completed));
+        let host = |id: &NodeId| NodeView {
+            id: id.clone(),
+            up: true,
+            paused: false,
+            applied: 0,
+            processes: Vec::new(),
+        };
+        views.extend(self.test_hosts.iter().filter(|_| kind.reaches_test_hosts()).map(host));
+        if views.is_empty() {
+            return Err(Skip("none of its nodes is up".into()));
+        }
+        let views = &views[..];
+        // Positions among all nodes differ from those among the views.
+        let position = |at: usize| {
+            let id = &nodes.iter().nth(at)?.id;
+            views.iter().position(|it| it.id == *id)
+        };
         let (members, heuristics) = (nodes.byzantine.members(views), self.source.heuristics);
         let is_target = |at: &usize| *at < members.len();
         let preferred = targets.first().or(pending.actor.as_ref());
-        let mut trigger_node = preferred.and_then(|id| nodes.member(id)).filter(is_target);
+        let mut trigger_node =
+            preferred.and_then(|id| nodes.member(id)).and_then(position).filter(is_target);
         if !heuristics.has(Heuristic::LeaderBias) && !pending.is_scripted {
             let any = self.choices.at(!u64::from(id.0)).below(members.len() as u64);
             trigger_node.get_or_insert(any as usize);
@@ -40,8 +65,9 @@ impl Faults {
             leader: nodes
                 .leader()
                 .or(nodes.presumed_leader.filter(|at| *at < members.len()))
+                .and_then(position)
                 .filter(is_target),
-            previous_leader: nodes.previous_leader().filter(is_target),
+            previous_leader: nodes.previous_leader().and_then(position).filter(is_target),
             trigger_node,
             clock_error_max: clock_error_max.copied(),
             aim: Aim { may_spare: !pending.is_scripted, ..self.aim },

@@ -153,6 +153,8 @@ pub fn plan(seed: u64, length_s: u64, rate: Option<f64>) -> Plan {
         nodes: (1..=NODES).map(|n| NodeId::new(format!("n{n}"))).collect(),
         byzantine: Default::default(),
         processes: BTreeMap::new(),
+        exit_rules: BTreeMap::new(),
+        test_hosts: Vec::new(),
         client_nodes: (1..=NODES).map(|n| NodeId::new(format!("n{n}"))).collect(),
         seed,
         clients: CLIENTS,

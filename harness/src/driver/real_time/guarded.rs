@@ -84,11 +84,6 @@ impl RealTime {
         if let Transport::Tcp(connections) = &self.transport {
             connections.network.has_ended(&node);
         }
-        if !by_us {
-            // Stop reporting the node that is not ready: the report of this exit is more
-            // informative.
-            self.unready = None;
-        }
         let sent = self.transport.has_sent(&node, incarnation);
         if let Transport::Stdio(stdio) = &mut self.transport {
             self.follow_ups.extend(stdio.router.ended(&node, incarnation));

@@ -30,7 +30,6 @@ use super::record::records::Records;
 use super::stdio::StdioRouter;
 use super::supervised::Control;
 use super::{Recorder, Watcher, limits};
-use crate::coordinator::end_of_log;
 use crate::coordinator::event::{Action, BreachKind, Ending, Event, Nanos};
 use crate::coordinator::{Coordinator, Plan, Snapshot};
 use crate::host::guardian::{
@@ -98,8 +97,6 @@ pub struct RealTime {
     ending: Option<Ending>,
     /// Results of actions, queued until the current batch has been executed.
     follow_ups: VecDeque<Event>,
-    /// During startup, a node that keeps the cluster from serving.
-    unready: Option<NodeId>,
 }
 
 impl RealTime {
@@ -162,7 +159,7 @@ impl RealTime {
                 }
                 _ = mark.tick() => {
                     self.records.recorder.marks.poll(self.now());
-                    None
+                    self.launcher.poll_quiet()
                 }
                 _ = show.tick() => {
                     let snapshot = self.snapshot();
@@ -301,7 +298,6 @@ impl RealTime {
             began,
             ending: None,
             follow_ups: VecDeque::new(),
-            unready: None,
         };
         let inbox =
             Inbox { guardian: guardian_events, events: events_inbox, outputs: outputs_inbox };
@@ -313,33 +309,35 @@ impl RealTime {
     }
 
     /// The current state; during startup, with the last log line of a node that is not ready.
-    fn snapshot(&mut self) -> Snapshot {
+    fn snapshot(&self) -> Snapshot {
         let mut snapshot = self.coordinator.snapshot();
         if let Some(node) = snapshot.unready.first() {
-            self.unready = Some(node.clone());
             let said = match log_tail(&self.launcher.run_dir.node_log(node)).pop() {
                 Some(line) => format!("the last line of its log: {line}"),
                 None => "it printed nothing".to_owned(),
             };
-            snapshot.waits_for += &format!("; {}; {said}", self.is_awaited(node));
+            snapshot.waits_for += &format!("{}; {said}", self.expectation(node));
         }
         snapshot
     }
 
-    /// Describes where this node is expected to answer.
-    fn is_awaited(&self, node: &NodeId) -> String {
+    /// A clause that says where this node is expected to answer; empty with a client program.
+    fn expectation(&self, node: &NodeId) -> String {
         let address = match &self.transport {
             Transport::Tcp(connections) => connections.network.addresses().node(node),
             Transport::Stdio(_) => None,
         };
         match address {
-            _ if self.launcher.system.client.is_some() => {
-                format!("{node} must serve on its own address")
-            }
+            _ if self.launcher.system.client.is_some() => String::new(),
             Some(address) => {
-                format!("{node} must listen on {} (`client_addr` in its node.json)", address.client)
+                format!(
+                    "; {node} must listen on {} (`client_addr` in its node.json)",
+                    address.client
+                )
             }
-            None => format!("{node} must reply to `init`, and then to clients, on standard output"),
+            None => {
+                format!("; {node} must reply to `init`, and then to clients, on standard output")
+            }
         }
     }
 
@@ -590,9 +588,11 @@ impl RealTime {
             .add_senders(|node, incarnation| self.transport.has_sent(node, incarnation));
         let now = self.now();
         let mut ending = self.ending.take().expect("the loop ends with an ending");
-        if let (Ending::NeverServed(why), Some(node)) = (&mut ending, &self.unready) {
-            let tail = log_tail(&self.launcher.run_dir.node_log(node));
-            *why += &format!("; {}; {}", self.is_awaited(node), end_of_log(&tail));
+        let unready = self.records.recorder.manifest().internal.unready.as_ref();
+        if let (Ending::NeverServed(why), Some(node)) =
+            (&mut ending, unready.and_then(|it| it.node.as_ref()))
+        {
+            *why += &self.expectation(node);
         }
         for breach in self.transport.breaches() {
             let what = format!(

@@ -68,7 +68,7 @@ pub(super) fn start_program(
     events: &mpsc::Sender<Event>,
 ) -> Result<Arc<ClientProgram>, DriveError> {
     let client = launcher.prepare_client(launcher.run_dir.path());
-    let ClientStart { argv, env, .. } =
+    let ClientStart { argv, env, rootfs, sdk_library, .. } =
         client.map_err(|error| DriveError::Client(error.to_string()))?;
     let failed = |error: std::io::Error| DriveError::Client(error.to_string());
     let (node_input, input) = std::io::pipe().map_err(failed)?;
@@ -86,6 +86,8 @@ pub(super) fn start_program(
         network: Some(NodeNetwork { hosts: launcher.run_dir.hosts() }),
         sets_clocks: false,
         stop_signal: Default::default(),
+        switches_users: rootfs.is_some() && tracer::check_architecture().is_ok(),
+        sdk_library,
     };
     let namespace = namespace.fd().map_err(failed)?;
     let descriptors = vec![OwnedFd::from(node_input), OwnedFd::from(node_output), namespace];

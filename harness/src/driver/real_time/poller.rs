@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-use crate::coordinator::event::{Event, Report};
+use crate::coordinator::event::{BreachKind, Event, Report};
 use crate::driver::client_program::ClientProgram;
 use crate::driver::health_check::{HealthCheck, Question};
 use crate::driver::limits;
@@ -47,8 +47,8 @@ enum Response {
     /// The reply, or an unparsable line.
     Line(Vec<u8>),
     /// The connection succeeded, but the request timed out. Holds a description of any other
-    /// output.
-    NoAnswer(String),
+    /// output, and the part of the node contract that this output breaks.
+    NoAnswer(String, Option<BreachKind>),
     /// The node refuses connections.
     Unreachable(String),
 }
@@ -112,7 +112,13 @@ impl Poller {
             }
             Question::Ask(request) => match self.ask(request, connection).await {
                 Response::Line(line) => self.check.answered(incarnation, &line),
-                Response::NoAnswer(problem) => self.check.unanswered(incarnation, &problem),
+                Response::NoAnswer(problem, kind) => {
+                    let mut events = self.check.unanswered(incarnation, &problem);
+                    if let Some(Event::Problem { suspect, .. }) = events.first_mut() {
+                        *suspect = kind;
+                    }
+                    events
+                }
                 Response::Unreachable(problem) => self.check.unreachable(incarnation, &problem),
             },
         }
@@ -134,7 +140,9 @@ impl Poller {
             return match timeout(limits::POLL_PROGRAM, answer).await {
                 Ok(Ok(line)) => Response::Line(line),
                 Ok(Err(why)) => Response::Unreachable(why),
-                Err(_) => Response::NoAnswer("has not answered the client program".to_owned()),
+                Err(_) => {
+                    Response::NoAnswer("has not answered the client program".to_owned(), None)
+                }
             };
         }
         let mut stream = match connection.take() {
@@ -157,7 +165,10 @@ impl Poller {
                 *connection = Some(stream);
                 Response::Line(line)
             }
-            Ok(Err(_)) | Err(_) => Response::NoAnswer(seen.words()),
+            Ok(Err(_)) | Err(_) => {
+                let (problem, kind) = seen.problem();
+                Response::NoAnswer(problem, kind)
+            }
         }
     }
 }
@@ -172,13 +183,17 @@ struct Seen {
 }
 
 impl Seen {
-    fn words(&self) -> String {
+    fn problem(&self) -> (String, Option<BreachKind>) {
         match &self.stray {
-            _ if !self.line.is_empty() => {
-                format!("sends a line without a newline at its end: {}", shown(&self.line))
-            }
-            Some(stray) => format!("answers without our `msg_id` as `in_reply_to`: {stray}"),
-            None => "takes connections and does not answer".to_owned(),
+            _ if !self.line.is_empty() => (
+                format!("sends a line without a newline at its end: {}", shown(&self.line)),
+                Some(BreachKind::Malformed),
+            ),
+            Some(stray) => (
+                format!("answers without our `msg_id` as `in_reply_to`: {stray}"),
+                Some(BreachKind::InReplyTo),
+            ),
+            None => ("takes connections and does not answer".to_owned(), None),
         }
     }
 }
@@ -222,7 +237,7 @@ mod tests {
     #[test]
     fn what_came_in_place_of_an_answer_is_told() {
         let seen = |line: &[u8], stray: Option<&str>| {
-            Seen { line: line.to_owned(), stray: stray.map(str::to_owned) }.words()
+            Seen { line: line.to_owned(), stray: stray.map(str::to_owned) }.problem().0
         };
         assert_eq!(seen(b"", None), "takes connections and does not answer");
         assert!(seen(b"{}", Some("{1}")).contains("without a newline at its end: {}"));

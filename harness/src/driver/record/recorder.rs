@@ -13,7 +13,7 @@ use checker::history::EventKind;
 use nix::errno::Errno;
 use protocol::NodeId;
 use protocol::message::{RaftStatus, Status};
-use results::assertions::{client_sdk_files, sdk_files};
+use results::assertions::{client_sdk_files, library_file, sdk_files};
 use results::checkpoints::{CHECKPOINTS_FORMAT, CheckpointWriter, name_within};
 use results::fault_log::{FaultEvent, FaultLogWriter, FaultOp};
 use results::history::{HistoryWriter, LATE_PROCESS, Process, Record};
@@ -227,6 +227,7 @@ impl Recorder {
         let manifest = &mut self.manifest;
         match note {
             Note::WorkloadBegan => manifest.times.ready = Some(time),
+            Note::Unready(unready) => manifest.internal.unready = Some(unready),
             Note::Healed => manifest.times.healed_at = Some(time),
             Note::UnexpectedExit { node, incarnation, status, excuse, log_tail } => {
                 manifest.exits.push(results::manifest::UnexpectedExit {
@@ -299,7 +300,9 @@ impl Recorder {
     fn track(&mut self, node: &NodeId, incarnation: u32, has_ended: bool) {
         self.traces.insert(self.run_dir.node_trace(node, incarnation), has_ended);
         if self.manifest.antithesis {
-            let files = sdk_files(&self.run_dir.node_dir(node), incarnation);
+            let dir = self.run_dir.node_dir(node);
+            let files =
+                sdk_files(&dir, incarnation).into_iter().chain([library_file(&dir, incarnation)]);
             self.traces.extend(files.map(|path| (path, has_ended)));
         }
     }
@@ -307,6 +310,10 @@ impl Recorder {
     /// Includes finished traces in the next checkpoint.
     pub fn add_traces(&mut self, paths: Vec<PathBuf>) {
         self.traces.extend(paths.into_iter().map(|path| (path, true)));
+    }
+
+    pub fn manifest(&self) -> &Manifest {
+        &self.manifest
     }
 
     /// How often a node was started.

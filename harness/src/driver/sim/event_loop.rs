@@ -12,6 +12,7 @@ use tracer::inspect::Request;
 use super::freeze::{Debugger, Stopped};
 use super::limits;
 use super::state::{Sim, Timer};
+use crate::coordinator::Snapshot;
 use crate::coordinator::event::{
     Action, Change, ClientIndex, ClockSetting, DataChange, Ending, Event, HaltPoint, Note,
 };
@@ -59,6 +60,11 @@ pub(super) trait Driver {
     fn heal_disks(&mut self, _: FaultId) {}
 
     fn begin_workload(&mut self) {}
+
+    /// See [`Snapshot::busy_loop`].
+    fn busy_loop(&self) -> Option<String> {
+        None
+    }
 
     fn watch_sites(&mut self, _: &[SiteWatch]) -> Option<Event> {
         Some(Event::HarnessFailed("sites need traced lockstep".to_owned()))
@@ -110,11 +116,15 @@ pub(super) trait Driver {
                         self.dispatch(failure);
                     }
                 }
-                let sim = self.sim();
                 if now.duration_since(shown) >= limits::SHOW {
                     shown = now;
-                    watcher.show(Duration::from_nanos(sim.now), &sim.coordinator.snapshot());
+                    let snapshot = Snapshot {
+                        busy_loop: self.busy_loop(),
+                        ..self.sim().coordinator.snapshot()
+                    };
+                    watcher.show(Duration::from_nanos(self.sim().now), &snapshot);
                 }
+                let sim = self.sim();
                 if interrupts.try_recv().is_ok() && watcher.debugger().is_none() {
                     interrupt = Some(now);
                 }

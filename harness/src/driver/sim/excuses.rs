@@ -5,7 +5,7 @@ use std::io::{BufRead as _, BufReader};
 use std::path::PathBuf;
 
 use protocol::NodeId;
-use results::assertions::sdk_files;
+use results::assertions::{library_file, sdk_files};
 use results::suppressed_output::SuppressedOutput;
 
 use super::state::{Excuses, Sim};
@@ -23,9 +23,9 @@ impl<T> Sim<T> {
         let run = &self.launcher.run_dir;
         let log = run.node_log(node).metadata().map_or(0, |it| it.len());
         let sdk = sdk_files(&run.node_dir(node), incarnation).map(count_records);
-        self.excuses
-            .marks
-            .insert(node.clone(), SuppressedOutput::new(node.clone(), incarnation, log, sdk));
+        let mut mark = SuppressedOutput::new(node.clone(), incarnation, log, sdk);
+        mark.library_from = count_records(library_file(&run.node_dir(node), incarnation));
+        self.excuses.marks.insert(node.clone(), mark);
         let last = self.excuses.granted.iter_mut().rfind(|it| it.node == *node);
         if let Some(last) = last.filter(|it| it.incarnation < incarnation && it.log_to.is_none()) {
             last.log_to = Some(log);

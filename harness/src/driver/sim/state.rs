@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use protocol::NodeId;
 use protocol::launch::Disk;
-use results::assertions::{client_sdk_files, sdk_files};
+use results::assertions::{client_sdk_files, library_file, sdk_files};
 use results::fault_log::FaultEvent;
 use results::power_loss::{self, DiskModel, PowerLoss};
 use results::scenario::{Branch, Draws};
@@ -370,6 +370,11 @@ impl<T> Sim<T> {
                 paths.extend(writes_traces.then(|| run_dir.node_trace(node, incarnation)));
                 if system.antithesis {
                     paths.extend(sdk_files(&run_dir.node_dir(node), incarnation));
+                    // An empty file must not change the digests of runs that predate it.
+                    let library = library_file(&run_dir.node_dir(node), incarnation);
+                    paths.extend(
+                        Some(library).filter(|it| it.metadata().is_ok_and(|it| it.len() > 0)),
+                    );
                 }
             }
         }

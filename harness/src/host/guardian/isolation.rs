@@ -9,7 +9,7 @@ use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::unistd::sethostname;
-use tracer::mounts::{NamedPaths, make_private, mount_private_shm};
+use tracer::mounts::{NamedPaths, make_private, mount_private_shm, provide_sdk_library};
 
 use super::message::StartNode;
 
@@ -25,6 +25,7 @@ pub(super) struct Isolation {
     hostname: Option<String>,
     named: NamedPaths,
     cwd: PathBuf,
+    sdk_library: Option<PathBuf>,
 }
 
 impl Isolation {
@@ -40,6 +41,7 @@ impl Isolation {
             hostname: is_hostname.then(|| name.to_owned()),
             named: NamedPaths::new(paths.chain(words).chain(inherited)),
             cwd: std::path::absolute(&start.cwd).unwrap_or_else(|_| start.cwd.clone()),
+            sdk_library: start.sdk_library.clone(),
         }
     }
 
@@ -55,11 +57,12 @@ impl Isolation {
                 Err(errno) => return Err(errno.into()),
             }
         }
-        let Some(hostname) = &self.hostname else { return Ok(()) };
         // If namespaces are denied, a node without its own network runs without isolation.
-        if self.network.is_none() && unshare_mounts().is_err() {
+        if self.network.is_none() && (self.hostname.is_none() || unshare_mounts().is_err()) {
             return Ok(());
         }
+        self.sdk_library.as_deref().map_or(Ok(()), provide_sdk_library)?;
+        let Some(hostname) = &self.hostname else { return Ok(()) };
         // Runtimes resolve their own host name, so it must be in the hosts file.
         let resolves = self.network.is_some() || add_to_hosts(hostname).is_ok();
         if resolves && unshare(CloneFlags::CLONE_NEWUTS).is_ok() {

@@ -81,6 +81,12 @@ pub struct StartNode {
     /// The signal of [`NodeSignal::Terminate`].
     #[serde(default)]
     pub stop_signal: StopSignal,
+    /// Whether its calls that set user and group ids are intercepted, as in a container.
+    #[serde(default)]
+    pub switches_users: bool,
+    /// The file to provide as the library of the Antithesis SDKs.
+    #[serde(default)]
+    pub sdk_library: Option<PathBuf>,
 }
 
 /// The configuration of a node's network namespace.

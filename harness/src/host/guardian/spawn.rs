@@ -14,7 +14,7 @@ use nix::errno::Errno;
 use nix::sys::prctl;
 use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::{Pid, getpid, getppid, setsid};
-use tracer::real_time::Clocks;
+use tracer::real_time::{Clocks, filter, filter_users};
 
 use super::fds;
 use super::isolation::Isolation;
@@ -24,7 +24,7 @@ use crate::host::environment;
 
 /// Spawns a node as the leader of a new session, in the namespace `network`, with `pipes` as stdin
 /// and stdout. `tag` is the value of [`NODE_VARIABLE`], which its descendants inherit. Returns the
-/// pid and, with `sets_clocks`, the handle to its clocks.
+/// pid and, with `sets_clocks` or `switches_users`, the handle to its intercepted calls.
 ///
 /// # Errors
 /// A diagnosis for the user.
@@ -61,17 +61,19 @@ pub(super) fn spawn(
         .stderr(Stdio::from(err));
     let guardian = getpid();
     let isolation = Isolation::new(start, network, scratch);
-    let (ours, theirs) = match start.sets_clocks.then(UnixStream::pair).transpose() {
-        Ok(pair) => pair.unzip(),
-        Err(error) => return Err(format!("cannot create a socket: {error}")),
-    };
+    let sets_clocks = start.sets_clocks;
+    let (ours, theirs) =
+        match (sets_clocks || start.switches_users).then(UnixStream::pair).transpose() {
+            Ok(pair) => pair.unzip(),
+            Err(error) => return Err(format!("cannot create a socket: {error}")),
+        };
     // SAFETY: the closure runs in the forked child of a single-threaded process, so no lock is
     // held. It starts no thread.
     unsafe {
         command.pre_exec(move || {
             isolation.enter()?;
             prepare(guardian)?;
-            theirs.as_ref().map_or(Ok(()), send_clock_listener)
+            theirs.as_ref().map_or(Ok(()), |socket| send_listener(socket, sets_clocks))
         });
     }
     #[expect(clippy::disallowed_methods, reason = "the guardian process has no traced runs")]
@@ -79,11 +81,12 @@ pub(super) fn spawn(
     match spawned {
         // Dropping a std child neither waits for it nor kills it; the supervisor does both.
         Ok(child) => {
-            let clocks = ours.map(|ours| receive_clock_listener(&ours)).transpose()?.flatten();
+            let calls = ours.map(|ours| receive_listener(&ours)).transpose()?.flatten();
+            let clocks = calls.map(if sets_clocks { Clocks::new } else { Clocks::for_users });
             Ok((child.id().cast_signed(), clocks))
         }
         Err(error) => {
-            ours.map(|ours| receive_clock_listener(&ours)).transpose()?;
+            ours.map(|ours| receive_listener(&ours)).transpose()?;
             Err(explain(start, &error))
         }
     }
@@ -102,12 +105,12 @@ fn prepare(guardian: Pid) -> io::Result<()> {
     Ok(())
 }
 
-/// Installs the seccomp filter for clock calls, and sends its listener to the guardian. This must
+/// Installs the seccomp filter, and sends its listener to the guardian. This must
 /// be the last step before exec: the filtered calls block until the guardian answers them, and the
 /// guardian is blocked in `spawn` until the exec.
-fn send_clock_listener(socket: &UnixStream) -> io::Result<()> {
-    let sent = tracer::real_time::filter()
-        .and_then(|calls| fds::send(socket.as_fd(), b"clocks", &[calls]).map(drop));
+fn send_listener(socket: &UnixStream, sets_clocks: bool) -> io::Result<()> {
+    let calls = if sets_clocks { filter() } else { filter_users() };
+    let sent = calls.and_then(|calls| fds::send(socket.as_fd(), b"clocks", &[calls]).map(drop));
     if let Err(error) = &sent {
         (&*socket).write_all(error.to_string().as_bytes())?;
     }
@@ -115,16 +118,16 @@ fn send_clock_listener(socket: &UnixStream) -> io::Result<()> {
 }
 
 /// Receives the seccomp listener from the child. `None` if the child failed before sending it.
-fn receive_clock_listener(socket: &UnixStream) -> Result<Option<Clocks>, String> {
+fn receive_listener(socket: &UnixStream) -> Result<Option<OwnedFd>, String> {
     let (mut message, mut descriptors) = ([0; 256], VecDeque::new());
     let received = socket
         .set_nonblocking(true)
         .and_then(|()| fds::receive(socket.as_fd(), &mut message, &mut descriptors));
     match (received, descriptors.pop_front()) {
-        (_, Some(calls)) => Ok(Some(Clocks::new(calls))),
+        (_, Some(calls)) => Ok(Some(calls)),
         (Ok(length @ 1..), None) => {
             let why = String::from_utf8_lossy(&message[..length]);
-            Err(format!("cannot intercept its clocks: {why}"))
+            Err(format!("cannot intercept its syscalls: {why}"))
         }
         _ => Ok(None),
     }

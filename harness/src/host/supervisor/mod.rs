@@ -76,6 +76,8 @@ pub enum ExitCause {
     /// The main process's status after the stop signal, once all processes have exited. Also the
     /// status of a container's command that was killed, or of a failed job.
     Terminated(ExitStatus),
+    /// A container's command signalled `setup_complete`, and exited with 0.
+    Completed,
 }
 
 /// Runs the supervisor if `argv[1]` selects it. Call this before starting any thread.
@@ -116,11 +118,11 @@ fn run(directory: &Path) -> Result<std::convert::Infallible, ExitCause> {
     if let Some((uid, gid)) = spec.user {
         switch_user(uid, gid).map_err(cannot("create a user namespace for `user`"))?;
     }
-    spec.container.iter().try_for_each(|it| it.prepare(spec.processes.len() > 1))?;
+    spec.container.iter().try_for_each(|it| it.prepare(&spec, directory))?;
     if !spec.init.is_empty() {
         initialize(&spec, directory)?;
     }
-    spec.container.iter().try_for_each(|it| it.begin(&spec.processes[0]))?;
+    spec.container.iter().try_for_each(|it| it.begin(&spec))?;
     let [main] = &spec.processes[..] else { return processes::supervise(&spec) };
     let error = command(&main.command).envs(&main.env).exec();
     Err(cannot(&format!("execute {}", main.command[0]))(error))

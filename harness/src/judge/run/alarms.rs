@@ -18,7 +18,7 @@ use super::run_checks::LOG_ALARMS;
 use crate::host::crash_log;
 use crate::judge::signature::Signature;
 use crate::manifest::Manifest;
-use crate::programs::runner::ENTRYPOINT;
+use crate::system::test_commands::ENTRYPOINT;
 
 /// Longer lines are read in chunks of this many bytes.
 const LINE_MAX: u64 = 64 << 10;

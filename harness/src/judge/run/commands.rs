@@ -8,6 +8,8 @@ use std::sync::Arc;
 use checker::history::{Event, EventKind};
 use checker::transactions::{Isolation, Requirement};
 use checker::value::Value;
+use results::assertions::Assertions;
+use results::coverage::Scanned;
 use results::evidence::Evidence;
 use results::history::{HistoryReader, HistorySource};
 use results::manifest::RunOutcome;
@@ -22,6 +24,7 @@ use crate::judge::subjects::{Discovery, Subject};
 use crate::judge::{HistoryRules, Init, Options, history_file};
 use crate::manifest::{CommandFailure, CommandResults, HistoryModel, Manifest};
 use crate::programs::runner::{DIRECTORY, HISTORY};
+use crate::system::test_commands::ENTRYPOINT;
 
 /// The check of exit codes and hangs.
 pub const COMMANDS: &str = "commands";
@@ -78,6 +81,29 @@ pub fn exits(results: &CommandResults) -> Check {
             let reason = format!("no exit code is a violation (`commands.violations`); {ran}");
             Check::new(COMMANDS, CheckVerdict::Skipped, reason)
         }
+    }
+}
+
+/// Makes a valid check `commands` unknown if the workload was an entrypoint that never gave a result.
+pub fn require_oracle(check: &mut Check, manifest: &Manifest, scanned: &Scanned) {
+    let Some((results, service)) =
+        manifest.internal.commands.as_ref().zip(manifest.internal.service.as_ref())
+    else {
+        return;
+    };
+    let was_stopped = results.invocations.keys().eq([ENTRYPOINT]) && results.killed > 0;
+    let Assertions { known, always, sometimes, .. } = &scanned.assertions;
+    let has_assertion =
+        always.values().any(|it| *it) || known.len() > always.len() + sometimes.len();
+    if check.verdict == CheckVerdict::Valid
+        && was_stopped
+        && !has_assertion
+        && service.history.is_empty()
+    {
+        let reason =
+            "the workload did not exit, evaluated no `always` assertion and wrote no history";
+        *check = Check::new(COMMANDS, CheckVerdict::Unknown, reason)
+            .with_advice("Give it assertions, or name your tests with --commands PATH.");
     }
 }
 

@@ -168,6 +168,9 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     uncovered.extend(assertions::not_covered(&scanned));
     checks.extend(Check::not_covered(&uncovered));
     checks.extend(assertions::check(&scanned, &damage));
+    if let Some(check) = checks.iter_mut().find(|it| it.name == commands::COMMANDS) {
+        commands::require_oracle(check, &manifest, &scanned);
+    }
     checks.push(run_checks::unexpected_exits(&manifest));
     checks.push(tested.liveness);
     checks.extend(availability::check(run, &manifest, &faults, &damage));
@@ -190,6 +193,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     }
     let mut caveats = outside_files::judge(&manifest, &mut checks);
     caveats.extend(manifest.caveats.clone());
+    caveats.extend(manifest.internal.commands.iter().flat_map(|it| it.notes.clone()));
     mark_outside_model(&manifest, &mut checks);
     let mut verdict = RunVerdict::new(run.id(), checks, failures);
     verdict.stats = stats;

@@ -1,9 +1,11 @@
 //! The harness's handle to a node's namespaces.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::os::fd::{AsFd as _, OwnedFd};
+use std::os::unix::fs::FileExt as _;
 use std::os::unix::net::UnixStream as StdUnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,7 +15,7 @@ use protocol::NodeId;
 use tokio::io::{AsyncWriteExt as _, Interest};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket, UnixStream};
 use tokio::sync::{Mutex as AsyncMutex, watch};
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
 
 use super::holder::SUBCOMMAND;
 use super::request::{Kind, REPLY_BYTES, Request, decode_reply};
@@ -25,6 +27,10 @@ const SETUP_TIMEOUT: Duration = Duration::from_secs(30);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval between sock_diag queries.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// A scan takes about 40 µs, so it is not repeated for every chunk of data.
+const SCAN_LIFETIME: Duration = Duration::from_millis(1);
+/// How long a node's data waits for the listeners of its new ports.
+const STAND_IN_TIMEOUT: Duration = Duration::from_millis(500);
 const UDP_POLL_TICKS: u64 = 10;
 /// The default of `ip_local_port_range`.
 const EPHEMERAL_PORT_MIN: u16 = 32_768;
@@ -66,6 +72,29 @@ pub struct NetNamespace {
     pub(crate) udp_ports: watch::Sender<BTreeSet<u16>>,
     /// Ports are polled only while the node runs.
     is_running: Mutex<bool>,
+    scanner: Mutex<Scanner>,
+    /// `/proc/net/sockstat` of the node, which is much cheaper to read than its ports.
+    sockstat: File,
+    pub(crate) stand_ins: watch::Sender<StandIns>,
+}
+
+#[derive(Debug)]
+struct Scanner {
+    /// `None` once it has failed.
+    sock_diag: Option<SockDiag>,
+    /// The numbers of sockets at the latest scan.
+    sockets: [Option<u64>; 2],
+    expires: Instant,
+    /// Until when data waits for the listeners of the node's new ports.
+    holds_until: Instant,
+}
+
+/// The listeners that stand in for a node in the namespaces of its peers.
+#[derive(Debug, Default)]
+pub(crate) struct StandIns {
+    pub peers: usize,
+    /// The number of open listeners, by port.
+    pub open: BTreeMap<u16, usize>,
 }
 
 /// Namespaces whose setup is in progress.
@@ -107,6 +136,8 @@ impl PendingNamespace {
             network: None,
             sets_clocks: false,
             stop_signal: Default::default(),
+            switches_users: false,
+            sdk_library: None,
         };
         guardian.start_with(start, vec![theirs, output]).map_err(failed)?;
         Ok(PendingNamespace { node: node.clone(), address, holder })
@@ -125,12 +156,13 @@ impl PendingNamespace {
             Err((io::ErrorKind::TimedOut.into(), "the helper process timed out".to_owned()))
         });
         let descriptors = descriptors.map_err(refused)?;
-        let [namespace, sock_diag] = <[OwnedFd; 2]>::try_from(descriptors).map_err(|_| {
-            refused((
-                io::ErrorKind::InvalidData.into(),
-                "the helper process sent too few descriptors".to_owned(),
-            ))
-        })?;
+        let [namespace, sock_diag, sockstat] =
+            <[OwnedFd; 3]>::try_from(descriptors).map_err(|_| {
+                refused((
+                    io::ErrorKind::InvalidData.into(),
+                    "the helper process sent too few descriptors".to_owned(),
+                ))
+            })?;
         let netns = Arc::new(NetNamespace {
             address: self.address,
             holder: Arc::new(AsyncMutex::new(holder)),
@@ -138,8 +170,16 @@ impl PendingNamespace {
             ports: watch::Sender::default(),
             udp_ports: watch::Sender::default(),
             is_running: Mutex::new(false),
+            scanner: Mutex::new(Scanner {
+                sock_diag: Some(SockDiag::new(sock_diag)),
+                sockets: [None; 2],
+                expires: Instant::now(),
+                holds_until: Instant::now(),
+            }),
+            sockstat: sockstat.into(),
+            stand_ins: watch::Sender::default(),
         });
-        tokio::spawn(poll_ports(Arc::downgrade(&netns), SockDiag::new(sock_diag)));
+        tokio::spawn(poll_ports(Arc::downgrade(&netns)));
         Ok(netns)
     }
 }
@@ -178,6 +218,58 @@ impl NetNamespace {
 
     fn is_running(&self) -> bool {
         *self.is_running.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The numbers of the node's open sockets, and of its listening or connected IPv4 TCP sockets.
+    fn count_sockets(&self) -> [Option<u64>; 2] {
+        let mut text = [0; 64];
+        let length = self.sockstat.read_at(&mut text, 0).unwrap_or(0);
+        // The file begins with `sockets: used N TCP: inuse N`.
+        let text = str::from_utf8(&text[..length]).unwrap_or_default();
+        [2, 5].map(|at| text.split_whitespace().nth(at)?.parse().ok())
+    }
+
+    /// Updates the ports, unless the previous scan is recent and the numbers of sockets are the
+    /// same. Returns the time until which data must wait for new listeners.
+    fn scan(&self, is_forced: bool) -> Instant {
+        let (sockets, now) = (self.count_sockets(), Instant::now());
+        let mut scanner = self.scanner.lock().unwrap_or_else(PoisonError::into_inner);
+        if scanner.sockets == sockets && now < scanner.expires && !is_forced {
+            return scanner.holds_until;
+        }
+        (scanner.sockets, scanner.expires) = (sockets, now + SCAN_LIFETIME);
+        match scanner.sock_diag.as_ref().map(SockDiag::ports) {
+            None => {}
+            Some(Ok(now)) => {
+                self.ports.send_if_modified(|ports| {
+                    // The node may have exited since the query.
+                    let changes = *ports != now && self.is_running();
+                    if changes {
+                        (*ports, scanner.holds_until) = (now, Instant::now() + STAND_IN_TIMEOUT);
+                    }
+                    changes
+                });
+            }
+            Some(Err(error)) => {
+                tracing::warn!(%error, "sock_diag failed: all ports count as open");
+                self.ports.send_replace((1..=u16::MAX).collect());
+                scanner.sock_diag = None;
+            }
+        }
+        scanner.holds_until
+    }
+
+    /// Waits until the peers can connect to every port on which the node listens now. Call this
+    /// before forwarding what the node has sent, which may invite them to do so.
+    pub(crate) async fn publish_ports(&self, is_new_connection: bool) {
+        let until = self.scan(is_new_connection);
+        if until > Instant::now() {
+            let (ports, mut stand_ins) = (self.ports.borrow().clone(), self.stand_ins.subscribe());
+            let are_open = |it: &StandIns| {
+                ports.iter().all(|port| it.open.get(port).unwrap_or(&0) >= &it.peers)
+            };
+            let _ = timeout_at(until, async { stand_ins.wait_for(are_open).await.map(drop) }).await;
+        }
     }
 
     /// Listens on a peer's address in the proxy namespace.
@@ -250,7 +342,7 @@ async fn receive(holder: &UnixStream) -> Result<Vec<OwnedFd>, (io::Error, String
 }
 
 /// Polls the node's listening ports until the namespace is dropped.
-async fn poll_ports(netns: std::sync::Weak<NetNamespace>, sock_diag: SockDiag) {
+async fn poll_ports(netns: std::sync::Weak<NetNamespace>) {
     let mut ticks = interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     for tick in 0_u64.. {
@@ -259,27 +351,12 @@ async fn poll_ports(netns: std::sync::Weak<NetNamespace>, sock_diag: SockDiag) {
         if !netns.is_running() {
             continue;
         }
+        netns.scan(true);
         if tick % UDP_POLL_TICKS == 0 {
-            for port in sock_diag.udp_ports().range(..EPHEMERAL_PORT_MIN) {
+            let scanner = netns.scanner.lock().unwrap_or_else(PoisonError::into_inner);
+            let ports = scanner.sock_diag.as_ref().map(SockDiag::udp_ports).unwrap_or_default();
+            for port in ports.range(..EPHEMERAL_PORT_MIN) {
                 netns.udp_ports.send_if_modified(|it| it.insert(*port));
-            }
-        }
-        match sock_diag.ports() {
-            Ok(now) => {
-                // The node may have exited since the query.
-                let changes = |ports: &mut BTreeSet<u16>| {
-                    let changes = *ports != now && netns.is_running();
-                    if changes {
-                        *ports = now;
-                    }
-                    changes
-                };
-                netns.ports.send_if_modified(changes);
-            }
-            Err(error) => {
-                tracing::warn!(%error, "sock_diag failed: all ports count as open");
-                netns.ports.send_replace((1..=u16::MAX).collect());
-                return;
             }
         }
     }

@@ -13,6 +13,7 @@ mod role;
 mod syntax;
 #[cfg(test)]
 mod tests;
+mod workload;
 mod yaml;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,12 +23,15 @@ use serde_json::{Value as Json, json};
 
 use project::Project;
 use syntax::{Env, Lookup};
+use workload::Placement;
 use yaml::{entries, flag, items, map_strings, merge, text, texts};
 
 type Result<T> = std::result::Result<T, String>;
 
-const TEST_DIR: &str = "/opt/antithesis/test/v1";
+pub const TEST_DIR: &str = "/opt/antithesis/test/v1";
 const SIDE_FILE: &str = "whitewater.toml";
+/// The label with which Antithesis projects protect a service.
+const SPARING_LABEL: &str = "com.antithesis.exclude_from_faults";
 
 /// The system file that is equivalent to a Compose file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,16 +53,28 @@ struct Service {
     role: Json,
 }
 
-/// Translates a Compose file. `variable` reads the process environment, and `has_tests` checks
-/// whether an image has test commands.
+/// The inputs of a translation besides the project's files.
+pub struct Environment<'a> {
+    /// Reads the process environment.
+    pub variable: Lookup<'a>,
+    pub inspect: &'a dyn Fn(&str) -> ImageFacts,
+    /// Whether the run has no workload unless the project provides one.
+    pub needs_workload: bool,
+}
+
+#[derive(Default)]
+pub struct ImageFacts {
+    pub has_tests: bool,
+    /// Whether it exposes a port or has a health check.
+    pub serves: bool,
+}
+
+/// Translates a Compose file.
 ///
 /// # Errors
 /// A mistake in a file, or a key that cannot be honoured.
-pub fn translate(
-    path: &Path,
-    variable: &dyn Fn(&str) -> Option<String>,
-    has_tests: &dyn Fn(&str) -> bool,
-) -> Result<Translation> {
+pub fn translate(path: &Path, environment: &Environment<'_>) -> Result<Translation> {
+    let variable = environment.variable;
     let located = |error: String| printable(&format!("{}:{error}", path.display()));
     let (mut top, order) = yaml::parse(&project::read(path)?).map_err(located)?;
     let mut project = Project::default();
@@ -68,10 +84,10 @@ pub fn translate(
         let mut extra = project.settings(&top)?;
         let mut all = project.services(&top, &mut extra, &get)?;
         all.sort_by_key(|it| order.iter().take_while(|name| **name != it.name).count());
-        let test = test_service(&all, &extra["commands"]["service"].take(), has_tests)?;
-        project.dependencies(&top, &mut all, &test)?;
-        project.arrange(&top, &mut all, &test, &extra["roles"].take())?;
-        project.system(&top, &all, &test, extra)
+        project.dependencies(&top, &mut all)?;
+        let tests = project.place_tests(&mut all, &mut extra, environment)?;
+        project.arrange(&top, &mut all, &tests.service, &extra["roles"].take())?;
+        project.system(&top, &all, &tests, extra)
     });
     let body = body.map_err(|error| located(format!(" {error}")))?;
     project.notes.insert("unset variables, taken as empty".into(), project.interpolator.unset);
@@ -135,7 +151,7 @@ impl Project {
             let is_mapping = extra.pointer(key).is_some_and(Json::is_object);
             ensure!(is_mapping, "x-whitewater{key} is no mapping");
         }
-        for key in ["spare", "jobs", "omit"] {
+        for key in ["spare", "jobs", "omit", "may_exit"] {
             for name in texts(&extra[key])? {
                 ensure!(top["services"].get(&name).is_some(), "`{key}`: no service `{name}`");
             }
@@ -146,7 +162,8 @@ impl Project {
     /// Returns the enabled services. Also removes from `extra` the keys that do not belong in a
     /// system file.
     fn services(&mut self, top: &Json, extra: &mut Json, get: Lookup) -> Result<Vec<Service>> {
-        let [spare, jobs, omit] = ["spare", "jobs", "omit"].map(|key| extra[key].take());
+        let [spare, jobs, omit, may_exit] =
+            ["spare", "jobs", "omit", "may_exit"].map(|key| extra[key].take());
         let images = extra["images"].take();
         let (active, mut all) = (get("COMPOSE_PROFILES").unwrap_or_default(), Vec::new());
         let mut unused = BTreeSet::from_iter(entries(&images)?.map(|(name, _)| name));
@@ -178,7 +195,9 @@ impl Project {
                 path if path.starts_with(['.', '/']) => self.host_path(&path.into())?,
                 image => syntax::escape(&image, false).into(),
             };
-            role["spared"] = json!(is_in(&spare).then_some(true));
+            let is_excluded = !text(&spec["labels"][SPARING_LABEL]).map_err(within)?.is_empty();
+            role["spared"] = json!((is_in(&spare) || is_excluded).then_some(true));
+            role["may_exit"] = json!(is_in(&may_exit).then_some(true));
             role["job"] = json!(is_in(&jobs).then_some(true));
             all.push(Service { name: name.clone(), spec, role });
         }
@@ -186,15 +205,15 @@ impl Project {
         Ok(all)
     }
 
-    /// Sets `depends_on` and `job`. A `service_started` dependency is not awaited, but its own
-    /// dependencies are inherited.
-    fn dependencies(&mut self, top: &Json, all: &mut [Service], test: &str) -> Result<()> {
+    /// Sets `starts_after`, `depends_on` and `job`.
+    fn dependencies(&mut self, top: &Json, all: &mut [Service]) -> Result<()> {
         let mut pending = BTreeSet::from_iter(0..all.len());
         while !pending.is_empty() {
             let needs = |a: usize, b: usize| all[a].spec["depends_on"].get(&all[b].name).is_some();
             let ready = pending.iter().find(|a| !pending.iter().any(|b| needs(**a, *b)));
             let index = *ready.ok_or("`depends_on` has a cycle")?;
-            let (name, mut waits) = (all[index].name.clone(), BTreeSet::new());
+            let name = all[index].name.clone();
+            let (mut follows, mut waits) = (BTreeSet::new(), BTreeSet::new());
             for (other, how) in entries(&all[index].spec["depends_on"].clone())? {
                 self.check("depends_on", how).map_err(|error| format!("{name}: {error}"))?;
                 let Some(Service { role, .. }) = all.iter_mut().find(|it| it.name == *other) else {
@@ -205,17 +224,15 @@ impl Project {
                 };
                 match &*text(&how["condition"])? {
                     "" | "service_started" => {
-                        self.note("ignored (whitewater supervises nodes)", "service_started");
-                        waits.extend(texts(&role["depends_on"])?);
+                        follows.insert(other.clone());
                         continue;
                     }
                     "service_completed_successfully" => role["job"] = true.into(),
                     it => ensure!(it == "service_healthy", "{name}: unknown condition `{it}`"),
                 }
-                let advice = "remove that condition, or set `x-whitewater.commands.service`";
-                ensure!(other != test, "`{name}` waits for the test service `{test}`: {advice}");
                 waits.insert(other.clone());
             }
+            all[index].role["starts_after"] = json!(follows);
             all[index].role["depends_on"] = json!(waits);
             pending.remove(&index);
         }
@@ -257,37 +274,56 @@ impl Project {
             ensure!(over.is_object(), "`roles.{name}` is no mapping");
             merge(&mut service.role, over.clone(), false);
         }
-        all.sort_by_key(|it| it.role["spared"] == true || it.role["job"] == true);
+        // The clients' host starts first.
+        let orders = all.iter_mut().filter_map(|it| it.role["starts_after"].as_array_mut());
+        orders.for_each(|names| names.retain(|it| it != test));
+        all.sort_by_key(|Service { role, .. }| {
+            role["spared"] == true || role["job"] == true || role["tests"] == "service"
+        });
         self.share_binds(all);
         self.readdress(top, all, test)
     }
 
-    fn system(&mut self, top: &Json, all: &[Service], test: &str, extra: Json) -> Result<String> {
+    fn system(
+        &mut self,
+        top: &Json,
+        all: &[Service],
+        tests: &Placement,
+        extra: Json,
+    ) -> Result<String> {
         let mut system = json!({
             "name": if self.is_named { &self.name } else { "compose" },
             "antithesis": true,
+            "addresses": Some(&self.addresses).filter(|it| !it.is_empty()),
             "model": { "family": "none", "durable": true, "retry_safe": false, "peer_delivery": "fifo" },
+        });
+        let has_tests =
+            all.iter().any(|it| it.name == tests.service || !it.role["tests"].is_null());
+        let has_directory =
+            has_tests && !tests.is_entrypoint && extra["commands"]["during"].is_null();
+        system["commands"] = json!({
+            "directory": has_directory.then_some(TEST_DIR),
+            "entrypoint": tests.is_entrypoint.then_some(true),
         });
         let mut roles = String::new();
         for service @ Service { name, .. } in all {
             let names = self.hostnames(top, service, all).map_err(|it| format!("{name}: {it}"))?;
             let mut role = json!({ "hostnames": names });
             merge(&mut role, service.role.clone(), false);
-            for key in ["volumes", "expose", "depends_on", "env"] {
+            for key in ["volumes", "expose", "starts_after", "depends_on", "env"] {
                 Some(&mut role[key]).filter(|it| is_empty(it)).map(Json::take);
             }
-            if name != test {
+            if *name != tests.service {
                 roles += &table(&format!("roles.{}", toml_key(name)), &role)?;
                 continue;
             }
-            ensure!(role["count"].take() == 1, "the test service `{name}` must have one replica");
-            for key in ["healthcheck", "expose", "spared", "job"] {
+            role["count"].take();
+            for key in ["healthcheck", "expose", "job", "restart", "may_exit"] {
                 if !role[key].take().is_null() {
                     self.note("ignored (the test service is no node)", &format!("{name}.{key}"));
                 }
             }
-            let directory = extra["commands"]["during"].is_null().then_some(TEST_DIR);
-            system["commands"] = json!({ "container": role, "directory": directory });
+            system["commands"]["container"] = role;
         }
         merge(&mut system, extra, false);
         for path in ["/commands/container", "/commands"] {
@@ -299,23 +335,6 @@ impl Project {
 
 fn is_empty(value: &Json) -> bool {
     *value == json!([]) || value.as_object().is_some_and(|map| map.values().all(Json::is_null))
-}
-
-/// The name of the test service, or an empty string.
-fn test_service(all: &[Service], chosen: &Json, in_image: &dyn Fn(&str) -> bool) -> Result<String> {
-    let overlaps = |target| Path::new(target).iter().zip(Path::new(TEST_DIR)).all(|(a, b)| a == b);
-    let candidates = all.iter().filter(|Service { name, role, .. }| {
-        let mut targets = items(&role["volumes"]).iter().filter_map(|it| it["target"].as_str());
-        match chosen {
-            Json::Null => targets.any(overlaps) || role["image"].as_str().is_some_and(in_image),
-            _ => chosen == name,
-        }
-    });
-    let names = Vec::from_iter(candidates.map(|it| &*it.name));
-    let (key, list) = ("`x-whitewater.commands.service`", names.join(", "));
-    ensure!(names.len() < 2, "several services have test commands ({list}): set {key} to one");
-    ensure!(chosen.is_null() || names.len() == 1, "{key}: {chosen} is no enabled service");
-    Ok(list)
 }
 
 fn toml_key(key: &str) -> String {

@@ -8,21 +8,16 @@ use super::project::{Project, read};
 use super::role::is_name;
 use super::yaml::{entries, flag, items, map_strings, text, texts};
 use super::{Result, Service};
+use crate::system::addresses::{Declared, readdress};
 
-const SUBNET: &str = "10.77.0.0/24";
 /// The number of files of a bind mount that are searched for static addresses.
 const MAX_SEARCHED_FILES: usize = 1000;
+/// The limit of a service's names times its networks.
+const MAX_HOSTNAMES: usize = 10_000;
 
-fn addresses(service: &Service) -> impl Iterator<Item = &str> {
+pub fn addresses(service: &Service) -> impl Iterator<Item = &str> {
     let networks = service.spec["networks"].as_object().into_iter().flatten();
     networks.filter_map(|(_, network)| network["ipv4_address"].as_str())
-}
-
-/// Splits a text into (token, delimiter) pairs, such that each IPv4 address is one token.
-fn tokens(text: &str) -> impl Iterator<Item = (&str, &str)> {
-    let is_delimiter = |c: char| !c.is_ascii_digit() && c != '.';
-    let parts = text.split_inclusive(is_delimiter);
-    parts.map(move |part| part.split_at(part.trim_end_matches(is_delimiter).len()))
 }
 
 impl Project {
@@ -53,6 +48,8 @@ impl Project {
                 self.note("ignored (nodes share one network, without DNS)", "network isolation");
             }
         }
+        let is_bounded = names.len() * domains.len() <= MAX_HOSTNAMES;
+        ensure!(is_bounded, "its aliases and networks give more than {MAX_HOSTNAMES} host names");
         let qualify = |domain| names.iter().map(move |name| format!("{name}.{domain}"));
         let qualified = Vec::from_iter(domains.iter().flat_map(qualify));
         let links = all.iter().flat_map(|it| items(&it.spec["links"]));
@@ -94,36 +91,27 @@ impl Project {
         ensure!((1..250).contains(&nodes), "there are {nodes} nodes; 1 to 249 are possible");
         let pools = entries(&top["networks"])?.flat_map(|(_, it)| items(&it["ipam"]["config"]));
         let subnets = pools.filter_map(|pool| pool["subnet"].as_str());
-        let subnets = Vec::from_iter(subnets.filter(|subnet| subnet.contains('.')));
-        let old = moved.keys().map(String::as_str).chain(subnets.iter().copied());
-        let prefixes = BTreeSet::from_iter(old.filter_map(|it| Some(it.rsplit_once('.')?.0)));
-        let is_old = |ip: &str| prefixes.iter().any(|it| ip.split('.').take(3).eq(it.split('.')));
-        let is_stale = |ip: &str| moved.get(ip).map_or_else(|| is_old(ip), |new| new != ip);
-        let refusal = |ip: &str| format!("the address `{ip}` cannot be rewritten: use host names");
-        let mut rewrite = |text: &str| -> Result<String> {
-            let text = subnets.iter().fold(text.to_owned(), |it, old| it.replace(old, SUBNET));
-            let parts = tokens(&text).map(|(ip, delimiter)| match moved.get(ip) {
-                None if is_stale(ip) && ip != "10.77.0.0" => Err(refusal(ip)),
-                new => Ok([new.map_or(ip, String::as_str), delimiter].concat()),
-            });
-            parts.collect()
-        };
-        for Service { name, role, .. } in all.iter_mut().filter(|_| !prefixes.is_empty()) {
-            for key in ["command", "args", "env", "healthcheck"] {
+        let subnets = subnets.filter(|subnet| subnet.contains('.')).map(str::to_owned).collect();
+        let declared = Declared { moved, subnets };
+        if declared.moved.is_empty() && declared.subnets.is_empty() {
+            return Ok(());
+        }
+        let mut rewrite = |text: &str| Ok(readdress(text, &declared.replacements(text)?));
+        for Service { name, role, .. } in all {
+            for key in ["command", "args", "env", "healthcheck", "post_start"] {
                 map_strings(&mut role[key], &mut rewrite).map_err(|it| format!("{name}: {it}"))?;
             }
             for source in items(&role["volumes"]).iter().filter_map(|it| it["source"].as_str()) {
-                let source = source.replace("{system_dir}/", "").replace("{brace}", "{");
-                let mut pending = vec![self.dir.join(source)];
+                let mut pending = vec![self.source_path(source)];
                 for index in 0..MAX_SEARCHED_FILES {
                     let Some(path) = pending.get(index).cloned() else { break };
                     let children = path.read_dir().into_iter().flatten().flatten();
                     pending.extend(BTreeSet::from_iter(children.map(|child| child.path())));
                     let content = read(&path).unwrap_or_default();
                     // Skip the Compose files themselves, which often lie in a mounted directory.
-                    let is_input = content.contains("ipv4_address") || self.files.contains(&path);
-                    if let Some((ip, _)) = tokens(&content).find(|it| !is_input && is_stale(it.0)) {
-                        return Err(format!("{name} mounts {}: {}", path.display(), refusal(ip)));
+                    if !content.contains("ipv4_address") && !self.files.contains(&path) {
+                        let within = |why| format!("{name} mounts {}: {why}", path.display());
+                        self.addresses.extend(declared.replacements(&content).map_err(within)?);
                     }
                 }
             }

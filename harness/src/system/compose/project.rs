@@ -7,7 +7,7 @@ use std::path::{Component, Path, PathBuf};
 use serde_json::{Value as Json, json};
 
 use super::syntax::{Interpolator, Lookup};
-use super::yaml::{self, entries, items, map_strings, merge, text, texts};
+use super::yaml::{self, MAX_EXPANDED_BYTES, entries, items, map_strings, merge, text, texts};
 
 const MAX_FILE_BYTES: u64 = 1 << 20;
 const MAX_EXTENDS: usize = 16;
@@ -31,6 +31,12 @@ pub struct Project {
     /// The subjects of each note, by its message.
     pub notes: BTreeMap<String, BTreeSet<String>>,
     pub interpolator: Interpolator,
+    /// The replacements of static addresses in mounted files.
+    pub addresses: BTreeMap<String, String>,
+    /// The files that `extends` names, parsed and interpolated.
+    extended: BTreeMap<String, Json>,
+    /// The size of the services, ports and env files so far.
+    bytes: usize,
 }
 
 pub fn read(path: &Path) -> Result<String, String> {
@@ -50,7 +56,20 @@ impl Project {
 
     pub fn read(&mut self, path: &str) -> Result<String, String> {
         self.files.insert(self.dir.join(path));
-        read(&self.dir.join(path))
+        let text = read(&self.dir.join(path))?;
+        self.charge(text.len()).map(|()| text)
+    }
+
+    /// Counts bytes towards the project's size limit.
+    pub fn charge(&mut self, bytes: usize) -> Result<(), String> {
+        self.bytes += bytes;
+        ensure!(self.bytes <= MAX_EXPANDED_BYTES, "the services expand to more than 16 MiB");
+        Ok(())
+    }
+
+    /// The host path of a translated volume's `source`.
+    pub fn source_path(&self, source: &str) -> PathBuf {
+        self.dir.join(source.replace("{system_dir}/", "").replace("{brace}", "{"))
     }
 
     /// Notes the ignored keys of a section of `keys.toml`, and refuses unsupported or unknown ones.
@@ -88,7 +107,9 @@ impl Project {
         let (mut file, mut base, mut name) = (None, String::new(), name.to_owned());
         let mut merged = json!({});
         for _ in 0..MAX_EXTENDS {
-            let mut service = file.as_ref().unwrap_or(top)["services"][&name].clone();
+            let root = file.as_ref().map_or(top, |path| &self.extended[path]);
+            let mut service = root["services"][&name].clone();
+            self.charge(service.to_string().len())?;
             ensure!(service.is_object(), "service `{name}` is missing, or is no mapping");
             for (key, value) in service.as_object_mut().into_iter().flatten() {
                 self.long_syntax(key, value, &base).map_err(|error| format!("{key}: {error}"))?;
@@ -102,18 +123,25 @@ impl Project {
             (merged, name) = (service, text(&extends["service"])?);
             if let Some(path) = extends.get("file") {
                 let path = self.path(&base, &text(path)?)?;
-                let read = yaml::parse(&self.read(&path)?).map_err(|it| format!("{path}:{it}"))?;
-                map_strings(file.insert(read.0), &mut |it| self.interpolator.expand(it, get, 0))?;
+                if !self.extended.contains_key(&path) {
+                    let parsed = yaml::parse(&self.read(&path)?);
+                    let (mut root, _) = parsed.map_err(|it| format!("{path}:{it}"))?;
+                    map_strings(&mut root, &mut |it| self.interpolator.expand(it, get, 0))?;
+                    self.extended.insert(path.clone(), root);
+                }
                 base = self.path(&path, "..")?;
+                file = Some(path);
             }
         }
         Err(format!("`extends` has a cycle, or more than {MAX_EXTENDS} levels"))
     }
 
-    fn long_syntax(&self, key: &str, value: &mut Json, base: &str) -> Result<(), String> {
+    pub fn long_syntax(&self, key: &str, value: &mut Json, base: &str) -> Result<(), String> {
         *value = match key {
             "extends" if value.is_string() => json!({ "service": value }),
-            "environment" | "depends_on" | "networks" | "extra_hosts" if value.is_array() => {
+            "environment" | "labels" | "depends_on" | "networks" | "extra_hosts"
+                if value.is_array() =>
+            {
                 let is_separator = |c| c == '=' || (c == ':' && key == "extra_hosts");
                 let pair = |item: String| match item.split_once(is_separator) {
                     Some((name, value)) => (name.to_owned(), json!(value)),
@@ -121,6 +149,7 @@ impl Project {
                 };
                 texts(value)?.into_iter().map(pair).collect()
             }
+            "labels" if !value.is_object() => Json::Null,
             "volumes" | "tmpfs" | "env_file" | "configs" | "secrets" | "ports" | "expose" => {
                 let mut list = items(value).to_vec();
                 for item in &mut list {

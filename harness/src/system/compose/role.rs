@@ -9,6 +9,9 @@ use super::project::Project;
 use super::syntax::{Env, Lookup, escape, split};
 use super::yaml::{entries, flag, items, merge, text, texts};
 
+/// The size at which a port counts towards the project's limit, which then admits 131,072 ports.
+const PORT_BYTES: usize = 128;
+
 pub fn is_name(name: &str) -> bool {
     let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c));
     is_plain && !name.trim_matches('.').is_empty()
@@ -45,7 +48,28 @@ impl Project {
             "user" if value != "" => json!({ "user": text(value)? }),
             "working_dir" if value != "" => json!({ "workdir": escape(&text(value)?, false) }),
             "scale" => json!({ "count": text(value)?.parse::<u8>().or(Err("expected 0 to 249"))? }),
-            "deploy" if !replicas.is_null() => self.role_keys(top, "scale", replicas)?,
+            "deploy" => {
+                let mut keys = json!({});
+                if !replicas.is_null() {
+                    keys = self.role_keys(top, "scale", replicas)?;
+                }
+                if let Some(policy) = value.get("restart_policy") {
+                    let condition = policy.get("condition").cloned().unwrap_or("any".into());
+                    merge(&mut keys, self.role_keys(top, "restart", &condition)?, false);
+                }
+                keys
+            }
+            "domainname" if value != "" => json!({ "domain": text(value)? }),
+            "restart" => match text(value)?.split(':').next().unwrap_or_default() {
+                "" | "no" | "none" | "false" => Json::Null,
+                "on-failure" => json!({ key: "on-failure" }),
+                "always" | "any" | "unless-stopped" => json!({ key: "always" }),
+                other => return Err(format!("unknown policy `{other}`")),
+            },
+            "post_start" => {
+                let hooks = items(value).iter().map(|hook| self.hook(top, hook));
+                json!({ key: hooks.collect::<Result<Json, _>>()? })
+            }
             "network_mode" if value != "bridge" && value != "default" => {
                 return Err(format!("{value} is not supported: each node has its own address"));
             }
@@ -74,7 +98,9 @@ impl Project {
                 let mut exposed = BTreeSet::new();
                 for port in items(value) {
                     self.check("ports", port)?;
-                    exposed.extend(ports(port).ok_or(format!("invalid TCP or UDP port {port}"))?);
+                    let ports = ports(port).ok_or(format!("invalid TCP or UDP port {port}"))?;
+                    self.charge(ports.len() * PORT_BYTES)?;
+                    exposed.extend(ports);
                 }
                 json!({ "expose": exposed })
             }
@@ -84,6 +110,17 @@ impl Project {
             }
             _ => Json::Null,
         })
+    }
+
+    fn hook(&mut self, top: &Json, hook: &Json) -> Result<Json, String> {
+        self.check("hook", hook)?;
+        let command = self.role_keys(top, "command", &hook["command"])?["args"].take();
+        ensure!(!items(&command).is_empty(), "a hook needs a `command`");
+        let mut env = hook["environment"].clone();
+        self.long_syntax("environment", &mut env, "")?;
+        let env = self.env(&json!({ "environment": env }), &|_| None)?;
+        let workdir = hook.get("working_dir").map(text).transpose()?;
+        Ok(json!({ "command": command, "env": env, "workdir": workdir }))
     }
 
     fn env(&mut self, service: &Json, get: Lookup) -> Result<Json, String> {

@@ -10,7 +10,9 @@ fn project(files: &[(&str, &str)]) -> Result<(Json, Translation)> {
         fs::write(dir.path().join(name), text).unwrap();
     }
     let variable = |name: &str| (name == "SET").then(|| "set".to_owned());
-    let translation = translate(&dir.path().join(files[0].0), &variable, &|it| it == "tests")?;
+    let inspect = |it: &str| ImageFacts { has_tests: it == "tests", serves: false };
+    let environment = Environment { variable: &variable, inspect: &inspect, needs_workload: true };
+    let translation = translate(&dir.path().join(files[0].0), &environment)?;
     Ok((toml::from_str(&translation.text).unwrap(), translation))
 }
 
@@ -53,10 +55,11 @@ fn a_cluster_becomes_roles() {
         model = { family = "none", durable = false, retry_safe = false, peer_delivery = "fifo" }
         [commands]
         directory = "/opt/antithesis/test/v1"
-        container = { image = "tests", hostnames = ["client"], depends_on = ["init"], env.A = "1" }
+        container = { image = "tests", hostnames = ["client"], starts_after = ["db"], env.A = "1" }
         [roles.z]
         count = 2
         clients = false
+        restart = "always"
         image = "db"
         hostnames = ["z-{replica}", "z"]
         expose = ["3/udp", "4/udp"]
@@ -74,11 +77,12 @@ fn a_cluster_becomes_roles() {
         [roles.init]
         count = 1
         job = true
+        restart = "always"
         image = "db"
         hostnames = ["init", "init.net"]
         volumes = [{ target = "/d", source = "{system_dir}/d", name = "_bind1" }]"#;
     assert_eq!(system, toml::from_str::<Json>(expected).unwrap());
-    for subject in ["restart", "debug", "ports.published", "network isolation"] {
+    for subject in ["debug", "ports.published", "network isolation"] {
         assert!(notes.iter().any(|it| it.contains(subject) && text.contains(it)), "{subject}");
     }
     let windows = format!("\u{feff}{}", CLUSTER.replace('\n', "\r\n"));
@@ -175,8 +179,9 @@ fn mistakes_are_named() {
         ("links: [a:x, b:x]", "names several services"),
         ("extra_hosts: ['x:192.0.2.1']", "no service's"),
         ("scale: 250", "1 to 249"),
-        ("volumes: [.:/opt]\n b: {image: tests}", "(a, b): set `x-whitewater.commands.service`"),
-        ("depends_on: {b: {condition: service_healthy}}\n b: {image: tests}", "waits for the test"),
+        ("restart: sometimes", "unknown policy"),
+        ("post_start: [{user: root}]", "needs a `command`"),
+        (&format!("ports: [{}]", "1-65535,".repeat(60)), "16 MiB"),
         ("\nx-whitewater: {spare: [b]}", "no service `b`"),
     ] {
         let error = role(keys).unwrap_err();
@@ -185,11 +190,56 @@ fn mistakes_are_named() {
 }
 
 #[test]
-fn static_addresses_that_would_stay_are_refused() {
+fn static_addresses_in_mounted_files_are_rewritten_unless_they_are_computed() {
     let computed = system(&CLUSTER.replace("--join", "172.20.0.$$i")).unwrap_err();
     assert!(computed.contains("`172.20.0.` cannot be rewritten"), "{computed}");
-    let mounted = project(&[("c.yml", CLUSTER), ("own", "peer 172.20.0.2")]).unwrap_err();
-    assert!(mounted.contains("db mounts"), "{mounted}");
+    let mounted = |text| project(&[("c.yml", CLUSTER), ("own", text)]);
+    assert_eq!(
+        mounted("peer 172.20.0.2").unwrap().0["addresses"],
+        json!({ "172.20.0.2": "10.77.0.4" })
+    );
+    assert!(mounted("peer 172.20.0.9").unwrap_err().contains("db mounts"));
+}
+
+#[test]
+fn tests_are_placed_by_the_layout_of_the_project() {
+    let server = "{image: i, expose: [1]}";
+    for (services, on_clients_host, is_entrypoint, inside) in [
+        (
+            format!("db: {server}, a: {{image: tests}}, b: {{image: tests}}"),
+            "a",
+            false,
+            json!({ "b": "service" }),
+        ),
+        ("db: {image: tests}".to_owned(), "", false, json!({ "db": "product" })),
+        (
+            "db: {image: tests, expose: [1]}, a: {image: tests}".to_owned(),
+            "a",
+            false,
+            json!({ "db": "product" }),
+        ),
+        (format!("db: {server}, load: {{image: i, command: [db]}}"), "load", true, json!({})),
+        (
+            format!("db: {server}, ui: {{image: i}}, workload: {{image: i}}"),
+            "workload",
+            true,
+            json!({}),
+        ),
+        (format!("db: {server}, one: {{image: i}}, other: {{image: i}}"), "", false, json!({})),
+    ] {
+        let system = system(&format!("services: {{{services}}}")).unwrap();
+        let commands = &system["commands"];
+        assert_eq!(
+            commands["container"]["hostnames"][0].as_str().unwrap_or(""),
+            on_clients_host,
+            "{services}"
+        );
+        assert_eq!(commands["entrypoint"] == true, is_entrypoint, "{services}");
+        let roles = system["roles"].as_object().unwrap().iter();
+        let found =
+            roles.filter_map(|(name, role)| Some((name.clone(), role.get("tests")?.clone())));
+        assert_eq!(Json::from_iter(found), inside, "{services}");
+    }
 }
 
 #[test]

@@ -4,10 +4,11 @@
 //! such as those with a closing `]` at the indentation of its key.
 
 use std::collections::BTreeMap;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use libyaml_safer::{EventData as Event, Mark, Parser, ScalarStyle::Plain};
 use serde_json::{Map, Value as Json};
+
+use crate::host::panics;
 
 pub const MAX_DEPTH: usize = 64;
 /// Limits the expansion of aliases and, separately, of variables.
@@ -42,7 +43,7 @@ impl Reader<'_> {
     /// The next value, or `None` at the end of a collection or of the file.
     fn node(&mut self, depth: usize, key: &str) -> Result<Option<Json>, String> {
         // The parser panics on a tag before a comma.
-        let next = catch_unwind(AssertUnwindSafe(|| self.events.next())).or(Err("invalid YAML"))?;
+        let next = panics::catch_quietly(|| self.events.next()).ok_or("invalid YAML")?;
         let Some(next) = next else { return Ok(None) };
         let next = next.inspect_err(|error| self.at = error.problem_mark().unwrap_or(self.at));
         let (event, before) = (next.map_err(|error| error.problem())?, self.bytes);

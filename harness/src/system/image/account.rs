@@ -10,16 +10,20 @@ const TEXT_BYTES_MAX: u64 = 1 << 20;
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 impl Image {
-    /// The uid, gid and home of `user[:group]`, by default the image's user. A container has a
-    /// single uid, so if the image's user is root and its entrypoint script drops privileges, the
-    /// result is the script's target user.
+    /// The uid, gid and home of `user[:group]`, by default the image's user. Processes can
+    /// switch users only on x86-64. Without `can_switch`, if the image's user is root and its
+    /// entrypoint script drops privileges, the result is the script's target user.
     ///
     /// # Errors
     /// The image does not define the user or the group.
-    pub fn account(&self, user: Option<&str>) -> Result<(u32, u32, String), String> {
+    pub fn account(
+        &self,
+        user: Option<&str>,
+        can_switch: bool,
+    ) -> Result<(u32, u32, String), String> {
         let user = user.filter(|it| !it.is_empty());
         let account = self.look_up(user.unwrap_or(&self.user))?;
-        if user.is_some() || account.0 != 0 {
+        if can_switch || user.is_some() || account.0 != 0 {
             return Ok(account);
         }
         // The script may be an argument of an init or a shell.

@@ -114,6 +114,8 @@ impl Store {
             let manifest = manifest::select(&path, tag)?;
             self.get_or_import(&sha256(&manifest.config), |work| self.import(&manifest, work))
         } else {
+            let is_docker_dir = has("manifest.json") && has("version");
+            ensure!(!is_docker_dir, "the format docker-dir is unsupported: save it as oci-dir");
             ensure!(tag.is_none(), "the directory is not an OCI layout, so it has no tags");
             directory::open(self, &path)
         }

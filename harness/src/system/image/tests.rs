@@ -290,15 +290,15 @@ fn accounts_follow_the_databases_and_the_entrypoint() {
         "DROP=\"/bin/setpriv --reuid db --regid db\"",
         "exec chroot --userspec=${ID:-7} / db",
     ] {
-        assert_eq!(image(script).account(None), Ok((7, 8, "/db".into())), "{script}");
+        assert_eq!(image(script).account(None, false), Ok((7, 8, "/db".into())), "{script}");
     }
-    assert_eq!(image("# gosu db\ngosu $UNSET db").account(None), Ok((0, 0, "/root".into())));
+    assert_eq!(image("# gosu db\ngosu $UNSET db").account(None, false), Ok((0, 0, "/root".into())));
     let image = image("exec gosu db db");
     for (user, uid, gid, home) in
         [("root", 0, 0, "/root"), ("7:staff", 7, 50, "/db"), ("9", 9, 0, "/")]
     {
-        assert_eq!(image.account(Some(user)), Ok((uid, gid, home.into())));
+        assert_eq!(image.account(Some(user), false), Ok((uid, gid, home.into())));
     }
-    assert!(image.account(Some("db:no")).unwrap_err().contains("/etc/group"));
-    assert_eq!(Image { user: "3:4".into(), ..image }.account(None), Ok((3, 4, "/".into())));
+    assert!(image.account(Some("db:no"), false).unwrap_err().contains("/etc/group"));
+    assert_eq!(Image { user: "3:4".into(), ..image }.account(None, false), Ok((3, 4, "/".into())));
 }

@@ -38,6 +38,10 @@ impl Driver for Traced {
         }
     }
 
+    fn busy_loop(&self) -> Option<String> {
+        super::caveats::sentences(std::slice::from_ref(self.machine.busy_loop()?)).pop()
+    }
+
     fn reseed(&mut self, seed: u64) {
         self.router.reseed(seed);
         self.datagrams.reseed(seed);
@@ -230,6 +234,7 @@ impl Driver for Traced {
             folders.push((self.sim.launcher.run_dir.node_dir(id).join(name), folder.join(name)));
             self.machine.exempt_from_power_loss(folder.join(name));
         }
+        folders.extend(start.sdk_library.map(|it| (it, tracer::mounts::SDK_LIBRARY.into())));
         let program = start.program.to_string_lossy().into_owned();
         let program = Program {
             command: [program].into_iter().chain(start.args).collect(),
@@ -332,7 +337,10 @@ impl Traced {
         let fresh: Vec<(FaultId, Link)> = cuts.difference(&self.cuts).cloned().collect();
         self.cuts = cuts;
         for (fault, link) in fresh {
-            if let (Some(from), Some(to)) = (self.sim.index(&link.from), self.sim.index(&link.to)) {
+            let host = |id: &NodeId| {
+                self.sim.index(id).or((id.as_str() == CLIENT_PROGRAM).then_some(self.nodes.len()))
+            };
+            if let (Some(from), Some(to)) = (host(&link.from), host(&link.to)) {
                 let count = self.machine.reset_between(from, to) as u64;
                 self.evidence.entry(fault).or_default().connections_cut += count;
             }

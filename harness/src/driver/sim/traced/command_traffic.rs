@@ -1,10 +1,11 @@
 //! Reports the traffic between test commands and nodes, with the invocation that it belongs to.
 
-use tracer::{Packet, PacketKind};
+use tracer::{Packet, PacketKind, Side};
 
 use super::machine::{CommandConnection, Traced};
 use super::segment::Hosts;
 use crate::coordinator::event::{Traffic, TrafficKind};
+use crate::driver::sim::event_loop::Driver as _;
 use crate::programs::runner::Owner;
 
 fn response_kind(first_segment: &[u8]) -> TrafficKind {
@@ -19,55 +20,70 @@ impl Traced {
         if !self.sim.coordinator.has_commands() {
             return;
         }
-        let is_outgoing = packet.from_host == self.nodes.len();
+        let (is_outgoing, clients) = (packet.to == Side::Listener, self.nodes.len());
+        let (caller, listener) = match is_outgoing {
+            true => (packet.from_host, packet.to_host),
+            false => (packet.to_host, packet.from_host),
+        };
         let connections = &mut self.command_connections;
         let kind = match (&packet.kind, connections.get_mut(&packet.connection)) {
-            (PacketKind::Open, _) if is_outgoing => {
+            (PacketKind::Open, _) => {
+                if caller != clients && !self.sim.launcher.has_agent(&self.nodes[caller].id) {
+                    return;
+                }
                 connections.retain(|it, _| self.machine.dialled_port(*it).is_some());
-                let environ = self.machine.caller_environ(packet.connection).unwrap_or_default();
-                let connection = CommandConnection { owner: Owner::of(&environ), response: None };
-                connections.insert(packet.connection, connection);
-                Some(TrafficKind::Connect)
+                let owner =
+                    Owner::of(&self.machine.caller_environ(packet.connection).unwrap_or_default());
+                // Inside a node, other processes belong to the product.
+                if listener == clients || caller != clients && owner == Owner::Unknown {
+                    return;
+                }
+                connections.insert(packet.connection, CommandConnection { owner, response: None });
+                TrafficKind::Connect
             }
             (PacketKind::Data(bytes), _) if bytes.is_empty() => return,
             (PacketKind::Data(bytes), Some(connection)) => {
                 let response = connection.response.unwrap_or_else(|| response_kind(bytes));
                 connection.response = (!is_outgoing).then_some(response);
-                connection.response
+                connection.response.unwrap_or(TrafficKind::Request)
             }
-            (PacketKind::Data(_), None) => None,
+            (PacketKind::Data(_), None) => {
+                return self.report_datagram((packet.from_host, packet.to_host));
+            }
             _ => return,
         };
-        let owner = connections.get(&packet.connection).map(|it| it.owner);
-        self.report_traffic((packet.from_host, packet.to_host), owner, kind);
+        match connections[&packet.connection].owner {
+            Owner::HealthCheck => {}
+            Owner::Invocation(number) => self.report_traffic(kind, listener, Some(number)),
+            Owner::Unknown => self.report_traffic(kind, listener, None),
+        }
     }
 
-    /// Reports traffic between the test commands and a node. If `kind` is `None`, the direction
-    /// decides between request and reply.
-    pub(super) fn report_traffic(
-        &mut self,
-        (from, to): Hosts,
-        owner: Option<Owner>,
-        kind: Option<TrafficKind>,
-    ) {
-        let invocation = match owner {
-            Some(Owner::HealthCheck) => return,
-            Some(Owner::Invocation(number)) => Some(number),
-            Some(Owner::Unknown) | None => None,
-        };
-        let (node, usual) = match [from, to].map(|host| host == self.nodes.len()) {
-            [true, false] => (to, TrafficKind::Request),
-            [false, true] => (from, TrafficKind::Reply),
-            _ => return,
-        };
-        let (kind, node) = (kind.unwrap_or(usual), self.nodes.get(node).map(|it| it.id.clone()));
+    /// Reports data of an unknown owner between the clients' host and a node.
+    pub(super) fn report_datagram(&mut self, (from, to): Hosts) {
+        match [from, to].map(|host| host == self.nodes.len()) {
+            [true, false] => self.report_traffic(TrafficKind::Request, to, None),
+            [false, true] => self.report_traffic(TrafficKind::Reply, from, None),
+            _ => {}
+        }
+    }
+
+    fn report_traffic(&mut self, kind: TrafficKind, host: usize, invocation: Option<u32>) {
+        let node = self.nodes.get(host).map(|it| it.id.clone());
         self.sim.coordinator.traffic(self.sim.now, Traffic { kind, node, invocation });
     }
 
-    pub(super) fn report_unix_connections(&mut self) {
-        if self.machine.take_unix_connections().contains(&self.nodes.len()) {
-            let traffic = Traffic { kind: TrafficKind::UnixSocket, node: None, invocation: None };
-            self.sim.coordinator.traffic(self.sim.now, traffic);
+    /// Reports what test commands do without packets: connect to Unix sockets, and stop the faults.
+    pub(super) fn report_commands(&mut self) {
+        let callers = self.machine.take_unix_connections();
+        let has_commands = |host: &usize| {
+            self.nodes.get(*host).is_none_or(|it| self.sim.launcher.has_agent(&it.id))
+        };
+        if callers.iter().any(has_commands) {
+            self.report_traffic(TrafficKind::UnixSocket, self.nodes.len(), None);
+        }
+        if let Some(event) = self.sim.launcher.poll_quiet() {
+            self.dispatch(event);
         }
     }
 }

@@ -23,8 +23,7 @@ use super::sightings::Sightings;
 use super::tap::{Frame, Tap};
 use super::{outside, power_loss};
 use crate::coordinator::end_of_log;
-use crate::coordinator::event::TrafficKind;
-use crate::coordinator::event::{BreachKind, Event, Nanos, client_name};
+use crate::coordinator::event::{BreachKind, Event, Nanos, TrafficKind, client_name};
 use crate::driver::client_program::CLIENT_PROGRAM;
 use crate::driver::drive_error::DriveError;
 use crate::driver::node_files::log_tail;
@@ -72,7 +71,7 @@ pub(super) struct Node {
     senders: BTreeSet<u32>,
 }
 
-/// A connection from the test commands' host.
+/// A connection of a test command.
 #[derive(Clone, Copy)]
 pub(super) struct CommandConnection {
     pub(super) owner: Owner,
@@ -309,7 +308,7 @@ impl Traced {
         }
         let mut decoded = self.observe(&outputs).into_iter();
         self.report_disk_hits();
-        self.report_unix_connections();
+        self.report_commands();
         self.report_traces(before);
         self.report_observed();
         for output in outputs {
@@ -526,7 +525,7 @@ impl Traced {
             self.sim.records.digest.add_number(Part::Messages, number);
         }
         self.record_payload(from, &datagram.bytes);
-        self.report_traffic((from, to), None, None);
+        self.report_datagram((from, to));
         let (mut arrivals, bytes) = (Vec::new(), datagram.bytes.len());
         let ends = (from as Endpoint, to as Endpoint);
         self.datagrams.send(self.sim.now, ends.0, ends.1, bytes, datagram, &mut arrivals);
@@ -646,6 +645,7 @@ fn start_client(
         machine.allow_outside(seen_as.clone());
         folders.push((launcher.run_dir.path().join(name), seen_as));
     }
+    folders.extend(start.sdk_library.map(|it| (it, tracer::mounts::SDK_LIBRARY.into())));
     let program = Program {
         command: start.argv,
         environment: if start.rootfs.is_some() { start.env } else { environment(&start.env) },

@@ -1,0 +1,214 @@
+//! Decides what the exit of a node means: a fault's effect, a restart, a start error or a finding.
+
+use std::collections::BTreeMap;
+
+use protocol::NodeId;
+
+use super::Coordinator;
+use super::event::{Action, Culprit, Ending, Nanos, Note, nanos};
+use super::phases::Phase;
+use crate::host::crash_log;
+use crate::host::guardian::ExitStatus;
+use crate::system::{RestartPolicy, System};
+
+/// The exits of a container that are no failure.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ExitRule {
+    restart: Option<RestartPolicy>,
+    /// Whether `restart` still applies once the cluster has served.
+    may_exit: bool,
+    /// Whether it may end after signalling `setup_complete`.
+    may_complete: bool,
+    serves: bool,
+    is_job: bool,
+}
+
+impl ExitRule {
+    /// The rules of the nodes that have an image.
+    pub fn of(system: &System, nodes: &[NodeId]) -> BTreeMap<NodeId, ExitRule> {
+        let rule = |node: &NodeId| {
+            let role = system.role(node, nodes).filter(|it| it.container.is_some())?;
+            let rule = ExitRule {
+                restart: role.restarts(),
+                may_exit: role.may_exit,
+                may_complete: role.tests.is_none(),
+                serves: role.serves(),
+                is_job: role.job,
+            };
+            Some((node.clone(), rule))
+        };
+        nodes.iter().filter_map(rule).collect()
+    }
+
+    fn restarts(self, status: ExitStatus, is_startup: bool) -> bool {
+        let has_failed = status != ExitStatus::Code { code: 0 };
+        (is_startup || self.may_exit)
+            && self
+                .restart
+                .is_some_and(|it| has_failed || it == RestartPolicy::Always || !is_startup)
+    }
+}
+
+impl Coordinator {
+    pub(super) fn start_failed(
+        &mut self,
+        now: Nanos,
+        node: NodeId,
+        incarnation: u32,
+        why: String,
+        out: &mut Vec<Action>,
+    ) {
+        if self.nodes.exited(&node, incarnation).is_some() {
+            self.stop_unstarted(now, &node, &why, out);
+        }
+    }
+
+    fn stop_unstarted(&mut self, now: Nanos, node: &NodeId, why: &str, out: &mut Vec<Action>) {
+        let why = format!("node {node} could not be started: {why}");
+        let ending = match self.phase {
+            Phase::Starting { .. } => Ending::NeverServed(why),
+            // The node has started successfully before, so this failure means that the machine or
+            // the executable has changed.
+            _ => Ending::HarnessFailed(why),
+        };
+        self.stop(now, ending, out);
+    }
+
+    #[expect(clippy::too_many_arguments, reason = "the parts of one event, and the context")]
+    pub(super) fn exited(
+        &mut self,
+        now: Nanos,
+        node: NodeId,
+        incarnation: u32,
+        status: ExitStatus,
+        by_us: bool,
+        excuse: Option<String>,
+        culprit: Option<Culprit>,
+        log_tail: Vec<String>,
+        out: &mut Vec<Action>,
+    ) {
+        let Some(killed_by) = self.nodes.exited(&node, incarnation) else { return };
+        self.faults.operator.lie_requests.exited(&node);
+        self.faults.restarts.exited(&node, &status.to_string(), now, out);
+        if by_us {
+            self.faults.killed(&node, &killed_by, &status.to_string(), now, out);
+            if !matches!(self.phase, Phase::Stopping { .. }) {
+                // The fault may have been healed before the process exited.
+                self.nodes.start_if_free(&node, out);
+            }
+            return;
+        }
+        let is_memory_fault = !self.nodes.byzantine.contains(&node)
+            && crash_log::is_memory_fault(status, &log_tail, self.nodes.has_corrupt_files(&node));
+        if let Some(fault) = self.nodes.stopped_by_storage(&node, incarnation, out) {
+            self.faults.refused(&node, fault, &status.to_string(), now, out);
+            if !matches!(self.phase, Phase::Stopping { .. }) {
+                self.nodes.start_if_free(&node, out);
+            }
+            if is_memory_fault {
+                // An ENOSPC in the node's log does not excuse the exit: it may be injected.
+                let (status, excuse) = (status.to_string(), None);
+                let exit = Note::UnexpectedExit { node, incarnation, status, excuse, log_tail };
+                out.push(Action::Note(exit));
+            }
+            return;
+        }
+        // A node that has been ready and crashes under a test command is not misconfigured.
+        let is_preparing = matches!(self.phase, Phase::Preparing);
+        let is_tested = self.commands.as_ref().is_some_and(|it| it.has_begun());
+        let is_startup = matches!(self.phase, Phase::Starting { .. }) || is_preparing && !is_tested;
+        let rule = self.exit_rules.get(&node).copied();
+        let may_complete = rule.is_some_and(|it| it.may_complete && (is_startup || !it.serves));
+        let described = match culprit {
+            Some(Culprit::Completed) if may_complete => return self.nodes.complete(&node),
+            Some(Culprit::Launch(why)) => {
+                let Some(excuse) = excuse else {
+                    return self.stop_unstarted(now, &node, &why, out);
+                };
+                let why = format!("node {node} could not be started: {excuse}; {why}");
+                return self.stop(now, Ending::HarnessFailed(why), out);
+            }
+            Some(Culprit::Process(name)) => format!("{status} in process `{name}`"),
+            Some(Culprit::Completed) | None => status.to_string(),
+        };
+        if let Some(rejoin) = &mut self.faults.operator.rejoin
+            && rejoin.expects_exit(now, &node, status, &log_tail)
+        {
+            return self.nodes.retire(&node, out);
+        }
+        let lost_data = &mut self.faults.restarts.lost_data;
+        if excuse.is_none()
+            && (self.transient.excuses(&node, incarnation, status, &log_tail)
+                || !is_memory_fault && lost_data.refuses(&node, incarnation, &described, now, out))
+        {
+            if !self.is_stopping() {
+                self.nodes.start_if_free(&node, out);
+            }
+            return;
+        }
+        if excuse.is_none()
+            && !is_memory_fault
+            && rule.is_some_and(|it| it.restarts(status, is_startup))
+        {
+            if is_startup && is_preparing {
+                self.commands.iter_mut().for_each(|it| it.postpone());
+                self.phase = Phase::Starting {
+                    until: now.max(self.began.saturating_add(nanos(self.start_limit))),
+                };
+            }
+            if !self.is_stopping() {
+                self.nodes.start_if_free(&node, out);
+            }
+            return;
+        }
+        self.faults.restarts.crashed(&node);
+        if !self.durable {
+            self.nodes.stay_down(&node);
+        }
+        let foreign_kill = matches!(status, ExitStatus::Signal { signal: 9, .. }).then(|| {
+            "it died of a SIGKILL that the harness did not send (out of memory?)".to_owned()
+        });
+        let excuse = excuse.or(foreign_kill);
+        if is_startup {
+            let is_one_shot =
+                status == ExitStatus::Code { code: 0 } && rule.is_some_and(|it| !it.is_job);
+            let hint = if is_one_shot { " (if it is meant to end, list it in `jobs`)" } else { "" };
+            let ending = match excuse {
+                Some(excuse) => Ending::HarnessFailed(format!(
+                    "node {node} ended ({described}) before it ever served: {excuse}"
+                )),
+                None => Ending::NeverServed(format!(
+                    "node {node} ended ({described}) before it ever served{hint}; {}",
+                    end_of_log(&log_tail)
+                )),
+            };
+            self.stop(now, ending, out);
+            return;
+        }
+        if excuse.is_none() && self.nodes.byzantine.contains(&node) {
+            if !self.is_stopping() {
+                self.nodes.revive(&node, out);
+            }
+            return;
+        }
+        self.support = None;
+        out.push(Action::Note(Note::UnexpectedExit {
+            node,
+            incarnation,
+            status: described,
+            excuse,
+            log_tail,
+        }));
+        if is_preparing {
+            self.stop(now, Ending::Completed, out);
+        }
+    }
+}
+
+/// The tail of a node's log, as the last clause of an error message.
+pub fn end_of_log(lines: &[String]) -> String {
+    match lines.is_empty() {
+        true => "it printed nothing".to_owned(),
+        false => format!("the end of its log:\n  {}", lines.join("\n  ")),
+    }
+}

@@ -1,0 +1,31 @@
+//! Periods in which due faults are skipped: on request of a test, or because the workload starves.
+
+use std::time::Duration;
+
+use super::{EffectState, Faults, starvation};
+use crate::coordinator::event::{Nanos, nanos};
+use crate::coordinator::pending_fault::PendingFault;
+
+impl Faults {
+    /// Ends the active faults, and injects no others during this period.
+    pub fn keep_quiet(&mut self, now: Nanos, period: Duration) {
+        self.quiet_until = self.quiet_until.max(now.saturating_add(nanos(period)));
+        for fault in self.active.values_mut() {
+            (fault.until, fault.effect_state) = (fault.until.min(now), EffectState::Observed);
+        }
+    }
+
+    /// The reason to skip a due fault.
+    pub(super) fn why_withheld(
+        &mut self,
+        pending: &PendingFault,
+        now: Nanos,
+    ) -> Option<&'static str> {
+        if now < self.quiet_until {
+            return Some("a test called ANTITHESIS_STOP_FAULTS");
+        }
+        let is_starved =
+            !pending.is_scripted && self.starvation.is_starved(now, self.clients.len() as u64);
+        is_starved.then_some(starvation::REASON)
+    }
+}

@@ -1,0 +1,122 @@
+//! The runner's configuration, requests and replies.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use protocol::NodeId;
+use protocol::any::AnyRequest;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::host::guardian::ExitStatus;
+use crate::host::supervisor::container::Marker;
+use crate::manifest::Outcomes;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Spec {
+    /// The argv of each command, by name. An empty one stands for the entrypoint.
+    pub commands: BTreeMap<String, Vec<String>>,
+    /// The nodes in which a command may run, if it does not run on the clients' host.
+    pub homes: BTreeMap<String, Vec<String>>,
+    /// Set for a runner inside this node, which serves the runner on the clients' host.
+    pub node: Option<String>,
+    pub env: BTreeMap<String, String>,
+    pub cwd: PathBuf,
+    /// The main command of the tests' image. It runs concurrently with the tests, as invocation 0.
+    pub entrypoint: Vec<String>,
+    /// The markers of nodes that the entrypoint and the commands wait for.
+    pub awaits: Vec<(String, Marker)>,
+    /// Whether any container may signal `setup_complete`.
+    pub is_project: bool,
+    pub start_limit: Duration,
+    /// The run directory, as the runner sees it.
+    pub records: PathBuf,
+    pub nodes: BTreeMap<String, Readiness>,
+    /// The argv of the system's own client program, and the request types that are not forwarded to
+    /// it.
+    pub client: Option<(Vec<String>, Vec<String>)>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Readiness {
+    /// The node accepts a connection on one of these ports, or the list is empty.
+    Ports(Vec<u16>),
+    Command(Vec<String>),
+    Container(ContainerState),
+}
+
+/// What the readiness of a container consists of.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ContainerState {
+    /// The exposed ports.
+    pub ports: Vec<u16>,
+    /// The markers of other nodes that it waits for.
+    pub awaits: Vec<(String, Marker)>,
+    pub has_check: bool,
+    pub is_job: bool,
+    pub is_test_service: bool,
+}
+
+/// The requests that the runner serves.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+pub enum Request {
+    /// Answered with [`Exited`].
+    RunCommand {
+        name: String,
+        invocation: u32,
+    },
+    KillCommands {
+        invocations: Vec<u32>,
+    },
+    /// Answered once the containers have completed the setup of the test.
+    AwaitSetup,
+    /// Answered with [`Survey`].
+    Survey,
+    Ping,
+    AfterStart {
+        incarnation: u32,
+    },
+}
+
+impl Request {
+    pub const OWN_TYPES: [&str; 5] =
+        ["run_command", "kill_commands", "await_setup", "survey", "ping"];
+}
+
+impl From<Request> for AnyRequest {
+    fn from(request: Request) -> AnyRequest {
+        let mut fields = json!(request);
+        let kind = fields.as_object_mut().and_then(|it| it.remove("type")).unwrap_or_default();
+        AnyRequest::new(kind.as_str().unwrap_or_default(), fields)
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Exited {
+    pub status: ExitStatus,
+    /// The last lines of the command's output.
+    pub tail: Vec<String>,
+    /// The length of the history file when the command started.
+    pub history_bytes: u64,
+    /// Set if the command's node was down.
+    pub lost: Option<Lost>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Lost {
+    BeforeItsStart,
+    WhileRunning,
+}
+
+/// The state of the nodes' ports, the tests' entrypoint and the history.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Survey {
+    /// The nodes whose readiness depends on ports, and that listen on one of them.
+    pub listening: Vec<NodeId>,
+    /// When and how the entrypoint failed, if it did.
+    pub entrypoint_failure: Option<(u64, Exited)>,
+    /// The outcomes in the history so far, by kind of operation.
+    pub history: BTreeMap<String, Outcomes>,
+}
