@@ -175,10 +175,10 @@ const MEANINGS: &[Meaning] = &[
     },
     Meaning {
         name: "durability",
-        question: "whether acknowledged appends survive",
-        expected: "final reads show every acknowledged append",
+        question: "whether acknowledged writes survive",
+        expected: "final reads show every acknowledged write",
         violated: "Lost write: after faults were healed, reads still lacked an acknowledged \
-                   append at the recovery limit.",
+                   write at the recovery limit, or the nodes disagreed on it.",
         remedy: Remedy::QuietMachine,
     },
     Meaning {

@@ -21,6 +21,7 @@ use crate::set::{EventualSet, Set};
 use crate::transactions::Transactions;
 use crate::unique_ids::UniqueIds;
 use crate::watch::Watched;
+use crate::write_verify::{self, WriteVerify};
 use crate::{Description, Keys, Settings, bank, kafka};
 
 /// A generator's constructor.
@@ -108,6 +109,14 @@ pub const CATALOGUE: &[Entry] = &[
         Need::FreshReads,
         "k",
         |start| Box::new(Register::new(start.settings, start.names).without_cas()),
+    ),
+    entry(
+        write_verify::NAME,
+        write_verify::NAME,
+        "writes of new keys, which every node must return after the last heal",
+        Need::Acknowledged,
+        "w",
+        WriteVerify::begin,
     ),
     entry(
         "list-append",

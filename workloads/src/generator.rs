@@ -60,6 +60,18 @@ pub trait Generator: Send {
         None
     }
 
+    /// Whether a key is used again after an operation on it has failed. If so, the recovery waits
+    /// for each failing key to be served.
+    fn reuses_keys(&self) -> bool {
+        true
+    }
+
+    /// Whether a pinned operation is about that node's replica, so that no other node may serve it
+    /// if the node has crashed.
+    fn reads_replicas(&self) -> bool {
+        false
+    }
+
     /// Extra keys on which replicas are compared with `local-read` at the end of the run, in
     /// addition to the keys that operations used.
     fn replica_keys(&self) -> Vec<Json> {
@@ -82,6 +94,9 @@ pub trait Generator: Send {
     fn is_unconfirmed(&self, _outcome: &Outcome) -> bool {
         false
     }
+
+    /// Called during the final phase, once the nodes have had their time to converge.
+    fn expire(&mut self) {}
 
     /// Whether [`last`](Self::last) also supplies the final operations of a script, in place of
     /// [`look`](Self::look). It must then depend on [`completed`](Self::completed) alone.
@@ -256,6 +271,21 @@ impl Generators {
     /// [`Generator::node`].
     pub fn node<'a>(&self, client: usize, operation: &'a Operation) -> Option<&'a str> {
         self.part_of(client).node(operation)
+    }
+
+    /// [`Generator::reuses_keys`].
+    pub fn reuses_keys(&self, workload: usize) -> bool {
+        self.parts[workload].1.reuses_keys()
+    }
+
+    /// [`Generator::reads_replicas`].
+    pub fn reads_replicas(&self, client: usize) -> bool {
+        self.part_of(client).reads_replicas()
+    }
+
+    /// [`Generator::expire`].
+    pub fn expire(&mut self, client: usize) {
+        self.part(client).0.expire();
     }
 
     /// [`Generator::replica_keys`] of all workloads.

@@ -34,6 +34,7 @@ mod set;
 mod transactions;
 mod unique_ids;
 mod watch;
+mod write_verify;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;

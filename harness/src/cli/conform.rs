@@ -24,8 +24,11 @@ const COLUMN: usize = 13;
 #[command(after_long_help = help::conform())]
 #[command(mut_arg("trust_embedded", scenario_flags::no_embedded))]
 pub struct Arguments {
-    /// A built-in system, a system file or a Maelstrom node executable.
+    /// A built-in system, a system file, a Compose file or a Maelstrom node executable.
     system: String,
+    /// Check whether these test commands can fail (see `run --commands`).
+    #[arg(long, value_name = "PATH", value_parser = scenario_flags::existing, conflicts_with = "raft")]
+    commands: Option<String>,
     /// Run the Raft test suite instead of checking the node contract.
     #[arg(long)]
     raft: bool,
@@ -79,6 +82,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let request = Request {
         scenario: update!(PartialSettings {
             system: Some(arguments.system.clone()),
+            workload: arguments.commands.clone(),
             mode: arguments.mode,
             bug: arguments.bug.clone(),
             seed: Some(arguments.seed),
@@ -126,7 +130,7 @@ fn print(report: &Report) {
             Status::Pass => GREEN,
             Status::Fail => RED,
             Status::NotOffered => DIM,
-            Status::NotReached => YELLOW,
+            Status::NotReached | Status::Missed => YELLOW,
         };
         let (label, title) = ((style, row.status.label()), format!("{}: {}", row.id, row.title));
         if row.detail.is_empty() {
@@ -144,7 +148,9 @@ fn print(report: &Report) {
             page.line(format!("{:COLUMN$}run: {}", "", super::text::plain(&dir.to_string_lossy())));
         }
     }
-    let counts = Status::ALL.map(|status| format!("{} {}", report.count(status), status.label()));
+    let counts =
+        Status::ALL.into_iter().filter(|it| *it != Status::Missed || report.count(*it) > 0);
+    let counts = Vec::from_iter(counts.map(|it| format!("{} {}", report.count(it), it.label())));
     page.gap();
     page.paragraph(0, &format!("{}: {}", report.system, counts.join(", ")));
     output::print(page);

@@ -315,6 +315,10 @@ pub fn conform() -> String {
                 "the node contract, rule by rule (docs/start/your-raft.md#conformance)",
             ),
             ("whitewater conform ./my.toml --junit conform.xml", "in continuous integration"),
+            (
+                "whitewater conform compose.yml",
+                "can the workload fail? (docs/guide/compose.md#can-this-test-fail)",
+            ),
             ("whitewater conform raft --raft", "the Raft test suite"),
         ],
         &[

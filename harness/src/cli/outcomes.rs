@@ -15,7 +15,7 @@ use super::text::{self, Page};
 use super::verdict_text::{self, TEXT_AT, plural, shown, text_of};
 use crate::host::shell::quoted;
 use crate::judge::signature::{Signature, causes};
-use crate::judge::{self, unchecked_in, unchecked_text};
+use crate::judge::{self, Disruption, unchecked_in, unchecked_text};
 use crate::run::{Finished, Prepared, Repeated, RunResult, storage_problem};
 use crate::search::cpu_meter::{CPU_STAT, CpuMeter};
 use crate::search::interrupts::Interrupts;
@@ -256,6 +256,7 @@ impl<'a> Outcomes<'a> {
                 if self.series.counts.runs > 0 {
                     verdict_text::exercised(page, &self.series.coverage.report(), true);
                 }
+                verdict_text::disruption(page, self.series.disruption);
                 verdict_text::cpu_time(page, self.cpu.elapsed());
                 self.series.list(page, &shown(self.out));
             }
@@ -331,6 +332,7 @@ struct Series {
     counts: Counts,
     never_served: u64,
     coverage: Coverage,
+    disruption: Option<Disruption>,
     /// The protocol properties that no run checked.
     unchecked: Option<BTreeSet<String>>,
     failed: Vec<Failed>,
@@ -353,6 +355,7 @@ struct Failed {
 impl Series {
     fn add(&mut self, seed: u64, run: Option<&RunDir>, verdict: &RunVerdict) {
         self.counts.add(verdict.verdict);
+        Disruption::add(&mut self.disruption, Disruption::of(verdict));
         self.coverage.add(Coverage::of(verdict).unwrap_or_default());
         judge::keep_unchecked(&mut self.unchecked, unchecked_in(verdict));
         self.is_repeated |= self.last_seed == Some(seed);

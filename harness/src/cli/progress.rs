@@ -19,11 +19,11 @@ const BAR_COLUMNS: usize = 13;
 const LINE_EVERY: Duration = Duration::from_secs(5);
 
 /// The progress display that suits standard error. `quiet` shows nothing.
-pub fn watcher(length: Duration, quiet: bool) -> Box<dyn Watcher> {
+pub fn watcher(quiet: bool) -> Box<dyn Watcher> {
     if quiet {
         Box::new(Unwatched)
     } else if std::io::stderr().is_terminal() {
-        Box::new(Bar::new(length))
+        Box::new(Bar::new())
     } else {
         Box::new(Lines::default())
     }
@@ -75,9 +75,9 @@ impl Warnings {
 }
 
 impl Bar {
-    fn new(length: Duration) -> Self {
+    fn new() -> Self {
         let target = ProgressDrawTarget::stderr();
-        let bar = ProgressBar::with_draw_target(Some(length.as_millis() as u64), target);
+        let bar = ProgressBar::with_draw_target(None, target);
         let style = ProgressStyle::with_template("{bar:12} {msg}").expect("a constant template");
         bar.set_style(style);
         Bar { bar, rate: Rate::default(), warnings: Warnings::default() }
@@ -90,6 +90,7 @@ impl Watcher for Bar {
             self.bar.suspend(|| output::print_note(&warning));
         }
         let per_second = self.rate.update(elapsed, snapshot.totals.all());
+        self.bar.set_length(snapshot.time_limit.as_millis() as u64);
         self.bar.set_position(elapsed.as_millis() as u64);
         // Keep the line within the terminal's width, because a wrapped line cannot be redrawn.
         let columns = text::columns_of_stderr() - BAR_COLUMNS;

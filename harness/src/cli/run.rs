@@ -117,7 +117,6 @@ fn run_scenario(arguments: &Arguments, file: Option<&Path>) -> anyhow::Result<u8
             seed..seed + 1
         }
     };
-    let length = scenario.time_limit.0;
     let mut prepared = Terminal.prepare(scenario)?;
     let is_deterministic = prepared.backend().is_deterministic();
     if arguments.repeat > 1 && !is_deterministic {
@@ -154,7 +153,7 @@ fn run_scenario(arguments: &Arguments, file: Option<&Path>) -> anyhow::Result<u8
         repeat: arguments.repeat,
         jobs,
         cpu: &cpu,
-        watcher: &|| progress::watcher(length, style.json),
+        watcher: &|| progress::watcher(style.json),
         note: &|text| {
             if !style.json {
                 output::print_note(text);

@@ -302,7 +302,7 @@ pub fn compose(path: &str) -> Result<String, &'static str> {
 }
 
 /// A path in a form that cannot be taken for a built-in name.
-fn existing(path: &str) -> std::io::Result<String> {
+pub fn existing(path: &str) -> std::io::Result<String> {
     if std::fs::metadata(path)?.is_dir() {
         // Directories are not embedded in a run. Make the path absolute, so that a replay finds the
         // directory from any working directory.

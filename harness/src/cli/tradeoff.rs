@@ -80,7 +80,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         partition: &partition,
         out: &arguments.out,
         frontend: &Terminal,
-        watcher: &|| progress::watcher(partition.time_limit(), arguments.format == Format::Json),
+        watcher: &|| progress::watcher(arguments.format == Format::Json),
         runtime: runtime.handle(),
         interrupts: &Interrupts::listen(runtime.handle(), &Terminal),
     };

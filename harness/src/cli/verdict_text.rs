@@ -17,7 +17,7 @@ use super::output::{BOLD, DIM, GREEN, PLAIN, RED, YELLOW};
 use super::text::{Page, plain};
 use crate::host::shell::quoted;
 use crate::judge::signature::{Finding, findings};
-use crate::judge::{EXCEPTIONS, OK_UNDER_FAULTS, unchecked_in, unchecked_text};
+use crate::judge::{Disruption, EXCEPTIONS, OK_UNDER_FAULTS, unchecked_in, unchecked_text};
 use crate::search::cpu_meter::CPU_STAT;
 use crate::words::successes;
 pub use crate::words::{plural, shown};
@@ -66,6 +66,7 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
     {
         exercised(page, &coverage.report(), verbose);
     }
+    disruption(page, Disruption::of(verdict));
     if let Some(summary) = results::gst::summary(verdict) {
         page.item(0, (BOLD, "gst"), TEXT_AT, &summary);
     }
@@ -96,6 +97,11 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
             next_steps(page, &run);
         }
     }
+}
+
+/// Writes what the faults did to the clients.
+pub fn disruption(page: &mut Page, seen: Option<Disruption>) {
+    seen.inspect(|it| page.item(0, (BOLD, "disruption"), TEXT_AT, &it.summary()));
 }
 
 /// Writes the CPU time of a run or a series.

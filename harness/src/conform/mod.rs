@@ -3,16 +3,21 @@
 mod contract;
 pub mod raft;
 mod report;
+mod sensitivity;
 
 use std::path::Path;
 
 use results::PartialSettings;
 use tokio::runtime::Handle;
 
-use crate::search::frontend::Frontend;
+use crate::search::frontend::{Frontend, usage};
 use crate::search::interrupts::Interrupts;
-pub use contract::check;
+use crate::system::System;
+use crate::system::test_commands::TestCommands;
 pub use report::{Report, Row, Status};
+
+/// The folder of the runs in the output directory.
+const FOLDER: &str = "conform";
 
 /// The system to check, and the means to run it.
 pub struct Request<'a> {
@@ -23,4 +28,27 @@ pub struct Request<'a> {
     pub frontend: &'a dyn Frontend,
     pub runtime: &'a Handle,
     pub interrupts: &'a Interrupts,
+}
+
+/// Checks the contract of the nodes and their client program, and whether a workload that reaches
+/// the product through the user's own client or commands can fail. With `rule`, checks only that
+/// rule of the contract.
+pub fn check(request: &Request, rule: Option<&str>) -> anyhow::Result<Vec<Row>> {
+    let (name, workload) = (&request.scenario.system, request.scenario.workload.as_deref());
+    let system = System::load_for(name.as_deref().unwrap_or_default(), workload).map_err(usage)?;
+    let default = system.defaults.as_ref().and_then(|it| it.workload.as_deref());
+    let has_commands =
+        workload.or(default).map_or(system.defaults_to_commands(), TestCommands::is_workload);
+    // whitewater itself is the client program of commands, so they have no contract to check.
+    let has_contract = !has_commands && system.command_lines().is_none();
+    if !has_contract && let Some(rule) = rule {
+        return Err(usage(format!("rule `{rule}` does not apply to commands: omit --rule")).into());
+    }
+    let mut rows = if has_contract { contract::check(request, rule)? } else { Vec::new() };
+    let is_sound = rule.is_none() && rows.iter().all(|it| it.status != Status::Fail);
+    if is_sound && (!has_contract || system.client.is_some()) && !request.interrupts.was_signalled()
+    {
+        rows.extend(sensitivity::check(request)?);
+    }
+    Ok(rows)
 }

@@ -18,10 +18,13 @@ pub enum Status {
     NotOffered,
     /// The rule or scenario applies, but no run exercised it.
     NotReached,
+    /// The workload did not notice deliberate damage. This does not affect the exit code.
+    Missed,
 }
 
 impl Status {
-    pub const ALL: [Status; 4] = [Self::Pass, Self::Fail, Self::NotOffered, Self::NotReached];
+    pub const ALL: [Status; 5] =
+        [Self::Pass, Self::Fail, Self::NotOffered, Self::NotReached, Self::Missed];
 
     pub fn label(self) -> &'static str {
         match self {
@@ -29,6 +32,7 @@ impl Status {
             Self::Fail => "fail",
             Self::NotOffered => "not offered",
             Self::NotReached => "not reached",
+            Self::Missed => "missed",
         }
     }
 }

@@ -50,6 +50,8 @@ pub struct Clients {
     retry_safe: bool,
     /// See [`super::Plan::backoff`].
     backoff: Option<u64>,
+    /// See [`super::Plan::has_command_lines`].
+    has_command_lines: bool,
     /// Time between two operations of one client, if the rate is limited.
     interval: Option<Nanos>,
     mode: Mode,
@@ -59,6 +61,8 @@ pub struct Clients {
     successes: Successes,
     /// The time of the last heal.
     healed_at: Nanos,
+    /// The node that acknowledged the latest write of a register.
+    pub writer: Option<NodeId>,
     pub overdue: Overdue,
     pacing: Pacing,
     /// The deadline for repeating final reads that miss an acknowledged write.
@@ -103,6 +107,7 @@ impl Clients {
             timeout: nanos(timeout),
             retry_safe: false,
             backoff: Some(1),
+            has_command_lines: false,
             interval,
             mode: Mode::Idle,
             totals: Totals::default(),
@@ -110,6 +115,7 @@ impl Clients {
             answers: AnswerTally::default(),
             successes: Successes::default(),
             healed_at: Nanos::MAX,
+            writer: None,
             overdue: Overdue::default(),
             pacing: Pacing::default(),
             confirm_until: None,
@@ -128,6 +134,13 @@ impl Clients {
     pub fn with_retries(mut self, retry_safe: bool, backoff: Option<u64>) -> Self {
         (self.retry_safe, self.backoff) = (retry_safe, backoff);
         self
+    }
+
+    /// Slows the retries if each attempt starts a process. Call it after [`Clients::with_retries`].
+    #[must_use]
+    pub fn with_command_lines(self, has_command_lines: bool) -> Self {
+        let factor = if has_command_lines { limits::COMMAND_BACKOFF } else { 1 };
+        Clients { has_command_lines, backoff: self.backoff.map(|it| it * factor), ..self }
     }
 
     /// Enables lulls, if the rate is limited and there is no script.
@@ -157,14 +170,19 @@ impl Clients {
 
     /// Whether a kind of operation has yet to succeed again, or a node has yet to answer. Scripted
     /// operations are not repeated, so their success is not awaited.
-    pub fn await_service(&self, now: Nanos) -> bool {
+    pub fn await_service(&self, now: Nanos, workload: &Generators) -> bool {
         // An operation that is about to time out has not been counted as a failure yet.
         let is_slow = |it: &PendingOp| {
             it.invoked_at >= self.healed_at
                 && now - it.invoked_at > nanos(limits::RECOVERY_INTERVAL)
                 && self.successes.is_untried(&it.operation)
         };
-        let mut pending = self.clients.iter().flat_map(|it| &it.current);
+        let reusing = self
+            .clients
+            .iter()
+            .enumerate()
+            .filter(|it| workload.reuses_keys(it.0 % workload.count()));
+        let mut pending = reusing.flat_map(|it| &it.1.current);
         !self.source.is_scripted() && self.successes.are_awaited()
             || self.missing_nodes().next().is_some()
             || self.answers.nodes.is_some() && pending.any(is_slow)
@@ -434,7 +452,8 @@ impl Clients {
             return None;
         }
         let is_read_only = self.is_read_only();
-        let is_lull = self.lulls.as_ref().is_some_and(|it| it.skips(now, self.totals.ok));
+        let is_lull =
+            !is_read_only && self.lulls.as_ref().is_some_and(|it| it.skips(now, self.totals.ok));
         let target = self.clients[at].target.take();
         let node = target.map(|(node, _)| node);
         let next = match target {
@@ -514,13 +533,24 @@ impl Clients {
         let client = &mut self.clients[at];
         let Some(current) = client.current.take() else { return };
         self.answers.ended(current.operation.f, current.invoked_at);
+        if self.confirm_until.is_some_and(|until| current.invoked_at >= until) {
+            workload.expire(at);
+        }
         workload.completed(at, &current.operation, &outcome);
         let period = match current.invoked_at < self.healed_at {
             true => Period::BeforeHeal,
             false if self.source.reads_only() => Period::ReadOnly,
             false => Period::Healed,
         };
-        self.successes.count(at % workload.count(), &current.operation, &outcome, period);
+        let part = at % workload.count();
+        let keyless = (!workload.reuses_keys(part))
+            .then(|| Operation { key: None, ..current.operation.clone() });
+        self.successes.count(
+            part,
+            keyless.as_ref().unwrap_or(&current.operation),
+            &outcome,
+            period,
+        );
         let process = client.process;
         match outcome {
             Outcome::Ok(_) => self.totals.ok += 1,
@@ -540,7 +570,12 @@ impl Clients {
                 client.queued.push(current.operation.clone());
             }
             if self.pacing.pauses(at, &current.operation, &outcome) {
-                client.due = now.saturating_add(nanos(limits::FINAL_OP_PAUSE));
+                let pause = if self.has_command_lines {
+                    limits::FINAL_COMMAND_PAUSE
+                } else {
+                    limits::FINAL_OP_PAUSE
+                };
+                client.due = now.saturating_add(nanos(pause));
             }
         }
         let node = self.nodes[current.node].clone();

@@ -4,6 +4,7 @@ mod evidence;
 mod planning;
 mod quiet;
 mod records;
+mod respite;
 mod source;
 mod stages;
 mod stalls;
@@ -38,7 +39,7 @@ use crate::nemesis::operators::request;
 use crate::nemesis::schedule::{Pace, Turn};
 use crate::nemesis::stall::{self, Stalls};
 use crate::nemesis::twins::Rounds;
-use crate::nemesis::{self, FaultAction, FaultKind, NodeView, Plan, Restart, Skip};
+use crate::nemesis::{self, FaultAction, FaultKind, NodeView, Restart, Skip};
 use crate::net::{Effect, FaultId, Link, LinkTable};
 use records::{event_of, record, skip};
 use source::Source;
@@ -115,7 +116,10 @@ pub struct Faults {
     healed: VecDeque<(FaultId, &'static FaultKind)>,
     /// The fault groups in which at least one fault has taken effect.
     effective: BTreeSet<&'static str>,
-    pub starvation: starvation::Starvation,
+    starvation: starvation::Starvation,
+    respite: Option<respite::Respite>,
+    /// The faults of `nemesis::finale`, until the workload begins.
+    fixed: Vec<(Nanos, PendingFault)>,
 }
 
 struct ActiveFault {
@@ -160,7 +164,7 @@ enum EffectState {
 
 impl Faults {
     pub fn new(setup: Setup) -> Self {
-        let source = Source::new(&setup);
+        let (source, fixed) = (Source::new(&setup), source::fixed(&setup));
         let Setup { seed, script, clients, operator, can_halt, is_deterministic, .. } = setup;
         let scripted =
             (0..).zip(script).map(|(at, (script, kind))| PendingFault::scripted(script, kind, at));
@@ -174,6 +178,8 @@ impl Faults {
             triggers_rush: false,
             queue,
             traps: Traps::new(setup.stalls, seed),
+            respite: respite::Respite::new(seed, source.heuristics),
+            fixed,
             source,
             availability: setup.availability,
             clients: (0..clients).map(client_name).collect(),
@@ -224,6 +230,7 @@ impl Faults {
     /// Marks the start of the workload.
     pub fn begin(&mut self, now: Nanos) {
         self.queue.begin(now);
+        self.fixed.drain(..).for_each(|(at, fault)| self.queue.add(now.saturating_add(at), fault));
         self.traps.begin(now);
     }
 
@@ -299,7 +306,8 @@ impl Faults {
                 continue;
             }
             let may_wait = pending.postponed < nanos(limits::TURN_TIMEOUT);
-            match pending.turn.is_some() && may_wait && !nodes.are_serving() {
+            let awaits_turn = pending.turn.is_some() && may_wait && !nodes.are_serving();
+            match awaits_turn || self.must_wait(&pending, now, nodes) {
                 true => self.postpone(pending, now),
                 false => self.inject(pending, now, nodes, out),
             }
@@ -312,7 +320,7 @@ impl Faults {
         }
     }
 
-    /// Postpones a rolling crash, and the rest of the schedule, while earlier victims recover.
+    /// Postpones a fault, and the rest of the schedule, while earlier victims recover.
     fn postpone(&mut self, pending: PendingFault, now: Nanos) {
         let by = self.queue.postpone(pending, now.saturating_add(nanos(limits::TURN_POLL)));
         for first in self.active.values_mut().filter(|fault| fault.turn == Some(Turn::First)) {
@@ -595,34 +603,9 @@ impl Faults {
         }
     }
 
-    /// Lets drawn restarts erase the data of only a minority of nodes, and allows one `restart`
-    /// fault per node at a time.
-    fn admit_restart(
-        &self,
-        mut plan: Plan,
-        pending: &PendingFault,
-        nodes: &Nodes,
-    ) -> Result<Plan, Skip> {
-        let FaultAction::Restart(_, how) = plan.action else { return Ok(plan) };
-        if how.loses_data()
-            && nodes.corruptible(&plan.targets) != plan.targets
-            && pending.targets.is_empty()
-        {
-            let victim = nodes.iter().find(|node| node.is_corrupt).map(|node| node.id.clone());
-            plan.targets =
-                vec![victim.ok_or_else(|| {
-                    Skip("it needs 3 nodes, or a `[[fault]]` with `targets`".into())
-                })?];
-        }
-        let is_busy = plan.targets.iter().any(|node| self.restarts.is_restarting(node));
-        if is_busy && !matches!(how, Restart::Switch { .. }) {
-            return Err(Skip("its node is already restarting".into()));
-        }
-        nemesis::restrict_to_live(plan, &nodes.view())
-    }
-
     fn heal(&mut self, id: FaultId, now: Nanos, nodes: &mut Nodes, out: &mut Vec<Action>) {
         let Some(fault) = self.active.remove(&id) else { return };
+        self.respite.iter_mut().for_each(|it| it.healed(now));
         let end = fault.ends_with.as_ref().and_then(|it| it.trigger.site.as_deref());
         out.extend(unreached(fault.kind, end));
         if !fault.links.is_empty() {

@@ -73,6 +73,10 @@ pub const FINAL_READS: Duration = Duration::from_secs(10);
 /// The pause after a final operation that made no progress.
 pub const FINAL_OP_PAUSE: Duration = Duration::from_millis(100);
 
+/// That pause, and the factor on the back-off, if each attempt starts a process. With these, an
+/// outage costs about as much CPU time as the workload.
+pub const FINAL_COMMAND_PAUSE: Duration = Duration::from_secs(1);
+pub const COMMAND_BACKOFF: u64 = 40;
 /// The maximum number of contract breaches in the manifest.
 pub const BREACHES_NOTED: usize = 20;
 

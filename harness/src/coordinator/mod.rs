@@ -54,6 +54,7 @@ use tracer::SiteWatch;
 use workloads::generator::Generators;
 
 use crate::manifest::BreachKind::{self, Malformed};
+use crate::nemesis::finale::writing_time;
 use crate::nemesis::heuristics::Heuristic;
 use crate::nemesis::moments::Seen;
 use crate::nemesis::stall::{Stalls, is_stall};
@@ -93,6 +94,16 @@ pub struct Coordinator {
     /// See [`RecoveryWait::extend_if`].
     may_extend: bool,
     durable_within: Option<Duration>,
+    /// The rest of [`Plan::verification_time`], and the successes when it was last drawn on.
+    verification_time: Duration,
+    ok_at_extension: u64,
+    /// With the heuristic `reread`: how long clients write, and when that time ends.
+    writing_time: Option<Nanos>,
+    writes_until: Option<Nanos>,
+    /// Whether faults take the node that acknowledges writes for the leader.
+    follows_writes: bool,
+    /// The nodes that are not restarted once the workload has begun.
+    doomed: Vec<NodeId>,
     family: &'static Family,
     confirmation: Option<Confirmation>,
     durable: bool,
@@ -130,6 +141,8 @@ pub struct Coordinator {
 pub struct Snapshot {
     /// The phase, in a word or two.
     pub phase: &'static str,
+    /// The duration of the fault phase.
+    pub time_limit: Duration,
     /// Outcomes so far.
     pub totals: Totals,
     /// The node that reports being the leader.
@@ -188,8 +201,21 @@ impl Coordinator {
             suspect: None,
             recovery_limit: nanos(plan.recovery_limit),
             awaits_service: plan.awaits_service,
-            may_extend: plan.awaits_service && plan.is_deterministic,
+            may_extend: plan.awaits_service && plan.is_deterministic && !plan.stays_down,
             durable_within: plan.durable_within,
+            verification_time: plan.verification_time,
+            ok_at_extension: 0,
+            writing_time: plan
+                .heuristics
+                .has(Heuristic::Reread)
+                .then(|| nanos(writing_time(plan.pace.length, plan.heuristics))),
+            writes_until: None,
+            follows_writes: plan.heuristics.has(Heuristic::Recover) && plan.client_nodes.len() > 1,
+            doomed: plan.nodes[..plan.nodes.len() - plan.spared]
+                .iter()
+                .filter(|_| plan.stays_down)
+                .cloned()
+                .collect(),
             family: plan.family,
             confirmation: plan.confirmation,
             durable: plan.durable,
@@ -233,7 +259,8 @@ impl Coordinator {
             )
             .with_script(plan.operations)
             .with_lulls(lulls)
-            .with_retries(plan.retry_safe, plan.backoff),
+            .with_retries(plan.retry_safe, plan.backoff)
+            .with_command_lines(plan.has_command_lines),
             workload: plan.workload,
             phase: Phase::Finished,
             ending: Ending::Completed,
@@ -339,6 +366,7 @@ impl Coordinator {
         let is_starting = matches!(self.phase, Phase::Starting { .. });
         Snapshot {
             phase: self.phase.name(),
+            time_limit: Duration::from_nanos(self.time_limit),
             totals: self.totals(),
             leader: self.nodes.leader().map(|at| view[at].id.clone()),
             has_status: self.nodes.have_status(),
@@ -453,6 +481,9 @@ impl Coordinator {
                     self.clients.answered(client, msg_id, &reply, now, workload, out);
                 if let (Some(served), Phase::Recovering(wait)) = (served, &mut self.phase) {
                     wait.served(served);
+                }
+                if let Some(writer) = self.clients.writer.take().filter(|_| self.follows_writes) {
+                    self.nodes.presumed_leader = self.hosts.iter().position(|it| *it == writer);
                 }
                 if let Some((node, what)) = breach {
                     self.breached(node, Malformed, what, out);

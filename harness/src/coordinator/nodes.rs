@@ -416,9 +416,19 @@ impl Nodes {
     /// Ends a fault's hold on all nodes. Returns the nodes that were resumed and those that were
     /// restarted; other faults may still hold the rest.
     pub fn release(&mut self, fault: FaultId, out: &mut Vec<Action>) -> (Vec<NodeId>, Vec<NodeId>) {
+        self.release_at(None, fault, out)
+    }
+
+    /// [`Nodes::release`] for `only` this node, if one is given.
+    pub fn release_at(
+        &mut self,
+        only: Option<&NodeId>,
+        fault: FaultId,
+        out: &mut Vec<Action>,
+    ) -> (Vec<NodeId>, Vec<NodeId>) {
         let mut continued = Vec::new();
         let mut started = Vec::new();
-        for node in &mut self.nodes {
+        for node in self.nodes.iter_mut().filter(|it| only.is_none_or(|id| it.id == *id)) {
             node.heal_disk(fault, out);
             node.release_process(fault, out);
             if node.paused_by.remove(&fault) && node.paused_by.is_empty() && node.resume(out) {

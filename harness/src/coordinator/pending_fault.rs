@@ -43,7 +43,7 @@ pub struct PendingFault {
     spares_actor: bool,
     /// Its position in a rolling crash, which selects its targets at injection.
     pub turn: Option<Turn>,
-    /// How long it has waited for the earlier victims of the rolling crash to recover.
+    /// How long it has waited for the victims of earlier faults to recover.
     pub postponed: Nanos,
     /// The event that heals it early.
     pub ends_with: Option<Condition>,
@@ -138,6 +138,11 @@ impl PendingFault {
     /// A fault outside the schedule and the scenario's script.
     pub fn unscripted(script: ScriptedFault, kind: &'static FaultKind) -> PendingFault {
         PendingFault { is_scripted: false, ..PendingFault::scripted(script, kind, 0) }
+    }
+
+    /// Whether only the random schedule determines its time, and no script, trigger or other fault.
+    pub fn is_independent(&self) -> bool {
+        !(self.is_scripted || self.is_follow_up) && self.turn.is_none() && self.cause == "schedule"
     }
 
     /// The name of the site that its trigger still waits for.
@@ -338,7 +343,8 @@ impl FaultQueue {
         }
         while self.timed.first_key_value().is_some_and(|((at, _), _)| now >= *at) {
             let (_, fault) = self.timed.pop_first()?;
-            if !fault.is_scripted && !fault.is_follow_up {
+            let has_drawn_next = fault.postponed > 0 && fault.turn.is_none();
+            if !fault.is_scripted && !fault.is_follow_up && !has_drawn_next {
                 self.draw();
             }
             match &fault.awaited {

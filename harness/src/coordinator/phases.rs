@@ -136,7 +136,10 @@ impl Coordinator {
                 _ => false,
             };
             if faults_act {
-                self.faults.starvation.count(self.totals());
+                self.faults.count(self.totals());
+                if self.writes_until.take_if(|until| now >= *until).is_some() {
+                    self.clients.begin_read_only();
+                }
                 self.faults.advance(now, &mut self.nodes, out);
                 if self.faults.take_rush() {
                     self.clients.rush();
@@ -290,7 +293,9 @@ impl Coordinator {
                     && self
                         .commands
                         .as_ref()
-                        .map_or(self.clients.await_service(now), |it| it.await_service(now));
+                        .map_or(self.clients.await_service(now, &self.workload), |it| {
+                            it.await_service(now)
+                        });
                 wait.is_over(now, &self.nodes, members.clone(), answers, awaits_service).then(
                     || {
                         self.commands.iter_mut().for_each(|it| it.finish(now));
@@ -315,6 +320,16 @@ impl Coordinator {
             }),
             Phase::FinalReads { until } => {
                 if now >= *until {
+                    // The reads of a long run get more time for as long as some succeed.
+                    let ok = self.totals().ok;
+                    let has_progress = std::mem::replace(&mut self.ok_at_extension, ok) < ok;
+                    let time_left = std::mem::take(&mut self.verification_time);
+                    if has_progress && !time_left.is_zero() {
+                        self.verification_time = time_left.saturating_sub(limits::FINAL_READS);
+                        return Some(Phase::FinalReads {
+                            until: now.saturating_add(nanos(limits::FINAL_READS)),
+                        });
+                    }
                     self.clients.drain(now, limits::FINAL_READS);
                     self.clients.cancel_queued();
                 }
@@ -384,6 +399,8 @@ impl Coordinator {
             self.clients.watch_nodes();
         }
         self.faults.begin(now);
+        self.writes_until = self.writing_time.map(|it| now.saturating_add(it));
+        self.doomed.iter().for_each(|node| self.nodes.stay_down(node));
         match &mut self.commands {
             Some(commands) => commands.drive(now),
             None => self.clients.begin(now),

@@ -82,8 +82,14 @@ pub struct Plan {
     /// Whether the recovery lasts until the work that succeeded before succeeds again. It is false
     /// only in replays of old runs.
     pub awaits_service: bool,
-    /// How long final reads may lack an acknowledged append, if that is checked.
+    /// How long final reads may lack an acknowledged write, if that is checked.
     pub durable_within: Option<Duration>,
+    /// The extra time for final reads whose number grows with the length of the run.
+    pub verification_time: Duration,
+    /// Whether each attempt of a client starts a process.
+    pub has_command_lines: bool,
+    /// Whether killed nodes are never restarted.
+    pub stays_down: bool,
     /// Whether the system promises that its state survives a crash. If not, a node that exits by
     /// itself stays down: a restart would lose state that the system never promised to keep.
     pub durable: bool,

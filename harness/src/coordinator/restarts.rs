@@ -297,7 +297,7 @@ impl Restarts {
                 self.lost_data.replace((it.fault, it.name), node, change, now, out)
             }
             Step::Switch => self.switch(&it.node, out),
-            Step::Start => drop(nodes.release(it.fault, out)),
+            Step::Start => drop(nodes.release_at(Some(&it.node), it.fault, out)),
             Step::AwaitProcess => return node.process == Process::Running,
             Step::Recover(_) => return answers || is_due,
             Step::Crashed => {

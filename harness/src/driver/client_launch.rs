@@ -20,7 +20,9 @@ use crate::net::Ports;
 use crate::programs::runner::{self, ContainerState, Readiness, Request};
 use crate::programs::{http_client, line_client};
 use crate::system::test_commands::TestCommands;
-use crate::system::{Container, MAIN_PROCESS, Places, fill, sdk_library};
+use crate::system::{
+    ClientCommand, CommandLine, Container, MAIN_PROCESS, Places, fill, sdk_library,
+};
 
 /// The nodes' directories, within the run directory.
 const NODES: &str = "nodes";
@@ -62,14 +64,20 @@ impl Launcher {
                 let http = serde_json::to_string(http).expect("exchanges are JSON");
                 vec![whitewater.clone(), http_client::SUBCOMMAND.to_owned(), port, http]
             }
-            Some((command, None)) => {
+            Some((ClientCommand::Lines(_), None)) => Vec::new(),
+            Some((ClientCommand::Program(command), None)) => {
                 antithesis::prepare(self.run_dir.path(), folder, 0, &mut env)?;
                 directories.push(SDK_DIR);
                 places.fill_all(command)?
             }
         };
         let mut rootfs = None;
-        if let Some(commands) = &self.system.commands {
+        let of_lines = self
+            .system
+            .command_lines()
+            .and(self.system.client.as_ref())
+            .map(TestCommands::of_client);
+        if let Some(commands) = self.system.commands.as_ref().or(of_lines.as_ref()) {
             let run = self.run_dir.path();
             let container =
                 commands.container.as_ref().and_then(|it| Some((it, it.container.as_ref()?)));
@@ -221,6 +229,22 @@ impl Launcher {
             }
             spec.commands.insert(command.name, argv);
         }
+        spec.lines = self.system.command_lines().map(|lines| {
+            let host =
+                |it: &NodeId| (it.to_string(), self.system.distinct_hostname(it, &self.nodes));
+            let commands = lines.map(|line| CommandLine {
+                run: anchored(line.run.iter().map(|it| places.fill_known(it)).collect()),
+                stdin: places.fill_known(&line.stdin),
+                ..line.clone()
+            });
+            let has_integer_keys = self.system.keys() == workloads::Keys::Integers;
+            runner::Lines {
+                commands,
+                hosts: serving.iter().map(host).collect(),
+                has_integer_keys,
+                op_timeout: self.op_timeout,
+            }
+        });
         for node in &self.nodes {
             places.set("node", node.as_str());
             let readiness = match commands.ready.is_empty() || !serving.contains(node) {

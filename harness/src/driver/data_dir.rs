@@ -1,5 +1,6 @@
 //! Replaces the data directory of a stopped node. Copies are stored next to it.
 
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::Path;
 use std::{fs, io};
 
@@ -29,10 +30,19 @@ pub fn remove(dir: &Path) -> io::Result<()> {
     if dir.exists() { fs::remove_dir_all(dir) } else { Ok(()) }
 }
 
-/// Copies files, directories and symbolic links, with their permissions.
+/// Copies files, directories and symbolic links, with their permissions. The copy of a container's
+/// layer also has overlayfs's records of deletions: whiteouts and opaque directories.
 pub fn copy(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir(to)?;
-    for entry in fs::read_dir(from)? {
+    for name in ["trusted.overlay.opaque", "user.overlay.opaque"] {
+        let mut value = [0; 1];
+        if rustix::fs::getxattr(from, name, &mut value[..]).is_ok() {
+            rustix::fs::setxattr(to, name, &value, rustix::fs::XattrFlags::empty())?;
+        }
+    }
+    // overlayfs makes its work directory unreadable, and creates it anew at each mount.
+    let is_readable = fs::metadata(from)?.mode() & 0o777 != 0;
+    for entry in is_readable.then(|| fs::read_dir(from)).transpose()?.into_iter().flatten() {
         let entry = entry?;
         let (kind, from, to) = (entry.file_type()?, entry.path(), to.join(entry.file_name()));
         if kind.is_dir() {
@@ -41,6 +51,8 @@ pub fn copy(from: &Path, to: &Path) -> io::Result<()> {
             std::os::unix::fs::symlink(fs::read_link(from)?, to)?;
         } else if kind.is_file() {
             fs::copy(from, to)?;
+        } else if kind.is_char_device() {
+            fs::hard_link(from, to)?;
         }
     }
     fs::set_permissions(to, fs::metadata(from)?.permissions())

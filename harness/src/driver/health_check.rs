@@ -163,7 +163,7 @@ impl HealthCheck {
                 }
                 Some(report) => {
                     let asked = self.asked().to_owned();
-                    let is_start = self.asked == Asked::AfterStart;
+                    let is_start = matches!(self.asked, Asked::AfterStart | Asked::Setup);
                     let problem = || match &answer.reply {
                         AnyReply::Known(Reply::Error { text, .. })
                             if is_start && !text.is_empty() =>

@@ -28,6 +28,7 @@ pub struct Launcher {
     /// The length of the requests for quiet periods that have been read.
     pub quiet_requests_read: u64,
     pub start_limit: std::time::Duration,
+    pub op_timeout: std::time::Duration,
     /// All nodes, twins included.
     pub nodes: Vec<NodeId>,
     pub byzantine: Byzantine,

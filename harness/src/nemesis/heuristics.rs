@@ -34,6 +34,20 @@ heuristics! {
     Messages "messages" true,
     CrashPoints "crash-points" true,
     Sites "sites" true,
+    // `run::pace` selects these by the kind of system, so `all` does not switch them on.
+    LongFaults "long-faults" false,
+    LightLoad "light-load" false,
+    LongRecovery "long-recovery" false,
+    PlainFaults "plain-faults" false,
+    Recover "recover" false,
+    LongOutage "long-outage" false,
+    Reread "reread" false,
+}
+
+impl Heuristic {
+    pub fn name(self) -> &'static str {
+        TABLE[self as usize].1
+    }
 }
 
 /// The prefix that switches a heuristic off.
@@ -60,7 +74,9 @@ impl Heuristics {
         let mut set = Heuristics::default();
         for change in changes {
             let name = change.strip_prefix(OFF).unwrap_or(change);
-            let named = TABLE.iter().filter(|it| it.1 == name || name == "all");
+            let is_in_all =
+                |it: Heuristic| name != change || (it as u32) < Heuristic::LongFaults as u32;
+            let named = TABLE.iter().filter(|it| it.1 == name || name == "all" && is_in_all(it.0));
             let bits: u32 = named.map(|it| 1 << it.0 as u32).sum();
             if bits == 0 {
                 let known = Vec::from_iter(names()).join(", ");

@@ -16,6 +16,7 @@ mod drop;
 mod due;
 mod effects;
 pub mod episodes;
+pub mod finale;
 pub mod flap;
 pub mod focus;
 pub mod follow_up;

@@ -10,7 +10,7 @@ use serde_json::{Value as Json, json};
 use ureq::Agent;
 use ureq::http::Request;
 
-use super::request_loop::{self, error_reply, io_error_reply};
+use super::request_loop::{self, error_reply, fill, io_error_reply};
 use crate::system::{Exchange, Http};
 
 /// The hidden subcommand.
@@ -78,20 +78,6 @@ fn answer(agent: &Agent, node: &str, http: &Http, request: &Json) -> Json {
     }
 }
 
-/// Replaces `{key}`, `{value.base64}` and so on with the request's fields.
-fn fill(template: &str, request: &Json) -> String {
-    let mut text = template.to_owned();
-    for name in ["key", "value", "from", "to"] {
-        let field = match &request[name] {
-            Json::String(field) if name == "key" => field.clone(),
-            field => field.to_string(),
-        };
-        text = text.replace(&format!("{{{name}.base64}}"), &BASE64.encode(&field));
-        text = text.replace(&format!("{{{name}}}"), &field);
-    }
-    text
-}
-
 /// Translates an HTTP response to a reply body.
 fn interpret(exchange: &Exchange, kind: &str, status: u16, text: &str) -> Json {
     let detail = || format!("HTTP {status}: {text:.200}");
@@ -149,7 +135,8 @@ fn restore_numbers(value: Json) -> Json {
     }
 }
 
-fn decoded(value: &str) -> Option<Json> {
+/// The JSON value of which this is the base64.
+pub(super) fn decoded(value: &str) -> Option<Json> {
     serde_json::from_slice(&BASE64.decode(value).ok()?).ok()
 }
 

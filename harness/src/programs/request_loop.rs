@@ -4,6 +4,8 @@
 use std::io::Write as _;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
 use protocol::error_code;
 use serde_json::{Value as Json, json};
 
@@ -31,6 +33,20 @@ pub fn serve_lines(
             let _ = writeln!(output.lock().unwrap_or_else(PoisonError::into_inner), "{answer}");
         });
     }
+}
+
+/// Replaces `{key}`, `{value.base64}` and so on with the request's fields.
+pub fn fill(template: &str, request: &Json) -> String {
+    let mut text = template.to_owned();
+    for name in ["key", "value", "from", "to"] {
+        let field = match &request[name] {
+            Json::String(field) if name == "key" => field.clone(),
+            field => field.to_string(),
+        };
+        text = text.replace(&format!("{{{name}.base64}}"), &BASE64.encode(&field));
+        text = text.replace(&format!("{{{name}}}"), &field);
+    }
+    text
 }
 
 /// The body of an error reply.

@@ -11,10 +11,10 @@ use results::scenario::{Mode, Overrides};
 use results::{Error, PartialSettings, Settings, Span};
 use serde_json::{Value as Json, json};
 
-use super::{availability, gst, maelstrom, workloads};
+use super::{availability, gst, maelstrom, pace, workloads};
 use crate::nemesis::episodes;
 use crate::system::test_commands::{self, TestCommands};
-use crate::system::{Backend, System};
+use crate::system::{Backend, System, spread_rate};
 
 /// A source of defaults.
 struct Layer {
@@ -28,7 +28,7 @@ struct Layer {
 }
 
 /// In order of precedence.
-const LAYERS: [Layer; 8] = [
+const LAYERS: [Layer; 9] = [
     // Running a test command costs far more than sending a request. The load for commands therefore
     // overrides the system file's load, which was chosen for requests.
     Layer {
@@ -42,6 +42,7 @@ const LAYERS: [Layer; 8] = [
         is_firm: true,
         values: |sources, set| sources.command_load(set),
     },
+    Layer { name: "command lines", is_firm: true, values: command_lines },
     Layer {
         name: "traced stdio",
         is_firm: true,
@@ -81,6 +82,8 @@ const LAYERS: [Layer; 8] = [
 /// The settings that an adjustment must keep.
 struct Fixed<'a> {
     scenario: &'a PartialSettings,
+    /// The values of the scenario and of the system file.
+    given: &'a PartialSettings,
     /// The values of the scenario and of the layers with `is_firm`.
     firm: &'a PartialSettings,
 }
@@ -89,7 +92,7 @@ type Adjustment = fn(&System, &Fixed<'_>, &mut Settings);
 
 /// The adjustments with their names, in the order of application.
 const ADJUSTMENTS: [(&str, Adjustment); 3] = [
-    ("the system's `timing`", |system, fixed, run| system.scale_pace(fixed.firm, run)),
+    ("the system's `timing`", pace_for_timing),
     ("the system's confirmation depth", pace_for_confirmations),
     ("`availability`", |system, fixed, run| {
         availability::raise_defaults(run, system, fixed.scenario);
@@ -106,7 +109,7 @@ struct Sources<'a> {
 
 impl Sources<'_> {
     fn has_commands(&self) -> bool {
-        self.system.is_some_and(|it| it.commands.is_some())
+        self.system.is_some_and(System::defaults_to_commands)
     }
 
     fn is_traced(&self, set: &PartialSettings) -> bool {
@@ -134,6 +137,21 @@ fn system_file(sources: &Sources<'_>, set: &PartialSettings) -> Option<PartialSe
     Some(defaults)
 }
 
+/// Each request starts a process, which connects anew.
+fn command_lines(sources: &Sources<'_>, set: &PartialSettings) -> Option<PartialSettings> {
+    let system = sources
+        .system
+        .filter(|_| !set.workload.as_deref().is_some_and(TestCommands::is_workload))?;
+    Some(update!(PartialSettings {
+        workload: Some(system.command_lines()?.workload(&system.promises).to_owned()),
+        clients: Some(6),
+        rate: Some(10.0),
+        op_timeout: Some(Span(Duration::from_secs(3))),
+        min_ok: Some(5),
+        ..PartialSettings::default()
+    }))
+}
+
 fn with_rate(rate: f64) -> PartialSettings {
     update!(PartialSettings { rate: Some(rate), ..PartialSettings::default() })
 }
@@ -151,6 +169,14 @@ fn traced_lockstep() -> PartialSettings {
         time_limit: span(20_000),
         ..PartialSettings::default()
     })
+}
+
+fn pace_for_timing(system: &System, fixed: &Fixed<'_>, run: &mut Settings) {
+    let time_limit = run.time_limit;
+    system.scale_pace(fixed.firm, run);
+    if system.is_opaque_product() && fixed.given.rate.is_none() {
+        run.rate = spread_rate(run.rate, time_limit, run.time_limit);
+    }
 }
 
 fn pace_for_confirmations(system: &System, Fixed { firm, .. }: &Fixed<'_>, run: &mut Settings) {
@@ -258,13 +284,17 @@ fn resolve_with(
     origins.extend(of_mode.filter(|it| !given.contains(&it.as_str())).map(|it| (it, "the mode")));
 
     let mut resolution = Resolution { settings, origins };
+    let given = completed(scenario.clone(), sources.defaults.unwrap_or_default());
     if let Some(system) = &system {
-        let fixed = Fixed { scenario: &scenario, firm: &firm };
+        let fixed = Fixed { scenario: &scenario, given: &given, firm: &firm };
         for (name, adjustment) in ADJUSTMENTS {
             resolution.adjust(name, |run| adjustment(system, &fixed, run));
         }
     }
     resolution.adjust("`gst`", |run| gst.apply(run))?;
+    if let Some(system) = &system {
+        resolution.adjust("the kind of system", |run| pace::add_heuristics(system, &given, run));
+    }
     Ok(resolution)
 }
 

@@ -70,7 +70,12 @@ impl Prepared {
         let applies = |kind: &&&'static FaultKind| {
             !is_plaintext || kind.name != mitm::KIND.name || self.is_named(kind)
         };
-        self.faults.chosen.iter().filter(is_fair).filter(applies).copied().collect()
+        let mut kinds =
+            self.faults.chosen.iter().filter(is_fair).filter(applies).copied().collect();
+        if self.heuristics.has(crate::nemesis::heuristics::Heuristic::PlainFaults) {
+            super::pace::keep_plain(&mut kinds);
+        }
+        kinds
     }
 
     /// The nodes' actual timeouts.

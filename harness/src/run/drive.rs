@@ -69,6 +69,11 @@ impl Prepared {
         let mut longer = self.recovery_limit().saturating_sub(scenario.recovery_limit.0);
         longer =
             plan.commands.iter().map(Selection::extra_time).fold(longer, Duration::saturating_add);
+        if !plan.verification_time.is_zero() {
+            longer = longer
+                .saturating_add(plan.verification_time)
+                .saturating_add(plan.durable_within.unwrap_or_default());
+        }
         if backend.is_traced() {
             // A cluster of JVMs runs slower than real time even on an idle machine.
             longer = longer.saturating_add(scenario.time_limit.0.saturating_mul(TRACED_SLOWDOWN));

@@ -91,6 +91,8 @@ impl Prepared {
         interrupts: mpsc::Receiver<()>,
         watcher: &mut dyn Watcher,
     ) -> Result<Finished, UsageError> {
+        let drawn = super::pace::draw(&self.scenario, self.heuristics, seed);
+        let drawn = drawn.map(|it| self.for_scenario(it)).transpose()?;
         let epoch_ns = machine::unix_ns();
         let began = Instant::now();
         let run_dir = self.links.create_run_dir(out, epoch_ns / 1_000_000)?;
@@ -101,8 +103,11 @@ impl Prepared {
             false => (logging::into_file(&run_dir.harness_log()).ok(), None),
         };
         let mut repeatable = Repeatable { transcript, ..Repeatable::default() };
-        let driven =
-            self.drive(seed, &run_dir, epoch_ns, began, &mut repeatable, interrupts, watcher).await;
+        let driven = drawn
+            .as_ref()
+            .unwrap_or(self)
+            .drive(seed, &run_dir, epoch_ns, began, &mut repeatable, interrupts, watcher)
+            .await;
         drop((log, log_of_thread));
         let driven_in = began.elapsed();
         let driven = driven.and_then(|ending| {

@@ -14,6 +14,8 @@ pub struct Hooks {
     /// Wraps the scenario's workload, anew for each run.
     pub workload: Option<Wrap>,
     pub rewrite: Option<Rewrite>,
+    /// Whether killed nodes are never restarted.
+    pub stays_down: bool,
 }
 
 impl Prepared {

@@ -79,7 +79,15 @@ impl Prepared {
         }
         snapshot.inputs.programs.extend(self.built.system.image_digests());
         let mut commands = self.host_commands();
-        commands.extend(self.built.system.client.iter().map(|it| it.command.clone()));
+        commands.extend(
+            self.built
+                .system
+                .client
+                .iter()
+                .filter(|it| it.container.is_none())
+                .flat_map(|it| it.command.all())
+                .cloned(),
+        );
         if self.scenario.binary.is_none() {
             // The command may be a wrapper script, so include the product's own binary too.
             commands.extend(

@@ -15,6 +15,7 @@ pub(crate) mod inputs;
 mod links;
 mod maelstrom;
 mod notes;
+mod pace;
 pub(crate) mod page;
 mod prepared;
 mod recorded;

@@ -15,7 +15,7 @@ use workloads::catalogue::{self, CATALOGUE, Common, Entry, Need};
 use workloads::generator::{Generators, ModelRef};
 
 use super::UsageError;
-use crate::judge::{CheckerChoice, Init, Part, history_part, note_answer};
+use crate::judge::{CheckerChoice, Init, Part, WRITE_VERIFY, history_part, note_answer};
 use crate::manifest::Manifest;
 use crate::programs::{self, OwnWorkload, ProgramGenerator};
 use crate::system::test_commands::{self, TestCommands};
@@ -52,6 +52,10 @@ impl Chosen {
     fn appends(&self) -> bool {
         self.entry()
             .is_some_and(|entry| entry.description.model == CheckerChoice::ListAppend.name())
+    }
+
+    fn verifies_writes(&self) -> bool {
+        self.entry().is_some_and(|entry| entry.description.model == WRITE_VERIFY)
     }
 
     fn entry(&self) -> Option<&'static Entry> {
@@ -214,18 +218,19 @@ impl Workloads {
         manifest.write(&run.manifest())
     }
 
-    /// How long an acknowledged append may be missing from the final reads, if the check
-    /// `durability` applies. It does not apply at strong snapshot isolation or above, where a
-    /// single such read is already an anomaly.
-    pub fn durable_within(&self, recovery_limit: Duration) -> Option<Duration> {
+    /// How long an acknowledged write may be missing from the final reads, if the check
+    /// `durability` applies to the workload. It does not apply to transactions at strong snapshot
+    /// isolation or above, where a single such read is already an anomaly.
+    fn durable_within(&self, chosen: &Chosen, recovery_limit: Duration) -> Option<Duration> {
         let staleness = match self.promises.reads {
             Reads::Within(span) => span.0,
             Reads::Eventual => CONVERGENCE,
             Reads::Linearizable => Duration::ZERO,
         };
         let is_implied = self.promises.level().implies(Level::StrongSnapshotIsolation.into());
-        let appends = self.all.iter().any(Chosen::appends);
-        (self.is_durable && appends && !is_implied).then(|| recovery_limit.max(staleness))
+        let applies =
+            chosen.verifies_writes() || self.is_durable && chosen.appends() && !is_implied;
+        applies.then(|| recovery_limit.max(staleness))
     }
 
     /// The extra time for final operations. Each stream and consumer may be a separate consensus
@@ -233,7 +238,17 @@ impl Workloads {
     pub fn final_time(&self, recovery_limit: Duration) -> Option<Duration> {
         let has_streams = self.all.iter().any(|it| it.name() == message_stream::NAME);
         let of_streams = has_streams.then(|| recovery_limit.max(STREAM_RECOVERY_MIN));
-        self.durable_within(recovery_limit).max(of_streams)
+        self.all
+            .iter()
+            .filter_map(|it| self.durable_within(it, recovery_limit))
+            .chain(of_streams)
+            .max()
+    }
+
+    /// The extra time in which the final reads may read every written key at several nodes.
+    pub fn verification_time(&self, time_limit: Duration) -> Duration {
+        let is_needed = self.all.iter().any(Chosen::verifies_writes);
+        if is_needed { time_limit.saturating_mul(3) } else { Duration::ZERO }
     }
 
     /// The model and parameters by which each workload's history is judged.
@@ -246,10 +261,7 @@ impl Workloads {
                 init,
                 consistency: None,
                 reads_within: None,
-                durable_within: self
-                    .durable_within(recovery_limit)
-                    .filter(|_| chosen.appends())
-                    .map(Span),
+                durable_within: self.durable_within(chosen, recovery_limit).map(Span),
             };
             let need = chosen.entry().map(|entry| entry.need);
             match (need, self.promises.reads) {
@@ -277,6 +289,7 @@ fn check_init(scenario: &Settings, all: &[Chosen], promises: &Promises) -> Resul
             {
                 None
             }
+            Chosen::Known(_) if chosen.verifies_writes() => None,
             Chosen::Known(entry) => Some(entry.description.model),
             Chosen::Own(own) => own.model.as_deref(),
             Chosen::Commands => None,

@@ -4,15 +4,23 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::http::Http;
+use super::{ClientCommand, Http, Role};
 
 /// A client program, which translates the harness's requests to the product's own protocol.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Client {
-    /// The argv, with placeholders.
+    #[serde(default)]
+    pub command: ClientCommand,
+    /// The roles or services that take requests. By default, all do.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub command: Vec<String>,
+    pub nodes: Vec<String>,
+    /// The role or service in whose image the command lines run, or `host`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub runs_in: Option<String>,
+    /// The container of the command lines, once it is selected.
+    #[serde(skip)]
+    pub container: Option<Role>,
     /// A command that builds the program before a run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub build: Vec<String>,

@@ -98,6 +98,13 @@ fn open(reference: &str, places: &Places) -> Result<Image, String> {
     })
 }
 
+/// The line at which a translation fails to parse. The user has not seen that text, so its position
+/// alone would not help.
+fn offending_line(text: &str) -> Option<&str> {
+    let at = toml::from_str::<System>(text).err()?.span()?.start;
+    text.lines().nth(text.get(..at)?.matches('\n').count())
+}
+
 pub fn is_compose(path: &Path) -> bool {
     path.extension().is_some_and(|it| it == "yml" || it == "yaml")
 }
@@ -127,15 +134,20 @@ impl System {
         let environment =
             compose::Environment { variable: &variable, inspect: &inspect, needs_workload };
         let translation = compose::translate(path, &environment).map_err(SystemError::Malformed)?;
+        let origin = format!("the translation of {}", path.display());
         let system =
-            System::parse(&translation.text, &format!("the translation of {}", path.display()))?;
+            System::parse(&translation.text, &origin).map_err(|error| {
+                match offending_line(&translation.text) {
+                    Some(line) => SystemError::Malformed(format!("{error}, in `{line:.200}`")),
+                    None => error,
+                }
+            })?;
         Ok(System { compose: Some(translation), variables: variables.take(), ..system })
     }
 
-    /// The nodes' roles, and that of the test commands.
+    /// The nodes' roles, and that of the clients' host.
     pub fn all_roles(&self) -> impl Iterator<Item = &Role> {
-        let of_commands = self.commands.iter().flat_map(|it| &it.container);
-        self.roles.0.iter().map(|it| &it.1).chain(of_commands)
+        self.roles.0.iter().map(|it| &it.1).chain(self.role_of_host(None, &[]))
     }
 
     /// The Compose service of each node.
@@ -156,20 +168,15 @@ impl System {
         Some(of_role(name)).filter(|it| !it.is_empty()).unwrap_or(Vec::from_iter(replica))
     }
 
-    /// Why a fault cannot be applied to this system's containers, if it would leave their files in
-    /// an impossible state.
-    pub fn unfit_for_images(&self, fault: &str) -> Option<&'static str> {
-        let mut seen = std::collections::BTreeSet::new();
+    /// Whether containers share a volume that one of them may write.
+    pub fn has_shared_volume(&self) -> bool {
         let copies = self
             .all_roles()
             .flat_map(|it| std::iter::repeat_n(it, it.count.unwrap_or(2).min(2) as usize));
-        let has_shared =
-            copies.flat_map(|it| &it.volumes).flat_map(|it| &it.name).any(|it| !seen.insert(it));
-        match fault {
-            "restart-stale" if self.has_images() => Some("it cannot restore the layer of an image"),
-            "restart-empty" if has_shared => Some("it would split a shared volume"),
-            _ => None,
-        }
+        let volumes =
+            Vec::from_iter(copies.flat_map(|it| &it.volumes).filter(|it| it.name.is_some()));
+        let is_shared = |one: &&Volume| volumes.iter().filter(|it| it.name == one.name).count() > 1;
+        volumes.iter().filter(|it| !it.read_only).any(is_shared)
     }
 
     pub fn has_images(&self) -> bool {
@@ -222,7 +229,10 @@ impl System {
     fn role_of_host(&self, node: Option<&NodeId>, nodes: &[NodeId]) -> Option<&Role> {
         match node {
             Some(node) => self.role(node, nodes),
-            None => self.commands.as_ref().and_then(|it| it.container.as_ref()),
+            None => match &self.commands {
+                Some(commands) => commands.container.as_ref(),
+                None => self.client.as_ref()?.container.as_ref(),
+            },
         }
     }
 
@@ -234,6 +244,14 @@ impl System {
         let own = self.role_of_host(node, nodes).into_iter().flat_map(|it| &it.hostnames);
         let own = own.map(|it| it.replace("{replica}", &replica.to_string()));
         own.chain([node.map_or(CLIENTS_HOST, NodeId::as_str).to_owned()]).collect()
+    }
+
+    /// The first name of a node that no other node has. Replicas share the name of their service.
+    pub fn distinct_hostname(&self, node: &NodeId, nodes: &[NodeId]) -> String {
+        let others = nodes.iter().filter(|it| *it != node);
+        let taken = Vec::from_iter(others.flat_map(|it| self.hostnames(Some(it), nodes)));
+        let mut own = self.hostnames(Some(node), nodes).into_iter();
+        own.find(|it| !taken.contains(it)).unwrap_or_else(|| node.to_string())
     }
 
     /// The content of `/etc/hosts` on every host of a run. A configured host name shadows an equal

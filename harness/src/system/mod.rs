@@ -12,6 +12,7 @@ mod built_in;
 mod byzantine;
 pub(crate) mod cache;
 mod client;
+mod command_lines;
 mod compose;
 mod container;
 mod describe;
@@ -62,6 +63,7 @@ use built_in::{BUILT_IN, File};
 pub use byzantine::Byzantine;
 pub use cache::sdk_library;
 pub use client::{Action, Client};
+pub use command_lines::{ClientCommand, CommandLine, CommandLines, Sign};
 pub use container::{Container, Volume, is_compose, recall_images};
 pub use error::SystemError;
 pub use http::{Exchange, Http};
@@ -73,7 +75,7 @@ pub use promises::{Promises, Reads};
 pub use roles::{Commands, MAIN_PROCESS, NodeSpec, Process, RestartPolicy, Role, Roles, Tests};
 pub use sites::Sites;
 pub use templates::{FileTemplate, Join, file_path};
-pub use timing::ElectionTimeouts;
+pub use timing::{ElectionTimeouts, spread_rate};
 pub use upgrade::Upgrade;
 pub use user::User;
 
@@ -400,7 +402,7 @@ impl System {
     /// # Errors
     /// [`SystemError::Malformed`] with line and column.
     pub fn parse(text: &str, origin: &str) -> Result<System, SystemError> {
-        let system: System = parse_toml(text, origin).map_err(SystemError::Malformed)?;
+        let mut system: System = parse_toml(text, origin).map_err(SystemError::Malformed)?;
         if system.command.is_empty() && system.roles.is_empty() && system.image.is_none() {
             return Err(SystemError::Malformed(format!(
                 "{origin}: `command` is empty or missing: give the program and its arguments, such as \
@@ -417,7 +419,8 @@ impl System {
         let observers = system.observer.validate(&system.ports);
         observers.map_err(|why| SystemError::Malformed(format!("{origin}: {why}")))?;
         system
-            .validate_membership()
+            .adopt_client()
+            .and_then(|()| system.validate_membership())
             .and_then(|()| system.validate_promises())
             .and_then(|()| system.validate_roles())
             .and_then(|()| system.validate_containers())
@@ -441,7 +444,9 @@ impl System {
             Some(_) if !system.has_networks() => {
                 Some("`client` needs `ports`, the ports that nodes listen on")
             }
-            Some(client) if client.command.is_empty() == client.http.is_none() => {
+            Some(client)
+                if (client.command == ClientCommand::default()) == client.http.is_none() =>
+            {
                 Some("`client` has either a `command` or a table `http`")
             }
             Some(client)

@@ -119,23 +119,25 @@ impl Places {
         self.values.contains_key("source_dir")
     }
 
-    /// Expands placeholders in environment values. Unknown names in braces stay literal, and so
-    /// does `${name}` unless it names an option.
+    /// Expands placeholders in environment values, as [`Places::fill_known`] does.
     pub fn fill_env(&self, env: &BTreeMap<String, String>) -> BTreeMap<String, String> {
-        let fill_value = |text: &str| {
-            let mut parts = text.split('{');
-            let mut out = parts.next().unwrap_or_default().to_owned();
-            for part in parts {
-                let is_place = |name: &str| !out.ends_with('$') || name.starts_with("options.");
-                let named = part.split_once('}').filter(|(name, _)| is_place(name));
-                match named.and_then(|(name, rest)| Some([self.values.get(name)?, rest])) {
-                    Some(filled) => out.extend(filled),
-                    None => out.extend(["{", part]),
-                }
+        env.iter().map(|(name, text)| (name.clone(), self.fill_known(text))).collect()
+    }
+
+    /// Expands placeholders. Unknown names in braces stay literal, and so does `${name}` unless it
+    /// names an option.
+    pub fn fill_known(&self, text: &str) -> String {
+        let mut parts = text.split('{');
+        let mut out = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let is_place = |name: &str| !out.ends_with('$') || name.starts_with("options.");
+            let named = part.split_once('}').filter(|(name, _)| is_place(name));
+            match named.and_then(|(name, rest)| Some([self.values.get(name)?, rest])) {
+                Some(filled) => out.extend(filled),
+                None => out.extend(["{", part]),
             }
-            out
-        };
-        env.iter().map(|(name, text)| (name.clone(), fill_value(text))).collect()
+        }
+        out
     }
 
     /// Expands the placeholders in each word of a command.

@@ -177,6 +177,15 @@ impl TestCommands {
                 }
     }
 
+    /// The settings under which a client's command lines run.
+    pub fn of_client(client: &Client) -> TestCommands {
+        TestCommands {
+            container: client.container.clone(),
+            env: client.env.clone(),
+            ..TestCommands::default()
+        }
+    }
+
     /// How long a command may run without faults.
     pub fn timeout(&self) -> Duration {
         self.timeout.map_or(TIMEOUT, |it| it.0)
@@ -352,6 +361,13 @@ fn not_executable(path: &Path) -> String {
 }
 
 impl System {
+    /// Whether test commands are the default workload. Beside a client's command lines, the table
+    /// `[commands]` may hold only settings for `--commands`.
+    pub fn defaults_to_commands(&self) -> bool {
+        let has_driver = |it: &TestCommands| !it.during.is_empty() || it.are_for_antithesis();
+        self.commands.as_ref().is_some_and(|it| has_driver(it) || self.command_lines().is_none())
+    }
+
     /// Sets `commands` to the test commands that the workload selects, if any, and makes their
     /// runner the client program. Actions and membership changes are disabled, because they may
     /// discard data, and only the system's own workloads allow for that.
@@ -364,7 +380,9 @@ impl System {
         if !TestCommands::is_workload(workload) {
             if self.client.is_none() && self.compose.is_some() && !has_client_port {
                 let why = "no service has tests in /opt/antithesis/test/v1: name yours with --commands PATH";
-                return Err(format!("{why}, or add a `client` to `x-whitewater`"));
+                return Err(format!(
+                    "{why}, or give `x-whitewater` a `client` with two command lines (docs/guide/compose.md)"
+                ));
             }
             if self.client.is_none() && self.has_networks() && !has_client_port {
                 return Err(format!(
@@ -372,7 +390,7 @@ impl System {
                      the requests of PROTOCOL.md: add one, or run your own tests with --commands PATH"
                 ));
             }
-            return Ok(());
+            return self.place_command_lines(places);
         }
         let mut commands = match workload {
             WORKLOAD => own.ok_or_else(|| {
@@ -394,8 +412,8 @@ impl System {
         let words = commands.templates.iter().flatten().flat_map(|it| &it.argv);
         let names_history = words.chain(commands.env.values()).any(|it| it.contains("{history}"));
         commands.history.required |= names_history;
-        commands.client =
-            self.client.take().filter(|it| it.http.is_none() && commands.container.is_none());
+        let has_program = self.command_lines().is_none() && commands.container.is_none();
+        commands.client = self.client.take().filter(|it| it.http.is_none() && has_program);
         let mut client = commands.client.clone().unwrap_or_default();
         client.features.retain(|it| KEPT_FEATURES.contains(&it.as_str()));
         client.features.push("after-start".to_owned());
@@ -403,7 +421,14 @@ impl System {
         // them.
         for (name, option) in &mut self.options {
             let place = format!("{{options.{name}}}");
-            if client.command.iter().chain(client.env.values()).any(|it| it.contains(&place)) {
+            if client
+                .command
+                .all()
+                .into_iter()
+                .flatten()
+                .chain(client.env.values())
+                .any(|it| it.contains(&place))
+            {
                 option.draw.clear();
             }
         }

@@ -32,12 +32,27 @@ pub struct ElectionTimeouts {
     pub election_timeout_ms_max: u64,
 }
 
+/// The rate that spreads the operations of a run over a longer time limit, so that its CPU cost
+/// changes little. Clients still invoke one operation per second.
+pub fn spread_rate(rate: Option<f64>, from: Span, to: Span) -> Option<f64> {
+    rate.map(|it| ((it * from.0.div_duration_f64(to.0) * 10.0).round() / 10.0).max(1.0).min(it))
+}
+
 impl System {
-    /// Raises the default fault interval, fault duration and time limit of an observed system, so
-    /// that most faults outlast an election. Settings in `given`, from the user or the system file,
-    /// are kept.
+    /// Whether this is an unmodified product that reveals nothing about its elections.
+    pub fn is_opaque_product(&self) -> bool {
+        let is_product = self.client.is_some() || self.commands.is_some() || self.has_images();
+        is_product && !self.is_observed() && self.describe.is_empty()
+    }
+
+    /// Raises the default fault interval, fault duration and time limit, so that most faults
+    /// outlast an election. Settings in `given` are kept.
     pub fn scale_pace(&self, given: &PartialSettings, run: &mut Settings) {
-        let Some(timing) = self.timing.filter(|_| self.is_observed()) else { return };
+        // Scenarios with a seed were recorded when only observed systems were scaled.
+        let Some(timing) = self.timing.filter(|_| self.is_observed() || given.seed.is_none())
+        else {
+            return;
+        };
         let mean = Duration::from_millis(timing.election_timeout_ms_max).min(SCALED_RUN_MAX)
             * TIMEOUTS_PER_FAULT;
         let raise = |given: Option<Span>, value: &mut Span, to: Duration| {
@@ -74,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_default_pace_of_observed_systems_is_scaled() {
+    fn only_the_default_pace_is_scaled() {
         let pace = |system: &System, settings: &str| {
             let given: PartialSettings = toml::from_str(settings).unwrap();
             let mut run = given.clone().resolve().unwrap();
@@ -88,7 +103,8 @@ mod tests {
         assert_eq!(pace(&system, "fault_duration = '1s'"), [6, 1, 90]);
         assert_eq!(pace(&system, "time_limit = '20s'"), [4, 4, 20]);
         system.observer = Default::default();
-        assert_eq!(pace(&system, ""), [1, 2, 60]);
+        assert_eq!(pace(&system, ""), [6, 6, 90]);
+        assert_eq!(pace(&system, "seed = 1"), [1, 2, 60]);
     }
 
     #[test]

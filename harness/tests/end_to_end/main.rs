@@ -18,6 +18,8 @@ mod checking;
 #[cfg(target_arch = "x86_64")]
 mod clocks;
 mod command_line;
+#[cfg(target_arch = "x86_64")]
+mod command_lines;
 mod compatibility;
 #[cfg(target_arch = "x86_64")]
 mod compose;

@@ -17,7 +17,8 @@ fn settings() -> Settings {
 }
 
 fn one(entry: &Entry) -> Generators {
-    begin(&[entry], &common(&settings(), Keys::Text, false))
+    let nodes = Vec::from_iter((entry.description.name == "write-verify").then(|| "n1".into()));
+    begin(&[entry], &Common { nodes: &nodes, ..common(&settings(), Keys::Text, false) })
 }
 
 fn common(settings: &Settings, keys: Keys, has_stale_reads: bool) -> Common<'_> {
@@ -243,7 +244,8 @@ fn every_workload_names_an_existing_model() {
     let is_known = |name: &str| {
         name.parse::<ModelKind>().is_ok()
             || name.parse::<CheckerKind>().is_ok()
-            || ["list-append", "rw-register", "revisioned-kv", "stream"].contains(&name)
+            || ["list-append", "rw-register", "revisioned-kv", "stream", "write-verify"]
+                .contains(&name)
     };
     for entry in CATALOGUE {
         let Description { name, model, .. } = entry.description;

@@ -10,7 +10,7 @@ use results::Span;
 use super::super::Format;
 use super::super::output::{self, BOLD, GREEN, RED, YELLOW};
 use super::super::text::{self, Page, plain, shortened};
-use super::super::verdict_text::{TEXT_AT, exercised, plural, shown};
+use super::super::verdict_text::{TEXT_AT, disruption, exercised, plural, shown};
 use crate::host::shell::quoted;
 use crate::search::soak::junit::{errors, is_flaky};
 use crate::search::soak::markdown::{
@@ -170,6 +170,7 @@ fn result(summary: &Summary, folder: &Path) -> Page {
         let kinds = kinds.map_or(String::new(), |kinds| format!(" (effective/injected: {kinds})"));
         page.item(0, (BOLD, "faults"), TEXT_AT, &(faults(summary) + &kinds));
     }
+    disruption(&mut page, summary.disruption);
     for caveat in summary.caveats.iter().take(LISTED_MAX) {
         page.item(0, (YELLOW, "caveat"), TEXT_AT, &plain(caveat));
     }

@@ -116,6 +116,6 @@ pub fn check(request: &Request, only: Option<&str>) -> Result<Vec<Row>> {
             let _ = std::fs::remove_dir_all(dir);
         }
     }
-    let _ = std::fs::remove_file(request.out.join(runs::FOLDER).join("latest"));
+    let _ = std::fs::remove_file(request.out.join(super::FOLDER).join("latest"));
     Ok(rows)
 }

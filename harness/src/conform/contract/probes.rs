@@ -248,6 +248,7 @@ pub fn send(
     let shared = Arc::new(Mutex::new(script));
     let script = Arc::clone(&shared);
     let run = runs::until_stopped(subject, scenario, |stop| Hooks {
+        stays_down: false,
         workload: Some(Box::new(move |inner| {
             Box::new(Prober { script: Arc::clone(&script), inner, stop: stop.clone() })
         })),

@@ -13,12 +13,10 @@ use super::ledger::{self, Ledger};
 use super::recorded::Run;
 use super::subject::patience;
 use super::{Findings, Rule, Subject, history, records, traces};
+use crate::conform::FOLDER;
 use crate::judge::ELECTIONS_MIN;
 use crate::run::{Backend, Hooks};
 use crate::search::launcher::Unwatched;
-
-/// The folder of these runs in the output directory.
-pub const FOLDER: &str = "conform";
 
 /// Bounds of the fault script's time unit. Within these bounds, the unit is the election timeout.
 const UNIT_MIN: Duration = Duration::from_millis(400);

@@ -68,7 +68,7 @@ impl Clients {
         out: &mut Vec<Action>,
     ) -> (Option<Served>, Option<(NodeId, String)>) {
         let Some(current) = self.current_attempt(at, msg_id) else { return (None, None) };
-        let invoked_at = current.invoked_at;
+        let (invoked_at, is_write) = (current.invoked_at, current.operation.f == "write");
         let node = current.node;
         let interpreted = workload.interpret(at, &current.operation, reply);
         let response = match &interpreted {
@@ -88,9 +88,20 @@ impl Clients {
                 };
                 self.answers.answered(current.operation.f, invoked_at);
                 let served = matches!(outcome, Outcome::Ok(_)).then_some(Served { invoked_at });
+                if served.is_some() && is_write {
+                    self.writer = Some(self.nodes[node].clone());
+                }
                 let client = &mut self.clients[at];
                 if served.is_some() && client.home != node {
                     (client.home, client.former_home) = (node, client.home);
+                }
+                // A backup's refusal is indeterminate unless the user has given its pattern. Try
+                // other nodes, so that the primary is found.
+                if self.has_command_lines
+                    && matches!(outcome, Outcome::Info(_))
+                    && client.home == node
+                {
+                    client.home = client.next_draw().below(self.nodes.len() as u64) as usize;
                 }
                 self.complete(at, outcome, now, workload, out);
                 (served, None)
@@ -173,7 +184,7 @@ impl Clients {
         let named = workload.node(at, operation).and_then(position);
         named
             .or_else(|| workload.home(at, self.nodes.len(), self.mode == Mode::Finishing))
-            .filter(|node| !self.excluded.contains(node))
+            .filter(|node| !self.excluded.contains(node) || workload.reads_replicas(at))
     }
 
     fn current_home(&self, at: ClientIndex, workload: &Generators) -> Option<usize> {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::{EffectState, Faults, starvation};
+use crate::coordinator::Totals;
 use crate::coordinator::event::{Nanos, nanos};
 use crate::coordinator::pending_fault::PendingFault;
 
@@ -13,6 +14,12 @@ impl Faults {
         for fault in self.active.values_mut() {
             (fault.until, fault.effect_state) = (fault.until.min(now), EffectState::Observed);
         }
+    }
+
+    /// Updates the outcomes of the workload.
+    pub fn count(&mut self, totals: Totals) {
+        self.starvation.count(totals);
+        self.respite.iter_mut().for_each(|it| it.count(totals));
     }
 
     /// The reason to skip a due fault.

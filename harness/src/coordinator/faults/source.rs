@@ -8,6 +8,7 @@ use super::Setup;
 use crate::coordinator::event::{Nanos, nanos};
 use crate::coordinator::pending_fault::PendingFault;
 use crate::nemesis::availability::Terms;
+use crate::nemesis::finale;
 use crate::nemesis::focus::{Focus, focus};
 use crate::nemesis::follow_up::{self, FaultPool};
 use crate::nemesis::heuristics::{Heuristic, Heuristics};
@@ -31,9 +32,16 @@ pub(super) struct Source {
     pub pool: FaultPool,
 }
 
+/// The faults of `nemesis::finale`, each with its time.
+pub(super) fn fixed(setup: &Setup) -> Vec<(Nanos, PendingFault)> {
+    let all = finale::faults(setup.seed, &setup.kinds, setup.pace, setup.heuristics).into_iter();
+    all.map(|due| (nanos(due.at), PendingFault::drawn(due, &setup.kinds))).collect()
+}
+
 impl Source {
     pub fn new(setup: &Setup) -> Source {
         let Setup { seed, pace, availability, confirmation, heuristics, .. } = *setup;
+        let pace = Pace { length: finale::writing_time(pace.length, heuristics), ..pace };
         let (kinds, moments) = (setup.kinds.clone(), setup.moments.clone());
         let Focus { kinds, moments: mut awaited } =
             match setup.is_focused && heuristics.has(Heuristic::Focus) {

@@ -9,7 +9,7 @@ use super::super::nodes::Nodes;
 use super::super::pending_fault::PendingFault;
 use super::Faults;
 use crate::nemesis::operators::request;
-use crate::nemesis::{DamageKind, FaultAction, Plan, Skip};
+use crate::nemesis::{self, DamageKind, FaultAction, Plan, Restart, Skip};
 
 /// Marks the targets of an admitted plan as corrupt, if the plan destroys durable data.
 pub(super) fn mark_corrupt(plan: &Plan, nodes: &mut Nodes) {
@@ -26,6 +26,32 @@ pub(super) fn mark_corrupt(plan: &Plan, nodes: &mut Nodes) {
 }
 
 impl Faults {
+    /// Lets drawn restarts erase the data of only a minority of nodes, and allows one `restart`
+    /// fault per node at a time.
+    pub(super) fn admit_restart(
+        &self,
+        mut plan: Plan,
+        pending: &PendingFault,
+        nodes: &Nodes,
+    ) -> Result<Plan, Skip> {
+        let FaultAction::Restart(_, how) = plan.action else { return Ok(plan) };
+        if how.loses_data()
+            && nodes.corruptible(&plan.targets) != plan.targets
+            && pending.targets.is_empty()
+        {
+            let victim = nodes.iter().find(|node| node.is_corrupt).map(|node| node.id.clone());
+            plan.targets =
+                vec![victim.ok_or_else(|| {
+                    Skip("it needs 3 nodes, or a `[[fault]]` with `targets`".into())
+                })?];
+        }
+        let is_busy = plan.targets.iter().any(|node| self.restarts.is_restarting(node));
+        if is_busy && !matches!(how, Restart::Switch { .. }) {
+            return Err(Skip("its node is already restarting".into()));
+        }
+        nemesis::restrict_to_live(plan, &nodes.view())
+    }
+
     /// Keeps permanent corruption to a minority of the voters, over the whole run. A drawn target
     /// that would exceed the minority is replaced with a node that is already corrupt.
     pub(super) fn limit_corruption(

@@ -35,38 +35,54 @@ struct List {
 }
 
 #[derive(Default)]
-struct Lists {
+pub struct Lists {
     by_key: BTreeMap<Value, List>,
     /// The line and time of each process's latest invocation.
     invoked: HashMap<i64, (u64, u64)>,
     last_append_ns: u64,
 }
 
+/// The acknowledged writes and the final reads of a history.
+pub trait Ledger: Default {
+    fn observe(&mut self, event: &Event, time_ns: u64);
+
+    /// The arguments are those of [`check`].
+    fn conclude(&self, healed_ns: Option<u64>, within: Span) -> Check;
+
+    /// What a valid verdict does not cover.
+    fn not_covered(&self) -> Vec<String> {
+        Vec::new()
+    }
+}
+
 /// Checks a run's history. `healed_ns` is the time of the last heal, or `None` if the recovery
-/// phase was cut short or the host was overloaded. A read may lack an append until `within` after
-/// the last heal and the last append.
+/// phase was cut short or the host was overloaded. A read may lack a write until `within` after
+/// the last heal and the last write.
 ///
 /// # Errors
 /// The history cannot be read.
-pub fn check(
+pub fn check<L: Ledger>(
     source: &HistorySource,
     healed_ns: Option<u64>,
     within: Span,
     watch: &Arc<Watch>,
-) -> Result<Check, JudgeError> {
-    let mut lists = Lists::default();
+) -> Result<Vec<Check>, JudgeError> {
+    let mut ledger = L::default();
     let mut read = || {
         let mut reader = HistoryReader::open_source(source, &watch.for_reader())?;
         while let Some(event) = reader.next().transpose()? {
-            lists.observe(&event, reader.time_ns().unwrap_or(0));
+            ledger.observe(&event, reader.time_ns().unwrap_or(0));
         }
         Ok(())
     };
     match read() {
-        Ok(()) => Ok(lists.conclude(healed_ns, within)),
+        Ok(()) => {
+            let limits = Check::not_covered(&ledger.not_covered());
+            Ok([ledger.conclude(healed_ns, within)].into_iter().chain(limits).collect())
+        }
         Err(results::Error::Stopped { .. }) => {
             let check = Check::new(DURABILITY, CheckVerdict::Unknown, "while the history was read");
-            Ok(watch.ended().unwrap_or(Ended::Time).explain(check))
+            Ok(vec![watch.ended().unwrap_or(Ended::Time).explain(check)])
         }
         Err(error) => Err(error.into()),
     }
@@ -81,7 +97,7 @@ impl List {
     }
 }
 
-impl Lists {
+impl Ledger for Lists {
     fn observe(&mut self, event: &Event, time_ns: u64) {
         if event.kind == EventKind::Invoke {
             self.invoked.insert(event.process, (event.line, time_ns));

@@ -19,3 +19,4 @@ pub(super) mod tally;
 pub(super) mod transactions;
 pub(super) mod workload_checks;
 mod workload_detection;
+pub(super) mod write_verify;

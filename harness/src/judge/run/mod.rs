@@ -6,6 +6,7 @@ pub(super) mod assertions;
 pub(super) mod availability;
 pub(super) mod commands;
 mod confidentiality;
+pub(super) mod disruption;
 mod family;
 mod fault_effects;
 mod gst;
@@ -44,7 +45,8 @@ use super::history::model::Model;
 use super::history::object::{self, CheckRequest, Claim, Judged};
 use super::history::tally::{FaultTimes, Origin, Tally};
 use super::history::transactions::{self, Kind};
-use super::history::{durability, events, workload_checks};
+use super::history::write_verify::{self, Registers};
+use super::history::{durability, durability::Lists, events, workload_checks};
 use super::signature::causes;
 use super::watch::{Ended, Watch};
 use super::{CheckerChoice, HistoryJudged, Init, JudgeError, Options, Part, add_duration};
@@ -53,6 +55,7 @@ use crate::manifest::Manifest;
 use crate::nemesis::episodes;
 use crate::programs;
 use activity::Activity;
+use disruption::Disruption;
 use integrity::FileDamage;
 
 /// The stat that counts the successes between the first effective fault and the last heal.
@@ -164,6 +167,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     uncovered.extend(tested.not_covered);
     uncovered.extend(commands::not_covered(&manifest));
     uncovered.extend(power_loss::not_covered(&faults));
+    uncovered.extend(availability::not_covered(&manifest));
     let scanned = coverage::scan(run, &manifest);
     uncovered.extend(assertions::not_covered(&scanned));
     checks.extend(Check::not_covered(&uncovered));
@@ -205,6 +209,9 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     }
     if let exceptions @ [_, ..] = &alarms::exceptions(run, &manifest)[..] {
         verdict.stats.insert(EXCEPTIONS.to_owned(), exceptions.into());
+    }
+    if let Some(seen) = Disruption::measure(run, &manifest, &faults) {
+        verdict.stats.insert(disruption::STAT.to_owned(), serde_json::json!(seen));
     }
     power_loss::explain(run, &faults, &mut verdict);
     sites::explain(run, &faults, &mut verdict);
@@ -254,12 +261,25 @@ fn judge_histories(
     for (at, part) in parts.into_iter().enumerate() {
         let source = parts::source(run, manifest, at, part_count)?;
         let watch = || Watch::start(limits, options.at_once);
-        if part.model == programs::MODEL || manifest.internal.commands.is_some() {
+        let healed_ns = manifest.times.healed_at.filter(|_| is_settled);
+        let verified_within = part.durable_within.filter(|_| part.model == write_verify::MODEL);
+        if part.model == programs::MODEL
+            || manifest.internal.commands.is_some()
+            || verified_within.is_some()
+        {
             let (tally, extent) = count(&source, origin, &watch())?;
             let is_own = part.model == programs::MODEL;
-            let checks = Vec::from_iter(
+            let mut checks = Vec::from_iter(
                 is_own.then(|| parts::of_program(&source, manifest, &part.workload)),
             );
+            if let Some(within) = verified_within {
+                checks.extend(durability::check::<Registers>(
+                    &source,
+                    healed_ns,
+                    within,
+                    &watch(),
+                )?);
+            }
             let (failures, stats) = (Vec::new(), tally.stats());
             judged.push((part.workload, HistoryJudged { checks, failures, tally, extent, stats }));
             continue;
@@ -291,8 +311,12 @@ fn judge_histories(
                     &watch(),
                 )?;
                 if let Some(within) = part.durable_within {
-                    let healed_ns = manifest.times.healed_at.filter(|_| is_settled);
-                    judged.checks.push(durability::check(&source, healed_ns, within, &watch())?);
+                    judged.checks.extend(durability::check::<Lists>(
+                        &source,
+                        healed_ns,
+                        within,
+                        &watch(),
+                    )?);
                 }
                 judged
             }
@@ -309,6 +333,9 @@ fn judge_histories(
         judged.push((part.workload, of_part));
     }
     let mut judged = parts::merge(judged);
+    if parts::of(manifest).iter().any(|it| it.model == write_verify::MODEL) {
+        judged.checks.iter_mut().for_each(write_verify::mention_eventual_reads);
+    }
     if manifest.internal.has_late_replies && judged.extent == Extent::Whole {
         // Recount from the raw history: to its client, an operation with a late reply has still
         // timed out.

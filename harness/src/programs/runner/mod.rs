@@ -1,7 +1,8 @@
-//! The client program of a run with test commands. It starts and kills them on request, and checks
-//! the readiness of nodes. The coordinator decides when they run.
+//! The client program of a run with test commands or a client's command lines. It starts and kills
+//! them on request, and checks the readiness of nodes. The coordinator decides when they run.
 
 mod agent;
+mod lines;
 mod process;
 mod protocol;
 mod readiness;
@@ -22,7 +23,7 @@ use serde_json::{Value as Json, json};
 use workloads::generator::{Generator, ModelRef};
 use workloads::{Operation, Outcome, ReplyOutcome};
 
-pub use self::protocol::{ContainerState, Exited, Lost, Readiness, Request, Spec, Survey};
+pub use self::protocol::{ContainerState, Exited, Lines, Lost, Readiness, Request, Spec, Survey};
 use super::history_tally;
 use super::request_loop::{error_reply, serve_lines};
 use crate::host::antithesis;
@@ -105,7 +106,8 @@ fn serve(path: &Path) -> io::Result<()> {
         let message: Json = serde_json::from_str(line).unwrap_or_default();
         own.iter().any(|it| message["body"]["type"] == **it) || writeln!(input, "{line}").is_err()
     };
-    let runner = Runner { spec, began: Instant::now(), state: Mutex::default() };
+    let runner =
+        Runner { spec, began: Instant::now(), state: Mutex::default(), trials: Default::default() };
     let runner: &Runner = Box::leak(Box::new(runner));
     if let Some(node) = &runner.spec.node {
         return runner.serve_as_agent(node);
@@ -129,6 +131,7 @@ struct Runner {
     spec: Spec,
     began: Instant,
     state: Mutex<State>,
+    trials: lines::Trials,
 }
 
 #[derive(Default)]
@@ -159,6 +162,9 @@ impl Runner {
     }
 
     fn reply(&self, node: &str, body: &Json) -> Json {
+        if let Some(lines) = self.spec.lines.as_ref().filter(|_| body["type"] != "after_start") {
+            return self.serve_line(lines, node, body);
+        }
         let failed =
             |error: io::Error| error_reply(error_code::TEMPORARILY_UNAVAILABLE, &error.to_string());
         self.answer(node, body).unwrap_or_else(failed)
@@ -238,15 +244,21 @@ impl Runner {
         history.ok().filter(|it| it.is_file()).map_or(0, |it| it.len())
     }
 
+    /// A command in a new process group.
+    fn command(&self, argv: &[String]) -> Command {
+        let mut command = Command::new(&argv[0]);
+        command.args(&argv[1..]).envs(&self.spec.env).current_dir(&self.spec.cwd).process_group(0);
+        command
+    }
+
     fn start(
         &self,
         argv: &[String],
         env: &BTreeMap<String, String>,
     ) -> io::Result<(Child, PipeReader)> {
         let (output, writer) = io::pipe()?;
-        let mut command = Command::new(&argv[0]);
-        command.args(&argv[1..]).envs(&self.spec.env).envs(env).current_dir(&self.spec.cwd);
-        command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer).process_group(0);
+        let mut command = self.command(argv);
+        command.envs(env).stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer);
         Ok((spawn(&mut command)?, output))
     }
 

@@ -1,10 +1,11 @@
-//! Starts a command, and logs its output until it exits.
+//! Starts a command, and logs or captures its output until it exits.
 
 use std::collections::VecDeque;
 use std::io::{self, PipeReader, Read as _, Write as _};
-use std::os::fd::AsFd as _;
+use std::os::fd::{AsFd as _, OwnedFd};
 use std::path::Path;
 use std::process::{Child, Command};
+use std::time::{Duration, Instant};
 
 use nix::poll::{PollFd, PollFlags, poll};
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -19,6 +20,18 @@ const TAIL_LINES: usize = 20;
 const TAIL_LINE_CHARS: usize = 300;
 /// The poll interval for a command's exit, in case a background process keeps its output open.
 const EXIT_POLL_MS: u16 = 250;
+
+/// A command whose output is captured is killed if it prints more.
+const CAPTURED_BYTES_MAX: usize = 1 << 20;
+
+/// The result of a command.
+#[derive(Clone, Debug, Default)]
+pub struct Printed {
+    /// `None` if it was killed.
+    pub code: Option<i32>,
+    pub stdout: String,
+    pub stderr: String,
+}
 
 #[expect(clippy::disallowed_methods, reason = "the runner process has no traced runs")]
 pub fn spawn(command: &mut Command) -> io::Result<Child> {
@@ -51,6 +64,47 @@ pub fn follow(mut child: Child, mut output: Output, idle_max: usize) -> io::Resu
         });
     }
     Ok(Exited { status, tail, history_bytes: 0, lost: None })
+}
+
+/// Collects the piped stdout and stderr of a child until it exits, or kills it after `timeout`.
+pub fn capture(mut child: Child, timeout: Duration) -> Printed {
+    let pipes = [child.stdout.take().map(OwnedFd::from), child.stderr.take().map(OwnedFd::from)];
+    let mut streams = pipes.map(|it| (it.map(PipeReader::from), Vec::new()));
+    let (deadline, mut buffer) = (Instant::now() + timeout, [0; 4096]);
+    loop {
+        let open = streams.iter().flat_map(|it| &it.0);
+        let mut fds = Vec::from_iter(open.map(|it| PollFd::new(it.as_fd(), PollFlags::POLLIN)));
+        // The pipes close just before the exit.
+        let wait_ms = if fds.is_empty() { 1 } else { EXIT_POLL_MS };
+        let is_idle = poll(&mut fds, wait_ms) == Ok(0);
+        let mut ready = Vec::from_iter(fds.iter().map(|it| it.any() == Some(true))).into_iter();
+        for (pipe, bytes) in &mut streams {
+            let Some(reader) = pipe.as_mut().filter(|_| ready.next() == Some(true)) else {
+                continue;
+            };
+            match reader.read(&mut buffer) {
+                Ok(length @ 1..) => bytes.extend(&buffer[..length]),
+                _ => *pipe = None,
+            }
+        }
+        let is_closed = streams.iter().all(|it| it.0.is_none());
+        if (is_idle || is_closed) && !matches!(child.try_wait(), Ok(None)) {
+            // Output may have arrived between the poll and the exit.
+            let has_input = |it: &PipeReader| {
+                poll(&mut [PollFd::new(it.as_fd(), PollFlags::POLLIN)], 0_u8) == Ok(1)
+            };
+            if !streams.iter().flat_map(|it| &it.0).any(has_input) {
+                break;
+            }
+        }
+        if Instant::now() > deadline || streams.iter().any(|it| it.1.len() > CAPTURED_BYTES_MAX) {
+            let _ = kill_process_group(Pid::from_child(&child), Signal::KILL);
+            let _ = child.wait();
+            return Printed::default();
+        }
+    }
+    let [stdout, stderr] = streams.map(|it| String::from_utf8_lossy(&it.1).into_owned());
+    Printed { code: child.wait().ok().and_then(|it| it.code()), stdout, stderr }
 }
 
 /// The stdout and stderr of a command.

@@ -12,6 +12,7 @@ use serde_json::json;
 use crate::host::guardian::ExitStatus;
 use crate::host::supervisor::container::Marker;
 use crate::manifest::Outcomes;
+use crate::system::CommandLines;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Spec {
@@ -36,6 +37,17 @@ pub struct Spec {
     /// The argv of the system's own client program, and the request types that are not forwarded to
     /// it.
     pub client: Option<(Vec<String>, Vec<String>)>,
+    pub lines: Option<Lines>,
+}
+
+/// The command lines that serve client requests.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Lines {
+    pub commands: CommandLines,
+    /// The value of `{node}`, by node.
+    pub hosts: BTreeMap<String, String>,
+    pub has_integer_keys: bool,
+    pub op_timeout: Duration,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

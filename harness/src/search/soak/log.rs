@@ -87,6 +87,8 @@ pub struct Record {
     /// The successful operations between the first effective fault and the last heal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ok_under_faults: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disruption: Option<crate::judge::Disruption>,
     /// The injected faults by kind; `None` in older records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub faults: Option<Faults>,
@@ -323,6 +325,7 @@ pub mod tests {
             reason: String::new(),
             ok: 300,
             ok_under_faults: None,
+            disruption: None,
             faults: None,
             ineffective_groups: None,
             p99_ms: None,

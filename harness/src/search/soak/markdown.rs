@@ -167,6 +167,9 @@ fn tested(summary: &Summary) -> String {
     if let Some(text) = unchecked(summary) {
         let _ = writeln!(out, "- Not checked {}", escaped(&text));
     }
+    if let Some(seen) = summary.disruption {
+        let _ = writeln!(out, "- Disruption: {}", escaped(&seen.summary()));
+    }
     for caveat in &summary.caveats {
         let _ = writeln!(out, "- Caveat: {}", escaped(caveat));
     }

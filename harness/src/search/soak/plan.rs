@@ -14,6 +14,7 @@ use serde_json::Value as Json;
 use super::known::PlannedBug;
 use super::log::Record;
 use super::observe::Thresholds;
+use crate::nemesis::heuristics::{Heuristic, OFF};
 use crate::search::guide;
 
 /// Version of the `plan.json` format.
@@ -210,7 +211,13 @@ pub fn cells(
                 Mode::Lockstep => Settings::of_mode(Mode::Lockstep).time_limit.0,
                 Mode::Tcp | Mode::Stdio => TIME_LIMIT_MIN,
             };
-            scenario.time_limit.0 = scenario.time_limit.0.min(fitting.max(least));
+            let limit = scenario.time_limit.0.min(fitting.max(least));
+            // Long faults would extend the run again.
+            let long = Heuristic::LongFaults.name();
+            if limit < scenario.time_limit.0 && scenario.heuristics().iter().any(|it| it == long) {
+                scenario.heuristics.get_or_insert_default().push(format!("{OFF}{long}"));
+            }
+            scenario.time_limit.0 = limit;
         }
         Ok(Cell { name, scenario })
     };

@@ -91,6 +91,9 @@ pub struct Summary {
     pub ok_under_faults: Option<u64>,
     /// Faults by kind; null if no run counted them.
     pub faults: Option<Faults>,
+    /// The longest fault, and its effect on clients, for a product without observers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub disruption: Option<crate::judge::Disruption>,
     /// The protocol properties that no run of some cell checked.
     pub unchecked_properties: BTreeSet<String>,
     /// The distinct caveats of the runs, up to a limit.
@@ -333,6 +336,7 @@ impl Summary {
             caveats: tally.caveats.clone(),
             ok: tally.ok,
             ok_under_faults: tally.ok_under_faults,
+            disruption: tally.disruption,
             faults,
             unchecked_properties: unchecked.flatten().collect(),
             format: SUMMARY_FORMAT,

@@ -15,6 +15,7 @@ use super::observe::Thresholds;
 use super::pattern;
 use super::plan::Plan;
 use super::versions::{Failure, Versions};
+use crate::judge::Disruption;
 use crate::judge::keep_unchecked;
 use crate::nemesis;
 use crate::search::guide::Origin;
@@ -84,6 +85,7 @@ pub struct Tally {
     /// Successful operations between a run's first effective fault and its last heal; `None` if no
     /// record has the count.
     pub ok_under_faults: Option<u64>,
+    pub disruption: Option<Disruption>,
     /// The distinct caveats of the runs, up to a limit.
     pub caveats: BTreeSet<String>,
     /// By the index of the entry in the known failures.
@@ -136,6 +138,7 @@ impl Tally {
             cells: vec![CellTally::default(); cells],
             ok: 0,
             ok_under_faults: None,
+            disruption: None,
             caveats: BTreeSet::new(),
             accepted: BTreeMap::new(),
             groups: BTreeMap::new(),
@@ -180,6 +183,7 @@ impl Tally {
                 *sum = sum.saturating_add(new);
             }
         }
+        Disruption::add(&mut self.disruption, record.disruption);
         if let Some(counts) = &record.exercised {
             self.exercised.get_or_insert_default().add_counts(counts);
         }

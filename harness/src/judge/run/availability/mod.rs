@@ -19,10 +19,19 @@ use super::liveness::LATE_PERCENT_MAX;
 use crate::coordinator::event::{Nanos, nanos};
 use crate::manifest::Manifest;
 use crate::nemesis::availability::{OP_TIMEOUT_MIN, Terms};
+use crate::nemesis::heuristics::{Heuristic, Heuristics};
 use crate::nemesis::impact::{NodeSet, members};
 use crate::words::plural;
 use progress::{Attempt, CLASSES, Outage, Progress};
 use windows::{Statuses, Window};
+
+/// Names this check for a run with the heuristic `long-outage` that did not request it. Such a run
+/// is valid even if the nodes served nothing during the outage.
+pub fn not_covered(manifest: &Manifest) -> Option<String> {
+    let heuristics = Heuristics::parse(manifest.scenario.heuristics()).ok()?;
+    (heuristics.has(Heuristic::LongOutage) && manifest.scenario.availability != Some(true))
+        .then(|| "whether a majority serves while other nodes are away (--availability)".to_owned())
+}
 
 /// The name of the check.
 pub const AVAILABILITY: &str = "availability";

@@ -1,0 +1,230 @@
+//! `write-verify`: writes of new keys, which every node must return after the last heal.
+//!
+//! The workload assumes no consistency of reads, so it suits any replicated store. Some writes
+//! overwrite one contended key, on whose final value the nodes must agree. A final read names its
+//! node in its `value`.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use protocol::any::{AnyReply, AnyRequest};
+use serde_json::{Value as Json, json};
+
+use crate::client_streams::{ClientStreams, OpContext};
+use crate::generator::{Generator, ModelRef, Start};
+use crate::live_keys::KeyNames;
+use crate::{Operation, Outcome, ReplyOutcome, register, reply};
+
+/// The name of the workload and of its model.
+pub(crate) const NAME: &str = "write-verify";
+
+/// The reads before the final ones are not checked. They show that a backup still answers.
+const READ_SHARE: f64 = 0.2;
+const CONTENDED_SHARE: f64 = 0.15;
+/// The number of the contended key. All other keys are numbered by their value, which is positive.
+const CONTENDED: u64 = 0;
+/// Once the nodes have had their time, one that fails this many final reads in a row is not asked
+/// again. It may be a backup that serves no reads.
+const FAILURES_MAX: u32 = 10;
+/// How often all nodes are asked for the contended key while they disagree.
+const ROUNDS_MAX: u32 = 3;
+
+pub(crate) struct WriteVerify {
+    streams: ClientStreams,
+    names: KeyNames,
+    /// The failed final reads in a row, for each node that is still asked.
+    failures: BTreeMap<String, u32>,
+    /// The last acknowledged value by key number, or `None` if the key was written several times.
+    acknowledged: BTreeMap<u64, Option<Json>>,
+    written: BTreeSet<u64>,
+    /// The outstanding final reads. `None` before the final phase.
+    pending: Option<VecDeque<Operation>>,
+    /// The value of the contended key at each node.
+    contended: BTreeMap<String, Json>,
+    rounds: u32,
+    is_expired: bool,
+    /// Whether the last completed read lacks a write, or contradicts another node.
+    is_unconfirmed: bool,
+}
+
+impl WriteVerify {
+    pub fn begin(start: &Start<'_>) -> Box<dyn Generator> {
+        Box::new(WriteVerify {
+            streams: ClientStreams::new(start.settings),
+            names: start.names,
+            failures: start.nodes.iter().map(|it| (it.to_string(), 0)).collect(),
+            acknowledged: BTreeMap::new(),
+            written: BTreeSet::new(),
+            pending: None,
+            contended: BTreeMap::new(),
+            rounds: 0,
+            is_expired: false,
+            is_unconfirmed: false,
+        })
+    }
+
+    fn read(&self, key: u64, node: Option<&String>) -> Operation {
+        Operation { f: "read", key: Some(self.names.name(key)), value: json!(node) }
+    }
+
+    /// Reads of these keys at every node. Each key is read once before any is read again, so a
+    /// final phase that runs out of time has still seen all keys.
+    fn reads_everywhere(&self, keys: &[u64]) -> VecDeque<Operation> {
+        let nodes = Vec::from_iter(self.failures.keys());
+        let pass = |turn: usize| {
+            let nodes = &nodes;
+            (turn..).zip(keys).map(move |(at, key)| self.read(*key, Some(nodes[at % nodes.len()])))
+        };
+        (0..nodes.len()).flat_map(pass).collect()
+    }
+
+    fn do_nodes_disagree(&self) -> bool {
+        self.contended.values().any(|it| Some(it) != self.contended.values().next() || it.is_null())
+    }
+
+    fn record_final_read(&mut self, key: u64, operation: &Operation, outcome: &Outcome) {
+        let Some((node, pending)) = operation.value.as_str().zip(self.pending.as_mut()) else {
+            return;
+        };
+        let Some(failures) = self.failures.get_mut(node) else { return };
+        let Outcome::Ok(value) = outcome else {
+            *failures += 1;
+            pending.push_back(operation.clone());
+            if *failures >= FAILURES_MAX && self.is_expired {
+                pending.retain(|it| it.value != node);
+                self.failures.remove(node);
+                self.contended.remove(node);
+            }
+            return;
+        };
+        *failures = 0;
+        self.is_unconfirmed = match self.acknowledged.get(&key) {
+            _ if key == CONTENDED => {
+                self.contended.insert(node.to_owned(), value.clone());
+                self.do_nodes_disagree()
+            }
+            Some(Some(expected)) => value != expected,
+            _ => value.is_null(),
+        };
+    }
+}
+
+impl Generator for WriteVerify {
+    fn reseed(&mut self, seed: u64) {
+        self.streams.reseed(seed);
+    }
+
+    fn judged_by(&self) -> ModelRef {
+        ModelRef::model(NAME)
+    }
+
+    fn next(&mut self, client: usize) -> Operation {
+        let OpContext { fresh, mut draw, .. } = self.streams.take(client);
+        if draw.chance(READ_SHARE) {
+            return self.quiet(client);
+        }
+        let key = if draw.chance(CONTENDED_SHARE) { CONTENDED } else { fresh };
+        Operation { f: "write", key: Some(self.names.name(key)), value: json!(fresh) }
+    }
+
+    fn request(&self, _: usize, operation: &Operation) -> AnyRequest {
+        register::request(operation).into()
+    }
+
+    fn interpret(&self, _: usize, operation: &Operation, reply: &AnyReply) -> ReplyOutcome {
+        match reply::of_known(operation, reply, register::interpret) {
+            // Retries at one node would delay the reads at the others.
+            ReplyOutcome::Retry(why) if self.node(operation).is_some() => {
+                ReplyOutcome::Done(Outcome::Fail(why))
+            }
+            other => other,
+        }
+    }
+
+    fn interpret_late(
+        &mut self,
+        client: usize,
+        operation: &Operation,
+        reply: &AnyReply,
+    ) -> Option<ReplyOutcome> {
+        let interpreted = self.interpret(client, operation, reply);
+        if let ReplyOutcome::Done(Outcome::Ok(value)) = &interpreted
+            && operation.f == "write"
+        {
+            let key = self.names.number(operation.key.as_ref()?)?;
+            self.acknowledged.entry(key).or_insert(Some(value.clone()));
+        }
+        Some(interpreted)
+    }
+
+    fn completed(&mut self, _: usize, operation: &Operation, outcome: &Outcome) {
+        self.is_unconfirmed = false;
+        let Some(key) = operation.key.as_ref().and_then(|it| self.names.number(it)) else { return };
+        if operation.f == "read" {
+            return self.record_final_read(key, operation, outcome);
+        }
+        // A script may write any key several times.
+        let only_value = self.written.insert(key).then(|| operation.value.clone());
+        if matches!(outcome, Outcome::Ok(_)) || self.acknowledged.contains_key(&key) {
+            self.acknowledged.insert(key, only_value);
+        }
+    }
+
+    fn node<'a>(&self, operation: &'a Operation) -> Option<&'a str> {
+        operation.value.as_str().filter(|_| operation.f == "read")
+    }
+
+    fn reuses_keys(&self) -> bool {
+        false
+    }
+
+    fn reads_replicas(&self) -> bool {
+        true
+    }
+
+    fn expire(&mut self) {
+        self.is_expired = true;
+    }
+
+    fn probe(&self) -> AnyRequest {
+        self.request(0, &self.read(CONTENDED, None))
+    }
+
+    fn quiet(&mut self, _: usize) -> Operation {
+        self.read(self.acknowledged.keys().next_back().copied().unwrap_or(CONTENDED), None)
+    }
+
+    fn last(&mut self, client: usize) -> Option<Operation> {
+        if self.pending.is_none() {
+            let keys = self.acknowledged.keys().copied().filter(|it| *it != CONTENDED);
+            self.pending = Some(self.reads_everywhere(&Vec::from_iter(keys)));
+        }
+        // One client reads the contended key, so that the rounds do not overlap.
+        let is_contended = |it: &Operation| it.key == Some(self.names.name(CONTENDED));
+        let pending = self.pending.as_mut()?;
+        if let Some(at) = pending.iter().position(|it| client == 0 || !is_contended(it)) {
+            return pending.remove(at);
+        }
+        let needs_round = match self.rounds {
+            0 => self.acknowledged.contains_key(&CONTENDED),
+            rounds => rounds < ROUNDS_MAX && self.do_nodes_disagree(),
+        };
+        if client != 0 || !needs_round {
+            return None;
+        }
+        self.rounds += 1;
+        self.pending = Some(self.reads_everywhere(&[CONTENDED]));
+        self.pending.as_mut()?.pop_front()
+    }
+
+    fn is_unconfirmed(&self, _: &Outcome) -> bool {
+        self.is_unconfirmed
+    }
+
+    fn finishes_scripts(&self) -> bool {
+        true
+    }
+
+    fn look(&self, operation: &Operation) -> Option<Operation> {
+        Some(Operation { f: "read", key: operation.key.clone(), value: Json::Null })
+    }
+}
