@@ -226,6 +226,11 @@ impl Scheduler {
         out.push(Action::Note(Note::Service(self.service.evidence.clone())));
     }
 
+    /// Adds a caveat to the verdict.
+    pub fn note(&mut self, text: String) {
+        self.results.notes.insert(text);
+    }
+
     /// Queues the final commands, once the nodes are ready again.
     pub fn finish(&mut self, now: Nanos) {
         self.is_driving = false;

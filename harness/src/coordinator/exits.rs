@@ -120,7 +120,16 @@ impl Coordinator {
         let rule = self.exit_rules.get(&node).copied();
         let may_complete = rule.is_some_and(|it| it.may_complete && (is_startup || !it.serves));
         let described = match culprit {
-            Some(Culprit::Completed) if may_complete => return self.nodes.complete(&node),
+            Some(Culprit::Completed) if may_complete => {
+                // It may also be a server whose entrypoint hides a crash.
+                if !is_startup || rule.is_some_and(|it| it.serves) {
+                    let note = format!(
+                        "{node} signalled setup_complete and exited with 0, so it was taken for a setup job and not restarted"
+                    );
+                    self.commands.iter_mut().for_each(|it| it.note(note.clone()));
+                }
+                return self.nodes.complete(&node);
+            }
             Some(Culprit::Launch(why)) => {
                 let Some(excuse) = excuse else {
                     return self.stop_unstarted(now, &node, &why, out);

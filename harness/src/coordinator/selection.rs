@@ -24,6 +24,12 @@ pub struct Selection {
 }
 
 impl Selection {
+    /// Whether a kill could hit a driver inside a node, after which `finally_` must not run.
+    pub fn would_lose_finally(&self) -> bool {
+        self.commands.iter().any(|it| it.kind == Kind::Finally)
+            && self.commands.iter().any(|it| it.kind.is_driver() && it.role.is_some())
+    }
+
     /// Draws a template. From that template, draws a first command, a final command, and either one
     /// singleton driver or all the other drivers.
     pub fn draw(all: &TestCommands, seed: u64) -> Selection {

@@ -53,9 +53,18 @@ pub fn prepare(
 
 /// Whether any incarnation with output files in `dir` has signalled `setup_complete`.
 pub fn has_signalled_setup(dir: &Path) -> bool {
+    has_written(dir, &["\"antithesis_setup\""])
+}
+
+/// Whether any of them has evaluated an assertion.
+pub fn has_asserted(dir: &Path) -> bool {
+    has_written(dir, &["\"hit\":true", "\"hit\": true"])
+}
+
+fn has_written(dir: &Path, signs: &[&str]) -> bool {
     let has_signal = |file: std::fs::DirEntry| {
         let text = std::fs::read(file.path()).unwrap_or_default();
-        memchr::memmem::find(&text, b"\"antithesis_setup\"").is_some()
+        signs.iter().any(|it| memchr::memmem::find(&text, it.as_bytes()).is_some())
     };
     // Some projects write the signal to a file of another name.
     let listings = (0..).map_while(|it| dir.join(format!("{SDK_DIR}/{it}")).read_dir().ok());

@@ -6,24 +6,44 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
 
 char *getenv(const char *name);
 long syscall(long number, ...);
 
-/* Appends a record with one write. No descriptor is kept, because programs close those that they do
- * not know. */
-void fuzz_json_data(const char *data, size_t size) {
+static long open_output(void) {
     const char *path = getenv("WHITEWATER_SDK_OUTPUT");
     /* The link serves the processes of a container that have cleared their environment. */
-    long file = syscall(SYS_openat, AT_FDCWD, path ? path : "/dev/.whitewater-sdk",
-                        O_WRONLY | O_APPEND | O_CLOEXEC);
-    if (file < 0) return;
+    return syscall(SYS_openat, AT_FDCWD, path ? path : "/dev/.whitewater-sdk",
+                   O_WRONLY | O_APPEND | O_CLOEXEC);
+}
+
+/* For a process that can no longer open the file: it has leaked its descriptors, or changed its root. */
+static long spare = -1;
+static struct stat spare_file;
+
+__attribute__((constructor)) static void open_spare(void) {
+    spare = open_output();
+    syscall(SYS_fstat, spare, &spare_file);
+}
+
+/* Programs close descriptors that they do not know, and the number may have been reused. */
+static bool has_spare(void) {
+    struct stat now;
+    return syscall(SYS_fstat, spare, &now) == 0 && now.st_dev == spare_file.st_dev &&
+           now.st_ino == spare_file.st_ino;
+}
+
+/* Appends a record with one write. */
+void fuzz_json_data(const char *data, size_t size) {
+    long file = open_output();
+    if (file < 0 && !has_spare()) return;
     while (size > 0 && (data[size - 1] == '\n' || data[size - 1] == '\0')) size--;
     struct iovec line[] = {{(void *)data, size}, {"\n", 1}};
-    syscall(SYS_writev, file, line, 2);
-    syscall(SYS_close, file);
+    syscall(SYS_writev, file < 0 ? spare : file, line, 2);
+    if (file >= 0) syscall(SYS_close, file);
 }
 
 /* In lockstep, the tracer answers getrandom(2) from the run's seed. */

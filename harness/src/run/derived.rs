@@ -8,7 +8,9 @@ use results::Settings;
 use results::manifest::PeerDelivery;
 
 use super::{Prepared, faults, maelstrom};
+use crate::coordinator::Selection;
 use crate::judge::ELECTIONS_MIN;
+use crate::nemesis::heuristics::Heuristic;
 use crate::nemesis::moments::{self, Moment};
 use crate::nemesis::{Assumption, FaultKind, Need, mitm};
 use crate::net::Delivery;
@@ -70,9 +72,15 @@ impl Prepared {
         let applies = |kind: &&&'static FaultKind| {
             !is_plaintext || kind.name != mitm::KIND.name || self.is_named(kind)
         };
-        let mut kinds =
+        let mut kinds: Vec<&FaultKind> =
             self.faults.chosen.iter().filter(is_fair).filter(applies).copied().collect();
-        if self.heuristics.has(crate::nemesis::heuristics::Heuristic::PlainFaults) {
+        let selection = self.built.system.commands.as_ref().map(|it| Selection::draw(it, seed));
+        if self.scenario.faults == Settings::default().faults
+            && selection.is_some_and(|it| it.would_lose_finally())
+        {
+            kinds.retain(|it| it.assumes != Some(Assumption::Durable));
+        }
+        if self.heuristics.has(Heuristic::PlainFaults) {
             super::pace::keep_plain(&mut kinds);
         }
         kinds

@@ -11,7 +11,7 @@ use results::Span;
 use super::process::{Output, follow};
 use super::protocol::{ContainerState, Exited, Readiness};
 use super::{HEALTH_CHECK, Runner, SUCCESS};
-use crate::host::antithesis::has_signalled_setup;
+use crate::host::antithesis::{has_asserted, has_signalled_setup};
 use crate::host::supervisor::container::{Marker, POLL};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -121,6 +121,7 @@ impl Runner {
             matches!(it, Readiness::Container(it)
                 if it.is_test_service || it.ports.is_empty() && !it.has_check && !it.is_job)
         });
+        let is_driver = spec.commands.values().any(Vec::is_empty);
         let nodes = spec.nodes.keys().filter(|_| spec.is_project);
         let mut sources = Vec::from_iter(nodes.map(|it| spec.records.join("nodes").join(it)));
         sources.push(spec.records.clone());
@@ -134,6 +135,14 @@ impl Runner {
                 _ if !spec.is_project && spec.entrypoint.is_empty() => return Ok(()),
                 _ if sources.iter().any(|it| has_signalled_setup(it)) => return Ok(()),
                 Some(Err(why)) => return failed(format!("could not be started: {why}")),
+                // A workload that got as far as an assertion is judged, however it ended.
+                Some(Ok((_, Exited { status, .. })))
+                    if is_driver && (status == SUCCESS || has_asserted(&spec.records)) =>
+                {
+                    let note = "the workload ended before the faults began, because no service signalled setup_complete";
+                    self.state().notes.insert(String::new(), note.to_owned());
+                    return Ok(());
+                }
                 Some(Ok((_, Exited { status, tail, .. }))) if status != SUCCESS => {
                     return failed(format!(
                         "ended ({status}) before the setup was complete:\n  {}",

@@ -195,7 +195,7 @@ impl Project {
                 path if path.starts_with(['.', '/']) => self.host_path(&path.into())?,
                 image => syntax::escape(&image, false).into(),
             };
-            let is_excluded = !text(&spec["labels"][SPARING_LABEL]).map_err(within)?.is_empty();
+            let is_excluded = spec["labels"].get(SPARING_LABEL).is_some();
             role["spared"] = json!((is_in(&spare) || is_excluded).then_some(true));
             role["may_exit"] = json!(is_in(&may_exit).then_some(true));
             role["job"] = json!(is_in(&jobs).then_some(true));

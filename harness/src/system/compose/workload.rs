@@ -112,14 +112,18 @@ impl Project {
         let has_server = others().any(|it| serves(it) || it.is_used(all));
         let tested = || all.iter().filter(|it| testing.contains(&it.name));
         let is_product = |it: &Service| match tested().any(serves) {
+            _ if !items(&it.role["expose"]).is_empty() => true,
             _ if has_server && testing.len() == 1 => false,
             true => serves(it),
-            false => others().next().is_none(),
+            false => !has_server,
         };
         let products =
             Vec::from_iter(tested().filter(|it| is_product(it)).map(|it| it.name.clone()));
         let first = tested().find(|it| !is_product(it) && it.fits_clients_host(all));
         let service = first.map(|it| it.name.clone()).unwrap_or_default();
+        for name in testing.iter().filter(|it| !products.contains(it)) {
+            self.note("taken for test services, which are never killed or paused", name);
+        }
         for Service { name, role, .. } in all {
             if testing.contains(name) && *name != service {
                 role["tests"] = json!(if products.contains(name) { "product" } else { "service" });
