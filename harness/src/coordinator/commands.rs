@@ -158,6 +158,7 @@ impl Scheduler {
 
     /// Queues the commands that precede the faults.
     pub fn prepare(&mut self, now: Nanos, has_status: bool) {
+        self.service.evidence.nodes_ready_ns = Some(now);
         let serves = has_status || self.selection.has_ready;
         self.due = now.saturating_add(if serves { 0 } else { self.settle });
         self.queue = self.of(|kind| matches!(kind, Kind::Before | Kind::First)).into();

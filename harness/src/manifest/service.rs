@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Service {
+    /// When all nodes were ready, in a run with test commands.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nodes_ready_ns: Option<u64>,
     /// The kind of each sentence in the recovery's `unmet`. Empty in old runs.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unmet: Vec<LivenessFailure>,

@@ -296,17 +296,10 @@ pub fn check_fault(
             kind.backends().join(" or ")
         )));
     }
-    if ["restart-empty", "restart-stale"].contains(&name) && system.has_shared_volume() {
-        // The volume is stored with one node, so it can be replaced only while all nodes are down.
-        let nodes = system.nodes(scenario.nodes);
-        let hits_all = |it: &ScriptedFault| {
-            it.kind != name || it.targets == nodes[..nodes.len() - system.spared(&nodes)]
-        };
-        if scenario.faults.iter().any(|it| it != "none") || !scenario.fault.iter().all(hits_all) {
-            return Err(UsageError(format!(
-                "fault {name} is unsupported: it would split a shared volume"
-            )));
-        }
+    if system.would_split_volume(name, scenario) {
+        return Err(UsageError(format!(
+            "fault {name} is unsupported: it would split a shared volume"
+        )));
     }
     let action = (kind.needs == Some(Need::Action)).then(|| operators::request(kind).to_owned());
     if let Some(since) = action.as_ref().and_then(|it| system.action.get(it)?.since.as_ref())

@@ -168,8 +168,20 @@ impl System {
         Some(of_role(name)).filter(|it| !it.is_empty()).unwrap_or(Vec::from_iter(replica))
     }
 
+    /// Whether a fault would replace a shared volume for only some containers. The volume is stored
+    /// with one node, so it can be replaced only while all nodes are down.
+    pub fn would_split_volume(&self, fault: &str, scenario: &results::Settings) -> bool {
+        if !["restart-empty", "restart-stale"].contains(&fault) || !self.has_shared_volume() {
+            return false;
+        }
+        let mut nodes = self.nodes(scenario.nodes);
+        nodes.truncate(nodes.len() - self.spared(&nodes));
+        scenario.faults.iter().any(|it| it != "none")
+            || scenario.fault.iter().any(|it| it.kind == fault && it.targets != nodes)
+    }
+
     /// Whether containers share a volume that one of them may write.
-    pub fn has_shared_volume(&self) -> bool {
+    fn has_shared_volume(&self) -> bool {
         let copies = self
             .all_roles()
             .flat_map(|it| std::iter::repeat_n(it, it.count.unwrap_or(2).min(2) as usize));

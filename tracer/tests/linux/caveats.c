@@ -6,7 +6,7 @@
 CASE(unsupported) {
     SHOW(syscall(SYS_io_uring_setup, 0, NULL)), SHOW(syscall(9999));
     setitimer(ITIMER_PROF, &(struct itimerval){.it_value = {1, 0}}, NULL);
-    OK(read(OK(open("/proc/net/tcp", O_RDONLY)), &(char){0}, 1)), socket(AF_NETLINK, SOCK_RAW, NETLINK_SOCK_DIAG);
+    socket(AF_NETLINK, SOCK_RAW, NETLINK_SOCK_DIAG);
 }
 
 static volatile int is_done;

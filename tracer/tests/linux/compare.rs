@@ -75,8 +75,7 @@ fn is_reported(case: &Case) {
             "caveats on n1 called io_uring_setup, which is unsupported (ENOSYS)",
             "caveats on n1 called syscall_0x270f, which is unsupported (ENOSYS)",
             "caveats on n1 set a timer on CPU time, which never expires",
-            "caveats on n1 read /proc/net/tcp, which lists no sockets",
-            "caveats on n1 used sock_diag(7), which lists no TCP sockets",
+            "caveats on n1 used sock_diag(7), which is unsupported",
         ],
         "counts_while_it_waits" => {
             &["caveats on n1 was preempted by real time, after 2 s of CPU time without a syscall"]

@@ -78,8 +78,10 @@ impl Shortfall {
             shortfall.add_nodes(service, false, parts.iter().all(is_built_in));
         } else {
             // Allow at least twice the initial startup time, because a restart may take longer than
-            // the first start.
-            let start_ns = manifest.times.ready.unwrap_or(0);
+            // the first start. A vain wait for `setup_complete` is not part of that time.
+            let ready_ns = manifest.times.ready.unwrap_or(0);
+            let has_waited = ready_ns >= crate::time::nanos(manifest.scenario.start_limit.0);
+            let start_ns = service.nodes_ready_ns.filter(|_| has_waited).unwrap_or(ready_ns);
             let is_dead = service.served_again.is_empty() && recovery.waited_ns / 2 >= start_ns;
             shortfall.add_commands(service, &activity.kinds, is_dead);
         }

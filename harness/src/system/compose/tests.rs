@@ -212,7 +212,12 @@ fn tests_are_placed_by_the_layout_of_the_project() {
             json!({ "b": "service" }),
         ),
         ("db: {image: tests}".to_owned(), "", false, json!({ "db": "product" })),
-        ("db: {image: tests}, setup: {image: i}".to_owned(), "", false, json!({ "db": "product" })),
+        (
+            "a: {image: tests}, b: {image: tests}, setup: {image: i}".to_owned(),
+            "",
+            false,
+            json!({ "a": "product", "b": "product" }),
+        ),
         (
             format!("db: {{image: tests, expose: [1]}}, s3: {server}"),
             "",

@@ -115,7 +115,7 @@ impl Project {
             _ if !items(&it.role["expose"]).is_empty() => true,
             _ if has_server && testing.len() == 1 => false,
             true => serves(it),
-            false => !has_server,
+            false => !has_server && (testing.len() > 1 || others().next().is_none()),
         };
         let products =
             Vec::from_iter(tested().filter(|it| is_product(it)).map(|it| it.name.clone()));
