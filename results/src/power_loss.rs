@@ -33,7 +33,6 @@ pub struct PowerLoss {
     /// Lost writes by file, then lost directory operations.
     pub lost: Vec<String>,
     /// Files that were left intact, with the reason.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub not_covered: Vec<String>,
 }
 
