@@ -135,8 +135,10 @@ fn cases(backend: Backend, faults: &Json, moments: &Json) -> Vec<Case> {
             continue;
         }
         let mut effect = effect_of(name);
-        // The traced backend's client program does not retry.
-        if backend == Backend::TracedLockstep && name == "client-links-lose-reply" {
+        // The traced backend's client program does not retry. Other clients resend half of their
+        // unanswered requests, and in real time the seed does not determine which.
+        let must_resend = backend != Backend::TracedLockstep && backend.is_deterministic();
+        if !must_resend && name == "client-links-lose-reply" {
             effect.symptom = "client-reset";
         }
         let is_supported = kind["backends"].as_array().unwrap().contains(&backend.name().into());
