@@ -17,7 +17,7 @@ use super::mounts::{NEW_ROOT, Source, failed, make_private};
 pub const OWN_PROGRAMS: &str = "/.whitewater/bin";
 
 /// A FIFO for the container's output. The real PID 1 is not part of the container, but programs log
-/// to its descriptors. Whoever starts the container must read this FIFO, if it exists.
+/// to its descriptors. The parent process must drain this FIFO, if it exists.
 pub const OUTPUT: &str = "/proc/1/fd/1";
 
 /// Relative paths keep the mount table independent of the host. `xino` gives all files one device.
