@@ -34,6 +34,11 @@ pub(super) struct Slot<'a> {
 }
 
 impl<'a> Slot<'a> {
+    /// The number of a gap's watches that delivered an event for it.
+    pub fn delivering(&self) -> usize {
+        self.watches.partition_point(|it| !it.events_of(self.revision).is_empty())
+    }
+
     /// One of the gap's known puts whose value was observed, as its key and value.
     pub fn observed_put(&self) -> Option<(&'a Key, &'a Data)> {
         self.puts.keys().find_map(|(key, value)| Some((*key, (*value)?)))

@@ -351,14 +351,13 @@ impl<'a> Replay<'a> {
                     Ok(false) => {}
                     Err(violation) => {
                         conflicts += 1;
-                        // Report the candidate that the most watches confirm, because it is the
-                        // likeliest writer. Reporting another candidate would blame a correct
-                        // watch.
+                        // Report the candidate that passed the most checks of `fill`, because it
+                        // is the likeliest writer. Another would blame a correct observer.
                         let contradicts = |it: &&Watch| violation.observers.contains(&it.operation);
-                        let confirmed =
-                            gap.watches.iter().take_while(|it| !contradicts(it)).count();
-                        if conflict.as_ref().is_none_or(|(most, _)| confirmed >= *most) {
-                            conflict = Some((confirmed, violation.by([call.operation])));
+                        let watch = gap.watches.iter().position(contradicts);
+                        let passed = watch.map_or(2 * gap.delivering(), |at| 2 * at + 1);
+                        if conflict.as_ref().is_none_or(|(most, _)| passed >= *most) {
+                            conflict = Some((passed, violation.by([call.operation])));
                         }
                     }
                 }
@@ -420,7 +419,10 @@ impl<'a> Replay<'a> {
         if !has_puts || changes.is_empty() && !may_delete_unnamed {
             return Ok(false);
         }
-        self.observe(gap, &changes)?;
+        // A watch without an event says the least about the writer, so it is checked last.
+        let (delivering, silent) = gap.watches.split_at(gap.delivering());
+        self.check_watches(delivering, gap, &changes)?;
+        self.read(gap)?;
         for Change { key, .. } in changes.iter().filter(|change| change.is_certain) {
             if let Some((observer, modified)) = self.lookahead.unchanged(key, gap.revision) {
                 let why =
@@ -431,6 +433,7 @@ impl<'a> Replay<'a> {
                     .by([observer]));
             }
         }
+        self.check_watches(silent, gap, &changes)?;
         Ok(true)
     }
 
@@ -438,15 +441,21 @@ impl<'a> Replay<'a> {
     fn acknowledged(&mut self, slot: &Slot<'a>) -> Result<(), Violation> {
         let Some(writer) = slot.writer else { return self.read(slot) };
         let changes = self.execute_acknowledged(writer, slot.revision)?;
-        self.observe(slot, &changes)
+        self.check_watches(&slot.watches, slot, &changes)?;
+        self.read(slot)
     }
 
-    fn observe(&mut self, slot: &Slot<'a>, changes: &[Change]) -> Result<(), Violation> {
-        for watch in &slot.watches {
+    fn check_watches(
+        &mut self,
+        watches: &[&Watch],
+        slot: &Slot<'a>,
+        changes: &[Change],
+    ) -> Result<(), Violation> {
+        for watch in watches {
             watch::check_revision(watch, slot.revision, changes, &mut self.store)
                 .map_err(|violation| violation.by(slot.writer.map(|writer| writer.operation)))?;
         }
-        self.read(slot)
+        Ok(())
     }
 
     fn read(&mut self, slot: &Slot<'a>) -> Result<(), Violation> {

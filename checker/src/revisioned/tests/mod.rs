@@ -124,6 +124,21 @@ fn the_watch_that_skipped_an_indeterminate_delete_is_cited() {
 }
 
 #[test]
+fn a_read_decides_which_indeterminate_write_a_watch_skipped() {
+    let [put, delete] = [r#"put {"key":"b","value":2} null"#, r#"delete {"key":"a"} null"#];
+    let first = [r#"put {"key":"a","value":1} {"revision":2}"#];
+    let observers = [
+        r#"range {"key":"","prefix":true} {"count":0,"kvs":[],"revision":3}"#,
+        r#"watch {"key":"a","revision":3} {"responses":[{"progress":3}]}"#,
+    ];
+    for writes in [[put, delete], [delete, put]] {
+        let violation = judged(&sequential([&first[..], &writes, &observers].concat())).violation;
+        let super::Violation { guarantee, why, .. } = violation.unwrap();
+        assert_eq!(guarantee, super::Guarantee::WatchReliable, "{why}");
+    }
+}
+
+#[test]
 fn small_histories_agree_with_brute_force() {
     let seeds = std::env::var("PROPTEST_CASES").map_or(1_000, |count| count.parse().unwrap());
     let mut illegal = 0;
