@@ -102,7 +102,7 @@ pub use namespaces::unshare_as_allowed;
 // Shared with the harness, which isolates untraced nodes.
 #[doc(hidden)]
 pub use namespaces::{mounts, netlink, rootfs};
-pub use site_watch::SiteWatch;
+pub use site_watch::{SiteWatch, is_file_site};
 pub use skew::{ClockError, Skew};
 pub use time::{EPOCH_NS, Nanos};
 #[cfg(target_arch = "x86_64")]

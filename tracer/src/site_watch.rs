@@ -23,3 +23,9 @@ pub enum SiteWatch {
         synchronises: bool,
     },
 }
+
+/// Whether a site's name is that of a file operation, such as `sync wal/#.wal`.
+pub fn is_file_site(name: &str) -> bool {
+    let operation = name.split_once(' ').map(|it| it.0);
+    matches!(operation, Some("write" | "sync" | "resize" | "create" | "rename" | "unlink"))
+}

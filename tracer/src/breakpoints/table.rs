@@ -1,5 +1,6 @@
 //! The sites of a machine: which were reached, which are watched, and which hold a thread.
 
+use std::collections::BTreeSet;
 use std::hash::{Hash as _, Hasher as _};
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use rustc_hash::{FxHashMap, FxHasher};
 use crate::limits;
 use crate::process::table::ProcessIndex;
 use crate::random::Random;
-use crate::site_watch::SiteWatch;
+use crate::site_watch::{SiteWatch, is_file_site};
 use crate::symbols::{Image, Kind, Site};
 use crate::tracee::Visit;
 
@@ -93,6 +94,13 @@ pub(crate) struct Table {
     pub(crate) hit: Option<SiteHit>,
     /// The visit and the host of the most recently reported hit.
     reported: Option<(Visit, usize)>,
+    /// The names of the sites that were reached during the current survey.
+    pub(crate) survey: Option<BTreeSet<String>>,
+}
+
+/// A thread's visit of a file operation, which has no address.
+fn file_visit(process: ProcessIndex, thread: u32) -> Visit {
+    Visit { process, sp: thread.into(), image: usize::MAX, offset: 0 }
 }
 
 /// Whether a site is part of the census. Lines and foreign code are present only by request.
@@ -204,6 +212,16 @@ impl Table {
         self.taken = 0;
     }
 
+    /// Makes the census wait for every site again, in running processes and in later ones.
+    pub(crate) fn begin_survey(&mut self) {
+        for Loaded { image, marks, .. } in &mut self.images {
+            for (site, marks) in image.sites.iter().zip(marks) {
+                (marks.is_uncounted, marks.is_startup) = (is_counted(site), false);
+            }
+        }
+        (self.counted, self.taken, self.survey) = (Vec::new(), 0, Some(BTreeSet::new()));
+    }
+
     /// The first hits since the previous call, with their hosts.
     pub(crate) fn take_counted(&mut self) -> impl Iterator<Item = (usize, &Site)> {
         let from = std::mem::replace(&mut self.taken, self.counted.len());
@@ -258,6 +276,9 @@ impl Table {
             if is_first && self.has_sampled {
                 marks[at].new_on = u64::MAX;
             }
+            if let Some(survey) = self.survey.as_mut().filter(|_| is_first) {
+                survey.insert(site.name.clone());
+            }
             let is_new = marks[at].new_on & bit(host) != 0;
             marks[at].new_on &= !bit(host);
             self.counted.extend(is_first.then_some((host, (image, at))));
@@ -283,6 +304,45 @@ impl Table {
         if watches.is_empty() {
             return Verdict::StepOver;
         }
+        (self.hit, self.reported) = (Some(SiteHit { host, watches }), Some((visit, host)));
+        Verdict::Report
+    }
+
+    /// Whether a survey or a watch needs the names of file operations.
+    pub(crate) fn follows_files(&self) -> bool {
+        let is_of_file =
+            |it: &SiteWatch| matches!(it, SiteWatch::Named(name, _) if is_file_site(name));
+        self.survey.is_some() || self.watches.iter().any(|it| is_of_file(&it.0))
+    }
+
+    /// The verdict for a thread that retries a file operation at which it was held.
+    pub(crate) fn revisit_file(&mut self, process: ProcessIndex, thread: u32) -> Option<Verdict> {
+        let visit = file_visit(process, thread);
+        if !self.holds.iter().find(|it| it.visit == visit)?.stalls.is_empty() {
+            return Some(Verdict::Stall);
+        }
+        self.leave(visit);
+        Some(Verdict::StepOver)
+    }
+
+    /// Counts a file operation that a thread is about to begin.
+    pub(crate) fn visit_file(
+        &mut self,
+        name: String,
+        process: ProcessIndex,
+        host: usize,
+        thread: u32,
+    ) -> Verdict {
+        let selects = |watch: &&SiteWatch| matches!(watch, SiteWatch::Named(it, only) if *it == name && only.is_none_or(|it| it == host));
+        let watches = self.watches.iter().map(|it| &it.0).filter(selects);
+        let watches =
+            Vec::from_iter(watches.map(|it| (it.clone(), Site::of_file_operation(&name))));
+        self.survey.iter_mut().for_each(|it| _ = it.insert(name.clone()));
+        if watches.is_empty() {
+            return Verdict::StepOver;
+        }
+        let visit = file_visit(process, thread);
+        self.holds.push(Hold { visit, stalls: Vec::new(), thread, polls: 0 });
         (self.hit, self.reported) = (Some(SiteHit { host, watches }), Some((visit, host)));
         Verdict::Report
     }

@@ -35,6 +35,8 @@ pub(crate) struct Breakpoints {
     pub(crate) scope: Scope,
     /// Only hosts below this number have breakpoints.
     pub(crate) hosts: usize,
+    /// Names the files whose operations are sites.
+    pub(crate) file_namer: Option<fn(&Path) -> Option<String>>,
     /// Messages that explain why mapped files have no sites.
     pub(crate) unsupported: Vec<String>,
     /// The index of each file's image, keyed by the inode that `/proc/PID/maps` shows.

@@ -1,5 +1,8 @@
 //! The public interface of breakpoints.
 
+use std::collections::BTreeSet;
+use std::path::Path;
+
 use super::api::Machine;
 use crate::breakpoints::table::{Census, SiteHit};
 use crate::kernel::state::Kernel;
@@ -18,6 +21,23 @@ impl Machine {
     pub fn restart_census(&mut self) {
         self.kernel.breakpoints.table.restart_census();
         self.plant(Census::All);
+    }
+
+    /// Makes the operations on a file sites, if `name` gives its path a name. See
+    /// [`crate::is_file_site`].
+    pub fn name_files(&mut self, name: fn(&Path) -> Option<String>) {
+        self.kernel.breakpoints.file_namer = Some(name);
+    }
+
+    /// Begins to collect the sites that threads reach, whether or not they were reached before.
+    pub fn begin_survey(&mut self) {
+        self.kernel.breakpoints.table.begin_survey();
+        self.plant(Census::All);
+    }
+
+    /// The names of the sites since [`Machine::begin_survey`] at which a thread could be stalled.
+    pub fn end_survey(&mut self) -> BTreeSet<String> {
+        self.kernel.breakpoints.table.survey.take().unwrap_or_default()
     }
 
     /// The first hits of the census since the previous call, with their hosts.

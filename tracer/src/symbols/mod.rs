@@ -24,6 +24,8 @@ pub struct Scope {
     pub include: Vec<String>,
     /// Prefixes of code to exclude, in the same form. They take precedence over `include`.
     pub exclude: Vec<String>,
+    /// If there are any, these prefixes replace the product's own code.
+    pub only: Vec<String>,
     /// Names of sites that are needed wherever they are, as for [`Image::find`].
     pub named: Vec<String>,
 }
@@ -44,6 +46,8 @@ pub enum Kind {
     Channel,
     /// Just before a `select`.
     Select,
+    /// Just before a syscall that changes or syncs a file. No [`Image`] has these.
+    FileOperation,
 }
 
 /// A point in the source, with all its copies in the machine code.
@@ -68,6 +72,23 @@ pub struct Site {
     /// False if the site is outside the scope, and is present only because it was named.
     pub is_in_scope: bool,
     pub(crate) points: Vec<Point>,
+}
+
+impl Site {
+    pub(crate) fn of_file_operation(name: &str) -> Site {
+        let none = Arc::<str>::from("");
+        Site {
+            name: name.to_owned(),
+            kind: Kind::FileOperation,
+            function: name.into(),
+            package: none.clone(),
+            file: none,
+            line: 0,
+            bytes: 0,
+            is_in_scope: true,
+            points: Vec::new(),
+        }
+    }
 }
 
 /// The first byte of an instruction.
@@ -174,11 +195,12 @@ impl<'a> Filter<'a> {
         Filter { scope, functions, lines }
     }
 
-    /// Applies `include` and `exclude` over the reader's default, `is_own`.
+    /// Applies `only`, `include` and `exclude` over the reader's default, `is_own`.
     fn is_in_scope(&self, function: &str, package: &str, file: &str, is_own: bool) -> bool {
         let matches = |it: &String| [function, package, file].iter().any(|s| s.starts_with(it));
-        (is_own || self.scope.include.iter().any(matches))
-            && !self.scope.exclude.iter().any(matches)
+        let Scope { only, include, exclude, .. } = self.scope;
+        (is_own && only.is_empty() || only.iter().chain(include).any(matches))
+            && !exclude.iter().any(matches)
     }
 
     /// [`Scope::named`] may select a site of this function.
@@ -216,7 +238,7 @@ fn merge(mut candidates: Vec<Candidate>) -> Vec<Site> {
         let series = Some((kind, function));
         number = if std::mem::replace(&mut previous, series) == series { number + 1 } else { 1 };
         let name = match kind {
-            Kind::Entry => function.to_string(),
+            Kind::Entry | Kind::FileOperation => function.to_string(),
             Kind::Line => format!("{file}:{line}"),
             Kind::Lock => format!("{function}+lock.{number}"),
             Kind::Unlock => format!("{function}+unlock.{number}"),

@@ -9,13 +9,13 @@ use nix::unistd::ftruncate;
 use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::error::TraceError;
 use crate::fs::directory::inode_of;
-use crate::fs::file::{Edit, WHOLE};
+use crate::fs::file::{Edit, WHOLE, link_of};
 use crate::kernel::state::Kernel;
 use crate::syscalls::action::Action;
 use crate::syscalls::buffers::length;
 use crate::syscalls::open_file::{OpenFile, untrackable};
-use crate::syscalls::sync;
 use crate::syscalls::watch::{self, Pending};
+use crate::syscalls::{file_sites, sync};
 
 /// The most that Linux transfers in one call.
 pub(super) const MAX_RW_COUNT: u64 = 0x7fff_f000;
@@ -60,7 +60,18 @@ pub(super) fn change_file(
     at: usize,
     r: &Registers,
 ) -> Result<Action, TraceError> {
-    super::disk_faults::intercept(kernel, at, r, apply)
+    let find = |kernel: &mut Kernel| {
+        let operation = match r.number() {
+            libc::SYS_fsync | libc::SYS_fdatasync | libc::SYS_sync_file_range => "sync",
+            libc::SYS_ftruncate | libc::SYS_fallocate => "resize",
+            _ => "write",
+        };
+        Some((operation, link_of(&kernel.process(at).dup_fd(r.arg(0))?).ok()?))
+    };
+    match file_sites::visit(kernel, at, find) {
+        Some(wait) => Ok(wait),
+        None => super::disk_faults::intercept(kernel, at, r, apply),
+    }
 }
 
 fn apply(kernel: &mut Kernel, at: usize, r: &Registers) -> Result<Action, TraceError> {

@@ -5,6 +5,7 @@ pub(crate) mod aio;
 mod buffers;
 mod disk_faults;
 pub(crate) mod dispatch;
+mod file_sites;
 mod files;
 mod futex;
 mod ipc;

@@ -18,8 +18,8 @@ use crate::fs::watch::FileOp;
 use crate::kernel::state::Kernel;
 use crate::scheduler::thread::Condition;
 use crate::syscalls::action::Action;
-use crate::syscalls::files;
 use crate::syscalls::watch::{self, Pending};
+use crate::syscalls::{file_sites, files};
 use crate::tracee;
 
 /// The effect of a pending syscall.
@@ -111,6 +111,13 @@ pub(super) fn change_path(
     at: usize,
     r: Registers,
 ) -> Result<Action, TraceError> {
+    let find = |kernel: &mut Kernel| match plan_change(kernel, at, &r).ok()?? {
+        Planned::Entry(change) => Some((operation_of(&change), change.paths().last()?)),
+        Planned::Truncation => None,
+    };
+    if let Some(wait) = file_sites::visit(kernel, at, find) {
+        return Ok(wait);
+    }
     let watched = watched_change(kernel, at, &r).map(|(path, op)| (path, Pending::Other(op)));
     let action = change_entry(kernel, at, r)?;
     watch::complete(kernel, at, &r, action, watched)
@@ -153,6 +160,14 @@ fn watched_change(kernel: &mut Kernel, at: usize, r: &Registers) -> Option<(Path
     Some((kernel.watch.as_mut()?.select(&path)?, op))
 }
 
+fn operation_of(change: &Change) -> &'static str {
+    match change {
+        Change::Created(_) => "create",
+        Change::Removed(..) => "unlink",
+        _ => "rename",
+    }
+}
+
 fn change_entry(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, TraceError> {
     // A path that the tracer cannot resolve fails for the tracee too.
     let planned = plan_change(kernel, at, &r).ok().flatten();
@@ -163,9 +178,7 @@ fn change_entry(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, 
     let is_removal = REMOVALS.contains(&r.number());
     if is_undoable.unwrap_or(is_removal || kernel.watch.is_some()) {
         let (op, change) = match &planned {
-            Some(Planned::Entry(change @ Change::Created(_))) => ("create", Some(change)),
-            Some(Planned::Entry(change @ Change::Removed(..))) => ("unlink", Some(change)),
-            Some(Planned::Entry(change)) => ("rename", Some(change)),
+            Some(Planned::Entry(change)) => (operation_of(change), Some(change)),
             Some(Planned::Truncation) => ("resize", None),
             None => ("change", None),
         };

@@ -143,6 +143,7 @@ fn the_scope_selects_functions_and_the_runtime_is_not_preemptible() {
     let directory = tempfile::tempdir().unwrap();
     let Some(path) = build(directory.path(), "full", &[]) else { return };
     let scope = Scope {
+        only: Vec::new(),
         include: vec!["runtime.chan".into()],
         exclude: vec!["main.(*store)".into()],
         named: vec!["main.(*store).get+unlock.1".into()],

@@ -144,7 +144,12 @@ fn the_scope_selects_libraries_and_their_files() {
     };
     let exclude =
         vec![directory.path().canonicalize().unwrap().join("app.c").display().to_string()];
-    let scope = Scope { include: vec!["/usr/lib/libapp".into()], exclude, named: Vec::new() };
+    let scope = Scope {
+        only: Vec::new(),
+        include: vec!["/usr/lib/libapp".into()],
+        exclude,
+        named: Vec::new(),
+    };
     let image = Image::read(&File::open(file).unwrap(), Path::new("/usr/lib/libapp.so"), &scope);
     assert_eq!(functions(&image.unwrap().sites), ["other"]);
 }
