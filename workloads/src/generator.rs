@@ -23,6 +23,18 @@ pub trait Generator: Send {
     /// The client's next operation.
     fn next(&mut self, client: usize) -> Operation;
 
+    /// The kinds of operation that [`draw`](Self::draw) tells apart.
+    fn kinds(&self) -> &'static [&'static str] {
+        &["request"]
+    }
+
+    /// An operation of one of the [`kinds`](Self::kinds), with boundary arguments more often than
+    /// [`next`](Self::next) draws them. It uses the same object as `near`, such as its key. `None`
+    /// if no such operation is possible now.
+    fn draw(&mut self, client: usize, _kind: &str, _near: Option<&Operation>) -> Option<Drawn> {
+        Some(Drawn::wanted(self.next(client)))
+    }
+
     /// Switches to this seed for all further operations. The default ignores it.
     fn reseed(&mut self, _seed: u64) {}
 
@@ -110,6 +122,28 @@ pub trait Generator: Send {
     /// The error that stopped the generator, if any.
     fn failure(&self) -> Option<String> {
         None
+    }
+}
+
+/// The result of [`Generator::draw`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Drawn {
+    /// The operation to invoke.
+    pub operation: Operation,
+    /// Whether it only prepares one of the wanted kind, for example by creating its object.
+    pub is_preparation: bool,
+}
+
+impl Drawn {
+    /// An operation of the wanted kind.
+    pub fn wanted(operation: Operation) -> Drawn {
+        Drawn { operation, is_preparation: false }
+    }
+
+    /// An operation that precedes the wanted one.
+    pub fn preparation(operation: Operation) -> Drawn {
+        Drawn { operation, is_preparation: true }
     }
 }
 
@@ -223,6 +257,17 @@ impl Generators {
     pub fn next(&mut self, client: usize) -> Operation {
         let (part, client) = self.part(client);
         part.next(client)
+    }
+
+    /// [`Generator::kinds`] of the client's workload.
+    pub fn kinds(&self, client: usize) -> &'static [&'static str] {
+        self.part_of(client).kinds()
+    }
+
+    /// [`Generator::draw`].
+    pub fn draw(&mut self, client: usize, kind: &str, near: Option<&Operation>) -> Option<Drawn> {
+        let (part, client) = self.part(client);
+        part.draw(client, kind, near)
     }
 
     /// [`Generator::reseed`].

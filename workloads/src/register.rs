@@ -9,7 +9,7 @@ use protocol::message::{Reply, Request};
 use serde_json::{Value as Json, json};
 
 use crate::client_streams::{ClientStreams, OpContext};
-use crate::generator::{FinalReads, Generator, ModelRef, read_of};
+use crate::generator::{Drawn, FinalReads, Generator, ModelRef, read_of};
 use crate::live_keys::{KeyNames, LiveKeys};
 use crate::random::Stream;
 use crate::reply;
@@ -86,6 +86,25 @@ impl Generator for Register {
             ("cas", json!([expected, fresh]))
         };
         Operation { f, key: Some(self.keys.name(key)), value }
+    }
+
+    fn kinds(&self) -> &'static [&'static str] {
+        if self.has_cas { &["read", "write", "cas"] } else { &["read", "write"] }
+    }
+
+    fn draw(&mut self, client: usize, kind: &str, near: Option<&Operation>) -> Option<Drawn> {
+        let OpContext { fresh, mut draw, .. } = self.streams.take(client);
+        let same = near.and_then(|it| self.keys.number(it.key.as_ref()?));
+        let same = same.filter(|key| self.keys.live().contains(key));
+        let key = same.unwrap_or_else(|| self.keys.draw(&mut draw));
+        let expected = self.keys.get(key).copied().flatten().unwrap_or(0);
+        self.keys.used(key);
+        let (f, value) = match kind {
+            "read" => ("read", Json::Null),
+            "write" => ("write", json!(fresh)),
+            _ => ("cas", json!([expected, fresh])),
+        };
+        Some(Drawn::wanted(Operation { f, key: Some(self.keys.name(key)), value }))
     }
 
     fn request(&self, _: usize, operation: &Operation) -> AnyRequest {

@@ -77,7 +77,11 @@ impl Decoder<'_> {
         let mut expiry = None;
         let request = match f {
             "watch" => return self.watch(index, operation, input, output),
-            "compact" => Request::Compact(input.int("revision")?.ok_or("no `revision`")?),
+            "compact" => {
+                // It only delays the reply.
+                input.flag("physical")?;
+                Request::Compact(input.int("revision")?.ok_or("no `revision`")?)
+            }
             "lease-revoke" => Request::Revoke(input.int("lease")?.ok_or("no `lease`")?),
             "lease-grant" => {
                 let granted = output.as_mut().map_or(Ok(None), |output| output.int("lease"))?;

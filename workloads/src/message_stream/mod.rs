@@ -15,7 +15,7 @@ use protocol::any::{AnyReply, AnyRequest};
 use serde_json::{Value as Json, json};
 
 use crate::client_streams::ClientStreams;
-use crate::generator::{Generator, ModelRef, Start};
+use crate::generator::{Drawn, Generator, ModelRef, Start};
 use crate::random::Stream;
 use crate::{Operation, Outcome, ReplyOutcome, reply};
 use requests::Mix;
@@ -82,6 +82,28 @@ impl Generator for MessageStreams {
         let at = picks.into_iter().find(is_live).filter(|_| draw.chance(0.7)).unwrap_or(picks[0]);
         let (name, view) = self.streams.iter_mut().nth(at).expect("it is below the length");
         operation(name, self.mix.request(view, &self.nodes, context.fresh, draw))
+    }
+
+    fn kinds(&self) -> &'static [&'static str] {
+        requests::kinds()
+    }
+
+    fn draw(&mut self, client: usize, kind: &str, near: Option<&Operation>) -> Option<Drawn> {
+        let mut context = self.draws.take(client);
+        let live = Vec::from_iter(self.live().map(|it| it.0.clone()));
+        // Without `near`, continue with a stream that is about to be dropped.
+        let same = live.iter().find(|name| match near {
+            Some(near) => near.key.as_ref().is_some_and(|it| it == *name),
+            None => self.streams[*name].parting_scans.is_some(),
+        });
+        let Some(name) = same.or(context.draw.pick(&live)) else {
+            return Some(Drawn::preparation(self.next(client)));
+        };
+        let wanted = (kind, near.and_then(|it| it.value["subject"].as_str()));
+        let (view, fresh) = (self.streams.get_mut(name)?, context.fresh);
+        let (request, is_wanted) =
+            self.mix.named_request(wanted, view, &self.nodes, fresh, &mut context.draw)?;
+        Some(Drawn { operation: operation(name, request), is_preparation: !is_wanted })
     }
 
     fn request(&self, _: usize, operation: &Operation) -> AnyRequest {

@@ -1,5 +1,7 @@
 //! Draws the settings of streams, and the requests of the main phase.
 
+use std::sync::LazyLock;
+
 use protocol::NodeId;
 use serde_json::{Value as Json, json};
 
@@ -25,6 +27,12 @@ enum Kind {
     Drop,
 }
 
+impl Kind {
+    fn is_of_consumer(self) -> bool {
+        matches!(self, Kind::Consume | Kind::Nak | Kind::Refilter | Kind::Unsubscribe)
+    }
+}
+
 /// Each run draws one weight for each kind of request. Most kinds can draw 0, as in swarm testing,
 /// because a run that purges often cannot reveal a lost message.
 const WEIGHTS: [(Kind, [usize; 4]); 14] = [
@@ -43,6 +51,30 @@ const WEIGHTS: [(Kind, [usize; 4]); 14] = [
     (Kind::Unsubscribe, [0, 0, 0, 5]),
     (Kind::Drop, [0, 0, 0, 2]),
 ];
+
+/// The kinds that episodes tell apart, each with the operation that it leads to.
+const NAMED: [(&str, Kind, &str); 15] = [
+    ("publish", Kind::Publish, "publish"),
+    ("conditional-publish", Kind::Conditional, "publish"),
+    ("deduplicated-publish", Kind::Deduplicated, "publish"),
+    ("rollup", Kind::Rollup, "publish"),
+    ("expiring-publish", Kind::Expiring, "publish"),
+    ("delete", Kind::Delete, "delete"),
+    ("purge", Kind::Purge, "purge"),
+    ("read", Kind::Read, "read"),
+    ("scan", Kind::Scan, "scan"),
+    ("fetch", Kind::Consume, "fetch"),
+    ("ack", Kind::Consume, "ack"),
+    ("nak", Kind::Nak, "nak"),
+    ("subscribe", Kind::Refilter, "subscribe"),
+    ("unsubscribe", Kind::Unsubscribe, "unsubscribe"),
+    ("drop", Kind::Drop, "drop"),
+];
+
+pub(super) fn kinds() -> &'static [&'static str] {
+    static NAMES: LazyLock<[&str; NAMED.len()]> = LazyLock::new(|| NAMED.map(|it| it.0));
+    &*NAMES
+}
 
 /// The lifetime of an expiring message, in seconds.
 const TTL_S: u64 = 3;
@@ -107,7 +139,36 @@ impl Mix {
         fresh: u64,
         draw: &mut Draw,
     ) -> Request {
-        let kind = one_of(&self.kinds, draw);
+        self.request_of(one_of(&self.kinds, draw), None, view, nodes, fresh, draw)
+    }
+
+    /// A request for one of [`kinds`] on `subject`, and whether it is of that kind.
+    pub fn named_request(
+        &self,
+        (name, subject): (&str, Option<&str>),
+        view: &mut StreamView,
+        nodes: &[NodeId],
+        fresh: u64,
+        draw: &mut Draw,
+    ) -> Option<(Request, bool)> {
+        let (_, kind, f) = NAMED.into_iter().find(|it| it.0 == name)?;
+        if kind.is_of_consumer() && self.consumers == 0 {
+            return None;
+        }
+        let request = self.request_of(kind, subject, view, nodes, fresh, draw);
+        let is_wanted = request.0 == f;
+        Some((request, is_wanted))
+    }
+
+    fn request_of(
+        &self,
+        kind: Kind,
+        subject: Option<&str>,
+        view: &mut StreamView,
+        nodes: &[NodeId],
+        fresh: u64,
+        draw: &mut Draw,
+    ) -> Request {
         if view.stage == Stage::Creating {
             return ("create", view.config.clone());
         }
@@ -124,7 +185,7 @@ impl Mix {
         if let Some(request) = self.of_consumer(kind, view, draw) {
             return request;
         }
-        let subject = one_of(&self.subjects, draw);
+        let subject = subject.map_or_else(|| one_of(&self.subjects, draw), str::to_owned);
         let mut publish = json!({ "subject": subject, "value": fresh });
         match kind {
             Kind::Conditional if draw.chance(0.3) => publish["after"] = view.last.into(),
@@ -151,7 +212,7 @@ impl Mix {
     }
 
     fn of_consumer(&self, kind: Kind, view: &mut StreamView, draw: &mut Draw) -> Option<Request> {
-        if !matches!(kind, Kind::Consume | Kind::Nak | Kind::Refilter | Kind::Unsubscribe) {
+        if !kind.is_of_consumer() {
             return None;
         }
         // The consumers of a work queue must not share a subject.

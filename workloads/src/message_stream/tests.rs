@@ -202,7 +202,12 @@ fn simulate(seed: u64, bug: &str, has_settled: bool) -> Judgement {
         let client = draw.below(3) as usize;
         match open[client].take() {
             None if step < 750 => {
-                let operation = workload.next(client);
+                // Some runs mix in the operations of episodes.
+                let kind =
+                    draw.pick(workload.kinds(client)).filter(|_| seed % 4 == 3 && step % 2 == 0);
+                let near = open.iter().flatten().next().map(|it| &it.0);
+                let drawn = kind.and_then(|kind| workload.draw(client, kind, near));
+                let operation = drawn.map_or_else(|| workload.next(client), |it| it.operation);
                 history.push(client, &operation, EventKind::Invoke, &operation.value);
                 open[client] = Some((operation, None));
             }

@@ -92,11 +92,18 @@ impl StoreView {
         self.compacted.max(self.revision.saturating_sub(REVISIONS_BACK)).max(1)
     }
 
+    pub fn newest(&self) -> u64 {
+        self.revision.max(self.oldest())
+    }
+
+    pub fn ends_with_new_delete(&self) -> bool {
+        self.deleted == self.revision && self.deleted > self.compacted
+    }
+
     /// Draws a revision, biased towards edge cases: the compacted revision, the latest delete, the
     /// current revision and future revisions.
     pub fn any_revision(&self, draw: &mut Draw) -> u64 {
-        let oldest = self.oldest();
-        let newest = self.revision.max(oldest);
+        let (oldest, newest) = (self.oldest(), self.newest());
         match draw.below(10) {
             0 => (oldest - 1).max(1),
             1 | 2 => oldest,

@@ -4,6 +4,7 @@
 //! An operation's value is its whole request, so any subset of a run's operations can be replayed
 //! as a script.
 
+mod kinds;
 mod known;
 mod requests;
 mod watches;
@@ -14,7 +15,7 @@ use protocol::any::{AnyReply, AnyRequest};
 use serde_json::{Value as Json, json};
 
 use crate::client_streams::ClientStreams;
-use crate::generator::{Generator, ModelRef, Start};
+use crate::generator::{Drawn, Generator, ModelRef, Start};
 use crate::random::Stream;
 use crate::{Operation, Outcome, ReplyOutcome, reply};
 use known::StoreView;
@@ -148,6 +149,14 @@ impl Generator for Revisioned {
                 None => self.quiet(client),
             },
         }
+    }
+
+    fn kinds(&self) -> &'static [&'static str] {
+        kinds::KINDS
+    }
+
+    fn draw(&mut self, client: usize, kind: &str, near: Option<&Operation>) -> Option<Drawn> {
+        self.of_kind(client, kind, near)
     }
 
     fn request(&self, _: usize, operation: &Operation) -> AnyRequest {

@@ -30,15 +30,25 @@ fn one_of<T: Copy>(all: &[T], draw: &mut Draw) -> T {
 #[derive(Clone, Copy)]
 pub(super) struct Keyspace {
     keys_per_group: u64,
+    /// The group and the number of the key to use wherever that group is allowed.
+    focus: Option<(&'static str, u64)>,
 }
 
 impl Keyspace {
     pub fn new(keys_per_group: usize) -> Keyspace {
-        Keyspace { keys_per_group: keys_per_group.max(1) as u64 }
+        Keyspace { keys_per_group: keys_per_group.max(1) as u64, focus: None }
+    }
+
+    /// Prefers this key, if it is one of the key space.
+    pub fn near(self, key: &str) -> Keyspace {
+        let parse = |group| Some((group, key.strip_prefix(group)?.parse().ok()?));
+        Keyspace { focus: GROUPS.into_iter().find_map(parse), ..self }
     }
 
     fn key(self, groups: &[&str], draw: &mut Draw) -> String {
-        format!("{}{}", one_of(groups, draw), draw.below(self.keys_per_group))
+        let any = (one_of(groups, draw), draw.below(self.keys_per_group));
+        let (group, number) = self.focus.filter(|it| groups.contains(&it.0)).unwrap_or(any);
+        format!("{group}{number}")
     }
 
     /// A key, a prefix or an interval within adjacent groups.
@@ -60,6 +70,10 @@ impl Keyspace {
 
     pub fn put(self, fresh: u64, draw: &mut Draw) -> Json {
         json!({ "key": self.key(&GROUPS, draw), "value": fresh })
+    }
+
+    pub fn leased_put(self, fresh: u64, lease: u64, draw: &mut Draw) -> Json {
+        json!({ "key": self.key(&[LEASED], draw), "value": fresh, "lease": lease })
     }
 
     pub fn delete(self, draw: &mut Draw) -> Json {
@@ -138,8 +152,7 @@ impl Keyspace {
             None => operation("lease-grant", json!({ "lease": fresh, "ttl": draw.range(1..4) })),
             Some(lease) if draw.chance(0.2) => operation("lease-revoke", json!({ "lease": lease })),
             Some(lease) => {
-                let key = self.key(&[LEASED], draw);
-                let put = json!({ "key": key, "value": fresh, "lease": lease });
+                let put = self.leased_put(fresh, *lease, draw);
                 operation(
                     "put",
                     if draw.chance(keep_alives) { with(put, "keep_alive", true) } else { put },

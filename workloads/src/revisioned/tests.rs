@@ -117,3 +117,33 @@ fn a_final_poll_is_repeated_while_it_is_pending() {
     }
     assert_eq!(polls, 3);
 }
+
+/// Draws an operation of this kind, after those that prepare it.
+fn prepared(workload: &mut Generators, kind: &str, near: Option<&Operation>) -> Operation {
+    let done = Outcome::Ok(json!({ "revision": 2 }));
+    for _ in 0..50 {
+        let drawn = workload.draw(0, kind, near).expect(kind);
+        workload.completed(0, &drawn.operation, &done);
+        if !drawn.is_preparation {
+            return drawn.operation;
+        }
+    }
+    panic!("{kind} is never drawn");
+}
+
+#[test]
+fn every_kind_can_be_drawn_and_a_rival_uses_the_same_object() {
+    for seed in 0..20 {
+        let workload = &mut workload(seed);
+        let put = prepared(workload, "put", None);
+        for kind in workload.kinds(0) {
+            prepared(workload, kind, Some(&put));
+        }
+        assert_eq!(prepared(workload, "put", Some(&put)).value["key"], put.value["key"]);
+        let renewal = prepared(workload, "keep-alive", None);
+        prepared(workload, "lease-grant", None);
+        let revocation = prepared(workload, "lease-revoke", Some(&renewal));
+        assert_eq!(revocation.value["lease"], renewal.value["lease"]);
+        assert!(workload.draw(0, "other", None).is_none());
+    }
+}

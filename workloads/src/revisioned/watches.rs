@@ -70,26 +70,58 @@ impl Watches {
         let polls = slot.is_open && !slot.retires;
         (slot.is_busy, slot.retires) = (true, polls && draw.chance(TURNOVER[at]));
         if !polls {
-            let mut request = match slot.resume_at {
+            let request = match slot.resume_at {
                 _ if at < TAILS => with(everything(), "revision", slot.resume_at.unwrap_or(1)),
                 Some(next) if draw.chance(0.25) => with(slot.request.take(), "revision", next),
                 _ => fresh(keys, known, draw),
             };
-            request["stream"] = at.into();
-            request["prev_kv"] = draw.chance(0.5).into();
-            request["progress"] = (self.wants_progress && draw.chance(0.8)).into();
-            // Sometimes ask for progress only on request, because periodic notifications would mask
-            // an unanswered progress request.
-            request["on_request"] = draw.chance(0.5).into();
-            if self.has_slow && at == SLOW {
-                request["slow"] = true.into();
-            }
-            if let Some(node) = draw.pick(nodes) {
-                request["node"] = node.as_str().into();
-            }
-            (slot.resume_at, slot.request) = (request["revision"].as_u64(), request);
+            self.reopen(at, request, nodes, draw);
         }
-        Some(slot.request.clone())
+        Some(self.slots[at].request.clone())
+    }
+
+    /// A request that polls or resumes a stream on all keys.
+    pub fn poll_tail(&mut self, nodes: &[NodeId], draw: &mut Draw) -> Option<Json> {
+        let at = (0..TAILS).find(|at| !self.slots[*at].is_busy)?;
+        let slot = &mut self.slots[at];
+        slot.is_busy = true;
+        if !slot.is_open {
+            let request = with(everything(), "revision", slot.resume_at.unwrap_or(1));
+            self.reopen(at, request, nodes, draw);
+        }
+        Some(self.slots[at].request.clone())
+    }
+
+    /// A request that replaces a stream by one that starts at this revision.
+    pub fn replace(
+        &mut self,
+        keys: Keyspace,
+        revision: u64,
+        nodes: &[NodeId],
+        draw: &mut Draw,
+    ) -> Option<Json> {
+        let idle = (TAILS..self.slots.len()).filter(|at| !self.slots[*at].is_busy);
+        let at = *draw.pick(&Vec::from_iter(idle))?;
+        (self.slots[at].is_busy, self.slots[at].retires) = (true, false);
+        self.reopen(at, with(keys.span(draw), "revision", revision), nodes, draw);
+        Some(self.slots[at].request.clone())
+    }
+
+    fn reopen(&mut self, at: usize, mut request: Json, nodes: &[NodeId], draw: &mut Draw) {
+        request["stream"] = at.into();
+        request["prev_kv"] = draw.chance(0.5).into();
+        request["progress"] = (self.wants_progress && draw.chance(0.8)).into();
+        // Sometimes ask for progress only on request, because periodic notifications would mask an
+        // unanswered progress request.
+        request["on_request"] = draw.chance(0.5).into();
+        if self.has_slow && at == SLOW {
+            request["slow"] = true.into();
+        }
+        if let Some(node) = draw.pick(nodes) {
+            request["node"] = node.as_str().into();
+        }
+        let slot = &mut self.slots[at];
+        (slot.resume_at, slot.request) = (request["revision"].as_u64(), request);
     }
 
     pub fn completed(&mut self, request: &Json, outcome: &Outcome) {
