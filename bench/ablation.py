@@ -23,8 +23,8 @@ snapshot-without-membership sessions-not-in-snapshot membership-not-rolled-back 
 membership-when-applied learner-refuses-vote lease-outlives-leadership lease-during-transfer read-answer-lost""".split()
 # `rolling-crashes` and `crash-points` have no effect in protocol lockstep.
 HEURISTICS = """focus moments consequences joins early-heal leader-bias halts action-crash rush follow-ups aim lulls
-feedback strikes states logs messages""".split()
-NEED_FEEDBACK = {"strikes", "states", "logs", "messages"}
+feedback strikes states""".split()
+NEED_FEEDBACK = {"strikes", "states"}
 OFF_SHARE = 0.25
 
 

@@ -9,6 +9,7 @@ mod branch;
 mod byzantine;
 mod choices;
 pub(crate) mod compat;
+mod episode;
 mod maelstrom;
 mod overrides;
 
@@ -26,6 +27,7 @@ pub use byzantine::ByzantineNodes;
 pub use choices::{Draws, Mark, Mode, TimingKeys};
 #[expect(deprecated, reason = "the released paths")]
 pub use compat::{Resolved, Scenario};
+pub use episode::{Aftermath, Episode};
 pub use maelstrom::{LatencyDist, Topology};
 pub use overrides::Overrides;
 
@@ -233,6 +235,8 @@ scenario_keys! {
         topology: Option<Topology>,
         /// The fraction of operations that must succeed. Clients then do not retry.
         min_ok_fraction: Option<f64>,
+        /// Episodes. If there are any, they determine all faults and operations of the workload.
+        episode: Option<Vec<Episode>>,
     }
 }
 
@@ -345,6 +349,7 @@ impl Settings {
             }
         };
         self.check_branches()?;
+        self.check_episodes()?;
         within("nodes", self.nodes, NODES_MAX)?;
         within("clients", self.clients, CLIENTS_MAX)?;
         within("keys", self.keys, u32::MAX)?;

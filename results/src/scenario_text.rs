@@ -99,7 +99,7 @@ fn with_keys(scenario: &Settings, comments: &[String], keys: &[&str]) -> String 
     for branch in &scenario.branch {
         table(&mut out, "[[branch]]", &json!(branch));
     }
-    for (name, header) in [("fault", "[[fault]]"), ("op", "[[op]]")] {
+    for (name, header) in [("episode", "[[episode]]"), ("fault", "[[fault]]"), ("op", "[[op]]")] {
         for item in all.get(name).and_then(Json::as_array).into_iter().flatten() {
             table(&mut out, header, item);
         }

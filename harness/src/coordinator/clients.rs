@@ -55,6 +55,8 @@ pub struct Clients {
     /// Time between two operations of one client, if the rate is limited.
     interval: Option<Nanos>,
     mode: Mode,
+    /// Whether operations begin only through [`Clients::direct`], until the last heal.
+    pub is_directed: bool,
     totals: Totals,
     source: OpSource,
     answers: AnswerTally,
@@ -110,6 +112,7 @@ impl Clients {
             has_command_lines: false,
             interval,
             mode: Mode::Idle,
+            is_directed: false,
             totals: Totals::default(),
             source: OpSource::default(),
             answers: AnswerTally::default(),
@@ -282,6 +285,9 @@ impl Clients {
         self.answers.begin(now);
         self.healed_at = now;
         self.lulls = None;
+        if std::mem::take(&mut self.is_directed) {
+            self.stagger(now, self.interval);
+        }
         // A short timeout must not turn a slow cluster into a liveness violation.
         self.timeout = self.timeout.max(nanos(limits::HEALED_OP_TIMEOUT));
         let most = nanos(limits::RECOVERY_INTERVAL).saturating_mul(self.clients.len() as u64);
@@ -366,7 +372,7 @@ impl Clients {
 
     pub fn next_wakeup(&self) -> Option<Nanos> {
         let begins = |client: &Client| match self.mode {
-            Mode::Working => true,
+            Mode::Working => !self.is_directed,
             Mode::Finishing => !client.is_done,
             Mode::Idle | Mode::Draining => false,
         };
@@ -394,7 +400,7 @@ impl Clients {
     ) {
         let client = &mut self.clients[at];
         let Some(current) = &mut client.current else {
-            if now < client.due && !client.rushes {
+            if now < client.due && !client.rushes || self.is_directed {
                 return;
             }
             if let Some((next, is_final)) = self.next(at, now, workload) {

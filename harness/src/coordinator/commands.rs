@@ -77,6 +77,8 @@ pub(super) struct Scheduler {
     queue: VecDeque<TestCommand>,
     /// Whether drivers and `anytime_` commands are started.
     is_driving: bool,
+    /// Whether they are started only through [`Scheduler::direct`], until the last heal.
+    is_directed: bool,
     /// The earliest time of the next start.
     due: Nanos,
     interval: Nanos,
@@ -124,6 +126,7 @@ impl Scheduler {
             slots: (0..plan.clients as i64).map(|process| (process, None)).collect(),
             queue: VecDeque::new(),
             is_driving: false,
+            is_directed: false,
             due: 0,
             interval: nanos(plan.rate.map_or(INTERVAL_MIN, seconds).max(INTERVAL_MIN)),
             settle: election.saturating_mul(SETTLE_ELECTIONS),
@@ -176,14 +179,45 @@ impl Scheduler {
 
     /// Starts the drivers. One driver is queued first, because the final commands may rely on a
     /// driver having run.
-    pub fn drive(&mut self, now: Nanos) {
+    pub fn drive(&mut self, now: Nanos, is_directed: bool) {
+        self.is_directed = is_directed && !self.startable().is_empty();
         self.queue.extend(self.draws.at(0).pick(&self.of(Kind::is_driver)).cloned());
         (self.is_driving, self.service.stage, self.due) = (true, Stage::Running, now);
+    }
+
+    /// The commands that an episode can start. There are none beside a singleton driver, which is a
+    /// whole test.
+    pub fn startable(&self) -> Vec<String> {
+        let mut all = self.of(Kind::runs_under_faults);
+        if self.selection.is_endless || all.iter().any(|it| it.kind == Kind::Singleton) {
+            all.clear();
+        }
+        all.into_iter().map(|it| it.name).collect()
+    }
+
+    pub fn pending(&self) -> usize {
+        self.running().count()
+    }
+
+    /// Starts the command of this name, or else the next one. Returns whether it could start.
+    pub fn direct(&mut self, now: Nanos, name: Option<&str>, out: &mut Vec<Action>) -> bool {
+        let free = self.slots.iter().position(|slot| slot.1.is_none());
+        let Some(client) = free.filter(|_| self.is_directed && self.ending.is_none()) else {
+            return false;
+        };
+        let may_join = |new: Kind, old: Kind| {
+            !(new.is_driver() && old.is_driver() && [new, old].contains(&Kind::Serial))
+        };
+        let mut fitting = self.of(|new| self.running().all(|it| may_join(new, it.command.kind)));
+        fitting.retain(|it| Some(it.name.as_str()) == name);
+        let command = if name.is_some() { fitting.pop() } else { self.next(now) };
+        command.map(|it| self.start(now, client, it, out)).is_some()
     }
 
     /// Drivers continue during the recovery, until they have succeeded again.
     pub fn healed(&mut self, now: Nanos, must_answer: impl Fn(&NodeId) -> bool) {
         (self.healed_at, self.survey_due) = (now, self.awaits_service.then_some(now));
+        self.is_directed = false;
         self.service.healed(must_answer);
     }
 
@@ -302,6 +336,7 @@ impl Scheduler {
         }
         if self.ending.is_none()
             && self.setup == Setup::Complete
+            && !self.is_directed
             && now >= self.due
             && let Some(client) = self.slots.iter().position(|slot| slot.1.is_none())
             && let Some(command) = self.next(now)

@@ -176,6 +176,8 @@ pub enum Event {
     /// A thread has reached a watched site. Holds one visit for each watch that selects the site.
     /// The thread continues after this event's actions, unless one of them is [`Action::Stall`].
     Reached(Vec<SiteVisit>),
+    /// The reply to the [`Action::Survey`] that ends a survey: the points that nodes reached.
+    Surveyed(std::collections::BTreeSet<String>),
     /// The reply to [`Action::WatchSites`] if the nodes have no sites. Holds the reason.
     NoSites(String),
     /// The reply to [`Action::Stall`]. The thread is not held if its node has just been killed.
@@ -249,6 +251,8 @@ pub enum Action {
     HealDisks(FaultId),
     /// Replace the watches of sites, whose hits are reported as `Reached`.
     WatchSites(Vec<tracer::SiteWatch>),
+    /// Begin (`true`) or end a survey of the points that nodes reach.
+    Survey(bool),
     /// Hold the thread of the latest `Reached`; answered by `Stalled`.
     Stall { node: NodeId, fault: FaultId },
     /// Release the thread that this stall holds.
@@ -356,6 +360,8 @@ pub enum Note {
     Untested(&'static str),
     /// A scripted trigger that the run depends on never fired. Holds the message for the user.
     Unfired(String),
+    /// Some episodes did not reach their points.
+    MissedPoints,
     /// The outcomes of test commands so far.
     Commands(crate::manifest::CommandResults),
     /// Whether the nodes served the test commands.

@@ -1,5 +1,6 @@
 //! Injects due faults, heals them, and records their effects ([`evidence`]).
 
+mod directed;
 mod evidence;
 mod planning;
 mod quiet;
@@ -230,7 +231,7 @@ impl Faults {
     /// Marks the start of the workload.
     pub fn begin(&mut self, now: Nanos) {
         self.queue.begin(now);
-        self.fixed.drain(..).for_each(|(at, fault)| self.queue.add(now.saturating_add(at), fault));
+        self.fixed.drain(..).for_each(|(at, it)| _ = self.queue.add(now.saturating_add(at), it));
         self.traps.begin(now);
     }
 
@@ -355,7 +356,7 @@ impl Faults {
             EffectState::Unobserved | EffectState::NoDiskHit => now.saturating_add(extension),
             EffectState::ExtendedUntil(last) => last,
         };
-        let longest = self.source.confirmation.map(nemesis::episodes::extended_max);
+        let longest = self.source.confirmation.map(nemesis::confirmation::extended_max);
         let last = longest.map_or(last, |it| last.min(fault.since.saturating_add(nanos(it))));
         if now >= last {
             return false;

@@ -13,6 +13,7 @@ mod client;
 mod clients;
 mod command_service;
 mod commands;
+mod director;
 pub mod event;
 mod exits;
 mod faults;
@@ -61,6 +62,7 @@ use crate::nemesis::stall::{Stalls, is_stall};
 use crate::system::model;
 use aim::Aim;
 use clients::Clients;
+use director::{Cluster, Director};
 use event::{Action, Armed, Ending, Event, Invoke, Nanos, Note, Traffic, nanos};
 pub use exits::{ExitRule, end_of_log};
 use faults::{Faults, Setup};
@@ -115,6 +117,7 @@ pub struct Coordinator {
     clients: Clients,
     commands: Option<commands::Scheduler>,
     aim: Option<Aim>,
+    director: Option<Director>,
     faults: Faults,
     /// All nodes, in the order of their hosts.
     hosts: Vec<NodeId>,
@@ -165,7 +168,12 @@ pub struct Snapshot {
 
 impl Coordinator {
     /// Creates the coordinator of a run. [`Coordinator::begin`] starts it.
-    pub fn new(plan: Plan) -> Self {
+    pub fn new(mut plan: Plan) -> Self {
+        let director = Director::new(&plan);
+        if director.is_some() {
+            plan.faults.clear();
+            plan.heuristics = plan.heuristics.without(Heuristic::Rush);
+        }
         let replicas = plan.replicas();
         let probes_faults = plan.availability.is_some() && !plan.is_deterministic;
         let members = plan.byzantine.members(&plan.nodes).to_vec();
@@ -186,6 +194,7 @@ impl Coordinator {
         Coordinator {
             commands: commands::Scheduler::new(&plan),
             hosts: plan.nodes.clone(),
+            director,
             watches: Vec::new(),
             host_load: probes_faults.then(|| HostLoad::new(&plan.timing)),
             probes_from: if probes_faults { Note::WorkloadBegan } else { Note::Healed },
@@ -295,6 +304,7 @@ impl Coordinator {
         };
         if !branch.keep_faults {
             self.faults.reseed(now, branch.seed);
+            self.director.iter_mut().for_each(|it| it.reseed(branch.seed));
         }
         let host = branch.strike.and_then(|it| (it as usize).checked_sub(1));
         if let Some((host, node)) = host.and_then(|it| Some((it, self.hosts.get(it)?))) {
@@ -398,7 +408,10 @@ impl Coordinator {
         if self.is_contract_unusable() {
             self.stop(now, Ending::ContractBroken, &mut out);
         }
+        let followed = out.len();
+        self.director.iter_mut().for_each(|it| it.follow(&out));
         self.advance(now, &mut out);
+        self.director.iter_mut().for_each(|it| it.follow(&out[followed..]));
         self.publish_watches(&mut out);
         if let Some(aim) = &mut self.aim {
             aim.follow(&out, &mut self.clients);
@@ -413,10 +426,32 @@ impl Coordinator {
         out
     }
 
+    /// What the episodes did, if the run has any.
+    pub fn episodes(&self) -> Option<&crate::nemesis::episode::Log> {
+        self.director.as_ref().map(|it| &it.log)
+    }
+
+    /// Lets the director act, if there is one.
+    fn direct<T>(
+        &mut self,
+        now: Nanos,
+        out: &mut Vec<Action>,
+        act: impl FnOnce(&mut Director, &mut Cluster<'_>) -> T,
+    ) -> Option<T> {
+        let Coordinator { director, faults, nodes, clients, workload, .. } = self;
+        let commands = self.commands.as_mut();
+        let versioned = self.replicas.as_mut().and_then(|it| it.versioned.as_mut());
+        let mut cluster =
+            Cluster { now, faults, nodes, clients, workload, commands, versioned, out };
+        director.as_mut().map(|it| act(it, &mut cluster))
+    }
+
     /// Sends the driver the sites that the triggers wait for, whenever they change.
     fn publish_watches(&mut self, out: &mut Vec<Action>) {
-        let of_clients = self.clients.conditions().filter_map(|it| it.watch(&self.hosts));
-        let watches = self.faults.watches(&self.hosts).chain(of_clients);
+        let others =
+            self.clients.conditions().chain(self.director.iter().flat_map(Director::condition));
+        let others = others.filter_map(|it| it.watch(&self.hosts));
+        let watches = self.faults.watches(&self.hosts).chain(others);
         let watches: Vec<SiteWatch> = watches.filter(|_| self.is_under_faults()).collect();
         if watches != self.watches {
             self.watches.clone_from(&watches);
@@ -539,6 +574,7 @@ impl Coordinator {
             Event::Reached(visits) => {
                 visits.iter().for_each(|visit| self.seen(now, &Seen::Site(visit), 0));
             }
+            Event::Surveyed(points) => self.director.iter_mut().for_each(|it| it.surveyed(&points)),
             Event::NoSites(why) => self.faults.close_traps(now, &why, out),
             Event::Stalled { node, fault, is_held } => {
                 self.faults.stalled((&node, fault), is_held, now, out);
@@ -574,6 +610,7 @@ impl Coordinator {
         if self.is_under_faults() {
             self.faults.seen(now, seen, late);
             self.clients.seen(now, seen, late);
+            self.director.iter_mut().for_each(|it| it.seen(seen));
             self.aim.iter_mut().for_each(|aim| aim.seen(seen, &mut self.clients));
         }
     }

@@ -265,9 +265,10 @@ impl FaultQueue {
     }
 
     /// Adds a fault outside the schedule.
-    pub fn add(&mut self, due: Nanos, fault: PendingFault) {
+    pub fn add(&mut self, due: Nanos, fault: PendingFault) -> FaultId {
         let id = self.take_id();
         self.timed.insert((due, id), PendingFault { id, is_follow_up: true, ..fault });
+        id
     }
 
     /// The id of a fault outside the schedule.
@@ -383,7 +384,7 @@ impl FaultQueue {
             fault.resolve_targets(seen);
             let due = now.saturating_sub(late).saturating_add(nanos(condition.after)).max(now);
             match fault.is_follow_up {
-                true => self.add(due, fault),
+                true => _ = self.add(due, fault),
                 false => drop(self.timed.insert((due, fault.id), fault)),
             }
         }

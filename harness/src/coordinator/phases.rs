@@ -8,6 +8,7 @@ use protocol::NodeId;
 use protocol::message::Status;
 
 use super::Coordinator;
+use super::director::Director;
 use super::event::{Action, Ending, Nanos, Note, Report, nanos};
 use super::limits;
 use super::nodes::{Node, Process};
@@ -95,7 +96,9 @@ impl Coordinator {
         let arming = self.clients.next_arming().filter(|_| faults_may_act);
         let replicas = self.replicas.as_ref().filter(|_| !self.is_stopping());
         let versioned = replicas.and_then(|it| it.versioned.as_ref()?.next_wakeup());
-        [phase, faults, operator, clients, arming, versioned].into_iter().flatten().min()
+        let director = self.director.as_ref().filter(|_| faults_may_act);
+        let episode = director.and_then(|it| it.next_wakeup(now));
+        [phase, faults, operator, clients, arming, versioned, episode].into_iter().flatten().min()
     }
 
     fn is_operator_active(&self) -> bool {
@@ -127,6 +130,11 @@ impl Coordinator {
                     *until = until.saturating_sub(saved);
                 }
                 self.clients.fast_forward(now, saved);
+            }
+            if matches!(self.phase, Phase::Running { until } if now < until)
+                && self.direct(now, out, Director::advance) == Some(false)
+            {
+                self.phase = Phase::Running { until: now };
             }
             // Do not inject a fault once the time limit is reached, because it would be healed at
             // once.
@@ -234,6 +242,7 @@ impl Coordinator {
             }
             Phase::Preparing => are_commands_idle.then(|| self.begin_workload(now, out)),
             Phase::Running { until } => (now >= *until).then(|| {
+                self.direct(now, out, Director::close);
                 self.faults.close(now, out);
                 out.extend(self.clients.disarm().map(|why| Action::Note(Note::Unfired(why))));
                 Phase::Closing
@@ -401,10 +410,13 @@ impl Coordinator {
         self.faults.begin(now);
         self.writes_until = self.writing_time.map(|it| now.saturating_add(it));
         self.doomed.iter().for_each(|node| self.nodes.stay_down(node));
+        let is_directed = self.director.is_some();
         match &mut self.commands {
-            Some(commands) => commands.drive(now),
+            Some(commands) => commands.drive(now, is_directed),
             None => self.clients.begin(now),
         }
+        self.clients.is_directed = is_directed;
+        self.direct(now, out, Director::begin);
         Phase::Running { until: now.saturating_add(self.time_limit).min(self.heal_at) }
     }
 

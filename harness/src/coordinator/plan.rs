@@ -73,6 +73,8 @@ pub struct Plan {
     pub clock_errors_max: BTreeMap<&'static str, Nanos>,
     /// Scripted operations. If there are any, they replace those of the workload.
     pub operations: Vec<(ScriptedOp, Operation)>,
+    /// If there are any, they replace the drawn faults, and decide when clients invoke operations.
+    pub episodes: Vec<results::scenario::Episode>,
     /// The duration of the fault phase, and the frequency and duration of faults.
     pub pace: Pace,
     /// The time limit from the first start until the cluster serves.

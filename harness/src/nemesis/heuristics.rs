@@ -30,8 +30,6 @@ heuristics! {
     Feedback "feedback" false,
     Strikes "strikes" true,
     States "states" true,
-    Logs "logs" true,
-    Messages "messages" true,
     CrashPoints "crash-points" true,
     Sites "sites" true,
     // `run::pace` selects these by the kind of system, so `all` does not switch them on.
@@ -42,6 +40,14 @@ heuristics! {
     Recover "recover" false,
     LongOutage "long-outage" false,
     Reread "reread" false,
+    // A search selects these: see `run::profile`.
+    DrawnSize "drawn-size" false,
+    DrawnPace "drawn-pace" false,
+    DrawnRate "drawn-rate" false,
+    DrawnLength "drawn-length" false,
+    DrawnFaults "drawn-faults" false,
+    LocalFaults "local-faults" false,
+    NarrowFaults "narrow-faults" false,
 }
 
 impl Heuristic {
@@ -50,17 +56,20 @@ impl Heuristic {
     }
 }
 
+/// Names that are accepted and have no effect.
+const REMOVED: [&str; 2] = ["logs", "messages"];
+
 /// The prefix that switches a heuristic off.
 pub const OFF: &str = "no-";
 
 /// A set of heuristics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Heuristics(u32);
+pub struct Heuristics(u64);
 
 impl Default for Heuristics {
     fn default() -> Heuristics {
         Heuristics(
-            TABLE.iter().map(|(it, _, is_default)| u32::from(*is_default) << *it as u32).sum(),
+            TABLE.iter().map(|(it, _, is_default)| u64::from(*is_default) << *it as u32).sum(),
         )
     }
 }
@@ -77,8 +86,8 @@ impl Heuristics {
             let is_in_all =
                 |it: Heuristic| name != change || (it as u32) < Heuristic::LongFaults as u32;
             let named = TABLE.iter().filter(|it| it.1 == name || name == "all" && is_in_all(it.0));
-            let bits: u32 = named.map(|it| 1 << it.0 as u32).sum();
-            if bits == 0 {
+            let bits: u64 = named.map(|it| 1 << it.0 as u32).sum();
+            if bits == 0 && !REMOVED.contains(&name) {
                 let known = Vec::from_iter(names()).join(", ");
                 return Err(format!("no heuristic called `{name}`: there are {known}"));
             }

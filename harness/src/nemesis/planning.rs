@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 use workloads::random::Draw;
 
 use super::{
-    Context, FaultAction, FaultKind, NodeView, Plan, Restart, Skip, View, episodes,
+    Context, FaultAction, FaultKind, NodeView, Plan, Restart, Skip, View, confirmation,
     plan_from_params, twins,
 };
 
@@ -45,7 +45,7 @@ impl FaultKind {
         let mut plan = (self.plan)(&view, draw)?;
         (self.hooks.fit)(&mut plan, &view, context);
         if context.keeps_connections {
-            episodes::keep_connections(&mut plan);
+            confirmation::keep_connections(&mut plan);
         }
         if self.hooks.places_twins || view.byzantine.twins.is_empty() {
             return Ok(plan);

@@ -98,6 +98,8 @@ pub fn check(script: &ScriptedFault) -> Result<(), String> {
     let is_its_node = |it: &NodeId| it.as_str() == "@node" || when.node.as_ref() == Some(it);
     if when.after.is_some() || script.patience.is_some() {
         Err("it begins at its site, so it has no `after` and no `patience`".into())
+    } else if when.site.as_deref().is_some_and(super::episode::is_send_point) {
+        Err("no thread can be held at a message".into())
     } else if !script.targets.iter().all(is_its_node) {
         Err("select its node in the trigger: `when = { site = \"NAME\", node = \"n1\" }`".into())
     } else {

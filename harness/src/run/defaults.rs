@@ -12,7 +12,7 @@ use results::{Error, PartialSettings, Settings, Span};
 use serde_json::{Value as Json, json};
 
 use super::{availability, gst, maelstrom, pace, workloads};
-use crate::nemesis::episodes;
+use crate::nemesis::confirmation;
 use crate::system::test_commands::{self, TestCommands};
 use crate::system::{Backend, System, spread_rate};
 
@@ -181,7 +181,7 @@ fn pace_for_timing(system: &System, fixed: &Fixed<'_>, run: &mut Settings) {
 
 fn pace_for_confirmations(system: &System, Fixed { firm, .. }: &Fixed<'_>, run: &mut Settings) {
     let Some(promised) = system.promises.confirmation() else { return };
-    let (interval, duration) = episodes::default_pace(promised);
+    let (interval, duration) = confirmation::default_pace(promised);
     run.fault_interval = firm.fault_interval.unwrap_or(Span(interval));
     run.fault_duration = firm.fault_duration.unwrap_or(Span(duration));
     let enough = Span(run.recovery_limit.0.max(promised.time()));

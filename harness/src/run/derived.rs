@@ -83,6 +83,7 @@ impl Prepared {
         if self.heuristics.has(Heuristic::PlainFaults) {
             super::pace::keep_plain(&mut kinds);
         }
+        super::profile::narrow(&mut kinds, self.heuristics, seed);
         kinds
     }
 

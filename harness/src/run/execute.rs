@@ -91,8 +91,8 @@ impl Prepared {
         interrupts: mpsc::Receiver<()>,
         watcher: &mut dyn Watcher,
     ) -> Result<Finished, UsageError> {
-        let drawn = super::pace::draw(&self.scenario, self.heuristics, seed);
-        let drawn = drawn.map(|it| self.for_scenario(it)).transpose()?;
+        let drawn = self.drawn_settings(seed).map(|it| self.for_scenario(it)).transpose()?;
+        let drawn = drawn.as_ref().unwrap_or(self);
         let epoch_ns = machine::unix_ns();
         let began = Instant::now();
         let run_dir = self.links.create_run_dir(out, epoch_ns / 1_000_000)?;
@@ -104,8 +104,6 @@ impl Prepared {
         };
         let mut repeatable = Repeatable { transcript, ..Repeatable::default() };
         let driven = drawn
-            .as_ref()
-            .unwrap_or(self)
             .drive(seed, &run_dir, epoch_ns, began, &mut repeatable, interrupts, watcher)
             .await;
         drop((log, log_of_thread));
@@ -128,7 +126,7 @@ impl Prepared {
             }
         };
         let is_valid = matches!(&result, RunResult::Judged(it) if it.verdict == Overall::Valid);
-        tidy_containers(&run_dir, &self.nodes(), is_valid);
+        tidy_containers(&run_dir, &drawn.nodes(), is_valid);
         let Repeatable { transcript, stats, digest, .. } = repeatable;
         Ok(Finished { run_dir, result, stats, driven_in, transcript, digest })
     }

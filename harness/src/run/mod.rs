@@ -18,6 +18,7 @@ mod notes;
 mod pace;
 pub(crate) mod page;
 mod prepared;
+mod profile;
 mod recorded;
 mod service_names;
 mod setup;

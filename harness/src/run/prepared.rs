@@ -196,6 +196,16 @@ fn check(scenario: &Settings, system: &System) -> Result<Workloads, UsageError> 
     check_mode(scenario.mode, system)?;
     check_roles(scenario, system)?;
     maelstrom::check(scenario, system)?;
+    let has_quiet_times =
+        scenario.availability == Some(true) || system.promises.confirmation().is_some();
+    if scenario.episode.is_some()
+        && (system.backend(scenario.mode) != Backend::TracedLockstep
+            || has_quiet_times
+            || scenario.upgrade_to.is_some())
+    {
+        let why = "needs a product in traced lockstep, without an upgrade, `availability` or a confirmation depth";
+        return Err(UsageError(format!("`[[episode]]` {why}")));
+    }
     Workloads::new(scenario, system)
 }
 

@@ -159,6 +159,7 @@ impl Prepared {
                 .map(|it| it.versions),
             clock_errors_max: clock_errors_max(scenario, &self.built.system),
             operations: self.operations.clone(),
+            episodes: scenario.episodes().to_vec(),
             pace: Pace {
                 length: scenario.time_limit.0,
                 interval: scenario.fault_interval.0,

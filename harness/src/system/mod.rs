@@ -206,6 +206,9 @@ pub struct System {
     /// Overrides `defaults` in `soak` and `score`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub search_defaults: Option<Box<PartialSettings>>,
+    /// The numbers of nodes from which a search draws.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sizes: Vec<u32>,
     /// Strings whose appearance in a node's log is a violation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub alarms: Vec<String>,

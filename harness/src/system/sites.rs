@@ -7,9 +7,12 @@ use serde::{Deserialize, Serialize};
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Sites {
-    /// Prefixes of packages, functions or source paths to add.
+    /// Prefixes of packages, functions or source paths that replace the default scope.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub only: Vec<String>,
+    /// Prefixes to add.
     pub include: Vec<String>,
-    /// Prefixes to remove. They take precedence over `include`.
+    /// Prefixes to remove. They take precedence over the others.
     pub exclude: Vec<String>,
 }
 
@@ -19,7 +22,7 @@ impl Sites {
     pub fn scope(&self, named: Vec<String>) -> tracer::symbols::Scope {
         let mut scope = tracer::symbols::Scope::default();
         (scope.include, scope.exclude) = (self.include.clone(), self.exclude.clone());
-        scope.named = named;
+        (scope.only, scope.named) = (self.only.clone(), named);
         scope
     }
 }

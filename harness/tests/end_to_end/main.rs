@@ -29,6 +29,8 @@ mod debugging;
 mod detection;
 mod documentation;
 mod ended_early;
+#[cfg(target_arch = "x86_64")]
+mod episodes;
 mod etcd_reports;
 #[cfg(target_arch = "x86_64")]
 mod exec;

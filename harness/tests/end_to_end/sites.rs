@@ -45,7 +45,7 @@ const EPILOGUE: &str = "[[op]]\nclient = 3\nat = '2500ms'\nf = 'read'\nkey = 'k0
 const READ: &str = "f = 'read'";
 const CAS: &str = "f = 'cas'\nvalue = [1, 2]";
 
-struct Server {
+pub struct Server {
     language: &'static str,
     compiler: &'static str,
     /// The source file with the race.
@@ -58,7 +58,7 @@ struct Server {
     built: OnceLock<PathBuf>,
 }
 
-static GO: Server = Server {
+pub static GO: Server = Server {
     language: "go",
     compiler: "go",
     file: "main.go",
@@ -76,7 +76,7 @@ static RUST: Server = Server {
     built: OnceLock::new(),
 };
 
-static C: Server = Server {
+pub static C: Server = Server {
     language: "c",
     compiler: "cc",
     file: "store.c",
@@ -117,14 +117,14 @@ impl Server {
 }
 
 /// A scene with a server's system file.
-struct Bench {
-    scene: Scene,
+pub struct Bench {
+    pub scene: Scene,
     server: &'static Server,
 }
 
 impl Bench {
     /// `None` if this machine cannot build or trace the server.
-    fn new(server: &'static Server) -> Option<Bench> {
+    pub fn new(server: &'static Server) -> Option<Bench> {
         let bench = Bench { scene: Scene::new("sites"), server };
         allows_with(&bench.scene, "traced-programs", Some(server.compiler)).then(|| {
             bench.write_system("");
@@ -133,7 +133,7 @@ impl Bench {
     }
 
     /// Writes `system.toml`, with `more` tables.
-    fn write_system(&self, more: &str) {
+    pub fn write_system(&self, more: &str) {
         let dir = self.server.dir();
         let text = std::fs::read_to_string(dir.join("system.toml")).unwrap();
         let text = text.replace("{system_dir}", dir.to_str().unwrap());
@@ -148,7 +148,7 @@ impl Bench {
     }
 
     /// Runs a scenario, and returns the outcome and the run's directory.
-    fn script(&self, scenario: &str, args: &str) -> (Outcome, PathBuf) {
+    pub fn script(&self, scenario: &str, args: &str) -> (Outcome, PathBuf) {
         let file = self.scene.file("script.toml", scenario);
         (self.run(&format!("{file} {args}"), "script"), self.scene.path("script/latest"))
     }

@@ -209,6 +209,7 @@ later_keys! {
     latency_dist: LatencyDist,
     topology: Topology,
     min_ok_fraction: f64,
+    episode: Vec<super::Episode>,
 }
 
 impl PartialSettings {

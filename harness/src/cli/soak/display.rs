@@ -183,6 +183,9 @@ fn result(summary: &Summary, folder: &Path) -> Page {
     if let Some(report) = &summary.code_coverage {
         page.item(0, (BOLD, "coverage"), TEXT_AT, &plain(&report.headline()));
     }
+    if let Some(episodes) = &summary.episodes {
+        page.item(0, (BOLD, "episodes"), TEXT_AT, &plain(&episodes.headline()));
+    }
     if let Some(discovery) = &summary.discovery {
         page.item(0, (BOLD, "guided"), TEXT_AT, &discovery.headline());
     }

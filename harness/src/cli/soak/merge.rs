@@ -7,9 +7,11 @@ use results::exit_code;
 
 use super::super::{Format, help, output};
 use super::{CriteriaFlags, display};
+use crate::cli::terminal::Terminal;
 use crate::driver::storage;
 use crate::host::machine;
 use crate::search::frontend::usage;
+use crate::search::soak::guides::Guides;
 use crate::search::soak::merge::{Merged, find, merge};
 use crate::search::soak::reports::{Reported, write_reports, write_scenarios};
 use crate::search::soak::summary::{Problem, State, Summary};
@@ -53,6 +55,9 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     // Do not read the clock: merging the same soaks must always give the same reports.
     let now = tally.last_unix_ms.max(plan.began_unix_ms);
     let mut summary = Summary::new(&plan, &tally, State::Merged, now, criteria);
+    if !plan.episodes.is_empty() {
+        summary.episodes = Guides::load(&plan, &arguments.soaks, &Terminal).coverage();
+    }
     if let Some(text) = missing {
         summary = summary.ended_by(&Problem { exit_code: exit_code::UNKNOWN, text });
     }

@@ -59,7 +59,7 @@ pub struct Arguments {
     /// Run one shard of the plan, such as `2/5`. All shards need the same --seed.
     #[arg(long, value_name = "I/N", requires = "seed", help_heading = "Soak")]
     shard: Option<Shard>,
-    /// How runs are chosen [default: guided in lockstep, unless a threshold or script prevents it].
+    /// How runs are chosen [default in lockstep, without thresholds and scripts: episodes for a product, else guided].
     #[arg(long, value_enum, help_heading = "Soak")]
     search: Option<Search>,
     /// Also continue from the corpora of the soaks below this directory, such as other shards'.
@@ -206,6 +206,12 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
     }
     // Build before the soak's clock starts.
     let prepared = systems(&cells, &Terminal)?;
+    let searches = searches(arguments.search, &prepared, limits)?;
+    let cells_of = |search| (0..searches.len()).filter(|cell| searches[*cell] == search).collect();
+    let varied = arguments.vary.iter().map(|it| it.key.as_str());
+    let given = Vec::from_iter(scenario.keys().into_iter().chain(varied));
+    let profiles = searches.iter().zip(&prepared).map(|(search, it)| search.profile(it, &given));
+    let has_thresholds = limits.names().next().is_some();
     let requested = Plan {
         format: PLAN_FORMAT,
         first_seed: first_seed.unwrap_or_else(machine::fresh_seed),
@@ -214,7 +220,9 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
         length: arguments.length,
         shard: arguments.shard.unwrap_or(Shard::WHOLE),
         limits,
-        guided: guided_cells(arguments.search, &prepared, limits)?,
+        guided: cells_of(Search::Guided),
+        episodes: cells_of(Search::Episodes),
+        profiles: profiles.enumerate().filter(|it| !it.1.is_empty() && !has_thresholds).collect(),
         known_bugs: known_bugs(&cells, &prepared),
         is_search_given: arguments.search.is_some(),
         may_draw_stalls: true,
@@ -236,18 +244,21 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
     })
 }
 
-/// The cells that use the guided search.
-fn guided_cells(
+/// The search of each cell.
+fn searches(
     search: Option<Search>,
     prepared: &[Prepared],
     limits: Thresholds,
-) -> Result<Vec<usize>, String> {
-    // The guided search's follow-up faults lengthen outages, which would distort the thresholds.
+) -> Result<Vec<Search>, String> {
+    // The faults that a search adds lengthen outages, which would distort the thresholds.
     let thresholds = limits.names().next().map(|_| "a soak without performance thresholds");
-    let obstacles: Vec<_> = prepared.iter().map(|it| guide::obstacle(it).or(thresholds)).collect();
-    match (search, obstacles.iter().flatten().next()) {
-        (Some(Search::Random), _) => Ok(Vec::new()),
-        (Some(Search::Guided), Some(need)) => Err(format!("--search guided needs {need}")),
-        _ => Ok((0..prepared.len()).filter(|cell| obstacles[*cell].is_none()).collect()),
-    }
+    let of_cell = |prepared| match search {
+        None if thresholds.is_none() => Ok(Search::default_for(prepared)),
+        None | Some(Search::Random) => Ok(Search::Random),
+        Some(search) => match search.obstacle(prepared).or(thresholds) {
+            Some(need) => Err(format!("--search {} needs {need}", search.name())),
+            None => Ok(search),
+        },
+    };
+    prepared.iter().map(of_cell).collect()
 }

@@ -1,18 +1,46 @@
-//! Operations that an event causes: scripted operations with a trigger, and the bursts of
-//! operations that clients send to a stalled node.
+//! Operations that an event causes: scripted operations with a trigger, the bursts of operations
+//! that clients send to a stalled node, and the operations of episodes.
 
 use protocol::NodeId;
+use workloads::generator::{Drawn, Generators};
 
 use super::Clients;
 use crate::coordinator::client::TargetedOp;
-use crate::coordinator::event::Nanos;
+use crate::coordinator::event::{Action, ClientIndex, Nanos};
 use crate::coordinator::op_script::Script;
+use crate::coordinator::op_source::NextOp;
 use crate::nemesis::moments::{Condition, Seen};
 
 impl Clients {
     /// Makes every idle client send its next operation to this node, now.
     pub fn burst(&mut self, node: &NodeId) {
         (0..self.clients.len()).for_each(|_| self.aim(node, TargetedOp::Any));
+    }
+
+    /// The number of operations in flight.
+    pub fn pending(&self) -> usize {
+        self.clients.iter().filter(|it| it.current.is_some()).count()
+    }
+
+    /// Invokes the first operation that `draw` yields for an idle client. The clients take turns.
+    pub fn direct(
+        &mut self,
+        now: Nanos,
+        node: Option<&NodeId>,
+        workload: &mut Generators,
+        mut draw: impl FnMut(&mut Generators, ClientIndex) -> Option<Drawn>,
+        out: &mut Vec<Action>,
+    ) -> Option<Drawn> {
+        let (count, first) = (self.clients.len(), self.totals.all() as usize);
+        let all = (first..first + count).map(|at| at % count);
+        let mut idle = all.filter(|at| self.clients[*at].current.is_none());
+        let (client, drawn) = idle.find_map(|at| Some((at, draw(workload, at)?)))?;
+        workload.failure().is_none().then_some(())?;
+        let node = self.nodes.iter().position(|it| Some(it) == node);
+        let next =
+            NextOp { operation: drawn.operation.clone(), at: self.source.since_begin(now), node };
+        self.invoke(client, next, false, now, workload, out);
+        Some(drawn)
     }
 
     /// The armed triggers of scripted operations.

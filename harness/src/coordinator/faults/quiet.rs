@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{EffectState, Faults, starvation};
+use super::{Faults, starvation};
 use crate::coordinator::Totals;
 use crate::coordinator::event::{Nanos, nanos};
 use crate::coordinator::pending_fault::PendingFault;
@@ -11,9 +11,7 @@ impl Faults {
     /// Ends the active faults, and injects no others during this period.
     pub fn keep_quiet(&mut self, now: Nanos, period: Duration) {
         self.quiet_until = self.quiet_until.max(now.saturating_add(nanos(period)));
-        for fault in self.active.values_mut() {
-            (fault.until, fault.effect_state) = (fault.until.min(now), EffectState::Observed);
-        }
+        self.end(now, None);
     }
 
     /// Updates the outcomes of the workload.

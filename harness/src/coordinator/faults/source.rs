@@ -15,7 +15,7 @@ use crate::nemesis::heuristics::{Heuristic, Heuristics};
 use crate::nemesis::moments::Moment;
 use crate::nemesis::relay::Relay;
 use crate::nemesis::schedule::{Due, Pace, follow, schedule};
-use crate::nemesis::{FaultKind, HALT_KEYS, episodes};
+use crate::nemesis::{FaultKind, HALT_KEYS, confirmation};
 
 /// The parameters of a fault schedule. They stay the same when a run branches.
 pub(super) struct Source {
@@ -73,7 +73,7 @@ impl Source {
         let drawn: Box<dyn Iterator<Item = Due> + Send> = match self.availability {
             Some(terms) => Box::new(terms.schedule(seed, kinds.len(), self.pace, &self.awaited)),
             None if self.confirmation.is_some() => {
-                Box::new(episodes::draw(seed, kinds.len(), self.pace))
+                Box::new(confirmation::draw(seed, kinds.len(), self.pace))
             }
             None => {
                 let relay = Relay::new(seed, &kinds).filter(|_| self.has_rolling_crashes);

@@ -29,6 +29,8 @@ pub struct Versioned {
     /// `None` before the first quiet period.
     next_round: Option<Nanos>,
     quiet_since: Option<Nanos>,
+    /// Whether the round of [`Versioned::request`] has yet to end.
+    pub is_requested: bool,
     /// The remaining keys of this round. A round continues in the next quiet period.
     keys: VecDeque<Json>,
     current: Option<Reading>,
@@ -55,11 +57,17 @@ impl Versioned {
             interval: nanos((time_limit / ROUNDS).clamp(INTERVAL_MIN, INTERVAL_MAX)),
             next_round: None,
             quiet_since: None,
+            is_requested: false,
             keys: VecDeque::new(),
             current: None,
             compared: 0,
             differing: Vec::new(),
         }
+    }
+
+    /// Begins a round as soon as possible.
+    pub fn request(&mut self, now: Nanos) {
+        (self.next_round, self.is_requested) = (Some(now), true);
     }
 
     pub fn next_wakeup(&self) -> Option<Nanos> {
@@ -90,6 +98,7 @@ impl Versioned {
         if let Some(reading) = self.current.take_if(|it| !is_quiet || it.turn == self.nodes.len()) {
             self.compare(now, reading, out);
         }
+        self.is_requested &= self.is_in_round() || self.next_round <= Some(now);
         if !self.reader.poll(now, out) || self.due().is_none_or(|due| now < due) {
             return;
         }

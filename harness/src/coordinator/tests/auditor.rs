@@ -121,7 +121,10 @@ impl Auditor {
                 self.signalled(node, NodeSignal::Kill);
             }
             Action::FailDisk { .. } | Action::Excuse { .. } | Action::Supervise { .. } => {}
-            Action::WatchSites(_) | Action::Stall { .. } | Action::EndStall(_) => {}
+            Action::Survey(_)
+            | Action::WatchSites(_)
+            | Action::Stall { .. }
+            | Action::EndStall(_) => {}
             Action::HealDisks(_) => self.acting = None,
             Action::Damage { node, .. } => {
                 assert!(processes.get(node).is_none_or(|process| process.dead), "{node} is up");

@@ -149,6 +149,7 @@ pub fn plan(seed: u64, length_s: u64, rate: Option<f64>) -> Plan {
         Settings { seed, clients: CLIENTS, keys: 3, ops_per_key: 60, unknowns_per_key: 3 };
     let seconds = std::time::Duration::from_secs;
     Plan {
+        episodes: Vec::new(),
         names_stalls: false,
         nodes: (1..=NODES).map(|n| NodeId::new(format!("n{n}"))).collect(),
         byzantine: Default::default(),

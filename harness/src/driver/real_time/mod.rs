@@ -394,7 +394,7 @@ impl RealTime {
                     }
                 }
                 Action::HealDisks(_) | Action::EndStall(_) => {}
-                Action::WatchSites(_) | Action::Stall { .. } => {
+                Action::Survey(_) | Action::WatchSites(_) | Action::Stall { .. } => {
                     self.fail("sites need traced lockstep".to_owned());
                 }
                 Action::Excuse { node, incarnation } => {

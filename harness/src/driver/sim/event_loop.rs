@@ -70,6 +70,10 @@ pub(super) trait Driver {
         Some(Event::HarnessFailed("sites need traced lockstep".to_owned()))
     }
 
+    fn survey(&mut self, _is_on: bool) -> Option<Event> {
+        self.watch_sites(&[])
+    }
+
     /// Returns whether a thread is held.
     fn stall(&mut self, _at: usize, _: FaultId) -> bool {
         false
@@ -244,6 +248,7 @@ pub(super) trait Driver {
             Action::FailDisk { node, id, fault } => self.fail_disk(&node, id, fault),
             Action::HealDisks(id) => self.heal_disks(id),
             Action::WatchSites(watches) => return self.watch_sites(&watches),
+            Action::Survey(is_on) => return self.survey(is_on),
             Action::Stall { node, fault } => {
                 let at = sim.index(&node)?;
                 return Some(Event::Stalled { is_held: self.stall(at, fault), node, fault });

@@ -12,9 +12,11 @@ use crate::nemesis::Skip;
 pub fn required(scenario: &Settings, faults: &[FaultEvent]) -> Vec<FaultCount> {
     let scripted: BTreeSet<u64> = under_faults::scripted_ids(scenario).collect();
     // A rival (a fault drawn to overlap a random stall) need not take effect: the scenario did not
-    // request it, and it may be the only fault of its group.
+    // request it, and it may be the only fault of its group. The same holds for the faults of
+    // episodes, whose log says which of them did.
     let is_rival = |it: &FaultEvent| {
-        crate::nemesis::stall::is_rival(&it.trigger) && !scripted.contains(&it.id)
+        it.trigger.get(crate::nemesis::episode::TRIGGER_KEY).is_some()
+            || crate::nemesis::stall::is_rival(&it.trigger) && !scripted.contains(&it.id)
     };
     let preempted = &preempted_by_recovery(faults) - &scripted;
     count_faults(faults.iter().filter(|it| !is_rival(it) && !preempted.contains(&it.id)))

@@ -52,7 +52,7 @@ use super::watch::{Ended, Watch};
 use super::{CheckerChoice, HistoryJudged, Init, JudgeError, Options, Part, add_duration};
 use crate::host::suspensions;
 use crate::manifest::Manifest;
-use crate::nemesis::episodes;
+use crate::nemesis::confirmation;
 use crate::programs;
 use activity::Activity;
 use disruption::Disruption;
@@ -191,7 +191,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
         checks.push(vacuity);
     }
     if let Some(promised) = results::trace_file::confirmation_of(&manifest)
-        && !episodes::are_tolerated(promised, &faults, manifest.times.end.unwrap_or(u64::MAX))
+        && !confirmation::are_tolerated(promised, &faults, manifest.times.end.unwrap_or(u64::MAX))
     {
         manifest.outside_model.push("promises.confirmations".to_owned());
     }

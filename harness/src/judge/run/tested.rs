@@ -231,6 +231,9 @@ impl Records<'_> {
         let (scenario, has_commands) =
             (&self.manifest.scenario, self.manifest.internal.commands.is_some());
         let mut limits = fault_effects::skipped_faults(scenario, self.faults);
+        if self.manifest.internal.has_missed_points {
+            limits.push("the episodes that did not reach their points (see episodes.json)".into());
+        }
         let Some(service) = self.service() else {
             limits.extend(
                 fault_effects::all_skipped(self.faults).filter(|_| scenario.fault.is_empty()),

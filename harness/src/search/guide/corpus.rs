@@ -7,8 +7,10 @@ use serde::{Deserialize, Serialize};
 use workloads::random::Draw;
 
 use super::Origin;
+use super::ledger::Ledger;
 use super::signals::Occurrence;
 use super::source::Signal;
+use super::weighted::weighted;
 
 /// Version of the stored form.
 const FORMAT: u32 = 1;
@@ -84,7 +86,7 @@ pub(super) struct Pick {
     run: u64,
 }
 
-/// The states that the guided search has reached in one scenario.
+/// The states that the guided search has reached in one scenario, and the ledger of its episodes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Corpus {
     states: BTreeMap<Signal, BTreeMap<String, State>>,
@@ -92,6 +94,8 @@ pub struct Corpus {
     runs: BTreeMap<u64, Origin>,
     #[serde(skip)]
     runs_max: usize,
+    #[serde(default, skip_serializing_if = "Ledger::is_empty")]
+    pub ledger: Ledger,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -155,7 +159,8 @@ impl Corpus {
             None => {
                 let has_sites =
                     |it: &BTreeMap<_, State>| it.values().any(|it| !it.sites.is_empty());
-                let signals = self.states.iter().filter(|(_, states)| has_sites(states));
+                let signals =
+                    self.states.iter().filter(|it| it.0.weight() > 0.0 && has_sites(it.1));
                 let (signal, states) = weighted(signals, |(signal, _)| signal.weight(), draw)?;
                 let state = weighted(states.iter(), |(_, it)| it.weight(*signal, overhead), draw)?;
                 (*signal, state.0.clone())
@@ -183,6 +188,7 @@ impl Corpus {
     /// the merge takes the maximum of two counts, not their sum.
     pub fn merge(&mut self, other: Corpus) {
         self.runs.extend(other.runs);
+        self.ledger.merge(other.ledger);
         for (signal, states) in other.states {
             let known = self.states.entry(signal).or_default();
             for (name, theirs) in states {
@@ -213,17 +219,4 @@ impl Corpus {
             other => Err(format!("corpus format {other}, but this version reads format {FORMAT}")),
         }
     }
-}
-
-/// One of the items, with a probability proportional to its weight.
-fn weighted<T>(
-    items: impl Iterator<Item = T> + Clone,
-    weight: impl Fn(&T) -> f64,
-    draw: &mut Draw,
-) -> Option<T> {
-    let mut left = draw.unit() * items.clone().map(|it| weight(&it)).sum::<f64>();
-    items.into_iter().find(|it| {
-        left -= weight(it);
-        left < 0.0
-    })
 }

@@ -1,26 +1,29 @@
-//! The guided search: it branches from moments at which earlier runs reached a rare state.
+//! The searches that learn from earlier runs. The guided search branches from moments at which a
+//! run reached a rare state, and the search of episodes covers the combinations of a [`ledger`].
 //!
-//! [`signals`] reads the states of a run, the [`Corpus`] counts them and remembers where they
-//! occurred, and the [`Guide`] chooses the next run. A run is a scenario with a seed and branches,
-//! so it replays without the corpus.
+//! [`signals`] reads what a run reached, the [`Corpus`] remembers it, and the [`Guide`] chooses the
+//! next run. A run is a scenario with a seed, and branches or episodes, so it replays without the
+//! corpus.
 
 mod corpus;
+pub mod ledger;
 mod protocol_states;
 pub mod signals;
 mod source;
 #[cfg(test)]
 mod tests;
+mod weighted;
 
 use std::time::Duration;
 
-use results::scenario::{Branch, SiteName};
+use results::scenario::{Branch, Episode, SiteName};
 use results::{Check, CheckVerdict, Overall, Settings, Span};
 use serde::{Deserialize, Serialize};
 use workloads::random::{Draw, Stream};
 
 use crate::nemesis::follow_up::{log_uniform, shortly};
 use crate::nemesis::heuristics::{Heuristic, Heuristics, OFF};
-use crate::run::{Finished, Prepared, RunResult};
+use crate::run::{Backend, Finished, Prepared, RunResult};
 pub use corpus::Corpus;
 use corpus::{Pick, Site};
 use signals::Reached;
@@ -43,27 +46,83 @@ const SUFFIX_PACES: (f64, f64) = (0.25, 4.0);
 const MIN_OK_MARGIN: f64 = 4.0;
 /// A run with this many branches is not branched again.
 const DEPTH_MAX: usize = 16;
+/// The share of random runs in a search of episodes. They have the other faults, and overlaps.
+const RANDOM_SHARE: f64 = 0.35;
 
 /// How a search chooses its runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Search {
     /// Follow up on transitions, aim clients, and branch from rare states.
     Guided,
-    /// Independent seeds, as in `run --seed A..B`.
+    /// Disturb each operation, action and recovery of a product at each of its points.
+    Episodes,
+    /// Independent seeds. For a product, each also draws its pace, rate, length and faults.
     Random,
 }
 
-/// The seed and branches that determine a run of a scenario.
+impl Search {
+    pub fn name(self) -> &'static str {
+        match self {
+            Search::Guided => "guided",
+            Search::Episodes => "episodes",
+            Search::Random => "random",
+        }
+    }
+
+    /// The search that has measured best for this kind of system; see
+    /// docs/evidence/measurements.md#detection.
+    pub fn default_for(prepared: &Prepared) -> Search {
+        match prepared.backend() {
+            _ if Search::Guided.obstacle(prepared).is_some() => Search::Random,
+            // Without stalls, few rivals can act at a point.
+            Backend::TracedLockstep if prepared.draws(|kind| kind == "stall") => Search::Episodes,
+            Backend::TracedLockstep => Search::Random,
+            _ => Search::Guided,
+        }
+    }
+
+    /// The requirement of this search that the scenario does not meet, if any.
+    pub fn obstacle(self, prepared: &Prepared) -> Option<&'static str> {
+        let is_product = prepared.backend() == Backend::TracedLockstep;
+        match self {
+            Search::Random => None,
+            Search::Guided => obstacle(prepared),
+            Search::Episodes => {
+                obstacle(prepared).or((!is_product).then_some("a product in traced lockstep"))
+            }
+        }
+    }
+
+    /// The heuristics with which each seed draws the settings that are not among `given`.
+    pub fn profile(self, prepared: &Prepared, given: &[&str]) -> Vec<String> {
+        match obstacle(prepared) {
+            Some(_) => Vec::new(),
+            None => prepared.open_profile(given, self == Search::Guided),
+        }
+    }
+}
+
+/// Switches these heuristics on. The scenario's own `heuristics` take precedence.
+pub fn with_profile(mut scenario: Settings, profile: &[String]) -> Settings {
+    if !profile.is_empty() {
+        scenario.heuristics.get_or_insert_default().splice(..0, profile.iter().cloned());
+    }
+    scenario
+}
+
+/// The seed, and the branches or episodes, that determine a run of a scenario.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
     pub seed: u64,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub branches: Vec<Branch>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub episodes: Vec<Episode>,
 }
 
 impl Origin {
     pub fn fresh(seed: u64) -> Origin {
-        Origin { seed, branches: Vec::new() }
+        Origin { seed, branches: Vec::new(), episodes: Vec::new() }
     }
 
     /// The run as a scenario.
@@ -71,6 +130,9 @@ impl Origin {
         update!(Settings {
             seed: Some(self.seed),
             branch: self.branches.clone(),
+            episode: Some(self.episodes.clone())
+                .filter(|it| !it.is_empty())
+                .or(scenario.episode.clone()),
             ..scenario.clone()
         })
     }
@@ -93,7 +155,7 @@ impl From<Origin> for Proposal {
 /// The heuristics that are disabled because they were not worth their CPU time; see
 /// docs/evidence/measurements.md#detection.
 pub fn switched_off() -> Vec<String> {
-    ["consequences", "lulls", "logs", "messages"].map(str::to_owned).into()
+    ["consequences", "lulls"].map(str::to_owned).into()
 }
 
 /// Enables all heuristics except `off`. The scenario's own `heuristics` take precedence.
@@ -103,18 +165,19 @@ pub fn guided(scenario: &Settings, off: &[String]) -> Settings {
     update!(Settings { heuristics: Some(changes.collect()), ..scenario.clone() })
 }
 
-/// The requirement of the guided search that this scenario does not meet, if any. Branches move
+/// Why a search may not change the runs of this scenario. Branches, episodes and profiles move
 /// faults and end the run early, which not every scenario allows.
-pub fn obstacle(prepared: &Prepared) -> Option<&'static str> {
+fn obstacle(prepared: &Prepared) -> Option<&'static str> {
     let scenario = prepared.scenario();
     let is_scripted = !scenario.fault.is_empty()
         || !scenario.op.is_empty()
         || !scenario.branch.is_empty()
+        || scenario.episode.is_some()
         || scenario.upgrade_to.is_some();
     if !prepared.backend().is_deterministic() {
         Some("--mode lockstep")
     } else if is_scripted || !prepared.draws(|_| true) {
-        Some("random faults, and no scripted faults, operations, branches or upgrade")
+        Some("random faults, and no scripted faults, operations, branches, episodes or upgrade")
     } else if prepared.promises_quiet_times() {
         Some("a fault schedule without --availability and without a confirmation depth")
     } else {
@@ -125,6 +188,9 @@ pub fn obstacle(prepared: &Prepared) -> Option<&'static str> {
 /// The states of a finished run. Only valid and vacuous runs contribute states, because a branch of
 /// any other run would inherit its failure.
 pub fn reached(finished: &Finished, prepared: &Prepared) -> Option<Reached> {
+    if let episodes @ Some(_) = signals::episodes(&finished.run_dir) {
+        return episodes;
+    }
     let mut heuristics = prepared.heuristics;
     for (fault, heuristic) in [("kill-one", Heuristic::CrashPoints), ("stall", Heuristic::Sites)] {
         if !prepared.draws(|kind| kind == fault) {
@@ -143,7 +209,9 @@ pub fn reached(finished: &Finished, prepared: &Prepared) -> Option<Reached> {
 /// Chooses the runs of one scenario.
 pub struct Guide {
     pub corpus: Corpus,
+    search: Search,
     heuristics: Heuristics,
+    nodes: u32,
     /// The scenario's `time_limit`, in ns.
     length: u64,
     /// The mean fault interval plus duration.
@@ -153,23 +221,28 @@ pub struct Guide {
 }
 
 impl Guide {
-    /// A guide for a [`guided`] scenario.
-    pub fn new(scenario: &Settings, heuristics: Heuristics, corpus: Corpus) -> Guide {
+    /// A guide for a scenario that has the heuristics of its search.
+    pub fn new(search: Search, scenario: &Settings, corpus: Corpus) -> Guide {
         let pace = scenario.fault_interval.0.saturating_add(scenario.fault_duration.0);
         let seconds = scenario.rate.map_or(0.0, |it| MIN_OK_MARGIN * scenario.min_ok as f64 / it);
         Guide {
             corpus,
-            heuristics,
+            search,
+            heuristics: Heuristics::parse(scenario.heuristics()).unwrap_or_default(),
+            nodes: scenario.nodes,
             length: nanos(scenario.time_limit.0),
             pace,
             shortest: (seconds * 1e9) as u64,
         }
     }
 
-    /// Proposes either a fresh run with this seed, or a branch that uses this seed after its branch
-    /// point.
+    /// Proposes a run with this seed, or a branch that uses this seed after its branch point.
     pub fn propose(&mut self, seed: u64) -> Proposal {
         let mut draw = Stream::new(seed, "guide").at(0);
+        if self.search == Search::Episodes {
+            let episodes = (!draw.chance(RANDOM_SHARE)).then(|| self.corpus.ledger.plan(seed));
+            return Origin { episodes: episodes.unwrap_or_default(), ..Origin::fresh(seed) }.into();
+        }
         let fresh_share = FRESH_SHARE.max(1.0 - self.corpus.breadth() as f64 / WARM_RUNS);
         let picked =
             (!draw.chance(fresh_share)).then(|| self.corpus.pick(nanos(self.pace), &mut draw));
@@ -182,7 +255,8 @@ impl Guide {
             it.heal_at = None;
             it
         });
-        let origin = Origin { seed: parent.seed, branches: inherited.chain([branch]).collect() };
+        let origin =
+            Origin { branches: inherited.chain([branch]).collect(), ..Origin::fresh(parent.seed) };
         Proposal { origin, pick: Some(pick) }
     }
 
@@ -209,8 +283,13 @@ impl Guide {
         branch
     }
 
-    /// Adds the [`reached`] states of a proposed run, and returns the number of new ones.
-    pub fn learn(&mut self, proposal: &Proposal, reached: Option<&Reached>) -> u64 {
+    /// Adds what a proposed run has [`reached`]. The guided search returns the number of new states.
+    pub fn learn(&mut self, proposal: &Proposal, reached: Option<&Reached>) -> Option<u64> {
+        if self.search == Search::Episodes {
+            let (log, nodes) = reached?.episodes.as_deref()?;
+            self.corpus.ledger.add(log, *nodes > 1 || *nodes == self.nodes);
+            return None;
+        }
         let branched_at = proposal.origin.branches.last().map_or(0, |it| nanos(it.at.0));
         // Forget the site if its branch failed, so that the same failure is not found repeatedly.
         // Also forget it if the branch did not reach the state, which can happen on another version
@@ -222,7 +301,7 @@ impl Guide {
                 self.corpus.forget(pick, is_missed.is_some());
             }
         }
-        let Some(Reached { ready, states }) = reached else { return 0 };
+        let Some(Reached { ready, states, .. }) = reached else { return Some(0) };
         // A branch needs time for its own faults.
         let latest = ready.saturating_add(self.length).saturating_sub(nanos(self.pace) / 2);
         let is_shallow = proposal.origin.branches.len() < DEPTH_MAX;
@@ -230,7 +309,7 @@ impl Guide {
             let site = Site::new(it, *ready);
             (it.signal, it.name.as_str(), (is_shallow && it.time <= latest).then_some(site))
         });
-        self.corpus.add(&proposal.origin, own)
+        Some(self.corpus.add(&proposal.origin, own))
     }
 }
 

@@ -1,21 +1,21 @@
 //! Reads the states that a run reached from its records.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use results::coverage::Coverage;
-use results::coverage_events::{self, template};
+use results::coverage_events;
 use results::marks::RunTimes;
-use results::message_log::{self, Fate};
 use results::status_log::read_status_log;
 use results::{FaultOp, RunDir, RunVerdict, fault_log, vacuity};
 
 use super::protocol_states::{Cluster, Event};
 use super::source::Signal;
 use crate::manifest::Manifest;
+use crate::nemesis::episode::Log;
 use crate::nemesis::heuristics::{Heuristic, Heuristics};
 
-/// The maximum number of events, lines or messages read per node.
+/// The maximum number of events read per node.
 const RECORDS_MAX: usize = 200_000;
 
 /// A state at a moment of a run.
@@ -37,6 +37,8 @@ pub struct Reached {
     /// For each state, its first occurrence before the run's last branch point, and its first
     /// occurrence after that point.
     pub(super) states: Vec<Occurrence>,
+    /// What its episodes did, and its number of nodes.
+    pub(super) episodes: Option<Box<(Log, u32)>>,
 }
 
 impl Reached {
@@ -104,21 +106,11 @@ pub(super) fn read(run: &RunDir, verdict: &RunVerdict, heuristics: Heuristics) -
             );
         }
     }
-    if heuristics.has(Heuristic::Logs) {
-        for (at, node) in manifest.nodes.iter().enumerate() {
-            for (time, line) in times.log(run, node, found.window.clone()).take(RECORDS_MAX) {
-                found.add(Signal::Log, log_template(&line), time, Some(at));
-            }
-        }
-    }
-    if heuristics.has(Heuristic::Messages) {
-        messages(run, &manifest, &mut found);
-    }
     for it in coverage_events::read(run) {
         let (signal, heuristic) = match it.halt_after {
             _ if it.is_site => (Signal::Site, Heuristic::Sites),
             Some(_) => (Signal::CrashPoint, Heuristic::CrashPoints),
-            None => (Signal::Message, Heuristic::Messages),
+            None => continue,
         };
         if heuristics.has(heuristic) {
             found.add_halt(
@@ -133,7 +125,14 @@ pub(super) fn read(run: &RunDir, verdict: &RunVerdict, heuristics: Heuristics) -
     let states = found.first.into_iter().map(|((signal, _, name), (time, node, halt_after))| {
         Occurrence { signal, name, time, node, halt_after }
     });
-    Some(Reached { ready, states: states.collect() })
+    Some(Reached { ready, states: states.collect(), episodes: None })
+}
+
+/// The episodes of a run, whatever its verdict.
+pub(super) fn episodes(run: &RunDir) -> Option<Reached> {
+    let log = Log::read(run)?;
+    let nodes = Manifest::read(&run.manifest()).ok()?.scenario.nodes;
+    Some(Reached { episodes: Some(Box::new((log, nodes))), ..Reached::default() })
 }
 
 fn position(manifest: &Manifest, node: &str) -> Option<usize> {
@@ -178,30 +177,4 @@ fn protocol(run: &RunDir, manifest: &Manifest, times: &RunTimes, found: &mut Col
             found.add(signal, name, time, Some(at));
         }
     }
-}
-
-/// Pairs of different consecutive message types that peers send to a node.
-fn messages(run: &RunDir, manifest: &Manifest, found: &mut Collector) {
-    let mut latest: HashMap<usize, String> = HashMap::new();
-    let _ = message_log::each(&run.messages(), |message| {
-        let to = position(manifest, &message.src).and(position(manifest, &message.dest));
-        let Some(to) = to.filter(|_| !matches!(message.fate, Fate::Dropped | Fate::Lost)) else {
-            return;
-        };
-        let before = latest.entry(to).or_default();
-        if *before != message.kind {
-            let name = format!("{:.80} after {before:.80}", message.kind);
-            found.add(Signal::Message, name, message.time, Some(to));
-            *before = message.kind;
-        }
-    });
-}
-
-/// The template of a log line. Absolute paths are masked too, because they may name a temporary
-/// directory of the run.
-fn log_template(line: &[u8]) -> String {
-    let text = String::from_utf8_lossy(line);
-    let words =
-        text.split(' ').take(100).map(|word| if word.starts_with('/') { "0" } else { word });
-    template(&words.collect::<Vec<_>>().join(" "))
 }

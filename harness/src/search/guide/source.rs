@@ -10,6 +10,7 @@ pub enum Signal {
     Protocol,
     /// Like `Protocol`, with two conditions per state.
     ProtocolPair,
+    /// No run reaches states of these two, but stored corpora have some.
     Log,
     Message,
     CrashPoint,
@@ -24,7 +25,8 @@ impl Signal {
             Signal::Site => 12.0,
             Signal::Protocol => 6.0,
             Signal::ProtocolPair => 3.0,
-            Signal::Log | Signal::Message | Signal::CrashPoint => 1.0,
+            Signal::CrashPoint => 1.0,
+            Signal::Log | Signal::Message => 0.0,
         }
     }
 }

@@ -12,7 +12,7 @@ const READY: u64 = 200 * MS;
 
 fn guide() -> Guide {
     let scenario = guided(&Settings::of_mode(Mode::Lockstep), &[]);
-    Guide::new(&scenario, Heuristics::parse(scenario.heuristics()).unwrap(), Corpus::default())
+    Guide::new(Search::Guided, &scenario, Corpus::default())
 }
 
 fn state(name: &str, ms: u64) -> Occurrence {
@@ -21,7 +21,7 @@ fn state(name: &str, ms: u64) -> Occurrence {
 }
 
 fn teach(guide: &mut Guide, proposal: &Proposal, states: Vec<Occurrence>) -> u64 {
-    guide.learn(proposal, Some(&Reached { ready: READY, states }))
+    guide.learn(proposal, Some(&Reached { ready: READY, states, episodes: None })).unwrap()
 }
 
 /// A guide after 200 runs, of which only seed 7 reached `rare`.
@@ -62,14 +62,15 @@ fn a_branch_of_a_branch_repeats_its_prefix_and_counts_only_what_follows() {
     assert_eq!(teach(&mut guide, &parent, states), 1);
     let child =
         branches(&mut guide, 2_000..2_020).into_iter().find(|it| it.origin.branches.len() > 1);
-    let (Origin { seed, branches }, mut first) = (child.unwrap().origin, parent.origin.branches[0]);
+    let (Origin { seed, branches, .. }, mut first) =
+        (child.unwrap().origin, parent.origin.branches[0]);
     first.heal_at = None;
     assert_eq!((seed, branches[0]), (7, first));
 }
 
 #[test]
 fn a_site_is_dropped_once_its_branch_fails_or_misses_the_state() {
-    for reached in [None, Some(Reached { ready: READY, states: Vec::new() })] {
+    for reached in [None, Some(Reached { ready: READY, ..Reached::default() })] {
         let mut guide = trained(state("rare", 2_000));
         let is_after = |it: &Proposal| nanos(it.origin.branches[0].at.0) > 2_000 * MS;
         let proposal = branches(&mut guide, 1_000..1_020).into_iter().find(is_after).unwrap();

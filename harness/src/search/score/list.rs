@@ -50,6 +50,9 @@ struct Entry {
 pub struct Bug {
     pub name: String,
     pub scenario: Settings,
+    /// The keys that the list or the flags set.
+    #[serde(skip)]
+    pub given: Vec<&'static str>,
     pattern: FailurePattern,
     /// The signatures of the system's other bugs.
     ignore: Vec<Signature>,
@@ -155,6 +158,7 @@ impl List {
             );
         }
         let bug = |Entry { name, shown_by, ignore, contains, scenario }: Entry| {
+            let given = [defaults.keys(), scenario.keys(), flags.keys()].concat();
             let scenario = resolved(scenario).map_err(|why| format!("{name}: {why}"))?;
             let ignore = ignore.unwrap_or_else(|| self.ignore.clone());
             let own = own_checks(&[Cell { name: String::new(), scenario: scenario.clone() }]);
@@ -163,7 +167,7 @@ impl List {
             if let Some(unknown) = pattern.checks().chain(ignored).find(|it| !is_check(it, &own)) {
                 return Err(format!("{name}: no check is called `{unknown}`"));
             }
-            Ok(Bug { name, scenario, pattern, ignore })
+            Ok(Bug { name, given, scenario, pattern, ignore })
         };
         self.bug.into_iter().map(bug).collect()
     }

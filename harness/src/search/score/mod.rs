@@ -44,7 +44,7 @@ pub struct Arm {
 
 impl Arm {
     fn name(&self) -> String {
-        let search = if self.search == Search::Guided { "guided" } else { "random" };
+        let search = self.search.name();
         self.change.as_ref().map_or(search.to_owned(), |it| format!("{search} {it}"))
     }
 
@@ -183,10 +183,14 @@ impl Score<'_> {
                 scenario.bug.push(bug.name.clone());
                 prepared = prepared.for_scenario(scenario.clone())?;
             }
-            if let Some(need) = guide::obstacle(&prepared).filter(|_| arm.search == Search::Guided)
-            {
-                Err(named(&format!("the guided search needs {need}; use --search random")))?;
+            if let Some(need) = arm.search.obstacle(&prepared) {
+                Err(named(&format!(
+                    "--search {} needs {need}; use --search random",
+                    arm.search.name()
+                )))?;
             }
+            scenario = guide::with_profile(scenario, &arm.search.profile(&prepared, &bug.given));
+            let prepared = prepared.for_scenario(scenario.clone())?;
             let version = versions
                 .entry((scenario.system.clone(), scenario.binary.clone()))
                 .or_insert_with(|| prepared.system_version());
@@ -238,8 +242,8 @@ impl Score<'_> {
         let (bugs, first_seed) =
             (&Vec::from_iter(cases.iter().map(|it| it.bug)), trials[attempt].1);
         let jobs = if prepared.backend().is_deterministic() { self.jobs } else { 1 };
-        let (scenario, is_guided) = (prepared.scenario(), arm.search == Search::Guided);
-        let trial = Trial { bugs, scenario, is_guided, first_seed, limit: self.limit, jobs };
+        let (scenario, search) = (prepared.scenario(), arm.search);
+        let trial = Trial { bugs, scenario, search, first_seed, limit: self.limit, jobs };
         let should_stop = || self.interrupts.was_signalled();
         let launcher = Launcher {
             should_stop: &should_stop,

@@ -12,7 +12,7 @@ use crate::run::{Finished, RunResult};
 use crate::search::cpu_meter::CpuMeter;
 use crate::search::executor::{self, Strategy};
 use crate::search::guide::signals::Reached;
-use crate::search::guide::{self, Corpus, Guide, Origin, Proposal};
+use crate::search::guide::{self, Corpus, Guide, Origin, Proposal, Search};
 use crate::search::launcher::Launcher;
 
 /// A trial is abandoned after this many consecutive runs that test nothing.
@@ -41,7 +41,7 @@ pub(super) struct Trial<'a> {
     pub bugs: &'a [&'a Bug],
     /// The scenario, with the heuristics of the search.
     pub scenario: &'a Settings,
-    pub is_guided: bool,
+    pub search: Search,
     pub first_seed: u64,
     pub limit: Duration,
     pub jobs: usize,
@@ -63,11 +63,11 @@ impl Trial<'_> {
     /// Returns a result for each bug; `None` if cancelled.
     /// The process must do nothing else meanwhile, because its CPU time is the measure.
     pub fn run(&self, launcher: Launcher<'_>) -> Result<Option<Vec<Find>>, Broken> {
-        let heuristics = launcher.prepared.heuristics;
         let is_over = AtomicBool::new(false);
         let mut search = Searching {
             trial: self,
-            guide: self.is_guided.then(|| Guide::new(self.scenario, heuristics, Corpus::default())),
+            guide: (self.search != Search::Random)
+                .then(|| Guide::new(self.search, self.scenario, Corpus::default())),
             is_over: &is_over,
             is_cancelled: launcher.should_stop,
             started: 0,

@@ -70,6 +70,7 @@ pub fn with_faults(run: &RunDir, manifest: &Manifest) -> Result<Settings, Error>
         seed: Some(manifest.seed),
         faults: vec!["none".into()],
         fault,
+        episode: None,
         ..manifest.scenario.clone()
     }))
 }

@@ -7,6 +7,7 @@ use results::{Check, RunDir, Settings};
 
 use super::passes::time::truncated;
 use crate::manifest::Manifest;
+use crate::nemesis::episode::{Log, Played};
 
 /// Workload time kept after the finding. The heal and the final reads follow it.
 const MARGIN: Duration = Duration::from_millis(500);
@@ -19,6 +20,19 @@ pub fn truncate_after(scenario: &Settings, found_at: Duration) -> Option<Setting
         return None;
     }
     truncated(scenario, Duration::from_millis(limit.as_millis() as u64 + 1))
+}
+
+/// The scenario without the episodes that the run began after `found_at`, or never.
+pub fn episodes_until(
+    run: &RunDir,
+    scenario: &Settings,
+    found_at: Option<Duration>,
+) -> Option<Settings> {
+    let is_early = |it: &Played| found_at.is_none_or(|at| u128::from(it.time) <= at.as_nanos());
+    let last = Log::read(run)?.played.into_iter().rfind(is_early)?.episode;
+    let end = scenario.episodes().iter().rposition(|it| *it == last)?;
+    let episode = Some(scenario.episodes()[..=end].to_vec());
+    Some(update!(Settings { episode, ..scenario.clone() }))
 }
 
 /// The time, since the start of the workload, of the last event in the check's evidence before the

@@ -13,7 +13,7 @@ use results::timeline::Detail;
 use results::{RunDir, RunVerdict, Settings, Span};
 
 use super::explicit;
-use super::finding_time::{finding_time, truncate_after};
+use super::finding_time::{episodes_until, finding_time, truncate_after};
 use super::job::{BUDGET, Job};
 use super::outcome::{Confirmation, Shrunk, checkpoint, confirm_once};
 use super::passes::{reduce, reseeded};
@@ -94,7 +94,7 @@ impl Best {
 /// The order of scenarios by size: those with scripted operations first, then by number of events,
 /// number of nodes, serialized length and duration.
 fn size_key(scenario: &Settings) -> (bool, usize, u32, usize, Duration) {
-    let events = scenario.fault.len() + scenario.op.len();
+    let events = scenario.fault.len() + scenario.op.len() + scenario.episodes().len();
     let bytes = serde_json::to_string(&(&scenario.fault, &scenario.op, &scenario.options));
     let bytes = bytes.map_or(usize::MAX, |text| text.len());
     (!is_explicit(scenario), events, scenario.nodes, bytes, scenario.time_limit.0)
@@ -340,17 +340,20 @@ fn start_from_run(
     let verdict = RunVerdict::read(&run.verdict()).map_err(text)?;
     let violated = check.find(&verdict);
     let violated = violated.as_deref();
-    let mut candidates = match violated {
-        Some(found) => explicit::of_evidence(run, manifest, found).map_err(text)?,
-        None => Vec::new(),
-    };
-    candidates.extend([
-        explicit::of_run(run, manifest).map_err(text)?,
-        explicit::with_faults(run, manifest).map_err(text)?,
-        update!(Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() }),
-    ]);
     // Truncating after the finding shortens every later run.
     let found_at = violated.and_then(|found| finding_time(run, manifest, found));
+    let own = update!(Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() });
+    let mut candidates = Vec::from_iter(episodes_until(run, &own, found_at));
+    // A script of many episodes would hardly repeat their races, so it waits until few are left.
+    if own.episodes().len() <= SMALL_FAULTS {
+        candidates = match violated {
+            Some(found) => explicit::of_evidence(run, manifest, found).map_err(text)?,
+            None => Vec::new(),
+        };
+        candidates.push(explicit::of_run(run, manifest).map_err(text)?);
+        candidates.push(explicit::with_faults(run, manifest).map_err(text)?);
+    }
+    candidates.push(own);
     let with_prefix = |full: Settings| {
         let prefix = found_at.and_then(|found_at| truncate_after(&full, found_at));
         prefix.into_iter().chain([full])

@@ -192,6 +192,9 @@ pub fn size(scenario: &Settings) -> String {
         0 => counted(scenario.clients as usize, "client"),
         operations => counted(operations, "operation"),
     };
-    let faults = counted(scenario.fault.len(), "fault event");
+    let faults = match scenario.episodes().len() {
+        0 => counted(scenario.fault.len(), "fault event"),
+        episodes => counted(episodes, "episode"),
+    };
     format!("{faults}, {operations}, {}", counted(scenario.nodes as usize, "node"))
 }

@@ -74,7 +74,7 @@ pub struct Progress {
     pub pass: &'static str,
     /// The failure rate of all runs so far.
     pub rate: Rate,
-    /// Remaining fault events.
+    /// Remaining fault events or episodes.
     pub faults: usize,
     /// Remaining scripted operations; 0 if the workload generates them.
     pub operations: usize,
@@ -179,7 +179,7 @@ impl<'a> Shrinker<'a> {
         (self.on_progress)(&Progress {
             pass,
             rate: self.rate(),
-            faults: best.fault.len(),
+            faults: best.fault.len() + best.episodes().len(),
             operations: best.op.len(),
             nodes: best.nodes,
         });

@@ -4,7 +4,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use results::scenario::Draws;
+use results::scenario::{Draws, Episode};
 use results::script::{ScriptedFault, ScriptedOp};
 use results::{Settings, Span};
 use serde_json::json;
@@ -289,4 +289,17 @@ fn the_statistical_oracle_keeps_the_required_faults() {
     let accepted = shrinker.into_accepted();
     assert_eq!(accepted, kept.into_inner().unwrap(), "the callback sees every accepted candidate");
     assert_eq!(accepted.last().unwrap().0, smallest);
+}
+
+#[test]
+fn episodes_shrink_to_those_that_matter() {
+    let named = |it: u32| update!(Episode { subject: it.to_string(), ..Episode::default() });
+    let episode = Some(Vec::from_iter((0..50).map(named)));
+    for needed in [vec![named(48)], vec![named(7), named(49)]] {
+        let fails = |it: &Settings| needed.iter().all(|one| it.episodes().contains(one));
+        let fake = Fake { fails, runs: AtomicU64::new(0) };
+        let shrinker = Shrinker::new(&fake, &"wanted".into(), 2, &|| false);
+        let all = update!(Settings { episode: episode.clone(), ..Settings::default() });
+        assert_eq!(reduce(&shrinker, all).episodes(), needed);
+    }
 }

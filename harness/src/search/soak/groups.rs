@@ -28,9 +28,11 @@ impl FirstRun {
         }
     }
 
-    /// For a branch: the scenario file that reproduces it, relative to the soak's directory.
+    /// For a branch or episodes: the scenario file that reproduces it, relative to the soak's directory.
     pub fn scenario(&self) -> Option<std::path::PathBuf> {
-        self.origin.as_ref().map(|_| format!("branches/{}.toml", self.run).into())
+        let folder =
+            if self.origin.as_ref()?.episodes.is_empty() { "branches" } else { "episodes" };
+        Some(format!("{folder}/{}.toml", self.run).into())
     }
 
     pub(super) fn of(record: &Record) -> FirstRun {

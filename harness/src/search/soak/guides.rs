@@ -10,22 +10,24 @@ use results::{Error, Settings, write_atomically};
 
 use super::merge;
 use super::plan::Plan;
-use crate::nemesis::heuristics::Heuristics;
 use crate::search::frontend::Frontend;
+use crate::search::guide::ledger::Coverage;
 use crate::search::guide::{Corpus, Guide, guided};
 use crate::words::{plural, shown};
 
 /// The maximum size of a corpus file. A soak never writes a larger one.
 const FILE_BYTES_MAX: u64 = 256 << 20;
 
-/// The corpus file and the guide of each guided cell.
+/// The corpus file and the guide of each cell whose search is not random.
 pub struct Guides(BTreeMap<usize, (PathBuf, Guide)>);
 
 impl Guides {
     /// Starts each guide with the newest corpus of its scenario from each shard below `sources`.
     pub fn load(plan: &Plan, sources: &[PathBuf], frontend: &dyn Frontend) -> Guides {
         let mut soaks: Vec<PathBuf> = Vec::new();
-        for source in sources.iter().filter(|_| !plan.guided.is_empty()) {
+        for source in
+            sources.iter().filter(|_| !plan.guided.is_empty() || !plan.episodes.is_empty())
+        {
             match merge::find(std::slice::from_ref(source)) {
                 Ok(found) => soaks.extend(found),
                 Err(why) => frontend.note(&format!("no corpus from {why}")),
@@ -37,10 +39,10 @@ impl Guides {
             let scenario = plan.scenario(*cell);
             let file = file_of(&plan.cells[*cell].scenario);
             let corpus = inherit(&soaks, &file, frontend);
-            let heuristics = Heuristics::parse(scenario.heuristics()).unwrap_or_default();
-            (*cell, (file, Guide::new(&scenario, heuristics, corpus)))
+            (*cell, (file, Guide::new(plan.search_of(*cell), &scenario, corpus)))
         };
-        let cells = plan.guided.iter().filter(|cell| **cell < plan.cells.len());
+        let cells =
+            plan.guided.iter().chain(&plan.episodes).filter(|cell| **cell < plan.cells.len());
         let guides = Guides(cells.map(guide).collect());
         let states: usize = guides.0.values().map(|(_, it)| it.corpus.size()).sum();
         if states > 0 {
@@ -48,6 +50,12 @@ impl Guides {
                 .step(&format!("continuing from a corpus of {}", plural(states as u64, "state")));
         }
         guides
+    }
+
+    /// The combinations that the ledgers of all cells cover; `None` if they are empty.
+    pub fn coverage(&self) -> Option<Coverage> {
+        let ledgers = self.0.values().map(|it| &it.1.corpus.ledger).filter(|it| !it.is_empty());
+        ledgers.map(|it| it.coverage()).reduce(Coverage::and)
     }
 
     pub fn of(&mut self, cell: usize) -> Option<&mut Guide> {
@@ -59,7 +67,8 @@ impl Guides {
     /// # Errors
     /// [`Error::Io`].
     pub fn save(&mut self, folder: &Path) -> Result<(), Error> {
-        for (file, guide) in self.0.values_mut().filter(|(_, it)| it.corpus.size() > 0) {
+        let has_content = |it: &Corpus| it.size() > 0 || !it.ledger.is_empty();
+        for (file, guide) in self.0.values_mut().filter(|(_, it)| has_content(&it.corpus)) {
             let path = folder.join(file);
             let dir = path.parent().unwrap_or(folder);
             let failed = |source| Error::Io { doing: "create", path: dir.to_owned(), source };

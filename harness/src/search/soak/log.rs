@@ -53,7 +53,7 @@ pub struct Record {
     pub run: u64,
     pub cell: usize,
     pub seed: u64,
-    /// For a branch of the guided search: the seed and branches that reproduce it.
+    /// For a branch, and for a run of episodes that is not valid: what reproduces it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<Origin>,
     /// The number of states that no earlier run reached; `None` outside the guided search.

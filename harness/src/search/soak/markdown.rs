@@ -115,6 +115,13 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
     if let Some(report) = &summary.code_coverage {
         out += &code_coverage(report, summary.state);
     }
+    if let Some(episodes) = &summary.episodes {
+        let _ = write!(
+            out,
+            "\n## Episodes\n\n{}. `summary.json` names all subjects and rivals that never met.\n",
+            escaped(&episodes.headline())
+        );
+    }
     if let Some(discovery) = &summary.discovery {
         let (headline, plot) = (discovery.headline(), discovery.plot());
         let _ = write!(
@@ -287,7 +294,9 @@ pub fn headline(summary: &Summary) -> String {
         let _ = write!(text, ", {none} of {all} combinations without a decided run");
     }
     let short = summary.vacuous_branches;
-    if short > 0 {
+    if short > 0 && summary.episodes.is_some() {
+        let _ = write!(text, ", {} with vacuous episodes", runs(short));
+    } else if short > 0 {
         let _ =
             write!(text, ", {short} vacuous {}", if short == 1 { "branch" } else { "branches" });
     }
@@ -439,7 +448,8 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     if group.signature.is_some() {
         let _ = writeln!(out, "- its runs violate {}", escaped(&group.checks.join(", ")));
     }
-    if let Some(command) = summary.command(first, folder).filter(|_| summary.discovery.is_some()) {
+    let is_searched = summary.discovery.is_some() || summary.episodes.is_some();
+    if let Some(command) = summary.command(first, folder).filter(|_| is_searched) {
         let _ = writeln!(out, "- repeat it: {}", code(&command));
     }
     if group.cells.len() > 1 {

@@ -15,7 +15,7 @@ pub mod discovery;
 mod downtime;
 mod folders;
 mod groups;
-mod guides;
+pub mod guides;
 mod ineffective;
 pub mod junit;
 pub mod known;

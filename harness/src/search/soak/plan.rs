@@ -3,6 +3,7 @@
 //! Runs are numbered from 0, and a run's number determines its cell and seed. A soak can therefore
 //! resume after an interruption, and machines can run shards of one plan without coordination.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use super::known::PlannedBug;
 use super::log::Record;
 use super::observe::Thresholds;
 use crate::nemesis::heuristics::{Heuristic, OFF};
-use crate::search::guide;
+use crate::search::guide::{self, Search};
 
 /// Version of the `plan.json` format.
 pub const PLAN_FORMAT: u32 = 1;
@@ -48,7 +49,13 @@ pub struct Plan {
     /// The cells that use the guided search.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub guided: Vec<usize>,
-    /// The heuristics that this search omits. They are recorded so that failed seeds keep their
+    /// The cells that search episodes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub episodes: Vec<usize>,
+    /// By cell: the heuristics with which each seed draws settings.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub profiles: BTreeMap<usize, Vec<String>>,
+    /// The heuristics that the guided search omits. They are recorded so that failed seeds keep their
     /// fault schedules if the default changes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub heuristics_off: Vec<String>,
@@ -237,6 +244,8 @@ impl Plan {
             shard: Shard::WHOLE,
             limits: Thresholds::default(),
             guided: Vec::new(),
+            episodes: Vec::new(),
+            profiles: BTreeMap::new(),
             heuristics_off: Vec::new(),
             known_bugs: Vec::new(),
             is_search_given: false,
@@ -249,14 +258,22 @@ impl Plan {
         (run % self.cells.len() as u64) as usize
     }
 
+    pub fn search_of(&self, cell: usize) -> Search {
+        match self.episodes.contains(&cell) {
+            true => Search::Episodes,
+            false if self.guided.contains(&cell) => Search::Guided,
+            false => Search::Random,
+        }
+    }
+
     /// The scenario of a cell's runs, with the heuristics of its search.
     pub fn scenario(&self, cell: usize) -> Settings {
         let scenario = &self.cells[cell].scenario;
-        if self.guided.contains(&cell) {
-            guide::guided(scenario, &self.heuristics_off)
-        } else {
-            scenario.clone()
-        }
+        let scenario = match self.search_of(cell) {
+            Search::Guided => guide::guided(scenario, &self.heuristics_off),
+            Search::Episodes | Search::Random => scenario.clone(),
+        };
+        guide::with_profile(scenario, self.profiles.get(&cell).map_or(&[], Vec::as_slice))
     }
 
     pub fn seed_of(&self, run: u64) -> u64 {
@@ -295,6 +312,7 @@ impl Plan {
             == (other.first_seed, other.runs, other.shard.of)
             && self.limits == other.limits
             && (&self.cells, &self.guided) == (&other.cells, &other.guided)
+            && (&self.episodes, &self.profiles) == (&other.episodes, &other.profiles)
             && (self.guided.is_empty() || self.heuristics_off == other.heuristics_off)
     }
 
@@ -388,6 +406,8 @@ pub mod tests {
             shard,
             limits: Thresholds::default(),
             guided: Vec::new(),
+            episodes: Vec::new(),
+            profiles: BTreeMap::new(),
             heuristics_off: Vec::new(),
             known_bugs: Vec::new(),
             is_search_given: false,

@@ -136,7 +136,8 @@ impl Store {
             let Ok(plan) = Plan::read(&folder.join("plan.json")) else { continue };
             // A soak with other settings cannot resume, but its unreported failures still count.
             let is_over = plan.cells != requested.cells
-                || (requested.is_search_given && plan.guided != requested.guided)
+                || (requested.is_search_given
+                    && (&plan.guided, &plan.episodes) != (&requested.guided, &requested.episodes))
                 || plan.ends_unix_ms().is_some_and(|end| end <= requested.began_unix_ms);
             // A stopped soak has reported its result, so it matters only if it can resume.
             let state = Reported::read(&folder).map(|reported| reported.state);

@@ -27,7 +27,7 @@ use crate::search::cpu_meter::CpuMeter;
 use crate::search::executor::{self, Strategy};
 use crate::search::frontend::Frontend;
 use crate::search::guide::signals::Reached;
-use crate::search::guide::{self, Origin, Proposal};
+use crate::search::guide::{self, Origin, Proposal, Search};
 use crate::search::interrupts::Interrupts;
 use crate::search::launcher::{Failure, Unwatched, caught};
 
@@ -69,7 +69,7 @@ impl Setup<'_> {
 }
 
 enum Job {
-    /// A run, with its scenario if it is guided. The job first deletes an earlier run's directory,
+    /// A run, with its scenario if the search changes it. The job first deletes an earlier run's directory,
     /// to keep that I/O off the scheduler's thread.
     Run(Place, Option<Box<(Proposal, Settings)>>, Option<PathBuf>),
     /// A failure to shrink, the number of its run's signatures that were shrunk before, and whether
@@ -228,13 +228,21 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
         }
         self.running += 1;
         let system = self.systems[cell].1.clone();
-        let guided = self.guides.of(cell).map(|guide| {
-            let failed = self.store.tally().failed_branches.get(&run).cloned();
-            let proposal = match rerun {
-                Some(_) => failed.unwrap_or(Origin::fresh(seed)).into(),
-                None => guide.propose(seed),
-            };
-            let scenario = proposal.origin.of(&self.store.plan().scenario(cell));
+        let proposal = match self.guides.of(cell).filter(|_| rerun.is_none()) {
+            Some(guide) => guide.propose(seed),
+            None => self
+                .store
+                .tally()
+                .failed_branches
+                .get(&run)
+                .cloned()
+                .unwrap_or(Origin::fresh(seed))
+                .into(),
+        };
+        let plan = self.store.plan();
+        let is_plain = plan.search_of(cell) == Search::Random && !plan.profiles.contains_key(&cell);
+        let guided = (!is_plain).then(|| {
+            let scenario = proposal.origin.of(&plan.scenario(cell));
             Box::new((proposal, scenario))
         });
         Some(Job::Run(
@@ -318,6 +326,7 @@ impl<D> Scheduler<'_, D> {
     fn summary(&self, state: State) -> Summary {
         let summary =
             self.store.summary(state, machine::unix_ns() / 1_000_000, self.setup.criteria);
+        let summary = Summary { episodes: self.guides.coverage(), ..summary };
         self.setup.inherited.iter().fold(summary, Summary::ended_by)
     }
 
@@ -389,8 +398,11 @@ impl<D> Scheduler<'_, D> {
             let cpu_ms = self.cpu.elapsed().as_millis() as u64;
             record.cpu_ms = Some(cpu_ms - std::mem::replace(&mut self.cpu_recorded, cpu_ms));
             if let Some(((proposal, reached), guide)) = guided.zip(self.guides.of(record.cell)) {
-                record.new_states = Some(guide.learn(&proposal, reached.as_ref()));
-                record.origin = Some(proposal.origin).filter(|it| !it.branches.is_empty());
+                record.new_states = guide.learn(&proposal, reached.as_ref());
+                // The episodes of a valid run are not worth their space in the log.
+                let is_cited = record.verdict != Overall::Valid;
+                record.origin = Some(proposal.origin)
+                    .filter(|it| !it.branches.is_empty() || is_cited && !it.episodes.is_empty());
             }
             let is_current = self.store.tally().versions.is_current(&record);
             let kinds = self.store.tally().groups.len();

@@ -61,7 +61,7 @@ pub struct Summary {
     pub cpu_ms: Option<u64>,
     pub violations: u64,
     pub undecided: u64,
-    /// The undecided runs that are vacuous branches. They are exempt from `undecided_max`.
+    /// The undecided runs that are vacuous branches or episodes, and exempt from `undecided_max`.
     pub vacuous_branches: u64,
     /// Runs that are undecided only because a fault group had no effect, although it took effect in
     /// most runs of their cell. They are exempt from `undecided_max`.
@@ -118,6 +118,9 @@ pub struct Summary {
     pub functions: Arc<CodeCoverage>,
     /// Null without the guided search.
     pub discovery: Option<Discovery>,
+    /// The combinations that episodes have covered, including those of earlier soaks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub episodes: Option<crate::search::guide::ledger::Coverage>,
 }
 
 /// An error that aborts a soak, or makes its result incomplete.
@@ -371,6 +374,7 @@ impl Summary {
             systems: systems.collect(),
             exercised: tally.exercised.as_ref().map(Coverage::report),
             code_coverage: tally.code_coverage.report(),
+            episodes: None,
             functions: Arc::clone(&tally.code_coverage),
             discovery: (tally.discoveries.as_ref()).map(|it| {
                 Discovery::new(it, tally.branches, plan.began_unix_ms, tally.last_unix_ms)

@@ -110,8 +110,8 @@ pub struct Tally {
     pub discoveries: Option<BTreeMap<u64, u64>>,
     /// Runs that were branches.
     pub branches: u64,
-    /// Branches that were undecided only because they were vacuous. The search chose their length,
-    /// so they do not count against the scenario.
+    /// Branches and runs of episodes that were undecided only because they were vacuous. The search
+    /// chose their length and their faults, so they do not count against the scenario.
     pub vacuous_branches: u64,
     /// `None` if no record has a CPU time.
     pub cpu_ms: Option<u64>,
@@ -170,7 +170,7 @@ impl Tally {
 
     pub fn add(&mut self, record: &Record, cell_name: &str) {
         self.counts.add(record.verdict);
-        self.branches += u64::from(record.origin.is_some());
+        self.branches += u64::from(record.origin.as_ref().is_some_and(|it| it.episodes.is_empty()));
         self.add_cpu_time(record);
         self.ok = self.ok.saturating_add(record.ok);
         if let Some(ok) = record.ok_under_faults {

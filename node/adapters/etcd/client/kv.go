@@ -81,6 +81,7 @@ type kvRequest struct {
 	Success, Failure []step
 	TTL, Compactable int64
 	KeepAlive        bool `json:"keep_alive"`
+	Physical         bool // A compaction replies only when it has ended.
 }
 
 // each maps a slice. The result is never nil, which JSON would show as null.
@@ -180,7 +181,11 @@ func compact(ctx context.Context, node string, r kvRequest) (Fields, error) {
 		r.Revision = compactions.choose(current.Header.Revision)
 	}
 	requestedCompactions.Store(r.Revision, nil)
-	_, err := at(node).Compact(ctx, r.Revision)
+	var options []clientv3.CompactOption
+	if r.Physical {
+		options = append(options, clientv3.WithCompactPhysical())
+	}
+	_, err := at(node).Compact(ctx, r.Revision, options...)
 	return nil, err
 }
 

@@ -48,6 +48,10 @@ func onAnyStream(act func(*connection, context.Context, *stream) error) Handler 
 		if len(active) == 0 {
 			return nil, unavailable(errors.New("there is no stream"))
 		}
+		// Streams with one replica stay so, as long as there is another.
+		if others := slices.DeleteFunc(slices.Clone(active), (*stream).isSingle); len(others) > 0 {
+			active = others
+		}
 		s := active[rand.N(len(active))]
 		ctx, cancel := context.WithTimeout(ctx, 4*time.Second)
 		defer cancel()

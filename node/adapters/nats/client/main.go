@@ -13,6 +13,7 @@ var (
 	snapshotMessages = flag.Uint64("snapshot-messages", 0, "force a snapshot after this many messages")
 	snapshotBelow    = flag.String("snapshot-below", "0", "force snapshots only below this server version")
 	awaitInterest    = flag.Bool("await-interest", true, "confirm a consumer only once all replicas of an interest stream know it")
+	singleReplica    = flag.Bool("single-replica", false, "give half of the streams one replica")
 	smallBlocks      = flag.Bool("small-blocks", false, "give all streams small block files")
 )
 

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"math/bits"
 	"sync/atomic"
 	"time"
 
@@ -42,6 +43,9 @@ var (
 func (s *stream) mirrorName() string { return s.text + "-mirror" }
 
 func (s *stream) hasSmallBlocks() bool { return *smallBlocks || s.Variant&3 == 3 }
+
+// isSingle reports whether the stream is created with one replica. No peer then repairs its store.
+func (s *stream) isSingle() bool { return *singleReplica && bits.OnesCount(s.Variant)%2 == 1 }
 
 // keepsDeliveries reports whether nothing can have removed an unacknowledged message.
 func (s *stream) keepsDeliveries() bool {
@@ -102,6 +106,9 @@ func (c *connection) config(s *stream) jetstream.StreamConfig {
 		Retention: policies[s.Retention], MaxMsgs: s.MaxMessages, MaxMsgsPerSubject: s.MaxPerSubject,
 		AllowDirect: true, AllowRollup: true, AllowMsgTTL: c.has("2.11"), Duplicates: 30 * 24 * time.Hour,
 	}
+	if s.isSingle() {
+		config.Replicas = 1
+	}
 	if s.TTL > 0 {
 		config.MaxAge = time.Duration(s.TTL) * time.Second
 		config.Duplicates = config.MaxAge
@@ -127,6 +134,9 @@ func (c *connection) create(ctx context.Context, wanted settings) (Fields, error
 }
 
 func (c *connection) createStream(ctx context.Context, s *stream) error {
+	if s.isSingle() {
+		s.retire() // A stale sole replica could answer for a later stream of the same name.
+	}
 	config := c.config(s)
 	initial := config
 	if s.hasSmallBlocks() {

@@ -122,7 +122,19 @@ impl Driver for Traced {
 
     fn watch_sites(&mut self, watches: &[SiteWatch]) -> Option<Event> {
         self.machine.watch_sites(watches);
+        self.sites.watches = watches.to_vec();
         self.why_no_sites().map(Event::NoSites)
+    }
+
+    fn survey(&mut self, is_on: bool) -> Option<Event> {
+        if is_on {
+            self.machine.begin_survey();
+            // Messages are points only where the code has none, because they are much coarser.
+            self.sites.sent = self.why_no_sites().map(|_| BTreeSet::new());
+            return None;
+        }
+        let sent = self.sites.sent.take().unwrap_or_default();
+        Some(Event::Surveyed(&self.machine.end_survey() | &sent))
     }
 
     fn stall(&mut self, at: usize, fault: FaultId) -> bool {

@@ -20,6 +20,7 @@ use super::limits;
 use super::pipes::Stdio;
 use super::segment::{Hosts, Segment, Wire};
 use super::sightings::Sightings;
+use super::site_requests::{SiteRequests, file_name};
 use super::tap::{Frame, Tap};
 use super::{outside, power_loss};
 use crate::coordinator::end_of_log;
@@ -41,7 +42,6 @@ use crate::host::guardian::ExitStatus;
 use crate::host::scratch::Scratch;
 use crate::host::stop_signal::StopSignal;
 use crate::nemesis::heuristics::Heuristic;
-use crate::nemesis::stall;
 use crate::net::{
     Arrival, Delivery, Endpoint, FaultCounters, FaultId, Link, MessageRecord, Payload, Piece,
     Router, RouterConfig,
@@ -77,14 +77,6 @@ pub(super) struct CommandConnection {
     pub(super) owner: Owner,
     /// The kind of the response in progress, which its first segment determines.
     pub(super) response: Option<TrafficKind>,
-}
-
-/// The scenario's use of sites.
-pub(super) struct SiteRequests {
-    /// The names in scripted triggers, sorted.
-    pub(super) named: Vec<String>,
-    pub(super) draws_stalls: bool,
-    pub(super) names_stalls: bool,
 }
 
 impl Payload for Datagram {}
@@ -175,12 +167,7 @@ impl Traced {
         let (seed, draws, read) = (setup.plan.seed, setup.draws, setup.plan.probe());
         let disk_model = setup.disk_model;
         let sightings = setup.plan.heuristics.has(Heuristic::Feedback).then(Sightings::default);
-        let named = setup.plan.scripted_triggers().filter_map(|it| it.site);
-        let sites = SiteRequests {
-            named: BTreeSet::from_iter(named).into_iter().collect(),
-            draws_stalls: setup.plan.faults.iter().any(|kind| stall::is_stall(kind)),
-            names_stalls: setup.plan.names_stalls,
-        };
+        let sites = SiteRequests::new(&setup.plan);
         let stdio = Stdio::of(&setup);
         let sim = Sim::new(setup, messages, "programs")?;
         let Sim { launcher, scratch, transcript, .. } = &sim;
@@ -207,6 +194,7 @@ impl Traced {
             .map_err(DriveError::Scratch)?;
         let targets = launcher.nodes.len() - launcher.system.spared(&launcher.nodes);
         machine.find_sites(launcher.system.sites.scope(sites.named.clone()), targets);
+        machine.name_files(file_name);
         for path in launcher.outside_paths() {
             outside::spellings(&path).for_each(|path| machine.allow_outside(path));
         }
@@ -485,11 +473,8 @@ impl Traced {
             self.dispatch(Event::Breached { node, kind: BreachKind::Framing, what });
             Vec::new()
         });
-        if let (Some(sightings), Some(node)) = (&mut self.sightings, self.nodes.get(to))
-            && (bytes > 0 && from < self.nodes.len() && frames.is_empty() && decoded.is_none())
-            && self.sim.coordinator.is_under_faults()
-        {
-            sightings.segment(self.sim.now, &node.id, (from, to), bytes);
+        if bytes > 0 && from.max(to) < self.nodes.len() {
+            self.report_send_point(from, bytes);
         }
         let tapped = decoded.clone().map(|decoded| (decoded, self.direction(&packet)));
         let (mut arrivals, segment) =

@@ -23,6 +23,7 @@ mod pipes;
 mod power_loss;
 mod segment;
 mod sightings;
+mod site_requests;
 mod sites;
 mod stdio;
 mod supervisors;

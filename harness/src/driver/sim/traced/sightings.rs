@@ -1,5 +1,4 @@
-//! Records the distinct file operations and sites of nodes, and the sizes of their opaque peer
-//! traffic.
+//! Records the distinct file operations and sites of nodes.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -22,8 +21,6 @@ pub(super) struct Sightings {
     /// For each host, the start of its latest time slice with file operations, and the number of
     /// file operations in that slice.
     operations: HashMap<usize, (Nanos, u32)>,
-    /// The size class of each link's latest segment.
-    sizes: HashMap<(usize, usize), u32>,
 }
 
 impl Sightings {
@@ -44,21 +41,6 @@ impl Sightings {
     pub(super) fn site(&mut self, since: Nanos, node: &NodeId, name: &str) {
         let event = CoverageEvent::new(since, node.clone(), name.to_owned(), None);
         self.noted.push(update!(CoverageEvent { is_site: true, ..event }));
-    }
-
-    /// Records a segment between two hosts. As in DistFuzz, the size of a segment serves as a proxy
-    /// for its message type.
-    pub(super) fn segment(
-        &mut self,
-        now: Nanos,
-        node: &NodeId,
-        link: (usize, usize),
-        bytes: usize,
-    ) {
-        let class = bytes.saturating_mul(bytes).ilog2();
-        if let Some(before) = self.sizes.insert(link, class).filter(|it| *it != class) {
-            self.note(now, node, format!("size class {class} after {before}"), None);
-        }
     }
 
     fn note(&mut self, time: Nanos, node: &NodeId, what: String, halt_after: Option<u32>) {

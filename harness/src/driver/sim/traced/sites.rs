@@ -7,9 +7,33 @@ use tracer::{SiteHit, SiteWatch};
 use super::machine::Traced;
 use crate::coordinator::event::Event;
 use crate::driver::sim::event_loop::Driver as _;
+use crate::nemesis::episode;
 use crate::nemesis::moments::SiteVisit;
 
 impl Traced {
+    /// Reports that a node has sent a peer this many bytes.
+    pub(super) fn report_send_point(&mut self, host: usize, bytes: usize) {
+        self.sites.sent.iter_mut().for_each(|it| _ = it.insert(episode::send_point(bytes)));
+        let visit = |watch: &SiteWatch| {
+            let SiteWatch::Named(site, only) = watch else { return None };
+            let is_selected = episode::is_send_point(site)
+                && *site == episode::send_point(bytes)
+                && only.is_none_or(|it| it == host);
+            is_selected.then(|| SiteVisit {
+                node: self.nodes[host].id.clone(),
+                site: site.clone(),
+                function: String::new(),
+                file: String::new(),
+                line: 0,
+                watch: watch.clone(),
+            })
+        };
+        let visits = Vec::from_iter(self.sites.watches.iter().filter_map(visit));
+        if !visits.is_empty() {
+            self.dispatch(Event::Reached(visits));
+        }
+    }
+
     /// Reports a pending site hit. Call this after handling the other outputs of the time slice,
     /// because they happened before the hit.
     pub(super) fn report_site_hit(&mut self) {
@@ -35,7 +59,7 @@ impl Traced {
         Some(format!("the nodes have no sites: {why}"))
     }
 
-    /// Writes the code coverage, and records the site requests that could not be met.
+    /// Writes the code coverage and the episodes, and records the site requests that could not be met.
     pub(super) fn record_sites(&mut self) {
         let mut coverage = CodeCoverage::default();
         for (image, sites) in self.machine.coverage() {
@@ -63,7 +87,11 @@ impl Traced {
             gone.chain(refused.map(|why| format!("fault stall was never injected: {why}"))),
         );
         let run = &self.sim.launcher.run_dir;
+        let episodes = self.sim.coordinator.episodes().and_then(|it| serde_json::to_vec(it).ok());
         self.sim.records.write(|recorder| {
+            if let Some(episodes) = episodes {
+                results::write_atomically(&run.path().join(episode::FILE_NAME), &episodes)?;
+            }
             if !unmet.is_empty() {
                 recorder.update(|it| _ = it.unsupported_triggers.splice(..0, unmet))?;
             }

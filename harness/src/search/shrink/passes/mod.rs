@@ -4,6 +4,7 @@
 //! until a fixed point, a limit on rounds, or the end of the budget.
 
 pub mod cluster;
+mod episodes;
 mod faults;
 pub mod time;
 mod workload;
@@ -26,6 +27,7 @@ enum Scope {
 /// The passes, in order. The statistical oracle can afford only dozens of candidates, so it skips
 /// the fine-grained passes, and begins with those that remove the most.
 const PASSES: &[(Scope, Pass)] = &[
+    (Scope::Deterministic, episodes::remove_episodes),
     (Scope::Deterministic, remove_branches),
     (Scope::Deterministic, cluster::lower_options),
     (Scope::Deterministic, workload::sample_operations),

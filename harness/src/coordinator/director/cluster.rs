@@ -1,0 +1,93 @@
+//! The parts of the coordinator that episodes use. Operations and test commands look alike here.
+
+use protocol::NodeId;
+use workloads::generator::{Drawn, Generators};
+use workloads::{Operation, random::Draw};
+
+use crate::coordinator::clients::Clients;
+use crate::coordinator::commands::Scheduler;
+use crate::coordinator::event::{Action, Nanos};
+use crate::coordinator::faults::Faults;
+use crate::coordinator::nodes::Nodes;
+use crate::coordinator::replicas::Versioned;
+use crate::nemesis::episode::Victim;
+
+pub struct Cluster<'a> {
+    pub now: Nanos,
+    pub faults: &'a mut Faults,
+    pub nodes: &'a Nodes,
+    pub clients: &'a mut Clients,
+    pub workload: &'a mut Generators,
+    pub commands: Option<&'a mut Scheduler>,
+    pub versioned: Option<&'a mut Versioned>,
+    pub out: &'a mut Vec<Action>,
+}
+
+impl Cluster<'_> {
+    /// The kinds of operation, or the names of the commands.
+    pub fn kinds(&self) -> Vec<String> {
+        let kinds = (0..self.workload.count()).flat_map(|client| self.workload.kinds(client));
+        match &self.commands {
+            Some(commands) => commands.startable(),
+            None => kinds.map(|it| (*it).to_owned()).collect(),
+        }
+    }
+
+    /// The number of operations that have not completed.
+    pub fn pending(&self) -> usize {
+        self.commands.as_ref().map_or_else(|| self.clients.pending(), |it| it.pending())
+    }
+
+    /// Invokes the workload's next operation, or a read, if a client is idle.
+    pub fn send_next(&mut self, node: Option<&NodeId>, is_read: bool) {
+        if let Some(commands) = &mut self.commands {
+            commands.direct(self.now, None, self.out);
+            return;
+        }
+        let next = |workload: &mut Generators, client| {
+            Some(Drawn::wanted(if is_read {
+                workload.quiet(client)
+            } else {
+                workload.next(client)
+            }))
+        };
+        self.clients.direct(self.now, node, self.workload, next, self.out);
+    }
+
+    /// Invokes an operation of this kind on the object of `near`, or one that prepares it.
+    pub fn send(&mut self, kind: &str, node: &NodeId, near: Option<&Operation>) -> Option<Drawn> {
+        if let Some(commands) = &mut self.commands {
+            let operation = Operation { f: "", key: None, value: kind.into() };
+            return commands
+                .direct(self.now, Some(kind), self.out)
+                .then(|| Drawn::wanted(operation));
+        }
+        let draw = |workload: &mut Generators, client| {
+            let has_kind = workload.kinds(client).contains(&kind);
+            has_kind.then(|| workload.draw(client, kind, near)).flatten()
+        };
+        self.clients.direct(self.now, Some(node), self.workload, draw, self.out)
+    }
+
+    /// Whether no fault is in force, and all nodes are members that pass their health checks.
+    pub fn is_healthy(&self) -> bool {
+        self.faults.are_over() && self.nodes.are_serving()
+    }
+
+    pub fn leader(&self) -> Option<NodeId> {
+        let leader = self.nodes.leader().or(self.nodes.presumed_leader)?;
+        self.nodes.iter().nth(leader).map(|it| it.id.clone())
+    }
+
+    /// Draws a node that faults may hit. Without a known leader, every node counts as one.
+    pub fn node(&self, victim: Victim, draw: &mut Draw) -> NodeId {
+        let mut all = Vec::from_iter(self.nodes.correct().map(|it| it.id.clone()));
+        all.truncate(all.len().saturating_sub(self.nodes.spared).max(1));
+        draw.shuffle(&mut all);
+        let leader = self.leader();
+        let fits = |it: &&NodeId| {
+            victim == Victim::Any || (victim == Victim::Leader) == (leader.as_ref() == Some(it))
+        };
+        all.iter().find(fits).unwrap_or(&all[0]).clone()
+    }
+}

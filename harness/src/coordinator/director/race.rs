@@ -1,0 +1,133 @@
+//! The rivals of an episode, from the visit of its point until the last of them has ended.
+
+use std::time::Duration;
+
+use protocol::NodeId;
+use results::Span;
+use results::script::EventTrigger;
+use serde_json::{Value as Json, json};
+use workloads::Operation;
+use workloads::random::Draw;
+
+use super::cluster::Cluster;
+use crate::coordinator::event::{Nanos, nanos};
+use crate::nemesis::episode::{Course, Scales, Victim};
+use crate::nemesis::{FaultKind, stall};
+use crate::net::FaultId;
+
+/// The share of operations that go to the node of the point: at first, and later.
+const AIMED_SHARES: [f64; 2] = [0.6, 0.15];
+/// The share of delayed faults that no operation precedes. Later writes hide some crash states.
+const QUIET_SHARE: f64 = 0.6;
+/// Operations are repeated at this fraction of their timeout, so that some client is always idle.
+const REPEATS_PER_TIMEOUT: u32 = 4;
+/// A request is granted before all nodes have applied it, so the stall lasts this much longer.
+const LINGER: Duration = Duration::from_millis(40);
+
+/// A node has reached an episode's point.
+pub struct Hit {
+    pub node: NodeId,
+    /// The trigger that selected the visit. A reply has none.
+    pub trigger: Option<EventTrigger>,
+    /// The other fields of the rivals' recorded triggers.
+    pub cause: Json,
+}
+
+pub struct Race {
+    pub node: NodeId,
+    pub fault: Option<FaultId>,
+    /// The kinds of operation that were invoked.
+    pub invoked: Vec<String>,
+    /// The stall, and when it ends.
+    stall: Option<(FaultId, Nanos)>,
+    is_awaited: bool,
+    until: Nanos,
+    kinds: Vec<String>,
+    /// The number of operations so far, and the time of the next one.
+    turns: usize,
+    next_turn: Nanos,
+    interval: Nanos,
+}
+
+impl Race {
+    /// Holds the thread if `may_stall`, and schedules the fault.
+    pub fn begin(
+        hit: &Hit,
+        (fault, kinds): (Option<&'static FaultKind>, Vec<String>),
+        (scales, may_stall): (Scales, bool),
+        draw: &mut Draw,
+        cluster: &mut Cluster<'_>,
+    ) -> Race {
+        let Course { stall, is_awaited, after, lasts } = scales.course(fault, draw);
+        let (now, node) = (cluster.now, hit.node.clone());
+        let mut inject = |kind: &'static FaultKind, after: Duration, lasts: Option<Duration>| {
+            let (mut cause, after_span) = (hit.cause.clone(), Some(Span(after)));
+            if let Some(trigger) = hit.trigger.clone() {
+                let after = after_span.filter(|it| !it.0.is_zero());
+                cause["when"] = json!(update!(EventTrigger { after, ..trigger }));
+            }
+            let node = (kind.name != "partition-leader").then(|| node.clone());
+            cluster.faults.direct(now + nanos(after), kind, node, lasts, cause)
+        };
+        let stall = stall.filter(|_| may_stall);
+        Race {
+            stall: stall.map(|it| (inject(stall::KIND, Duration::ZERO, None), now + nanos(it))),
+            fault: fault.map(|kind| inject(kind, after, Some(lasts))),
+            node,
+            invoked: Vec::new(),
+            is_awaited,
+            until: now + nanos(stall.unwrap_or_default().max(after + lasts)),
+            kinds,
+            turns: 0,
+            next_turn: now + if draw.chance(QUIET_SHARE) { nanos(after) } else { 0 },
+            interval: nanos((scales.op_timeout / REPEATS_PER_TIMEOUT).max(lasts / 24)),
+        }
+    }
+
+    pub fn next_wakeup(&self) -> Nanos {
+        self.until.min(self.next_turn).min(self.stall.map_or(Nanos::MAX, |it| it.1))
+    }
+
+    /// Invokes the due operations. `has_effect` says whether the fault has taken effect. Returns
+    /// whether the race is over.
+    pub fn advance(
+        &mut self,
+        subject: Option<&Operation>,
+        has_effect: bool,
+        draw: &mut Draw,
+        cluster: &mut Cluster<'_>,
+    ) -> bool {
+        let now = cluster.now;
+        // The subject may be pending too.
+        let has_completed = self.turns > 0
+            && self
+                .fault
+                .map_or(cluster.pending() <= usize::from(subject.is_some()), |_| has_effect);
+        if self.is_awaited && has_completed {
+            (self.is_awaited, self.until) = (false, self.until.min(now + nanos(LINGER)));
+        }
+        if let Some((stall, _)) = self.stall.take_if(|it| now >= it.1.min(self.until)) {
+            cluster.faults.end(now, Some(stall));
+        }
+        if now >= self.until {
+            self.fault.iter().for_each(|fault| cluster.faults.end(now, Some(*fault)));
+            return true;
+        }
+        if now >= self.next_turn {
+            // All kinds begin at once, and then take turns.
+            let aimed_share = AIMED_SHARES[self.turns.min(1)];
+            for _ in 0..if self.turns == 0 { self.kinds.len().max(1) } else { 1 } {
+                let any = cluster.node(Victim::Any, draw);
+                let node = if draw.chance(aimed_share) { &self.node } else { &any };
+                if let Some(kind) = self.kinds.get(self.turns % self.kinds.len().max(1))
+                    && cluster.send(kind, node, subject).is_some_and(|it| !it.is_preparation)
+                {
+                    self.invoked.push(kind.clone());
+                }
+                self.turns += 1;
+            }
+            self.next_turn = now + self.interval;
+        }
+        false
+    }
+}
