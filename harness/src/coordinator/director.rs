@@ -83,6 +83,7 @@ struct Play {
     /// The node of the point, or else of the subject.
     node: Option<NodeId>,
     operation: Option<Operation>,
+    is_answered: bool,
     /// The trigger of the point, and when it was armed.
     trap: Option<(Condition, Nanos)>,
     is_surveying: bool,
@@ -125,6 +126,7 @@ impl Play {
             has_begun: false,
             node: None,
             operation: None,
+            is_answered: false,
             trap: None,
             is_surveying: false,
             hit: None,
@@ -268,6 +270,10 @@ impl Director {
     /// Notes the outcomes of operations, the effects of faults, and crashes.
     pub fn follow(&mut self, actions: &[Action]) {
         for action in actions {
+            if let (Action::Complete(it), Some(own)) = (action, &self.play.operation) {
+                self.play.is_answered |=
+                    (it.f, &it.key, &it.value) == (own.f, &own.key, &own.value);
+            }
             match action {
                 Action::Complete(it) if matches!(it.outcome, Outcome::Ok(_)) => self.streak += 1,
                 Action::Complete(it) if matches!(it.outcome, Outcome::Info(_)) => {
@@ -397,11 +403,10 @@ impl Director {
             (self.play.node, self.play.rival) = (Some(race.node.clone()), race.fault);
             (self.play.record.is_reached, self.play.race) = (true, Some(race));
         }
-        let Play { race, operation, draw, rival, record, .. } = &mut self.play;
+        let Play { race, operation, is_answered, draw, rival, record, .. } = &mut self.play;
+        let subject = (operation.as_ref(), *is_answered);
         let has_effect = rival.is_some_and(|it| self.effective.contains(&it));
-        if let Some(race) =
-            race.take_if(|it| it.advance(operation.as_ref(), has_effect, draw, cluster))
-        {
+        if let Some(race) = race.take_if(|it| it.advance(subject, has_effect, draw, cluster)) {
             record.rivals.extend(race.invoked);
         }
     }
@@ -503,6 +508,7 @@ impl Director {
         } else {
             self.arm(pinned, cluster);
             (self.play.node, self.play.operation) = (Some(node), Some(drawn.operation));
+            self.play.is_answered = false;
             Stage::Operation { tries: tries + 1, preparations, step: Step::Pending }
         };
         self.enter(stage, now, self.scales.longest());

@@ -111,6 +111,10 @@ fn draw(
             run.fault_interval = scaled(run.fault_interval, eighths(&INTERVALS, &mut draw));
             run.fault_duration = scaled(run.fault_duration, eighths(&DURATIONS, &mut draw));
             added.extend(TACTICS.iter().filter(|it| draw.chance(it.1)).flat_map(|it| it.0));
+            // Every fault stops a single node, so overlapping ones would leave it no time to serve.
+            if run.nodes == 1 && run.fault_duration > run.fault_interval {
+                run.fault_duration = run.fault_interval;
+            }
         }
         if let Some(mut draw) = of(DrawnLength) {
             let least = run.fault_interval.0.max(run.fault_duration.0).saturating_mul(FAULTS_MIN);

@@ -21,6 +21,7 @@ const AIMED_SHARES: [f64; 2] = [0.6, 0.15];
 const QUIET_SHARE: f64 = 0.6;
 /// Operations are repeated at this fraction of their timeout, so that some client is always idle.
 const REPEATS_PER_TIMEOUT: u32 = 4;
+const RETRIES: u32 = 5;
 /// A request is granted before all nodes have applied it, so the stall lasts this much longer.
 const LINGER: Duration = Duration::from_millis(40);
 
@@ -47,6 +48,8 @@ pub struct Race {
     turns: usize,
     next_turn: Nanos,
     interval: Nanos,
+    /// The extra operations for kinds that were only prepared.
+    retries: u32,
 }
 
 impl Race {
@@ -79,6 +82,7 @@ impl Race {
             until: now + nanos(stall.unwrap_or_default().max(after + lasts)),
             kinds,
             turns: 0,
+            retries: 0,
             next_turn: now + if draw.chance(QUIET_SHARE) { nanos(after) } else { 0 },
             interval: nanos((scales.op_timeout / REPEATS_PER_TIMEOUT).max(lasts / 24)),
         }
@@ -92,17 +96,25 @@ impl Race {
     /// whether the race is over.
     pub fn advance(
         &mut self,
-        subject: Option<&Operation>,
+        (subject, is_answered): (Option<&Operation>, bool),
         has_effect: bool,
         draw: &mut Draw,
         cluster: &mut Cluster<'_>,
     ) -> bool {
         let now = cluster.now;
-        // The subject may be pending too.
-        let has_completed = self.turns > 0
-            && self
-                .fault
-                .map_or(cluster.pending() <= usize::from(subject.is_some()), |_| has_effect);
+        let own = usize::from(subject.is_some() && !is_answered);
+        let is_idle = |cluster: &Cluster<'_>| cluster.pending() <= own;
+        // A kind may first need other operations, such as a consumer and a fetch before an ack.
+        while self.turns > 0
+            && self.retries < RETRIES
+            && now < self.until
+            && is_idle(cluster)
+            && let Some(kind) = self.kinds.iter().find(|it| !self.invoked.contains(it))
+        {
+            self.invoke(kind.clone(), AIMED_SHARES[0], subject, draw, cluster);
+            self.retries += 1;
+        }
+        let has_completed = self.turns > 0 && self.fault.map_or(is_idle(cluster), |_| has_effect);
         if self.is_awaited && has_completed {
             (self.is_awaited, self.until) = (false, self.until.min(now + nanos(LINGER)));
         }
@@ -117,17 +129,28 @@ impl Race {
             // All kinds begin at once, and then take turns.
             let aimed_share = AIMED_SHARES[self.turns.min(1)];
             for _ in 0..if self.turns == 0 { self.kinds.len().max(1) } else { 1 } {
-                let any = cluster.node(Victim::Any, draw);
-                let node = if draw.chance(aimed_share) { &self.node } else { &any };
-                if let Some(kind) = self.kinds.get(self.turns % self.kinds.len().max(1))
-                    && cluster.send(kind, node, subject).is_some_and(|it| !it.is_preparation)
-                {
-                    self.invoked.push(kind.clone());
+                if let Some(kind) = self.kinds.get(self.turns % self.kinds.len().max(1)) {
+                    self.invoke(kind.clone(), aimed_share, subject, draw, cluster);
                 }
                 self.turns += 1;
             }
             self.next_turn = now + self.interval;
         }
         false
+    }
+
+    fn invoke(
+        &mut self,
+        kind: String,
+        aimed_share: f64,
+        subject: Option<&Operation>,
+        draw: &mut Draw,
+        cluster: &mut Cluster<'_>,
+    ) {
+        let any = cluster.node(Victim::Any, draw);
+        let node = if draw.chance(aimed_share) { &self.node } else { &any };
+        if cluster.send(&kind, node, subject).is_some_and(|it| !it.is_preparation) {
+            self.invoked.push(kind);
+        }
     }
 }

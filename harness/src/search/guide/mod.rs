@@ -72,10 +72,12 @@ impl Search {
     /// The search that has measured best for this kind of system; see
     /// docs/evidence/measurements.md#detection.
     pub fn default_for(prepared: &Prepared) -> Search {
+        // Most rivals need a stall, and a recovery needs to know how long a failover takes.
+        let suits_episodes = prepared.draws(|kind| kind == "stall")
+            && !prepared.heuristics.has(Heuristic::LongFaults);
         match prepared.backend() {
             _ if Search::Guided.obstacle(prepared).is_some() => Search::Random,
-            // Without stalls, few rivals can act at a point.
-            Backend::TracedLockstep if prepared.draws(|kind| kind == "stall") => Search::Episodes,
+            Backend::TracedLockstep if suits_episodes => Search::Episodes,
             Backend::TracedLockstep => Search::Random,
             _ => Search::Guided,
         }

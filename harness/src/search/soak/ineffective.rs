@@ -2,6 +2,7 @@
 //!
 //! Random faults overlap, so a few runs draw one that cannot act: a reset during a partition, or a
 //! transfer without a quorum. The soak has still tested that group if it took effect in most runs.
+//! Likewise, a drawn pace can leave the cluster no time to serve. Such a run misses no group.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -64,7 +65,8 @@ fn missed_groups(record: &Record) -> Option<BTreeSet<String>> {
     }
     let recorded = record.ineffective_groups.clone();
     let groups = recorded.unwrap_or_else(|| compat::ineffective_groups(&record.reason));
-    (!groups.is_empty() && !groups.contains(Group::Upgrade.name())).then_some(groups)
+    let is_chance = !groups.is_empty() || record.has_drawn_pace;
+    (is_chance && !groups.contains(Group::Upgrade.name())).then_some(groups)
 }
 
 #[cfg(test)]
@@ -119,6 +121,18 @@ mod tests {
         assert!(!passes(&[(missed(), 1), (tested(), 1)]));
         assert!(passes(&[(missed(), 2), (tested(), 18)]));
         assert!(!passes(&[(missed(), 3), (tested(), 17)]));
+    }
+
+    #[test]
+    fn a_few_runs_may_be_starved_by_a_drawn_pace() {
+        let starved = |has_drawn_pace| Record {
+            has_drawn_pace,
+            ineffective_groups: Some(BTreeSet::new()),
+            ..missed()
+        };
+        assert!(passes(&[(starved(true), 2), (tested(), 18)]));
+        assert!(!passes(&[(starved(true), 3), (tested(), 17)]));
+        assert!(!passes(&[(starved(false), 2), (tested(), 18)]));
     }
 
     #[test]

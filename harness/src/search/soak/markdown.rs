@@ -302,7 +302,7 @@ pub fn headline(summary: &Summary) -> String {
     }
     if summary.ineffective_runs > 0 {
         let missed = runs(summary.ineffective_runs);
-        let _ = write!(text, ", {missed} undecided for a fault without effect");
+        let _ = write!(text, ", {missed} undecided by the draw of faults");
     }
     let exempt = short + summary.ineffective_runs;
     if summary.undecided > exempt {

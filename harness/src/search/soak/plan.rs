@@ -266,6 +266,10 @@ impl Plan {
         }
     }
 
+    pub fn draws_pace(&self, cell: usize) -> bool {
+        self.profiles.get(&cell).into_iter().flatten().any(|it| it == Heuristic::DrawnPace.name())
+    }
+
     /// The scenario of a cell's runs, with the heuristics of its search.
     pub fn scenario(&self, cell: usize) -> Settings {
         let scenario = &self.cells[cell].scenario;
