@@ -109,9 +109,9 @@ pub struct Internal {
     /// Whether the history has events of [`results::history::LATE_PROCESS`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_late_replies: bool,
-    /// Whether some episodes did not reach their points.
+    /// Whether some episodes did not take place in full.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub has_missed_points: bool,
+    pub has_partial_episodes: bool,
     /// The kind of each item of `breaches`. Empty in old runs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub breach_kinds: Vec<BreachKind>,

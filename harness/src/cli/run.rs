@@ -103,7 +103,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
 
 fn run_scenario(arguments: &Arguments, file: Option<&Path>) -> anyhow::Result<u8> {
     let file = file.map(PartialSettings::read).transpose().map_err(usage)?.unwrap_or_default();
-    let given = file.overlaid_by(arguments.flags.scenario());
+    let given = crate::run::overlaid(file, arguments.flags.scenario());
     let resolution = crate::run::resolve_with_origins(given).map_err(usage)?;
     if arguments.verbose {
         resolution.explain().iter().for_each(|line| output::print_note(line));

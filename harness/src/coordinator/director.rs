@@ -111,6 +111,8 @@ pub struct Director {
     next_load: Nanos,
     /// The successes since the stage began, less one for each indeterminate operation.
     streak: u32,
+    /// The successes that `min_ok` still requires.
+    missing_ok: u32,
     effective: BTreeSet<FaultId>,
     has_crashed: bool,
     play: Play,
@@ -161,6 +163,7 @@ impl Director {
             until: 0,
             next_load: 0,
             streak: 0,
+            missing_ok: plan.min_ok.try_into().unwrap_or(u32::MAX),
             effective: BTreeSet::new(),
             has_crashed: false,
             play: Play::new(plan.seed, Episode::default()),
@@ -186,7 +189,9 @@ impl Director {
     pub fn begin(&mut self, cluster: &mut Cluster<'_>) {
         let has_any = |names: &[&str]| names.iter().any(|name| self.kind(name).is_some());
         let names = || self.kinds.iter().map(|it| it.0.name);
-        let recoveries = RECOVERIES.iter().filter(|it| has_any(it.kinds)).map(|it| it.name);
+        let fits = |it: &Recovery| it.victim == Victim::Any || cluster.nodes.iter().count() > 1;
+        let recoveries = RECOVERIES.iter().filter(|it| has_any(it.kinds) && fits(it));
+        let recoveries = recoveries.map(|it| it.name);
         let requests = names().filter(|it| *it == TRANSFER || it.starts_with("action-"));
         let rivals =
             self.kinds.iter().filter(|it| !it.1 && episode::rival_row(it.0.name).is_some());
@@ -202,22 +207,9 @@ impl Director {
             faults: rivals.map(|it| it.0.name.to_owned()).collect(),
             aftermaths: aftermaths.into_iter().filter(|it| it.1).map(|it| it.0).collect(),
         };
-        // A name that this seed does not offer is skipped, but a misspelt one must not pass.
-        let is_known = |name: &&String| {
-            menu.operations.contains(*name)
-                || [SURVEY, IDLE]
-                    .into_iter()
-                    .chain(RECOVERIES.map(|it| it.name))
-                    .any(|it| it == *name)
-                || crate::nemesis::by_name(name).is_some()
-                || cluster.commands.is_some()
-        };
-        let used = || self.script.iter().flat_map(|it| it.rivals.iter().chain([&it.subject]));
-        if let Some(name) = used().find(|name| !is_known(name)) {
-            let why =
-                format!("an episode names `{name}`, which is no operation, recovery or fault");
-            cluster.out.push(Action::Note(Note::Unfired(why)));
-        }
+        let mistake =
+            episode::mistake(self.script.make_contiguous(), &menu, cluster.commands.is_some());
+        cluster.out.extend(mistake.map(|why| Action::Note(Note::Unfired(why))));
         if self.script.pop_front_if(|it| it.subject == SURVEY).is_some() {
             let calm = |name: &str| update!(Episode { subject: name.into(), ..Episode::default() });
             let mut all = Vec::from_iter(menu.operations.iter().chain(&menu.subjects));
@@ -275,7 +267,10 @@ impl Director {
                     (it.f, &it.key, &it.value) == (own.f, &own.key, &own.value);
             }
             match action {
-                Action::Complete(it) if matches!(it.outcome, Outcome::Ok(_)) => self.streak += 1,
+                Action::Complete(it) if matches!(it.outcome, Outcome::Ok(_)) => {
+                    self.streak += 1;
+                    self.missing_ok = self.missing_ok.saturating_sub(1);
+                }
                 Action::Complete(it) if matches!(it.outcome, Outcome::Info(_)) => {
                     self.streak = self.streak.saturating_sub(1);
                 }
@@ -486,7 +481,10 @@ impl Director {
             }
             return true;
         }
-        false
+        // Ordinary operations make up for episodes that have too few.
+        let owed = std::mem::take(&mut self.missing_ok);
+        self.settle(owed, true, cluster.now);
+        owed > 0
     }
 
     fn invoke_subject(&mut self, tries: u32, preparations: u32, cluster: &mut Cluster<'_>) {
@@ -596,12 +594,20 @@ impl Director {
     pub fn close(&mut self, cluster: &mut Cluster<'_>) {
         self.disarm(cluster);
         self.record();
-        let reached = self.log.played.iter().filter(|it| it.is_reached).count();
-        if let (0, Some(point)) = (reached, self.points.first()) {
-            let why = format!("no episode reached its point, such as `{point}`");
-            cluster.out.push(Action::Note(Note::Unfired(why)));
-        } else if reached < self.points.len() {
-            cluster.out.push(Action::Note(Note::MissedPoints));
-        }
+        let played = || self.log.played.iter().filter(|it| it.is_reached);
+        let has_no_rival = played().all(|it| it.rivals.is_empty() && !it.episode.rivals.is_empty());
+        let why = match (self.points.first(), played().next()) {
+            (Some(point), None) => format!("no episode reached its point, such as `{point}`"),
+            (_, Some(first)) if has_no_rival => {
+                format!("no episode's rival took effect, such as `{}`", first.episode.rivals[0])
+            }
+            _ => {
+                let is_partial = played().filter(|it| it.is_complete()).count() < self.points.len();
+                return cluster
+                    .out
+                    .extend(is_partial.then_some(Action::Note(Note::PartialEpisodes)));
+            }
+        };
+        cluster.out.push(Action::Note(Note::Unfired(why)));
     }
 }

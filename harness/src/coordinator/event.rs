@@ -360,8 +360,8 @@ pub enum Note {
     Untested(&'static str),
     /// A scripted trigger that the run depends on never fired. Holds the message for the user.
     Unfired(String),
-    /// Some episodes did not reach their points.
-    MissedPoints,
+    /// The point, a rival or the aftermath of some episode did not take place.
+    PartialEpisodes,
     /// The outcomes of test commands so far.
     Commands(crate::manifest::CommandResults),
     /// Whether the nodes served the test commands.

@@ -64,6 +64,36 @@ pub struct Played {
     pub points: BTreeSet<String>,
 }
 
+impl Played {
+    /// Whether every part of the episode took place.
+    pub fn is_complete(&self) -> bool {
+        let has_rivals = self.episode.rivals.iter().all(|it| self.rivals.contains(it));
+        self.is_reached && has_rivals && self.aftermath.is_some()
+    }
+}
+
+/// A part of these episodes that no run could perform. A part that only this seed lacks is none, so
+/// any name may be a test command.
+pub fn mistake(all: &[Episode], menu: &Menu, has_commands: bool) -> Option<String> {
+    let is_operation = |name: &String| has_commands || menu.operations.contains(name);
+    let is_fault = |name: &&String| super::by_name(name).is_some();
+    all.iter().enumerate().find_map(|(at, Episode { subject, rivals, .. })| {
+        let is_subject = is_operation(subject)
+            || subject == IDLE
+            || subject == SURVEY && at == 0
+            || RECOVERIES.iter().any(|it| it.name == subject)
+            || is_fault(&subject);
+        let why = match rivals.iter().find(|it| !is_operation(it) && !is_fault(it)) {
+            _ if !is_subject => format!("`{subject}` cannot be its subject"),
+            Some(rival) => format!("its rival `{rival}` is no operation or fault"),
+            None if rivals.iter().filter(is_fault).count() > 1 => "it has several faults".into(),
+            None => return None,
+        };
+        let known = Vec::from_iter(menu.operations.iter().map(String::as_str)).join(", ");
+        Some(format!("episode {} is impossible: {why} (the operations are {known})", at + 1))
+    })
+}
+
 /// The node that a subject's fault hits.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Victim {

@@ -32,6 +32,7 @@ pub use execute::{Finished, Repeated, RunResult, storage_problem};
 pub(crate) use hooks::Hooks;
 pub use identity::FileStamps;
 pub use prepared::Prepared;
+pub use profile::overlaid;
 pub use setup::begins_ns;
 
 /// The scenario or its system is invalid; exit code 2.

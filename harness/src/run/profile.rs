@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use results::scenario::Mode;
-use results::{Settings, Span};
+use results::{PartialSettings, Settings, Span};
 use workloads::random::{Draw, Stream};
 
 use super::Prepared;
@@ -44,6 +44,15 @@ const MAIN_GROUPS: [&str; 6] = ["kill", "kill", "partition", "transfer", "pause"
 const SECOND_SHARE: f64 = 0.6;
 /// The groups that affect a cluster of one node.
 const LOCAL_GROUPS: [&str; 7] = ["kill", "pause", "restart", "disk", "stall", "process", "action"];
+
+/// A scenario file under these flags. The seed does not draw a setting that a flag fixes.
+pub fn overlaid(mut file: PartialSettings, flags: PartialSettings) -> PartialSettings {
+    let given = flags.keys();
+    for (marker, _) in MARKERS.iter().filter(|it| it.1.iter().any(|key| given.contains(key))) {
+        file.heuristics.iter_mut().for_each(|all| all.retain(|name| name != marker.name()));
+    }
+    file.overlaid_by(flags)
+}
 
 impl Prepared {
     /// The markers of the settings that a search may draw. `given` has the keys that the user set.
@@ -189,6 +198,14 @@ mod tests {
             assert_eq!(varies, std::array::from_fn(|it| it == at), "{marker:?}");
             assert!(runs.iter().flat_map(Settings::heuristics).all(|it| it != marker.name()));
         }
+    }
+
+    #[test]
+    fn a_flag_fixes_a_setting_that_the_file_leaves_to_the_seed() {
+        let heuristics = Some(vec!["drawn-size".to_owned(), "drawn-rate".to_owned()]);
+        let file = update!(PartialSettings { heuristics, ..PartialSettings::default() });
+        let flags = update!(PartialSettings { nodes: Some(3), ..PartialSettings::default() });
+        assert_eq!(overlaid(file, flags).heuristics.unwrap(), ["drawn-rate"]);
     }
 
     #[test]

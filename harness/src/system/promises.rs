@@ -7,6 +7,7 @@ use std::time::Duration;
 use checker::families::{Confirmation, Progress};
 use checker::transactions::{Isolation, Level};
 use results::Span;
+use results::scenario::NODES_MAX;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -70,6 +71,9 @@ impl System {
     /// Checks that the promises fit the model and the options of the system file.
     pub(super) fn validate_promises(&self) -> Result<(), String> {
         self.validate_confirmation()?;
+        if !self.sizes.iter().all(|size| (1..=NODES_MAX).contains(size)) {
+            return Err(format!("`sizes` must be numbers of nodes from 1 to {NODES_MAX}"));
+        }
         if let Some(Conditional::With(values)) = &self.promises.partial_partitions {
             Options::of(self, None)
                 .check(values)

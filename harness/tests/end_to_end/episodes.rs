@@ -78,12 +78,15 @@ fn episodes_that_test_nothing_do_not_pass_unnoticed() {
     let misspelt = episode("write", "reply to write", "'raed'", "read");
     for (scenario, code, text) in [
         (missed.clone(), UNKNOWN, "no episode reached its point"),
-        (format!("{missed}{reached}"), VALID, "episodes that did not reach their points"),
+        (format!("{missed}{reached}"), VALID, "episodes that did not take place"),
         (misspelt, UNKNOWN, "`raed`"),
+        (episode("write", "reply to write", "'kill-one'", "read"), UNKNOWN, "no episode's rival"),
+        (episode("write", "reply to write", "'pause-one', 'kill-all'", "read"), UNKNOWN, "several"),
         (format!("{reached}[[fault]]\nkind = 'kill-one'\n"), USAGE, "[[fault]]"),
     ] {
         scene.file("s.toml", scenario);
-        let done = scene.whitewater(&format!("{RUN} --nodes 1 --out out")).expect(code);
+        let done =
+            scene.whitewater(&format!("{RUN} --nodes 1 --faults pause --out out")).expect(code);
         assert!(format!("{} {:?}", done.words(), done.errors()).contains(text), "{done}");
     }
     let done = scene.file("s.toml", reached);
@@ -145,6 +148,23 @@ fn a_correct_server_passes_and_its_ledgers_merge_and_carry_over() {
     let merged = pairs(merged.json());
     assert!(shards.iter().all(|it| (1..merged).contains(it)), "{shards:?} {merged}");
     assert!(night("--seed 100 --runs 1 --corpus s --out next") >= merged);
+}
+
+#[test]
+fn the_default_search_of_a_product_respects_what_the_user_set() {
+    let Some(bench) = Bench::new(&C) else { return };
+    let system = bench.scene.path("system.toml");
+    let soak = format!("soak --system {} --mode lockstep --seed 1 --runs 1", system.display());
+    for (flags, has_episodes, has_profile) in [
+        ("", true, true),
+        ("--fault-duration 100ms", false, true),
+        ("--min-ok-fraction 0.01", false, false),
+    ] {
+        bench.scene.whitewater(&format!("{soak} {flags} --shrink 0s --fresh --out out"));
+        let plan = read_json(&bench.scene.path("out/latest/plan.json"));
+        let found = (plan["episodes"].is_array(), plan["profiles"].is_object());
+        assert_eq!(found, (has_episodes, has_profile), "{flags}: {plan}");
+    }
 }
 
 #[test]

@@ -189,6 +189,14 @@ pub(super) fn sys_submit(
             Err(errno) if index == 0 => return Ok(Action::error(errno)),
             Err(_) => return Ok(Action::Return(index.cast_signed())),
         };
+        // A thread that is held repeats the syscall, so only the first request is a site.
+        let find = |_: &mut Kernel| Some(("write", crate::fs::file::link_of(&iocb.file.fd).ok()?));
+        if index == 0
+            && !iocb.is_read()
+            && let Some(wait) = super::file_sites::visit(kernel, at, find)
+        {
+            return Ok(wait);
+        }
         if !iocb.is_read() && kernel.crash_if_due(at, "write", kernel.crash_path(&iocb.file.fd))? {
             return Ok(Action::Exited);
         }

@@ -188,8 +188,10 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
         None => PartialSettings::default(),
     };
     let first_seed = arguments.seed.or(file.seed);
-    let scenario =
-        update!(PartialSettings { seed: None, ..file.overlaid_by(arguments.flags.scenario()) });
+    let scenario = update!(PartialSettings {
+        seed: None,
+        ..crate::run::overlaid(file, arguments.flags.scenario())
+    });
     let limits = Thresholds {
         outage_max: arguments.max_outage,
         p99_max: arguments.max_latency,
@@ -206,10 +208,10 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
     }
     // Build before the soak's clock starts.
     let prepared = systems(&cells, &Terminal)?;
-    let searches = searches(arguments.search, &prepared, limits)?;
-    let cells_of = |search| (0..searches.len()).filter(|cell| searches[*cell] == search).collect();
     let varied = arguments.vary.iter().map(|it| it.key.as_str());
     let given = Vec::from_iter(scenario.keys().into_iter().chain(varied));
+    let searches = searches(arguments.search, &prepared, limits, &given)?;
+    let cells_of = |search| (0..searches.len()).filter(|cell| searches[*cell] == search).collect();
     let profiles = searches.iter().zip(&prepared).map(|(search, it)| search.profile(it, &given));
     let has_thresholds = limits.names().next().is_some();
     let requested = Plan {
@@ -249,11 +251,12 @@ fn searches(
     search: Option<Search>,
     prepared: &[Prepared],
     limits: Thresholds,
+    given: &[&str],
 ) -> Result<Vec<Search>, String> {
     // The faults that a search adds lengthen outages, which would distort the thresholds.
     let thresholds = limits.names().next().map(|_| "a soak without performance thresholds");
     let of_cell = |prepared| match search {
-        None if thresholds.is_none() => Ok(Search::default_for(prepared)),
+        None if thresholds.is_none() => Ok(Search::default_for(prepared, given)),
         None | Some(Search::Random) => Ok(Search::Random),
         Some(search) => match search.obstacle(prepared).or(thresholds) {
             Some(need) => Err(format!("--search {} needs {need}", search.name())),

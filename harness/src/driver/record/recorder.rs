@@ -260,7 +260,7 @@ impl Recorder {
                 }
             }
             Note::Unfired(why) => manifest.unsupported_triggers.push(why),
-            Note::MissedPoints => manifest.internal.has_missed_points = true,
+            Note::PartialEpisodes => manifest.internal.has_partial_episodes = true,
             Note::Untested(f) => {
                 manifest.untested = vec![f.to_string()];
             }

@@ -231,8 +231,8 @@ impl Records<'_> {
         let (scenario, has_commands) =
             (&self.manifest.scenario, self.manifest.internal.commands.is_some());
         let mut limits = fault_effects::skipped_faults(scenario, self.faults);
-        if self.manifest.internal.has_missed_points {
-            limits.push("the episodes that did not reach their points (see episodes.json)".into());
+        if self.manifest.internal.has_partial_episodes {
+            limits.push("the parts of episodes that did not take place (see episodes.json)".into());
         }
         let Some(service) = self.service() else {
             limits.extend(

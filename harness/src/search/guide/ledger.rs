@@ -66,6 +66,7 @@ fn is_zero(count: &u32) -> bool {
 /// The field `episodes` of `summary.json`: the coverage of one cell, or the sum of several.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Coverage {
+    /// The points that surveys have found.
     pub points: u64,
     /// The covered pairs, and all pairs.
     pub pairs: [u64; 2],
@@ -73,6 +74,8 @@ pub struct Coverage {
     pub triples: [u64; 2],
     /// The pairs of a subject and a rival that never happened.
     pub never: BTreeSet<(String, String)>,
+    /// By subject: its points at which a rival happened, and all its points.
+    pub subjects: BTreeMap<String, [u64; 2]>,
 }
 
 impl Coverage {
@@ -83,12 +86,16 @@ impl Coverage {
             (sum(self.pairs, other.pairs), sum(self.triples, other.triples));
         self.points += other.points;
         self.never.extend(other.never);
+        for (name, points) in other.subjects {
+            let own = self.subjects.entry(name).or_default();
+            *own = sum(*own, points);
+        }
         self
     }
 
     pub fn headline(&self) -> String {
         let ([pairs, all_pairs], [triples, all_triples]) = (self.pairs, self.triples);
-        let points = plural(self.points, "point");
+        let points = plural(self.points, "known point");
         let mut text = format!(
             "{pairs} of {all_pairs} pairs and {triples} of {all_triples} triples, at {points}"
         );
@@ -217,6 +224,9 @@ impl Ledger {
         let mut after_rival = BTreeMap::<&String, BTreeSet<Aftermath>>::new();
         let none = BTreeMap::new();
         for subject in self.subject_names() {
+            let disturbed = self.points_of(subject).filter(|it| !it.1.rivals.is_empty()).count();
+            let points = [disturbed, self.points_of(subject).count()].map(|it| it as u64);
+            report.subjects.insert(subject.clone(), points);
             for (name, point) in self.points_of(subject) {
                 pairs(point.rivals.len(), 1);
                 at_point.entry(name).or_default().extend(point.rivals.iter().cloned());

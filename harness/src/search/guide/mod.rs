@@ -70,15 +70,17 @@ impl Search {
     }
 
     /// The search that has measured best for this kind of system; see
-    /// docs/evidence/measurements.md#detection.
-    pub fn default_for(prepared: &Prepared) -> Search {
+    /// docs/evidence/measurements.md#detection. `given` has the keys that the user set.
+    pub fn default_for(prepared: &Prepared, given: &[&str]) -> Search {
         // Most rivals need a stall, and a recovery needs to know how long a failover takes.
-        let suits_episodes = prepared.draws(|kind| kind == "stall")
-            && !prepared.heuristics.has(Heuristic::LongFaults);
+        let suits_episodes = Search::Episodes.obstacle(prepared).is_none()
+            && prepared.draws(|kind| kind == "stall")
+            && !prepared.heuristics.has(Heuristic::LongFaults)
+            && !given.iter().any(|key| ["fault_interval", "fault_duration"].contains(key));
         match prepared.backend() {
-            _ if Search::Guided.obstacle(prepared).is_some() => Search::Random,
             Backend::TracedLockstep if suits_episodes => Search::Episodes,
             Backend::TracedLockstep => Search::Random,
+            _ if Search::Guided.obstacle(prepared).is_some() => Search::Random,
             _ => Search::Guided,
         }
     }
@@ -86,21 +88,23 @@ impl Search {
     /// The requirement of this search that the scenario does not meet, if any.
     pub fn obstacle(self, prepared: &Prepared) -> Option<&'static str> {
         let is_product = prepared.backend() == Backend::TracedLockstep;
+        let has_fraction = prepared.scenario().min_ok_fraction.is_some();
         match self {
             Search::Random => None,
             Search::Guided => obstacle(prepared),
-            Search::Episodes => {
-                obstacle(prepared).or((!is_product).then_some("a product in traced lockstep"))
-            }
+            Search::Episodes => obstacle(prepared)
+                .or((!is_product).then_some("a product in traced lockstep"))
+                .or(has_fraction.then_some("a scenario without --min-ok-fraction")),
         }
     }
 
     /// The heuristics with which each seed draws the settings that are not among `given`.
     pub fn profile(self, prepared: &Prepared, given: &[&str]) -> Vec<String> {
-        match obstacle(prepared) {
-            Some(_) => Vec::new(),
-            None => prepared.open_profile(given, self == Search::Guided),
+        // The fraction that can succeed depends on the pace and the size.
+        if obstacle(prepared).is_some() || prepared.scenario().min_ok_fraction.is_some() {
+            return Vec::new();
         }
+        prepared.open_profile(given, self == Search::Guided)
     }
 }
 
@@ -212,6 +216,7 @@ pub fn reached(finished: &Finished, prepared: &Prepared) -> Option<Reached> {
 pub struct Guide {
     pub corpus: Corpus,
     search: Search,
+    has_proposed: bool,
     heuristics: Heuristics,
     nodes: u32,
     /// The scenario's `time_limit`, in ns.
@@ -230,6 +235,7 @@ impl Guide {
         Guide {
             corpus,
             search,
+            has_proposed: false,
             heuristics: Heuristics::parse(scenario.heuristics()).unwrap_or_default(),
             nodes: scenario.nodes,
             length: nanos(scenario.time_limit.0),
@@ -242,7 +248,10 @@ impl Guide {
     pub fn propose(&mut self, seed: u64) -> Proposal {
         let mut draw = Stream::new(seed, "guide").at(0);
         if self.search == Search::Episodes {
-            let episodes = (!draw.chance(RANDOM_SHARE)).then(|| self.corpus.ledger.plan(seed));
+            // Even the shortest soak must inject the faults that episodes do not use.
+            let is_first = !std::mem::replace(&mut self.has_proposed, true);
+            let is_random = draw.chance(RANDOM_SHARE) || is_first;
+            let episodes = (!is_random).then(|| self.corpus.ledger.plan(seed));
             return Origin { episodes: episodes.unwrap_or_default(), ..Origin::fresh(seed) }.into();
         }
         let fresh_share = FRESH_SHARE.max(1.0 - self.corpus.breadth() as f64 / WARM_RUNS);

@@ -65,7 +65,7 @@ fn missed_groups(record: &Record) -> Option<BTreeSet<String>> {
     }
     let recorded = record.ineffective_groups.clone();
     let groups = recorded.unwrap_or_else(|| compat::ineffective_groups(&record.reason));
-    let is_chance = !groups.is_empty() || record.has_drawn_pace;
+    let is_chance = !groups.is_empty() || record.is_starved;
     (is_chance && !groups.contains(Group::Upgrade.name())).then_some(groups)
 }
 
@@ -125,8 +125,8 @@ mod tests {
 
     #[test]
     fn a_few_runs_may_be_starved_by_a_drawn_pace() {
-        let starved = |has_drawn_pace| Record {
-            has_drawn_pace,
+        let starved = |is_starved| Record {
+            is_starved,
             ineffective_groups: Some(BTreeSet::new()),
             ..missed()
         };

@@ -59,9 +59,9 @@ pub struct Record {
     /// The number of states that no earlier run reached; `None` outside the guided search.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub new_states: Option<u64>,
-    /// Whether the search drew the pace of its faults.
+    /// Whether too few operations succeeded, and the search drew the pace of the faults.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub has_drawn_pace: bool,
+    pub is_starved: bool,
     /// The soak's CPU time since its previous record; `None` in older records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu_ms: Option<u64>,
@@ -316,7 +316,7 @@ pub mod tests {
             run,
             origin: None,
             new_states: None,
-            has_drawn_pace: false,
+            is_starved: false,
             cpu_ms: None,
             cell: 0,
             seed: 100 + run,

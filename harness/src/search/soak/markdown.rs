@@ -118,9 +118,15 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
     if let Some(episodes) = &summary.episodes {
         let _ = write!(
             out,
-            "\n## Episodes\n\n{}. `summary.json` names all subjects and rivals that never met.\n",
+            "\n## Episodes\n\n{}.\n\n| subject | points | disturbed | rivals that it never met |\n\
+             |---|---|---|---|\n",
             escaped(&episodes.headline())
         );
+        for (subject, [disturbed, points]) in &episodes.subjects {
+            let never = episodes.never.iter().filter(|it| it.0 == *subject).map(|it| &*it.1);
+            let (name, never) = (escaped(subject), escaped(&Vec::from_iter(never).join(", ")));
+            let _ = writeln!(out, "| {name} | {points} | {disturbed} | {never} |");
+        }
     }
     if let Some(discovery) = &summary.discovery {
         let (headline, plot) = (discovery.headline(), discovery.plot());
@@ -448,8 +454,7 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     if group.signature.is_some() {
         let _ = writeln!(out, "- its runs violate {}", escaped(&group.checks.join(", ")));
     }
-    let is_searched = summary.discovery.is_some() || summary.episodes.is_some();
-    if let Some(command) = summary.command(first, folder).filter(|_| is_searched) {
+    if let Some(command) = summary.command(first, folder).filter(|_| summary.is_searched) {
         let _ = writeln!(out, "- repeat it: {}", code(&command));
     }
     if group.cells.len() > 1 {

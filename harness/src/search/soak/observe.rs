@@ -109,7 +109,7 @@ impl Place {
             seed,
             origin: None,
             new_states: None,
-            has_drawn_pace: false,
+            is_starved: false,
             cpu_ms: None,
             system,
             verdict,

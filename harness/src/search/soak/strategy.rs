@@ -397,7 +397,10 @@ impl<D> Scheduler<'_, D> {
         if !is_discarded {
             let cpu_ms = self.cpu.elapsed().as_millis() as u64;
             record.cpu_ms = Some(cpu_ms - std::mem::replace(&mut self.cpu_recorded, cpu_ms));
-            record.has_drawn_pace = self.store.plan().draws_pace(record.cell);
+            let plan = self.store.plan();
+            record.is_starved = plan.draws_pace(record.cell)
+                && (record.ok_under_faults == Some(0)
+                    || record.ok < plan.cells[record.cell].scenario.min_ok);
             if let Some(((proposal, reached), guide)) = guided.zip(self.guides.of(record.cell)) {
                 record.new_states = guide.learn(&proposal, reached.as_ref());
                 // The episodes of a valid run are not worth their space in the log.

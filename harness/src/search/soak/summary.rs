@@ -118,6 +118,9 @@ pub struct Summary {
     pub functions: Arc<CodeCoverage>,
     /// Null without the guided search.
     pub discovery: Option<Discovery>,
+    /// Whether a seed alone may not repeat a run, because the search changes its scenario.
+    #[serde(skip)]
+    pub is_searched: bool,
     /// The combinations that episodes have covered, including those of earlier soaks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub episodes: Option<crate::search::guide::ledger::Coverage>,
@@ -374,6 +377,9 @@ impl Summary {
             systems: systems.collect(),
             exercised: tally.exercised.as_ref().map(Coverage::report),
             code_coverage: tally.code_coverage.report(),
+            is_searched: !(plan.guided.is_empty()
+                && plan.episodes.is_empty()
+                && plan.profiles.is_empty()),
             episodes: None,
             functions: Arc::clone(&tally.code_coverage),
             discovery: (tally.discoveries.as_ref()).map(|it| {

@@ -129,8 +129,7 @@ impl Driver for Traced {
     fn survey(&mut self, is_on: bool) -> Option<Event> {
         if is_on {
             self.machine.begin_survey();
-            // Messages are points only where the code has none, because they are much coarser.
-            self.sites.sent = self.why_no_sites().map(|_| BTreeSet::new());
+            self.sites.sent = Some(BTreeSet::new());
             return None;
         }
         let sent = self.sites.sent.take().unwrap_or_default();

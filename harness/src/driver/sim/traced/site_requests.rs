@@ -17,7 +17,7 @@ pub(super) struct SiteRequests {
     pub(super) draws_stalls: bool,
     pub(super) names_stalls: bool,
     pub(super) watches: Vec<SiteWatch>,
-    /// The sizes of the peer messages during a survey, if they are points.
+    /// The sizes of the peer messages during a survey.
     pub(super) sent: Option<BTreeSet<String>>,
 }
 

@@ -75,6 +75,7 @@ fn only_what_happened_is_covered() {
     let coverage = searched(0..60).coverage();
     // `rare` is set aside. That leaves five points of subjects, each with three of four rivals.
     assert_eq!(coverage.triples[0], 15, "{coverage:?}");
+    assert_eq!(coverage.subjects["put"], [3, 3]);
     let never = ["get", "put", "restart"].map(|it| (it.to_owned(), "disk-stall".to_owned()));
     assert_eq!(coverage.never, never.into());
     assert!(
