@@ -139,6 +139,9 @@ fn draw(
         }
         if of(DrawnFaults).is_some_and(|mut draw| draw.chance(NARROW_SHARE)) {
             added.push(Heuristic::NarrowFaults);
+            if run.nodes == 1 && !added.contains(&Heuristic::LocalFaults) {
+                added.push(Heuristic::LocalFaults);
+            }
         }
     }
     let names = run.heuristics.get_or_insert_default();

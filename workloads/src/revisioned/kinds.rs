@@ -44,8 +44,10 @@ impl Revisioned {
         let is_granting = near.is_some_and(|it| it.f == "lease-grant");
         let lease = other["lease"].as_u64().filter(|it| is_granting || known.leases.contains(it));
         let lease = lease.or(known.leases.last().copied());
+        // An older lease has probably expired.
+        let is_lease_new = std::mem::take(&mut self.is_lease_new);
         let mut grant = json!({ "lease": fresh });
-        if draw.chance(0.7) {
+        if draw.chance(if kind == "keep-alive" { 0.9 } else { 0.7 }) {
             grant["ttl"] = draw.range(1..4).into();
         }
         let (f, value) = match kind {
@@ -73,8 +75,9 @@ impl Revisioned {
             }
             "lease-grant" => ("lease-grant", grant),
             "keep-alive" | "lease-revoke"
-                if lease.is_none() || near.is_none() && draw.chance(0.5) =>
+                if lease.is_none() || near.is_none() && !is_lease_new && draw.chance(0.8) =>
             {
+                self.is_lease_new = true;
                 return Some(Drawn::preparation(operation("lease-grant", grant)));
             }
             "keep-alive" => ("put", with(keys.leased_put(fresh, lease?, draw), "keep_alive", true)),

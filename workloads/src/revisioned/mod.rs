@@ -73,6 +73,8 @@ pub(crate) struct Revisioned {
     /// Each kind, repeated by its weight.
     mix: Vec<Kind>,
     has_refused_writes: bool,
+    /// Whether the latest operation of an episode granted a lease for the next one.
+    is_lease_new: bool,
     /// The share of puts with a lease that renew it first.
     keep_alives: f64,
     keys: Keyspace,
@@ -109,6 +111,7 @@ impl Revisioned {
             watches: Watches::new(draw.chance(0.5), draw.chance(0.25)),
             has_refused_writes: draw.chance(REFUSED_WRITES),
             keep_alives: [0.0, 0.3, 0.9][draw.below(3) as usize],
+            is_lease_new: false,
             finals: None,
         });
         this.known.keeps_revoked = draw.chance(USES_REVOKED) && this.keep_alives > 0.0;

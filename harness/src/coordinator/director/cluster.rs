@@ -79,11 +79,21 @@ impl Cluster<'_> {
         self.nodes.iter().nth(leader).map(|it| it.id.clone())
     }
 
-    /// Draws a node that faults may hit. Without a known leader, every node counts as one.
-    pub fn node(&self, victim: Victim, draw: &mut Draw) -> NodeId {
+    /// The nodes that faults may hit, in random order.
+    fn shuffled(&self, draw: &mut Draw) -> Vec<NodeId> {
         let mut all = Vec::from_iter(self.nodes.correct().map(|it| it.id.clone()));
         all.truncate(all.len().saturating_sub(self.nodes.spared).max(1));
         draw.shuffle(&mut all);
+        all
+    }
+
+    pub fn other_node(&self, node: &NodeId, draw: &mut Draw) -> Option<NodeId> {
+        self.shuffled(draw).into_iter().find(|it| it != node)
+    }
+
+    /// Draws a node that faults may hit. Without a known leader, every node counts as one.
+    pub fn node(&self, victim: Victim, draw: &mut Draw) -> NodeId {
+        let all = self.shuffled(draw);
         let leader = self.leader();
         let fits = |it: &&NodeId| {
             victim == Victim::Any || (victim == Victim::Leader) == (leader.as_ref() == Some(it))

@@ -11,12 +11,15 @@ use workloads::random::Draw;
 
 use super::cluster::Cluster;
 use crate::coordinator::event::{Nanos, nanos};
-use crate::nemesis::episode::{Course, Scales, Victim};
+use crate::nemesis::episode::{Course, Scales};
 use crate::nemesis::{FaultKind, stall};
 use crate::net::FaultId;
 
-/// The share of operations that go to the node of the point: at first, and later.
-const AIMED_SHARES: [f64; 2] = [0.6, 0.15];
+/// The share of the first operations that go to the node of the point.
+const FIRST_AIMED_SHARE: f64 = 0.7;
+/// A race draws one of these for its later operations. A node that keeps getting requests may never
+/// time out, so some races avoid it, and some use no other.
+const AIMED_SHARES: [f64; 5] = [0.0, 0.0, 0.4, 0.4, 1.0];
 /// The share of delayed faults that no operation precedes. Later writes hide some crash states.
 const QUIET_SHARE: f64 = 0.6;
 /// Operations are repeated at this fraction of their timeout, so that some client is always idle.
@@ -48,6 +51,7 @@ pub struct Race {
     turns: usize,
     next_turn: Nanos,
     interval: Nanos,
+    aimed_share: f64,
     /// The extra operations for kinds that were only prepared.
     retries: u32,
 }
@@ -83,6 +87,7 @@ impl Race {
             kinds,
             turns: 0,
             retries: 0,
+            aimed_share: draw.pick(&AIMED_SHARES).copied().unwrap_or_default(),
             next_turn: now + if draw.chance(QUIET_SHARE) { nanos(after) } else { 0 },
             interval: nanos((scales.op_timeout / REPEATS_PER_TIMEOUT).max(lasts / 24)),
         }
@@ -111,7 +116,7 @@ impl Race {
             && is_idle(cluster)
             && let Some(kind) = self.kinds.iter().find(|it| !self.invoked.contains(it))
         {
-            self.invoke(kind.clone(), AIMED_SHARES[0], subject, draw, cluster);
+            self.invoke(kind.clone(), FIRST_AIMED_SHARE, subject, draw, cluster);
             self.retries += 1;
         }
         let has_completed = self.turns > 0 && self.fault.map_or(is_idle(cluster), |_| has_effect);
@@ -127,7 +132,7 @@ impl Race {
         }
         if now >= self.next_turn {
             // All kinds begin at once, and then take turns.
-            let aimed_share = AIMED_SHARES[self.turns.min(1)];
+            let aimed_share = if self.turns == 0 { FIRST_AIMED_SHARE } else { self.aimed_share };
             for _ in 0..if self.turns == 0 { self.kinds.len().max(1) } else { 1 } {
                 if let Some(kind) = self.kinds.get(self.turns % self.kinds.len().max(1)) {
                     self.invoke(kind.clone(), aimed_share, subject, draw, cluster);
@@ -147,8 +152,8 @@ impl Race {
         draw: &mut Draw,
         cluster: &mut Cluster<'_>,
     ) {
-        let any = cluster.node(Victim::Any, draw);
-        let node = if draw.chance(aimed_share) { &self.node } else { &any };
+        let other = cluster.other_node(&self.node, draw).filter(|_| !draw.chance(aimed_share));
+        let node = other.as_ref().unwrap_or(&self.node);
         if cluster.send(&kind, node, subject).is_some_and(|it| !it.is_preparation) {
             self.invoked.push(kind);
         }

@@ -95,9 +95,9 @@ impl Coverage {
 
     pub fn headline(&self) -> String {
         let ([pairs, all_pairs], [triples, all_triples]) = (self.pairs, self.triples);
-        let points = plural(self.points, "known point");
+        let points = plural(self.points, "point");
         let mut text = format!(
-            "{pairs} of {all_pairs} pairs and {triples} of {all_triples} triples, at {points}"
+            "{pairs} of {all_pairs} pairs and {triples} of {all_triples} triples, with {points} known"
         );
         let step = self.never.len().div_ceil(NAMED_MAX).max(1);
         let named =

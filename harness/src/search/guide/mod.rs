@@ -69,8 +69,8 @@ impl Search {
         }
     }
 
-    /// The search that has measured best for this kind of system; see
-    /// docs/evidence/measurements.md#detection. `given` has the keys that the user set.
+    /// The default for this kind of system; see docs/evidence/measurements.md#detection. `given` has
+    /// the keys that the user set.
     pub fn default_for(prepared: &Prepared, given: &[&str]) -> Search {
         // Most rivals need a stall, and a recovery needs to know how long a failover takes.
         let suits_episodes = Search::Episodes.obstacle(prepared).is_none()

@@ -2,7 +2,7 @@
 //!
 //! Random faults overlap, so a few runs draw one that cannot act: a reset during a partition, or a
 //! transfer without a quorum. The soak has still tested that group if it took effect in most runs.
-//! Likewise, a drawn pace can leave the cluster no time to serve. Such a run misses no group.
+//! Likewise, a drawn profile can leave the cluster no time to serve, or no fault that applies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,6 +37,8 @@ impl Ineffective {
         let effective: BTreeSet<String> = faults.map(|(it, _)| kind_of(it).to_owned()).collect();
         if matches!(record.verdict, Overall::Valid | Overall::Violation) {
             self.vote(&effective, 1);
+        } else if record.is_starved && record.undecided == ["vacuity"] {
+            *self.missed.entry(BTreeSet::new()).or_default() += 1;
         } else if let Some(groups) = missed_groups(record).filter(|_| !effective.is_empty()) {
             self.vote(&groups, -1);
             *self.missed.entry(groups).or_default() += 1;
@@ -65,8 +67,7 @@ fn missed_groups(record: &Record) -> Option<BTreeSet<String>> {
     }
     let recorded = record.ineffective_groups.clone();
     let groups = recorded.unwrap_or_else(|| compat::ineffective_groups(&record.reason));
-    let is_chance = !groups.is_empty() || record.is_starved;
-    (is_chance && !groups.contains(Group::Upgrade.name())).then_some(groups)
+    (!groups.is_empty() && !groups.contains(Group::Upgrade.name())).then_some(groups)
 }
 
 #[cfg(test)]

@@ -59,7 +59,7 @@ pub struct Record {
     /// The number of states that no earlier run reached; `None` outside the guided search.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub new_states: Option<u64>,
-    /// Whether too few operations succeeded, and the search drew the pace of the faults.
+    /// Whether the search drew the profile, and too few operations succeeded or no fault took effect.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_starved: bool,
     /// The soak's CPU time since its previous record; `None` in older records.

@@ -400,6 +400,7 @@ impl<D> Scheduler<'_, D> {
             let plan = self.store.plan();
             record.is_starved = plan.draws_pace(record.cell)
                 && (record.ok_under_faults == Some(0)
+                    || record.faults.iter().flatten().all(|it| it.1.effective == 0)
                     || record.ok < plan.cells[record.cell].scenario.min_ok);
             if let Some(((proposal, reached), guide)) = guided.zip(self.guides.of(record.cell)) {
                 record.new_states = guide.learn(&proposal, reached.as_ref());
