@@ -1,7 +1,7 @@
 //! The profile of a search's run: its number of nodes, pace, rate, length and choice of faults.
 //!
-//! A search marks the settings that nobody has fixed with the heuristics `drawn-*`. Each seed then
-//! draws those settings, and its run records the result.
+//! A search marks the settings that the user left unset with the heuristics `drawn-*`. Each seed
+//! then draws those settings, and its run records the result.
 
 use std::time::Duration;
 
