@@ -1,16 +1,15 @@
 //! The vocabulary of episodes: the recoveries that are subjects, the faults that are rivals, and
-//! the timing of each.
+//! the names of points.
 
-use std::collections::BTreeSet;
-use std::time::Duration;
+mod log;
+mod timing;
 
 use results::fault_group::Group;
-use results::scenario::{Aftermath, Episode};
-use serde::{Deserialize, Serialize};
-use workloads::random::Draw;
+use results::scenario::Episode;
 
 use super::FaultKind;
-use super::follow_up::log_uniform;
+pub use log::{FILE_NAME, Log, Menu, Played};
+pub use timing::{Course, Scales};
 
 /// The subject that stands for [`IDLE`], followed by a calm episode of every subject.
 pub const SURVEY: &str = "survey";
@@ -18,59 +17,6 @@ pub const SURVEY: &str = "survey";
 pub const IDLE: &str = "idle";
 /// The key of a fault's recorded trigger that holds the number of its episode.
 pub const TRIGGER_KEY: &str = "episode";
-/// The file of a run directory that holds its [`Log`].
-pub const FILE_NAME: &str = "episodes.json";
-
-/// What a run could do, and what its episodes did.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Log {
-    pub menu: Menu,
-    pub played: Vec<Played>,
-}
-
-impl Log {
-    /// `None` if the run had no episodes, or did not end.
-    pub fn read(run: &results::RunDir) -> Option<Log> {
-        serde_json::from_slice(&std::fs::read(run.path().join(FILE_NAME)).ok()?).ok()
-    }
-}
-
-/// The parts that episodes can be made of, apart from points.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Menu {
-    /// Kinds of operation, or test commands. Each is a subject and a rival.
-    pub operations: BTreeSet<String>,
-    /// The other subjects.
-    pub subjects: BTreeSet<String>,
-    /// The faults that are rivals.
-    pub faults: BTreeSet<String>,
-    pub aftermaths: BTreeSet<Aftermath>,
-}
-
-/// The outcome of an episode whose subject began.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Played {
-    pub episode: Episode,
-    /// When it began, in nanoseconds since the start of the workload.
-    pub time: u64,
-    /// Whether a node reached the point.
-    pub is_reached: bool,
-    /// The rivals that were invoked, or that took effect.
-    pub rivals: BTreeSet<String>,
-    /// The aftermath, if it took place.
-    pub aftermath: Option<Aftermath>,
-    /// The points that a calm episode reached.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub points: BTreeSet<String>,
-}
-
-impl Played {
-    /// Whether every part of the episode took place.
-    pub fn is_complete(&self) -> bool {
-        let has_rivals = self.episode.rivals.iter().all(|it| self.rivals.contains(it));
-        self.is_reached && has_rivals && self.aftermath.is_some()
-    }
-}
 
 /// A part of these episodes that no run could perform. A part that only this seed lacks is none, so
 /// any name may be a test command.
@@ -203,87 +149,4 @@ pub fn reply_point(subject: &str) -> String {
 
 pub fn is_reply_point(name: &str) -> bool {
     name.starts_with("reply to ")
-}
-
-/// The time scales of a system.
-#[derive(Clone, Copy)]
-pub struct Scales {
-    /// The longest election timeout.
-    pub election: Duration,
-    pub op_timeout: Duration,
-    /// The mean duration of drawn faults.
-    pub fault: Duration,
-    /// The time limit of the run.
-    pub run: Duration,
-}
-
-/// The upper bound of a long fault, unless elections take longer. Leases last for seconds.
-const LONGEST: Duration = Duration::from_secs(6);
-const IDLE_TIME: Duration = Duration::from_secs(2);
-/// How long a thread is held for an operator's request at most.
-const REQUEST_STALL: Duration = Duration::from_millis(1_500);
-
-/// The course of the rivals at a point.
-pub struct Course {
-    /// How long the thread is held at most.
-    pub stall: Option<Duration>,
-    /// Whether the stall ends as soon as the rivals have completed.
-    pub is_awaited: bool,
-    /// The delay and the duration of the fault.
-    pub after: Duration,
-    pub lasts: Duration,
-}
-
-impl Scales {
-    pub fn brief(self, draw: &mut Draw) -> Duration {
-        log_uniform(Duration::from_millis(5), Duration::from_millis(300), draw)
-    }
-
-    /// A time in which the other nodes elect a leader.
-    pub fn election(self) -> Duration {
-        (self.election * 5 / 4).max(self.fault / 2)
-    }
-
-    /// The limit of a subject's request, and of its outage under load.
-    pub fn longest(self) -> Duration {
-        LONGEST.min(self.run / 5).max(self.op_timeout.min(LONGEST))
-    }
-
-    /// An idle cluster is left alone for this long, and then surveyed for this long.
-    pub fn idle(self) -> Duration {
-        IDLE_TIME.min(self.run / 16)
-    }
-
-    fn long(self, draw: &mut Draw) -> Duration {
-        log_uniform(self.election(), self.longest().max(self.election() * 3 / 2), draw)
-    }
-
-    /// Draws the course of a rival fault, or of operations alone.
-    pub fn course(self, fault: Option<&FaultKind>, draw: &mut Draw) -> Course {
-        let (short, brief, long) = (self.op_timeout / 4, self.brief(draw), self.long(draw));
-        let (choice, delay) = (draw.unit(), self.brief(draw) / 2);
-        let held = |stall, lasts| Course { stall, is_awaited: false, after: Duration::ZERO, lasts };
-        let Some(fault) = fault else {
-            let stall = if choice < 0.04 { long } else { short };
-            return Course { is_awaited: stall == short, ..held(Some(stall), stall) };
-        };
-        match fault.group {
-            Some(Group::Kill) if choice < 0.5 => held(None, brief),
-            // Other threads continue, and may persist a state that this one has half changed.
-            Some(Group::Kill) if choice < 0.8 => {
-                Course { after: delay * 2, ..held(Some(delay * 3), brief) }
-            }
-            Some(Group::Kill) => Course { after: delay, ..held(None, brief) },
-            Some(Group::Restart) => held(Some(log_uniform(delay, REQUEST_STALL, draw)), brief),
-            Some(Group::Partition) => {
-                held(draw.pick(&[None, Some(short), Some(long + short)]).copied().flatten(), long)
-            }
-            Some(Group::Pause) => held(None, long),
-            Some(Group::Disk) if fault.name == "disk-stall" => {
-                held(None, self.long(draw).max(long))
-            }
-            Some(Group::Disk) => held(None, short),
-            _ => Course { is_awaited: true, ..held(Some(REQUEST_STALL), REQUEST_STALL * 2) },
-        }
-    }
 }

@@ -1,0 +1,60 @@
+//! The record of a run's episodes, which the search and the shrinker read.
+
+use std::collections::BTreeSet;
+
+use results::scenario::{Aftermath, Episode};
+use serde::{Deserialize, Serialize};
+
+/// The file of a run directory that holds its [`Log`].
+pub const FILE_NAME: &str = "episodes.json";
+
+/// What a run could do, and what its episodes did.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Log {
+    pub menu: Menu,
+    pub played: Vec<Played>,
+}
+
+impl Log {
+    /// `None` if the run had no episodes, or did not end.
+    pub fn read(run: &results::RunDir) -> Option<Log> {
+        serde_json::from_slice(&std::fs::read(run.path().join(FILE_NAME)).ok()?).ok()
+    }
+}
+
+/// The parts that episodes can be made of, apart from points.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Menu {
+    /// Kinds of operation, or test commands. Each is a subject and a rival.
+    pub operations: BTreeSet<String>,
+    /// The other subjects.
+    pub subjects: BTreeSet<String>,
+    /// The faults that are rivals.
+    pub faults: BTreeSet<String>,
+    pub aftermaths: BTreeSet<Aftermath>,
+}
+
+/// The outcome of an episode whose subject began.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Played {
+    pub episode: Episode,
+    /// When it began, in nanoseconds since the start of the workload.
+    pub time: u64,
+    /// Whether a node reached the point.
+    pub is_reached: bool,
+    /// The rivals that were invoked, or that took effect.
+    pub rivals: BTreeSet<String>,
+    /// The aftermath, if it took place.
+    pub aftermath: Option<Aftermath>,
+    /// The points that a calm episode reached.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub points: BTreeSet<String>,
+}
+
+impl Played {
+    /// Whether every part of the episode took place.
+    pub fn is_complete(&self) -> bool {
+        let has_rivals = self.episode.rivals.iter().all(|it| self.rivals.contains(it));
+        self.is_reached && has_rivals && self.aftermath.is_some()
+    }
+}
