@@ -66,7 +66,12 @@ func (t *transport) traced(request raft.RPC) raft.RPC {
 	case *raft.RequestVoteRequest:
 		trace = func(answer any) {
 			vote := answer.(*raft.RequestVoteResponse)
-			t.events.voted(vote.Term, string(asked.ID), vote.Granted, false, asked.LastLogIndex, asked.LastLogTerm)
+			term := vote.Term
+			// The library fills in the response's term first. A concurrent heartbeat may then enter the request's term.
+			if vote.Granted {
+				term = asked.Term
+			}
+			t.events.voted(term, string(asked.ID), vote.Granted, false, asked.LastLogIndex, asked.LastLogTerm)
 		}
 	case *raft.RequestPreVoteRequest:
 		trace = func(answer any) {
