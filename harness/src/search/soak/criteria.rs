@@ -8,7 +8,7 @@ use crate::search::statistics::Counts;
 
 /// The fraction of runs that known failures may leave untested, unless `--max-undecided` is higher.
 /// A known crash leaves each run that it hits untested, so under the usual limit a soak could never
-/// accept such a crash.
+/// accept such a crash. The same fraction may be vacuous because the search chose their faults.
 const UNTESTED_MAX: f64 = 0.5;
 
 /// The overall result of a soak, which determines its exit code.
@@ -70,6 +70,11 @@ impl Criteria {
         if self.undecided_max > 0.0 { tally.ineffective_runs() } else { 0 }
     }
 
+    /// The number of vacuous branches and runs of episodes that are exempt from `--max-undecided`.
+    pub fn searched_runs(tally: &Tally) -> u64 {
+        tally.vacuous_branches.min((UNTESTED_MAX * tally.counts.runs as f64) as u64)
+    }
+
     /// Describes the first unmet criterion. If `is_complete`, every cell needs a decided run.
     pub fn unmet(self, tally: &Tally, is_complete: bool) -> Option<String> {
         let Counts { runs, undecided, harness_failed, .. } = tally.counts;
@@ -78,7 +83,7 @@ impl Criteria {
                 "no run finished (the soak must last longer than --time-limit)".to_owned(),
             );
         }
-        let exempt = tally.vacuous_branches + self.ineffective_runs(tally);
+        let exempt = Criteria::searched_runs(tally) + self.ineffective_runs(tally);
         let open = undecided + tally.known_undecided - exempt;
         if open as f64 > self.undecided_max * (runs - exempt) as f64 {
             let (checks, set) = tally.undecided.iter().max_by_key(|(_, set)| set.count)?;
@@ -174,21 +179,24 @@ pub mod tests {
     }
 
     #[test]
-    fn vacuous_branches_are_exempt_from_the_limit() {
+    fn vacuous_branches_are_exempt_from_the_limit_up_to_half_of_the_runs() {
         use super::super::log::tests::record;
         use crate::search::guide::Origin;
         use results::Overall::{Unknown, Valid};
 
-        let passes = |origin: Option<Origin>, check: &str| {
+        let passes = |origin: Option<Origin>, check: &str, runs| {
             let mut tally = Tally::new(1, Default::default());
             tally.add(&record(0, Valid, &[]), "");
-            let mut open = record(1, Unknown, &[]);
-            (open.origin, open.undecided) = (origin, vec![check.to_owned()]);
-            tally.add(&open, "");
+            for run in 1..=runs {
+                let mut open = record(run, Unknown, &[]);
+                (open.origin, open.undecided) = (origin.clone(), vec![check.to_owned()]);
+                tally.add(&open, "");
+            }
             DEFAULTS.unmet(&tally, true).is_none()
         };
-        assert!(passes(Some(Origin::fresh(1)), "vacuity"));
-        assert!(!passes(None, "vacuity"));
-        assert!(!passes(Some(Origin::fresh(1)), "liveness"));
+        assert!(passes(Some(Origin::fresh(1)), "vacuity", 1));
+        assert!(!passes(Some(Origin::fresh(1)), "vacuity", 2));
+        assert!(!passes(None, "vacuity", 1));
+        assert!(!passes(Some(Origin::fresh(1)), "liveness", 1));
     }
 }

@@ -355,7 +355,7 @@ impl Summary {
             planned: if state == State::Merged { plan.runs } else { plan.shard_runs() },
             violations: tally.counts.failed,
             undecided: tally.counts.undecided,
-            vacuous_branches: tally.vacuous_branches,
+            vacuous_branches: Criteria::searched_runs(tally),
             ineffective_runs: criteria.ineffective_runs(tally),
             known_runs: tally.runs_in(|key, it| key.is_known && tally.counting(it, today) == 0),
             untested_runs: tally.untested_runs(),
