@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use results::{Span, exit_code, write_atomically};
 use serde_json::json;
@@ -19,7 +20,7 @@ use crate::search::guide::{self, Search};
 use crate::search::interrupts::Interrupts;
 use crate::search::score::list::List;
 use crate::search::score::table::{Row, Total, totals};
-use crate::search::score::{Arm, Score};
+use crate::search::score::{Arm, DEFAULT, Score};
 use crate::search::soak::plan::Shard;
 use crate::words::{plural, shown};
 
@@ -40,9 +41,9 @@ pub struct Arguments {
     flags: ScenarioFlags,
 
     /// The searches to compare.
-    #[arg(long, value_enum, value_delimiter = ',', default_value = "guided,random")]
-    #[arg(help_heading = "Score")]
-    search: Vec<Search>,
+    #[arg(long, value_parser = search_parser(), value_delimiter = ',')]
+    #[arg(default_value = "guided,random", help_heading = "Score")]
+    search: Vec<Choice>,
     /// Also measure the guided search without each of these heuristics, or without each of `all`. One that is off by
     /// default is switched on instead.
     #[arg(long, value_name = "NAMES", value_delimiter = ',', help_heading = "Score")]
@@ -73,6 +74,15 @@ pub struct Arguments {
     /// Output format.
     #[arg(long, value_enum, default_value_t, help_heading = "Output")]
     format: Format,
+}
+
+/// A value of `--search`, as in [`Arm::search`].
+type Choice = Option<Search>;
+
+fn search_parser() -> impl TypedValueParser<Value = Choice> {
+    let named = Search::value_variants().iter().filter_map(Search::to_possible_value);
+    let default = PossibleValue::new(DEFAULT).help("The one that a soak of each bug's system uses");
+    PossibleValuesParser::new(named.chain([default])).map(|it| Search::from_str(&it, false).ok())
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -124,9 +134,9 @@ fn arms(arguments: &Arguments) -> Vec<Arm> {
         "all" => heuristics::names().collect(),
         name => vec![name],
     });
-    let mut searches: Vec<(Search, Option<&str>)> = Vec::new();
+    let mut searches: Vec<(Choice, Option<&str>)> = Vec::new();
     let plain = arguments.search.iter().map(|it| (*it, None));
-    for search in plain.chain(ablated.map(|it| (Search::Guided, Some(it)))) {
+    for search in plain.chain(ablated.map(|it| (Some(Search::Guided), Some(it)))) {
         searches.extend((!searches.contains(&search)).then_some(search));
     }
     let traces: &[Option<bool>] = match arguments.traces {
@@ -135,7 +145,7 @@ fn arms(arguments: &Arguments) -> Vec<Arm> {
         Some(Traces::Off) => &[Some(false)],
         Some(Traces::Both) => &[Some(true), Some(false)],
     };
-    let arm = |traces, &(search, without): &(Search, Option<&str>)| Arm {
+    let arm = |traces, &(search, without): &(Choice, Option<&str>)| Arm {
         search,
         change: without.map(toggled),
         traces,

@@ -156,9 +156,9 @@ fn the_default_search_of_a_product_respects_what_the_user_set() {
     let system = bench.scene.path("system.toml");
     let soak = format!("soak --system {} --mode lockstep --seed 1 --runs 1", system.display());
     for (flags, has_episodes, has_profile) in [
-        ("", true, true),
-        ("--fault-duration 100ms", false, true),
-        ("--min-ok-fraction 0.01", false, false),
+        ("", false, true),
+        ("--corpus out", true, true),
+        ("--corpus out --min-ok-fraction 0.01", false, false),
     ] {
         bench.scene.whitewater(&format!("{soak} {flags} --shrink 0s --fresh --out out"));
         let plan = read_json(&bench.scene.path("out/latest/plan.json"));

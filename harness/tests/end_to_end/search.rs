@@ -138,6 +138,11 @@ fn score_compares_searches_resumes_and_merges_shards() {
     let merged = score(seen);
     assert_eq!(lines(&scene.path("out/trials.1-of-1.jsonl")).len(), 1);
     assert_eq!(score(seen), merged);
+    // The default for these nodes is the guided search, whose trials are done.
+    let mut default = score(&format!("{seen} --search default"))["bugs"][0].take();
+    assert_eq!(default["search"], "default");
+    default["search"] = json!("guided");
+    assert_eq!(default, merged["bugs"][0]);
     for (row, search) in merged["bugs"].as_array().unwrap().iter().zip(["guided", "random"]) {
         assert_eq!((&row["search"], &row["found"]), (&json!(search), &json!(2)), "{merged}");
         assert_eq!(row["checks"], json!(["durable-before-sent"]));

@@ -59,7 +59,8 @@ pub struct Arguments {
     /// Run one shard of the plan, such as `2/5`. All shards need the same --seed.
     #[arg(long, value_name = "I/N", requires = "seed", help_heading = "Soak")]
     shard: Option<Shard>,
-    /// How runs are chosen [default in lockstep, without thresholds and scripts: episodes for a product, else guided].
+    /// How runs are chosen [default: guided for nodes of the lockstep protocol, episodes for a product with --corpus,
+    /// else random].
     #[arg(long, value_enum, help_heading = "Soak")]
     search: Option<Search>,
     /// Also continue from the corpora of the soaks below this directory, such as other shards'.
@@ -210,7 +211,7 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
     let prepared = systems(&cells, &Terminal)?;
     let varied = arguments.vary.iter().map(|it| it.key.as_str());
     let given = Vec::from_iter(scenario.keys().into_iter().chain(varied));
-    let searches = searches(arguments.search, &prepared, limits, &given)?;
+    let searches = searches(arguments, &prepared, limits)?;
     let cells_of = |search| (0..searches.len()).filter(|cell| searches[*cell] == search).collect();
     let profiles = searches.iter().zip(&prepared).map(|(search, it)| search.profile(it, &given));
     let has_thresholds = limits.names().next().is_some();
@@ -248,15 +249,16 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
 
 /// The search of each cell.
 fn searches(
-    search: Option<Search>,
+    arguments: &Arguments,
     prepared: &[Prepared],
     limits: Thresholds,
-    given: &[&str],
 ) -> Result<Vec<Search>, String> {
     // The faults that a search adds lengthen outages, which would distort the thresholds.
     let thresholds = limits.names().next().map(|_| "a soak without performance thresholds");
-    let of_cell = |prepared| match search {
-        None if thresholds.is_none() => Ok(Search::default_for(prepared, given)),
+    let default =
+        if arguments.corpus.is_empty() { Search::default_for } else { Search::with_corpus_for };
+    let of_cell = |prepared| match arguments.search {
+        None if thresholds.is_none() => Ok(default(prepared)),
         None | Some(Search::Random) => Ok(Search::Random),
         Some(search) => match search.obstacle(prepared).or(thresholds) {
             Some(need) => Err(format!("--search {} needs {need}", search.name())),

@@ -69,20 +69,19 @@ impl Search {
         }
     }
 
-    /// The default for this kind of system; see docs/evidence/measurements.md#detection. `given` has
-    /// the keys that the user set.
-    pub fn default_for(prepared: &Prepared, given: &[&str]) -> Search {
-        // Most rivals need a stall, and a recovery needs to know how long a failover takes.
-        let suits_episodes = Search::Episodes.obstacle(prepared).is_none()
-            && prepared.draws(|kind| kind == "stall")
-            && !prepared.heuristics.has(Heuristic::LongFaults)
-            && !given.iter().any(|key| ["fault_interval", "fault_duration"].contains(key));
-        match prepared.backend() {
-            Backend::TracedLockstep if suits_episodes => Search::Episodes,
-            Backend::TracedLockstep => Search::Random,
-            _ if Search::Guided.obstacle(prepared).is_some() => Search::Random,
-            _ => Search::Guided,
+    /// The default for this kind of system; see docs/evidence/measurements.md#detection.
+    pub fn default_for(prepared: &Prepared) -> Search {
+        match Search::with_corpus_for(prepared) {
+            Search::Episodes => Search::Random,
+            search => search,
         }
+    }
+
+    /// The default if the user names a corpus, which random runs would ignore.
+    pub fn with_corpus_for(prepared: &Prepared) -> Search {
+        let is_product = prepared.backend() == Backend::TracedLockstep;
+        let search = if is_product { Search::Episodes } else { Search::Guided };
+        if search.obstacle(prepared).is_some() { Search::Random } else { search }
     }
 
     /// The requirement of this search that the scenario does not meet, if any.

@@ -32,10 +32,14 @@ use list::Bug;
 use table::Row;
 use trial::{Outcome, Trial};
 
+/// The name of an [`Arm`] without a search of its own.
+pub const DEFAULT: &str = "default";
+
 /// A search to measure.
 #[derive(Clone, Debug)]
 pub struct Arm {
-    pub search: Search,
+    /// `None` is the search that a soak of the bug's scenario would use.
+    pub search: Option<Search>,
     /// A change to the heuristics: `NAME` or `no-NAME`.
     pub change: Option<String>,
     /// Whether to record traces; `None` keeps the scenario's setting.
@@ -44,7 +48,10 @@ pub struct Arm {
 
 impl Arm {
     fn name(&self) -> String {
-        let search = self.search.name();
+        self.name_as(self.search.map_or(DEFAULT, Search::name))
+    }
+
+    fn name_as(&self, search: &str) -> String {
         self.change.as_ref().map_or(search.to_owned(), |it| format!("{search} {it}"))
     }
 
@@ -54,11 +61,7 @@ impl Arm {
         if let Some(change) = &self.change {
             scenario.heuristics.get_or_insert_default().push(change.clone());
         }
-        if self.search == Search::Guided {
-            guide::guided(&scenario, &guide::switched_off())
-        } else {
-            scenario
-        }
+        scenario
     }
 }
 
@@ -94,6 +97,7 @@ pub struct Score<'a> {
 struct Case<'a> {
     bug: &'a Bug,
     arm: &'a Arm,
+    search: Search,
     prepared: Prepared,
     /// The index of the first case with the same scenario and arm. Such cases share their trials.
     first: usize,
@@ -183,13 +187,16 @@ impl Score<'_> {
                 scenario.bug.push(bug.name.clone());
                 prepared = prepared.for_scenario(scenario.clone())?;
             }
-            if let Some(need) = arm.search.obstacle(&prepared) {
-                Err(named(&format!(
-                    "--search {} needs {need}; use --search random",
-                    arm.search.name()
-                )))?;
+            let search = arm.search.unwrap_or_else(|| Search::default_for(&prepared));
+            if search == Search::Guided {
+                scenario = guide::guided(&scenario, &guide::switched_off());
+                prepared = prepared.for_scenario(scenario.clone())?;
             }
-            scenario = guide::with_profile(scenario, &arm.search.profile(&prepared, &bug.given));
+            if let Some(need) = search.obstacle(&prepared) {
+                let name = search.name();
+                Err(named(&format!("--search {name} needs {need}; use --search random")))?;
+            }
+            scenario = guide::with_profile(scenario, &search.profile(&prepared, &bug.given));
             let prepared = prepared.for_scenario(scenario.clone())?;
             let version = versions
                 .entry((scenario.system.clone(), scenario.binary.clone()))
@@ -211,7 +218,7 @@ impl Score<'_> {
                 let all = (
                     bug,
                     &scenario,
-                    arm.name(),
+                    arm.name_as(search.name()),
                     first_seed,
                     (self.limit, self.jobs),
                     &*version,
@@ -223,6 +230,7 @@ impl Score<'_> {
             cases.push(Case {
                 bug,
                 arm,
+                search,
                 prepared,
                 first,
                 trials: (0..self.tries).map(trial).collect(),
@@ -238,11 +246,11 @@ impl Score<'_> {
         attempt: usize,
         running: &Path,
     ) -> anyhow::Result<Option<Vec<Outcome>>> {
-        let Case { bug, arm, prepared, trials, .. } = cases[0];
+        let Case { bug, search, prepared, trials, .. } = cases[0];
         let (bugs, first_seed) =
             (&Vec::from_iter(cases.iter().map(|it| it.bug)), trials[attempt].1);
         let jobs = if prepared.backend().is_deterministic() { self.jobs } else { 1 };
-        let (scenario, search) = (prepared.scenario(), arm.search);
+        let (scenario, search) = (prepared.scenario(), *search);
         let trial = Trial { bugs, scenario, search, first_seed, limit: self.limit, jobs };
         let should_stop = || self.interrupts.was_signalled();
         let launcher = Launcher {
