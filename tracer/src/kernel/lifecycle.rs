@@ -24,6 +24,23 @@ use crate::scheduler::thread::Thread;
 use crate::tracee;
 use crate::tracee::{CloneKind, Stop, Until};
 
+/// execve(2) maps 128 KiB of stack below the strings, so this alignment stays within the mapping.
+const STACK_ALIGNMENT: u64 = 64 << 10;
+
+/// Moves `argc` and the vectors of a new image, which end at `end`, down to an aligned address. The
+/// strings above them stay in place, and their length no longer affects the address of any frame.
+fn align_stack(process: Pid, end: u64) -> Result<(), TraceError> {
+    let registers = tracee::registers(process)?;
+    let mut vectors = vec![0; (end - registers.sp()) as usize];
+    let sp = registers.sp() / STACK_ALIGNMENT * STACK_ALIGNMENT;
+    if tracee::read_into(process, registers.sp(), &mut vectors)
+        && tracee::write(process, sp, &vectors)
+    {
+        tracee::set_registers(process, registers.with_sp(sp))?;
+    }
+    Ok(())
+}
+
 impl Kernel {
     pub(crate) fn add_thread(&mut self, id: Pid, process: ProcessIndex) -> usize {
         let at = self.scheduler.add(id, process, self.processes[process].host);
@@ -125,6 +142,9 @@ impl Kernel {
                 _ => {}
             }
             cursor += 16;
+        }
+        if self.aligns_stacks {
+            align_stack(process, cursor + 16)?;
         }
         if let Some(ids) = self.processes[index].deferred_ids.take()
             && let Some(call) = find_syscall(code()).filter(|_| self.patcher.has_pages(index))

@@ -73,6 +73,7 @@ pub(crate) struct Kernel {
     pub(crate) proc_text: Option<(u32, PathBuf, String)>,
     /// A tracee has made a FIFO, so an `open` may block.
     pub(crate) has_fifos: bool,
+    pub(crate) aligns_stacks: bool,
     pub(crate) caveats: Vec<Caveat>,
     /// The first caveat about a busy loop.
     pub(crate) busy_loop: Option<Caveat>,
@@ -117,6 +118,7 @@ impl Kernel {
             hidden: Vec::new(),
             proc_text: None,
             has_fifos: false,
+            aligns_stacks: false,
             caveats: Vec::new(),
             busy_loop: None,
             is_page_ahead: false,

@@ -234,6 +234,12 @@ impl Machine {
         self.kernel.scheduler.throttles_polling = true;
     }
 
+    /// Starts the stack of each new program at the same address, as long as its arguments and
+    /// environment take less than 50 KiB.
+    pub fn align_stacks(&mut self) {
+        self.kernel.aligns_stacks = true;
+    }
+
     /// Allows power-loss outcomes that ext4 and XFS exclude, for programs that start from now on.
     pub fn assume_only_posix(&mut self) {
         self.is_posix = true;

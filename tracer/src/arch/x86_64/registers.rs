@@ -28,6 +28,7 @@ pub(crate) trait SyscallAbi: Sized {
     fn with_number(self, number: i64) -> Self;
     fn with_arg(self, index: usize, value: u64) -> Self;
     fn with_result(self, result: i64) -> Self;
+    fn with_sp(self, sp: u64) -> Self;
     /// Prepares to execute the `syscall` instruction at `ip`.
     fn calling(self, ip: u64, number: i64) -> Self;
 
@@ -92,6 +93,10 @@ impl SyscallAbi for Registers {
 
     fn with_result(self, result: i64) -> Self {
         Registers { rax: result as u64, ..self }
+    }
+
+    fn with_sp(self, sp: u64) -> Self {
+        Registers { rsp: sp, ..self }
     }
 
     fn calling(self, ip: u64, number: i64) -> Self {
