@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use rustc_hash::FxHashMap;
 
 use super::call::{self, Call, Request, Time};
+use super::circumstance::Sightings;
 use super::log::{Log, Message};
 use super::{Anomalies, Problem};
 
@@ -42,6 +43,11 @@ impl Consumer<'_> {
 
     fn may_have_acknowledged(&self, message: &Message<'_>, time: Time) -> bool {
         self.acknowledged.get(&message.sequence).is_some_and(|start| *start < time)
+    }
+
+    fn needs(&self, message: &Message<'_>, time: Time) -> bool {
+        let is_earlier = |it: &Filter| it.call.end.is_some_and(|end| end < message.sent.start);
+        self.filters.iter().any(is_earlier) && self.awaits(message, time)
     }
 
     /// Whether a message is certainly outstanding at `time`. The message must match every filter
@@ -103,8 +109,32 @@ impl<'a> Consumers<'a> {
 
     /// Whether the message is still outstanding for a consumer that existed before it was sent.
     pub fn need(&self, message: &Message<'_>, time: Time) -> bool {
-        let is_earlier = |it: &Filter| it.call.end.is_some_and(|end| end < message.sent.start);
-        self.0.values().any(|it| it.filters.iter().any(is_earlier) && it.awaits(message, time))
+        self.0.values().any(|it| it.needs(message, time))
+    }
+
+    /// The consumers for which the message is certainly outstanding.
+    pub fn awaiting(&self, message: &Message<'_>, time: Time) -> impl Iterator<Item = &'a str> {
+        let exists = move |it: &Consumer| it.filters.iter().any(|it| it.call.start < time);
+        self.0.iter().filter(move |it| exists(it.1) && it.1.awaits(message, time)).map(|it| *it.0)
+    }
+
+    /// If an update had removed the filter of every consumer that needs the message: one such
+    /// update.
+    pub fn filter_removal(&self, message: &Message<'_>, time: Time) -> Option<&'a Call<'a>> {
+        let removal = |it: &Consumer<'a>| {
+            let filtered = it.filters.iter().position(|it| !it.subjects.is_empty())?;
+            let applies =
+                |it: &&Filter| it.call.start < message.known && message.sent.start < it.replaced;
+            Some(
+                it.filters[filtered..]
+                    .iter()
+                    .filter(applies)
+                    .find(|it| it.subjects.is_empty())?
+                    .call,
+            )
+        };
+        let removals = self.0.values().filter(|it| it.needs(message, time)).map(removal);
+        removals.collect::<Option<Vec<_>>>()?.pop()
     }
 
     pub fn check(
@@ -112,6 +142,7 @@ impl<'a> Consumers<'a> {
         calls: &'a [Call<'a>],
         log: &Log<'a>,
         may_remove: &dyn Fn(&Message<'a>, Time) -> bool,
+        sightings: &Sightings<'a>,
         found: &mut Anomalies,
     ) {
         let mut confirmed: FxHashMap<(&str, i64), (Time, &Call)> = FxHashMap::default();
@@ -152,13 +183,14 @@ impl<'a> Consumers<'a> {
             }
         }
         for ((name, _), (consumer, fetch, end)) in drained {
-            let mut earlier = log.messages.values().filter(|it| it.known < fetch.start);
-            if let Some(it) = earlier.find(|it| consumer.awaits(it, end) && !may_remove(it, end)) {
+            let earlier = log.messages.values().filter(|it| it.known < fetch.start);
+            for it in earlier.filter(|it| consumer.awaits(it, end) && !may_remove(it, end)) {
                 let sequence = it.sequence;
                 let why = format!(
                     "{name} has nothing pending, but sequence {sequence} is unacknowledged"
                 );
-                found.add("skipped-message", why, &[it.sent, it.witness, fetch]);
+                let purge = sightings.subject_purged(name, it, end);
+                found.add_with("skipped-message", why, &[it.sent, it.witness, fetch], purge);
             }
         }
     }

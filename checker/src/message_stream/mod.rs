@@ -6,6 +6,7 @@
 //! message counts as lost only if no operation invoked so far can have removed it.
 
 mod call;
+mod circumstance;
 mod consumers;
 mod log;
 mod progress;
@@ -17,6 +18,7 @@ use std::collections::BTreeMap;
 use crate::history::{History, Operation};
 use crate::value::Value;
 use call::Call;
+use circumstance::{Circumstance, Sightings};
 use consumers::Consumers;
 use log::Log;
 use retention::Retention;
@@ -47,6 +49,8 @@ pub const OPERATIONS: [&str; 13] = [
 pub struct Violation {
     /// Its stable name, such as `lost-message`.
     pub anomaly: &'static str,
+    /// What the history shows about its cause, such as `filter removed`. The name is stable.
+    pub circumstance: Option<&'static str>,
     /// The anomaly, as a sentence.
     pub why: String,
     /// The operations that prove it.
@@ -87,7 +91,7 @@ impl Violation {
         let mut operations: Vec<Operation> = calls.iter().map(|it| it.operation.clone()).collect();
         operations.sort_by_key(|it| it.invoked);
         operations.dedup();
-        Violation { anomaly, why, operations }
+        Violation { anomaly, circumstance: None, why, operations }
     }
 }
 
@@ -98,8 +102,22 @@ struct Anomalies(Vec<Violation>);
 
 impl Anomalies {
     fn add(&mut self, anomaly: &'static str, why: String, calls: &[&Call<'_>]) {
-        if self.0.iter().all(|it| it.anomaly != anomaly) {
-            self.0.push(Violation::new(anomaly, why, calls));
+        self.add_with(anomaly, why, calls, None);
+    }
+
+    /// Each circumstance counts as a kind of its own, so that a known defect hides no other.
+    fn add_with(
+        &mut self,
+        anomaly: &'static str,
+        why: String,
+        calls: &[&Call<'_>],
+        found: Option<Circumstance<'_>>,
+    ) {
+        let circumstance = found.as_ref().map(|it| it.name);
+        if self.0.iter().all(|it| (it.anomaly, it.circumstance) != (anomaly, circumstance)) {
+            let why = why + found.as_ref().map_or("", |it| &it.clause);
+            let calls = Vec::from_iter(calls.iter().copied().chain(found.and_then(|it| it.call)));
+            self.0.push(Violation { circumstance, ..Violation::new(anomaly, why, &calls) });
         }
     }
 }
@@ -149,12 +167,13 @@ fn check_safety(calls: &[Call<'_>], totals: &mut Judgement, found: &mut Anomalie
     let consumers = Consumers::of(calls)?;
     let retention = Retention::of(calls, &log, &consumers)?;
     retention.check_publishes(found);
-    let lost = reads::check(calls, &log, &retention, found);
+    let sightings = Sightings::of(calls);
+    let lost = reads::check(calls, &log, &retention, &sightings, found);
     // A message that the stream lost is already reported, so do not also blame a consumer for
     // skipping it.
     let may_be_gone = |message: &log::Message<'_>, time| {
         retention.may_remove(message, time, None) || lost.contains(&message.sequence)
     };
-    consumers.check(calls, &log, &may_be_gone, found);
+    consumers.check(calls, &log, &may_be_gone, &sightings, found);
     Ok(())
 }

@@ -7,6 +7,7 @@ use rustc_hash::FxHashMap;
 
 use super::Anomalies;
 use super::call::{self, Call, Policy, Request, Source};
+use super::circumstance::{Circumstance, Sightings};
 use super::log::{Log, Scope};
 use super::retention::Retention;
 
@@ -15,6 +16,7 @@ pub(super) fn check<'a>(
     calls: &'a [Call<'a>],
     log: &Log<'a>,
     retention: &Retention<'a>,
+    sightings: &Sightings<'a>,
     found: &mut Anomalies,
 ) -> BTreeSet<i64> {
     let mut lost = BTreeSet::new();
@@ -68,7 +70,13 @@ pub(super) fn check<'a>(
                 };
                 let why =
                     format!("a read up to sequence {to} lacks {sequence}, which nothing removed");
-                found.add(anomaly, why, &[it.sent, it.witness, call]);
+                let circumstance = (source == Source::Origin).then(|| {
+                    (sightings.copy(it, call))
+                        .or_else(|| retention.filter_removed(it, end))
+                        .or_else(|| retention.subject_purged(sightings, it, end))
+                        .unwrap_or_else(Circumstance::no_copy)
+                });
+                found.add_with(anomaly, why, &[it.sent, it.witness, call], circumstance);
             }
         }
         if let Some(last) = last {

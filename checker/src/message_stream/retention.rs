@@ -4,6 +4,7 @@
 use rustc_hash::FxHashMap;
 
 use super::call::{self, Call, Config, Policy, Request, Time};
+use super::circumstance::{Circumstance, Sightings};
 use super::consumers::Consumers;
 use super::log::{Log, Message, Scope};
 use super::{Anomalies, Problem};
@@ -145,6 +146,29 @@ impl<'a> Retention<'a> {
             }
     }
 
+    /// Whether an interest stream may have discarded a message because of a removed filter.
+    pub fn filter_removed(&self, message: &Message<'a>, time: Time) -> Option<Circumstance<'a>> {
+        let has_interest = self.config.policy == Policy::Interest;
+        has_interest
+            .then(|| self.consumers.filter_removal(message, time))?
+            .map(Circumstance::filter_removed)
+    }
+
+    /// Whether a purge of another subject explains why no consumer has kept a message in the stream.
+    pub fn subject_purged(
+        &self,
+        sightings: &Sightings<'a>,
+        message: &Message<'a>,
+        time: Time,
+    ) -> Option<Circumstance<'a>> {
+        let names =
+            self.consumers.awaiting(message, time).filter(|_| self.config.policy != Policy::Limits);
+        names
+            .map(|it| sightings.subject_purged(it, message, time))
+            .collect::<Option<Vec<_>>>()?
+            .pop()
+    }
+
     /// An acknowledged removal of `message` that completed before some message up to `last` was
     /// sent. A replica whose stream ends at `last` must have applied that removal.
     pub fn removal(&self, message: &Message<'a>, last: i64) -> Option<&'a Call<'a>> {
@@ -163,10 +187,12 @@ impl<'a> Retention<'a> {
                 // A duplicate is allowed if the first copy may have been removed, because a server
                 // may rebuild its deduplication ids from the messages that it still has.
                 if !self.may_remove(first, second.known, None) {
+                    let removed = self.filter_removed(first, second.known);
                     let (value, first, second) = (&publish.value, first.sequence, second.sequence);
                     let why =
                         format!("a retry stored {value} of sequence {first} again, at {second}");
-                    found.add("not-deduplicated", why, &[it.sent, copy.witness, it.witness]);
+                    let calls = [it.sent, copy.witness, it.witness];
+                    found.add_with("not-deduplicated", why, &calls, removed);
                 }
             }
             if let Some(after) = publish.after.filter(|after| *after != sequence - 1) {
@@ -184,7 +210,9 @@ impl<'a> Retention<'a> {
                 let why = format!(
                     "a publish got sequence {sequence}, although {after} was not the last of {subject:?}"
                 );
-                found.add("ignored-condition", why, &[other.witness, it.sent, it.witness]);
+                let removed = between.and_then(|other| self.filter_removed(other, it.known));
+                let calls = [other.witness, it.sent, it.witness];
+                found.add_with("ignored-condition", why, &calls, removed);
             }
         }
     }

@@ -304,6 +304,57 @@ fn an_anomaly_of_a_stream_hides_no_other_kind() {
 }
 
 #[test]
+fn the_circumstance_of_a_loss_tells_defects_apart() {
+    let circumstances = |steps: &[(&'static str, Json, Json)]| {
+        let mut history = Recorder::default();
+        for (f, value, reply) in steps {
+            let operation = Operation { f, key: Some("s".into()), value: value.clone() };
+            history.push(0, &operation, EventKind::Invoke, &operation.value);
+            history.complete(0, &operation, &Outcome::Ok(reply.clone()));
+        }
+        let found = judge(&history.0.finish(), &|_| false).violations;
+        Vec::from_iter(found.iter().map(|it| it.circumstance.unwrap_or(it.anomaly)))
+    };
+    let create = || ("create", json!({ "retention": "interest" }), json!({}));
+    let subscribe = |name: &str, subjects: &[&str]| {
+        ("subscribe", json!({ "consumer": name, "subjects": subjects }), json!({}))
+    };
+    let message = |it: u64| json!({ "sequence": it, "subject": "a", "value": it });
+    let publish =
+        |it: u64| ("publish", json!({ "subject": "a", "value": it }), json!({ "sequence": it }));
+    let scan = |node: &str, messages: &[Json]| {
+        ("scan", json!({ "node": node }), json!({ "last": 2, "messages": messages }))
+    };
+    let [filtered, open] = [subscribe("c", &["a"]), subscribe("c", &[])];
+    let with = |first: &[_], last: &[_]| {
+        circumstances(
+            &[&[create()], first, &[publish(1), publish(2)], last, &[scan("n1", &[])]].concat(),
+        )
+    };
+    assert_eq!(with(&[filtered.clone(), open.clone()], &[]), ["filter removed"]);
+    assert_eq!(with(&[open.clone(), filtered.clone()], &[]), ["no copy"]);
+    // Another consumer still has interest, so the removal explains nothing.
+    assert_eq!(with(&[filtered.clone(), open.clone(), subscribe("d", &[])], &[]), ["no copy"]);
+    let open = [open];
+    assert_eq!(with(&open, &[scan("n2", &[message(1), message(2)])]), ["replicas differ"]);
+    let fetch =
+        ("fetch", json!({ "consumer": "c" }), json!({ "messages": [message(1), message(2)] }));
+    let purge = ("purge", json!({ "subject": "b" }), json!({}));
+    let ack = ("ack", json!({ "consumer": "c", "sequences": [2] }), json!({}));
+    assert_eq!(with(&open, &[fetch.clone(), purge.clone(), ack.clone()]), ["subject purged"]);
+    // The purge does not explain the loss for a consumer that never had the message.
+    let two = [open[0].clone(), subscribe("d", &[])];
+    assert_eq!(with(&two, &[fetch.clone(), purge.clone(), ack.clone()]), ["no copy"]);
+    assert_eq!(with(&open, &[purge, fetch, ack]), ["no copy"]);
+    // Nor does a removed filter explain why only some replicas lack it.
+    let copy = [scan("n2", &[message(1), message(2)])];
+    assert_eq!(with(&[filtered.clone(), open[0].clone()], &copy), ["replicas differ"]);
+    // A loss that the removal explains hides no other.
+    let both = [create(), filtered, publish(1), open[0].clone(), publish(2), scan("n1", &[])];
+    assert_eq!(circumstances(&both), ["no copy", "filter removed"]);
+}
+
+#[test]
 fn the_drain_does_not_repair_a_consumer_that_stopped_redelivering() {
     for forgets in [false, true] {
         let settings =
