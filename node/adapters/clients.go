@@ -1,4 +1,4 @@
-// Shared by the Go client programs: the request loop, error codes and assertions.
+// Shared by the Go client programs: the request loop, error codes, assertions and the record of API calls.
 
 package main
 
@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -108,6 +109,9 @@ func dispatch(ctx context.Context, request envelope, handlers map[string]Handler
 	if err := json.Unmarshal(request.Body, &head); err != nil {
 		log.Fatalf("cannot read a request: %v", err)
 	}
+	if head.Type == "status" || head.Type == "local-read" {
+		ctx = As(ctx, Monitor)
+	}
 	var fields Fields
 	var err error
 	if handler, ok := handlers[head.Type]; ok {
@@ -150,4 +154,115 @@ func Always(holds bool, message string, details Fields) {
 	if err != nil {
 		log.Fatalf("cannot record an assertion: %v", err)
 	}
+}
+
+// A Role says on whose behalf an API call is made.
+type Role int
+
+const (
+	Workload Role = iota
+	Operator
+	Monitor // Its calls are not recorded.
+)
+
+type roleKey struct{}
+
+// As returns a context whose calls have this role.
+func As(ctx context.Context, role Role) context.Context {
+	return context.WithValue(ctx, roleKey{}, role)
+}
+
+// RoleOf returns the role that As has set, or else Workload.
+func RoleOf(ctx context.Context) Role {
+	role, _ := ctx.Value(roleKey{}).(Role)
+	return role
+}
+
+// A Call is a request in the product's own API. Reports show these (docs/reference/system-files.md#api-calls).
+type Call struct {
+	Node    string `json:"node"`
+	Name    string `json:"call"`
+	Request string `json:"request,omitempty"`
+	// The key of the history that the call concerns, if any.
+	Key        string `json:"key,omitempty"`
+	IsReadOnly bool   `json:"read_only,omitempty"`
+}
+
+// A Pending call receives results. The methods of a nil Pending do nothing.
+type Pending struct {
+	id      int64
+	results atomic.Int64
+}
+
+const (
+	resultsMax  = 16
+	callTextMax = 2000
+)
+
+var (
+	callIDs  atomic.Int64
+	callFile = sync.OnceValue(func() *json.Encoder {
+		output := io.Discard
+		if directory := os.Getenv("ANTITHESIS_OUTPUT_DIR"); directory != "" {
+			if file, err := os.OpenFile(filepath.Join(directory, "calls.jsonl"), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644); err == nil {
+				output = file
+			}
+		}
+		encoder := json.NewEncoder(output)
+		encoder.SetEscapeHTML(false)
+		return encoder
+	})
+	recording sync.Mutex
+)
+
+// recordCall ignores errors, because no verdict depends on the record.
+func recordCall(record any) {
+	recording.Lock()
+	defer recording.Unlock()
+	_ = callFile().Encode(record)
+}
+
+func abridged(text string) string {
+	if len(text) <= callTextMax {
+		return text
+	}
+	return fmt.Sprintf("%s… (%d bytes)", text[:callTextMax], len(text))
+}
+
+// DescribeCalls tells the reader of a bug report how to make the calls.
+func DescribeCalls(text string) { recordCall(Fields{"about": text}) }
+
+// Begin records a call that is about to be sent.
+func (c Call) Begin(role Role) *Pending {
+	if role == Monitor {
+		return nil
+	}
+	c.Request = abridged(c.Request)
+	pending := &Pending{id: callIDs.Add(1)}
+	recordCall(struct {
+		ID   int64 `json:"id"`
+		Time int64 `json:"time"`
+		Call
+		IsOperator bool `json:"operator,omitempty"`
+	}{pending.id, time.Now().UnixNano(), c, role == Operator})
+	return pending
+}
+
+// Result records a reply or an error. Only the first few of a stream of replies are rendered.
+func (p *Pending) Result(render func() string, err error) {
+	if p == nil {
+		return
+	}
+	record := Fields{"id": p.id, "time": time.Now().UnixNano()}
+	switch count := p.results.Add(1); {
+	case count > resultsMax+1:
+		return
+	case count > resultsMax:
+		record["result"] = "…"
+	case err != nil:
+		record["error"] = abridged(err.Error())
+	default:
+		record["result"] = abridged(render())
+	}
+	recordCall(record)
 }

@@ -74,7 +74,7 @@ func at(node string) *clientv3.Client {
 					Backoff:           backoff.Config{BaseDelay: reconnectDelay, Multiplier: 1, MaxDelay: reconnectDelay},
 					MinConnectTimeout: requestTimeout,
 				}),
-				grpc.WithChainUnaryInterceptor(interceptor(node)),
+				grpc.WithChainUnaryInterceptor(interceptor(node)), grpc.WithChainStreamInterceptor(streamRecorder(node)),
 			},
 		})
 		if err != nil {
@@ -105,7 +105,9 @@ func interceptor(node string) grpc.UnaryClientInterceptor {
 		if err != nil {
 			return err
 		}
+		call := beginCall(ctx, node, method, request)
 		err = invoke(ctx, method, request, reply, conn, append(options, grpc.WaitForReady(false))...)
+		endCall(call, reply, err)
 		dropInvalidToken(node, err)
 		for known, code := range definite {
 			if is(err, known) {

@@ -174,6 +174,7 @@ func txn(ctx context.Context, node string, r kvRequest) (Fields, error) {
 // `compact`, for which this program chooses one.
 func compact(ctx context.Context, node string, r kvRequest) (Fields, error) {
 	if r.Revision == 0 {
+		ctx = As(ctx, Operator)
 		current, err := localRange(ctx, node, 0, clientv3.WithCountOnly())
 		if err != nil {
 			return nil, err

@@ -34,6 +34,7 @@ func main() {
 		"defragment": Handle(defragment), "update-member": operator(updateMember),
 		"force-new-cluster": operator(prepareForce), "restore": operator(prepareRestore),
 	})
+	DescribeCalls(aboutCalls)
 	Serve(requestTimeout, handlers)
 }
 
@@ -44,7 +45,7 @@ var operating = make(chan struct{}, 1)
 // their errors are indefinite.
 func operator[R any](answer func(context.Context, string, R) (Fields, error)) Handler {
 	return func(ctx context.Context, node string, body json.RawMessage) (Fields, error) {
-		ctx, cancel := context.WithTimeout(ctx, operatorTimeout)
+		ctx, cancel := context.WithTimeout(As(ctx, Operator), operatorTimeout)
 		defer cancel()
 		select {
 		case operating <- struct{}{}:

@@ -70,7 +70,7 @@ func nodeStatus(ctx context.Context, node string, _ struct{}) (Fields, error) {
 }
 
 func defragment(ctx context.Context, node string, _ struct{}) (Fields, error) {
-	return nil, errorOf(maintenance(node).Defragment(ctx, &pb.DefragmentRequest{}))
+	return nil, errorOf(maintenance(node).Defragment(As(ctx, Operator), &pb.DefragmentRequest{}))
 }
 
 type versions struct {

@@ -72,7 +72,7 @@ func (c *connection) stepDown(subject, to string) {
 // transferLeader moves the leadership of all groups, but waits only for the meta group's new
 // leader.
 func (c *connection) transferLeader(ctx context.Context, request struct{ To string }) (Fields, error) {
-	system, err := connect(c.node, true)
+	system, err := connect(c.node, true, Operator)
 	if err != nil {
 		return nil, unavailable(err)
 	}

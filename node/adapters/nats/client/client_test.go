@@ -159,3 +159,26 @@ func TestCountsThatContradictTheMessagesOrTheLimitAreViolations(t *testing.T) {
 		}
 	}
 }
+
+func TestFramesSurviveAnySplit(t *testing.T) {
+	const traffic = "PING\r\nHPUB a inbox 18 24\r\nNATS/1.0\r\nK: v\r\n\r\n7\n\r\nab\r\nMSG inbox 1 2\r\n{}\r\n"
+	for cut := range len(traffic) {
+		var stream frames
+		var seen []string
+		for _, part := range []string{traffic[:cut], traffic[cut:]} {
+			stream.push([]byte(part), func(f frame) { seen = append(seen, fmt.Sprint(f.words, f.text())) })
+		}
+		if got := strings.Join(seen, "; "); got != "[HPUB a inbox][K: v] 7; [MSG inbox 1]{}" {
+			t.Errorf("cut at %d: %s", cut, got)
+		}
+	}
+}
+
+func FuzzTap(f *testing.F) {
+	f.Add([]byte("SUB i 1\r\nPUB a i 2\r\n{}\r\nHMSG i 1 4 6\r\nNATS{}\r\n"))
+	f.Fuzz(func(_ *testing.T, traffic []byte) {
+		conn := tap{inboxes: map[string]string{}, pending: map[string]*Pending{}}
+		conn.sent.push(traffic, conn.request)
+		conn.received.push(traffic, conn.reply)
+	})
+}

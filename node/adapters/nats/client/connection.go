@@ -1,4 +1,4 @@
-// One connection to each node. The library never reconnects, so it neither resends nor moves to another node.
+// One connection to each node for each role. The library never reconnects, so it neither resends nor moves to another node.
 
 package main
 
@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -27,6 +28,7 @@ type connection struct {
 type endpoint struct {
 	node     string
 	isSystem bool
+	role     Role
 }
 
 type slot struct {
@@ -47,8 +49,8 @@ func dial(node, address string, options ...nats.Option) (*nats.Conn, error) {
 	return conn, err
 }
 
-func connect(node string, isSystem bool) (*connection, error) {
-	found, _ := slots.LoadOrStore(endpoint{node, isSystem}, &slot{})
+func connect(node string, isSystem bool, role Role) (*connection, error) {
+	found, _ := slots.LoadOrStore(endpoint{node, isSystem, role}, &slot{})
 	s := found.(*slot)
 	s.Lock()
 	current := s.current
@@ -57,6 +59,7 @@ func connect(node string, isSystem bool) (*connection, error) {
 		return current, nil
 	}
 	options := []nats.Option{nats.NoReconnect(), nats.Timeout(time.Second), nats.PingInterval(3 * time.Second)}
+	options = append(options, nats.SetCustomDialer(tapper{net.Dialer{Timeout: time.Second}, node, role}))
 	if isSystem {
 		options = append(options, nats.UserInfo("admin", "admin"))
 	}

@@ -3,6 +3,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"flag"
 	"strings"
 	"time"
@@ -25,7 +26,7 @@ func fullReplicas() int { return min(5, len(nodes())) }
 // connected adapts a handler that needs a connection to its node.
 func connected[R any](answer func(*connection, context.Context, R) (Fields, error)) Handler {
 	return Handle(func(ctx context.Context, node string, request R) (Fields, error) {
-		c, err := connect(node, false)
+		c, err := connect(node, false, RoleOf(ctx))
 		if err != nil {
 			return nil, unavailable(err)
 		}
@@ -35,7 +36,16 @@ func connected[R any](answer func(*connection, context.Context, R) (Fields, erro
 
 func main() {
 	flag.Parse()
-	Serve(8*time.Second, map[string]Handler{
+	actions := map[string]Handler{
+		"transfer_leader": connected((*connection).transferLeader),
+		"new-stream":      connected((*connection).newStream),
+		"scale":           onAnyStream((*connection).scale),
+		"scale-one":       onAnyStream((*connection).scaleOne),
+		"scale-consumer":  onAnyStream((*connection).scaleConsumer),
+		"remove-peer":     onAnyStream((*connection).removePeer),
+		"back-up":         onAnyStream((*connection).backUp),
+	}
+	handlers := map[string]Handler{
 		"add":  connected((*connection).add),
 		"read": connected((*connection).readSet),
 
@@ -55,13 +65,12 @@ func main() {
 
 		"status":     Handle(status),
 		"local-read": connected((*connection).localRead),
-
-		"transfer_leader": connected((*connection).transferLeader),
-		"new-stream":      connected((*connection).newStream),
-		"scale":           onAnyStream((*connection).scale),
-		"scale-one":       onAnyStream((*connection).scaleOne),
-		"scale-consumer":  onAnyStream((*connection).scaleConsumer),
-		"remove-peer":     onAnyStream((*connection).removePeer),
-		"back-up":         onAnyStream((*connection).backUp),
-	})
+	}
+	for name, act := range actions {
+		handlers[name] = func(ctx context.Context, node string, body json.RawMessage) (Fields, error) {
+			return act(As(ctx, Operator), node, body)
+		}
+	}
+	DescribeCalls(aboutCalls)
+	Serve(8*time.Second, handlers)
 }

@@ -180,6 +180,9 @@ func (c *connection) scan(ctx context.Context, s *stream, request scan) (Fields,
 	switch {
 	case err != nil:
 		return nil, unavailable(err)
+	case isExact && request.Until == 0 && uint64(len(messages)) != local.State.Msgs:
+		// The replica's state contradicts its replies, so they do not show what it lacks.
+		return nil, unavailable(errors.New("the scan is incomplete"))
 	case isExact:
 		if request.Until > 0 {
 			checkCount(c.node, local, messages)

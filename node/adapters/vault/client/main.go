@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -39,7 +40,7 @@ func isResponse(err error, status int, text string) bool {
 }
 
 // exchange sends a GET, or a POST if there are fields, and returns the body of the response.
-func exchange(ctx context.Context, node, path string, fields Fields) ([]byte, error) {
+func exchange(ctx context.Context, node, path string, fields Fields) (body []byte, err error) {
 	method, content := "GET", new(bytes.Buffer)
 	if fields != nil {
 		method = "POST"
@@ -47,6 +48,12 @@ func exchange(ctx context.Context, node, path string, fields Fields) ([]byte, er
 			return nil, err
 		}
 	}
+	recorded := Call{Node: node, Name: method + " /v1/" + path, Request: strings.TrimSpace(content.String()), IsReadOnly: fields == nil}
+	if key, isSecret := strings.CutPrefix(path, "kv/data/"); isSecret {
+		recorded.Key = key
+	}
+	pending := recorded.Begin(RoleOf(ctx))
+	defer func() { pending.Result(func() string { return essence(body) }, err) }()
 	request, err := http.NewRequestWithContext(ctx, method, "http://"+node+":8200/v1/"+path, content)
 	if err != nil {
 		return nil, err
@@ -61,11 +68,20 @@ func exchange(ctx context.Context, node, path string, fields Fields) ([]byte, er
 		return nil, err
 	}
 	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
+	body, err = io.ReadAll(response.Body)
 	if err == nil && response.StatusCode/100 != 2 {
 		err = &httpError{response.StatusCode, bytes.TrimSpace(body)}
 	}
 	return body, err
+}
+
+// essence returns the field `data` of a response, or else all of it.
+func essence(body []byte) string {
+	var envelope struct{ Data json.RawMessage }
+	if json.Unmarshal(body, &envelope) == nil && envelope.Data != nil {
+		body = envelope.Data
+	}
+	return string(bytes.TrimSpace(body))
 }
 
 // call is exchange with a JSON response.
@@ -79,6 +95,7 @@ func call(ctx context.Context, node, path string, fields Fields, result any) err
 
 func main() {
 	flag.Parse()
+	DescribeCalls("Each call is a request to the HTTP API on port 8200, with the root token in X-Vault-Token. Redirects are not followed.")
 	Serve(20*time.Second, map[string]Handler{
 		"after_start": Handle(afterStart),
 		"setup":       Handle(setup),

@@ -42,6 +42,7 @@ func unsealKey(ctx context.Context) (string, error) {
 
 // afterStart unseals a node. A joining node accepts the key, but stays sealed for another second.
 func afterStart(ctx context.Context, node string, start struct{ Incarnation int }) (Fields, error) {
+	ctx = As(ctx, Operator)
 	key, err := unsealKey(ctx)
 	if err != nil {
 		return nil, err
@@ -65,6 +66,7 @@ func afterStart(ctx context.Context, node string, start struct{ Incarnation int 
 
 // setup mounts the secrets engine, and succeeds once autopilot has promoted all nodes to voters.
 func setup(ctx context.Context, node string, _ struct{}) (Fields, error) {
+	ctx = As(ctx, Operator)
 	_, err := exchange(ctx, node, "sys/mounts/kv", Fields{"type": "kv-v2"})
 	if err != nil && !isResponse(err, http.StatusBadRequest, "already in use") {
 		return nil, err

@@ -1,0 +1,187 @@
+// Records requests and their replies for reports. The library has no hook for all of them, so this
+// file reads the client protocol: https://docs.nats.io/reference/reference-protocols/nats-protocol.
+
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+)
+
+const aboutCalls = "Each call is a NATS request on port 4222: its subject, then its headers in brackets, and its payload. " +
+	"Requests for $JS.API.META use the system account. " +
+	"A message's payload is a number, a newline and padding. Only the number is shown, and the size if that is large. " +
+	"To acknowledge a message, send the request to its reply subject. " +
+	"A direct get reads the replica of the server that receives it, whose state is also at /jsz?streams=true on port 8222. " +
+	"nats-server-sdk is nats-server, built with its assertions."
+
+var readOnly = regexp.MustCompile(`^\$JS\.API\.(.*\.)?(INFO|GET)\b`)
+
+// Fields of API replies that repeat the request, or explain nothing to a reader.
+var omitted = []string{"type", "config", "created", "ts", "did_create", "stream_name", "first_ts", "last_ts", "last_active", "active", "peer", "raft_group", "leader_since", "system_account", "traffic_account"}
+
+// A frame is a line of the protocol, and the headers and payload that follow it.
+type frame struct {
+	words            []string
+	headers, payload []byte
+}
+
+// frames splits one direction of a connection.
+type frames []byte
+
+func (f *frames) push(data []byte, take func(frame)) {
+	*f = append(*f, data...)
+	for {
+		line, rest, isWhole := bytes.Cut(*f, []byte("\r\n"))
+		if !isWhole {
+			return
+		}
+		next := frame{words: strings.Fields(string(line))}
+		if last := len(next.words) - 1; last >= 2 && slices.Contains([]string{"PUB", "HPUB", "MSG", "HMSG"}, next.words[0]) {
+			size, _ := strconv.ParseUint(next.words[last], 10, 30)
+			if len(rest) < int(size)+2 {
+				return
+			}
+			next.words, next.payload, rest = next.words[:last], rest[:size], rest[size+2:]
+			if next.words[0][0] == 'H' {
+				headers, _ := strconv.ParseUint(next.words[last-1], 10, 30)
+				next.words, next.headers, next.payload = next.words[:last-1], next.payload[:min(headers, size)], next.payload[min(headers, size):]
+			}
+		}
+		*f = rest
+		if len(next.words) >= 2 {
+			take(next)
+		}
+	}
+}
+
+func (f frame) text() string {
+	var parts []string
+	for header := range strings.SplitSeq(strings.TrimPrefix(string(f.headers), "NATS/1.0"), "\r\n") {
+		if header = strings.TrimSpace(header); header != "" && !strings.HasPrefix(header, "Nats-Time-Stamp") {
+			parts = append(parts, "["+header+"]")
+		}
+	}
+	value, _, _ := bytes.Cut(f.payload, []byte("\n"))
+	if parts = append(parts, string(value)); len(f.payload) > len(value)+1000 {
+		parts = append(parts, fmt.Sprintf("(%d bytes)", len(f.payload)))
+	}
+	return strings.ReplaceAll(strings.TrimSpace(strings.Join(parts, " ")), `\u003e`, ">")
+}
+
+func prune(value any) any {
+	switch value := value.(type) {
+	case map[string]any:
+		for _, name := range omitted {
+			delete(value, name)
+		}
+		for _, field := range value {
+			prune(field)
+		}
+	case []any:
+		for _, item := range value {
+			prune(item)
+		}
+	}
+	return value
+}
+
+// historyKey returns the history's name of the stream that a subject names, if any.
+func historyKey(subject string) (key string) {
+	registry.Lock()
+	defer registry.Unlock()
+	for _, s := range streams {
+		isNamed := strings.HasPrefix(subject, "$JS.") && !s.isDeleted &&
+			slices.ContainsFunc(strings.Split(subject, "."), func(it string) bool { return it == s.text || it == s.mirrorName() })
+		if isNamed || strings.HasPrefix(subject, s.prefix) {
+			key = s.Stream
+		}
+	}
+	return key
+}
+
+// A tap is a connection that records its traffic.
+type tap struct {
+	net.Conn
+	node string
+	role Role
+
+	mutex          sync.Mutex
+	sent, received frames
+	inboxes        map[string]string   // The subject of each subscription, by its ID.
+	pending        map[string]*Pending // By reply subject.
+}
+
+// A tapper is a dialer for the library.
+type tapper struct {
+	net.Dialer
+	node string
+	role Role
+}
+
+func (t tapper) Dial(network, address string) (net.Conn, error) {
+	conn, err := t.Dialer.Dial(network, address)
+	if err != nil || t.role == Monitor {
+		return conn, err
+	}
+	return &tap{Conn: conn, node: t.node, role: t.role, inboxes: map[string]string{}, pending: map[string]*Pending{}}, nil
+}
+
+func (t *tap) Write(data []byte) (int, error) {
+	t.mutex.Lock()
+	t.sent.push(data, t.request)
+	t.mutex.Unlock()
+	return t.Conn.Write(data)
+}
+
+func (t *tap) Read(buffer []byte) (int, error) {
+	count, err := t.Conn.Read(buffer)
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
+	t.received.push(buffer[:count], t.reply)
+	return count, err
+}
+
+func (t *tap) request(f frame) {
+	verb, subject, last := f.words[0], f.words[1], f.words[len(f.words)-1]
+	switch verb {
+	case "SUB":
+		t.inboxes[last] = subject
+	case "PUB", "HPUB":
+		call := Call{Node: t.node, Name: subject, Request: f.text(), Key: historyKey(subject), IsReadOnly: readOnly.MatchString(subject)}
+		t.pending[last] = call.Begin(t.role)
+	}
+}
+
+func (t *tap) reply(f frame) {
+	if !strings.HasSuffix(f.words[0], "MSG") || len(f.words) < 3 {
+		return
+	}
+	var err error
+	if bytes.HasPrefix(f.headers, []byte("NATS/1.0 503")) {
+		err = errors.New("no responders")
+	}
+	subject := f.words[1]
+	if call := t.pending[subject]; call != nil {
+		call.Result(func() string {
+			var fields map[string]any
+			if json.Unmarshal(f.payload, &fields) == nil {
+				f.payload = marshal(prune(fields))
+			}
+			return f.text()
+		}, err)
+		return
+	}
+	// A consumer delivers a message under the message's own subject.
+	t.pending[t.inboxes[f.words[2]]].Result(func() string {
+		return fmt.Sprintf("message %s on %s, reply subject %s", f.text(), subject, f.words[len(f.words)-1])
+	}, nil)
+}
