@@ -24,7 +24,7 @@ const CHAR: usize = 8;
 const PADDING: usize = 18;
 const GAP: usize = 14;
 /// The longest label, in characters.
-const CHARS: usize = 26;
+const CHARS: usize = 48;
 
 /// The diagram. `marked` is the operation that cannot be linearized. With `has_records`, each bar
 /// links to its history line in the page.
@@ -131,7 +131,11 @@ fn label(op: &CitedOp) -> String {
         Outcome::Unknown if sign == " → " => "?",
         _ => &op.value,
     };
-    truncate(&format!("{name}{sign}{value}"), CHARS).into_owned()
+    // A long value is omitted instead of cut, because the list below the diagram has it.
+    match format!("{name}{sign}{value}") {
+        whole if whole.chars().count() <= CHARS => truncate(&whole, CHARS).into_owned(),
+        _ => format!("{} (line {})", truncate(name, CHARS), op.lines.first().unwrap_or(&0)),
+    }
 }
 
 /// The tooltip of a bar.

@@ -8,6 +8,7 @@ use results::coverage::Coverage;
 use results::evidence::Evidence;
 use results::history::HistorySource;
 use results::manifest::{RunManifest, RunOutcome};
+use results::timeline::Subject;
 use results::{Check, CheckVerdict, Error, Overall, RunDir, RunVerdict, ShouldStop};
 use serde_json::{Value as Json, json};
 
@@ -426,7 +427,10 @@ impl Page<'_> {
         // The page's leaderships apply only to the Raft group that it shows.
         let none = Activity::default();
         let activity = if run.as_ref() == self.run.map(|it| it.0) { &self.activity } else { &none };
-        let story = run.as_ref().and_then(|run| story::list(run, &evidence, &cited, activity));
+        let story = run.as_ref().and_then(|run| {
+            let lead_up = (!self.is_partial).then(|| Subject::of(run, check).lead_up(run));
+            story::list(run, &evidence, lead_up.unwrap_or_default(), &cited, activity)
+        });
         let around = run.map(|run| story::around(&run, &evidence));
         let summary = headline(check);
         // The headline of the first finding is already the page's title.
@@ -602,15 +606,23 @@ impl Page<'_> {
     }
 
     fn checks(&self) -> Markup {
+        // A run without traces skips all of a protocol's invariants, for one reason.
+        let is_alike = |a: &Check, b: &Check| {
+            a.verdict == CheckVerdict::Skipped && (a.verdict, &a.reason) == (b.verdict, &b.reason)
+        };
         html! {
             section {
                 h2 { "All checks" }
                 table {
                     thead { tr { th { "check" } th { "verdict" } th { "why" } } }
                     tbody {
-                        @for check in &self.verdict.checks {
+                        @for alike in self.verdict.checks.chunk_by(is_alike) {
+                            @let check = &alike[0];
                             tr {
-                                td { code { (Shown(&check.name)) } }
+                                td title=[(alike.len() > 1).then(|| Vec::from_iter(alike.iter().map(|it| it.name.as_str())).join(", "))] {
+                                    code { (Shown(&check.name)) }
+                                    @if alike.len() > 1 { " and " (alike.len() - 1) " more" }
+                                }
                                 td { span .verdict.(check.verdict.as_str()) { (check.verdict.as_str()) } }
                                 td { (Shown(&check.reason)) }
                             }

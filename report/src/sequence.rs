@@ -75,7 +75,12 @@ pub fn diagram(
         };
         Line { time: step.time, columns, text: step.text, class }
     }));
-    if lines.is_empty() {
+    // Faults and routine lines alone make no diagram.
+    if lines.iter().all(|it| it.columns.is_none() || it.class == "quiet")
+        && messages
+            .iter()
+            .all(|it| column(it.src.as_str()).max(column(it.dest.as_str())) == clients)
+    {
         return Diagram { markup: None, is_truncated };
     }
     lines.sort_by_key(|line| line.time);

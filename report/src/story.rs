@@ -1,5 +1,5 @@
-//! The sequence of events up to a finding: its evidence, interleaved with faults, elections and
-//! restarts.
+//! The sequence of events up to a finding: its evidence, interleaved with faults, elections,
+//! restarts, and the operations and operator calls that touched its object.
 
 use std::ops::RangeInclusive;
 
@@ -32,13 +32,14 @@ struct Step {
 pub fn list(
     run: &RunDir,
     evidence: &Evidence,
+    lead_up: Vec<timeline::Step>,
     operations: &[&CitedOp],
     activity: &Activity,
 ) -> Option<Markup> {
     let mut steps = of_operations(evidence, operations);
     steps.extend(of_events(run, evidence));
-    let begin = steps.iter().map(|step| step.time).min()?;
-    let last = steps.iter().map(|step| step.time).max()?;
+    let times = steps.iter().map(|step| step.time).chain(evidence.first_record_time());
+    let (begin, last) = (times.clone().min()?, times.max()?);
     let times = begin.saturating_sub(BEFORE_NS)..=last;
     let carried = EntryOps::of_run(run, &times);
     for step in &mut steps {
@@ -52,7 +53,8 @@ pub fn list(
     }
     let nodes = evidence.places.iter().map(|place| &place.node).chain(&evidence.nodes);
     let nodes: Vec<_> = nodes.cloned().collect();
-    let causes = timeline::faults_before(run, last, &nodes);
+    let mut causes = timeline::faults_before(run, last, &nodes);
+    causes.extend(lead_up.iter().cloned());
     let mut outline = timeline::faults_before(run, *times.start(), &nodes);
     outline.extend(timeline::outline_between(run, &times));
     let context = |step: timeline::Step| Step {
@@ -69,6 +71,7 @@ pub fn list(
         steps.extend(tied[split..].iter().cloned().map(context));
     }
     steps.splice(..0, earlier);
+    steps.extend(lead_up.into_iter().map(context));
     steps.extend(two_leaders(activity, &times));
     steps.sort_by_key(|step| step.time);
     steps.dedup_by(|next, kept| {

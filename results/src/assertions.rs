@@ -14,6 +14,10 @@ use crate::{RunDir, compressed};
 
 /// The name that stands for the client program in records that expect a node id.
 pub const CLIENT_PROGRAM: &str = "client program";
+/// The Go SDK fails this assertion itself in a build without cgo (`internal/emit.go`). Its local
+/// output still works, and the program is not at fault.
+const WITHOUT_CGO: &str = "Go application under test compiled with CGO enabled";
+
 /// The directory of the [`sdk_files`], within a node's directory.
 pub const SDK_DIR: &str = "antithesis";
 /// The maximum number of failed assertions kept as evidence.
@@ -101,6 +105,9 @@ impl Assertion {
     pub fn of_sdk(record: &Json) -> Result<Option<Assertion>, String> {
         let record = record.as_object().ok_or("not a JSON object")?;
         let Some(body) = record.get("antithesis_assert") else { return Ok(None) };
+        if body["message"] == WITHOUT_CGO {
+            return Ok(None);
+        }
         let (kind, holds) = match field::<&str>(body, "assert_type")? {
             "always" => (Kind::Always, field(body, "condition")),
             "sometimes" => (Kind::Sometimes, field(body, "condition")),
@@ -214,6 +221,10 @@ mod tests {
             }
         }
         assert_eq!(Assertion::of_sdk(&json!({ "antithesis_setup": {} })), Ok(None));
+        let of_build = json!({
+            "assert_type": "always", "hit": true, "condition": false, "message": WITHOUT_CGO,
+        });
+        assert_eq!(Assertion::of_sdk(&json!({ "antithesis_assert": of_build })), Ok(None));
         assert!(Assertion::of_sdk(&json!({ "antithesis_assert": 1 })).is_err());
         assert!(Assertion::of_event(&json!({ "kind": "always", "name": "m" })).is_err());
     }

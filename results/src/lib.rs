@@ -3,7 +3,8 @@
 //! - [`RunDir`]: the layout; [`RunManifest`]: `run.json`; [`scenario`]: the run's settings;
 //!   [`script`]: scripted faults and operations.
 //! - [`history`]: client operations, also in the formats of other tools; [`fault_log`]: injected
-//!   faults; [`message_log`]: messages and their fates; [`trace_file`]: the nodes' protocol traces.
+//!   faults; [`message_log`]: messages and their fates; [`trace_file`]: the nodes' protocol traces;
+//!   [`calls`]: the client program's API calls.
 //! - [`checkpoints`]: the lengths up to which these files are mutually consistent.
 //! - [`verdict`]: `verdict.json` and the exit codes; [`evidence`]: the evidence for a violation;
 //!   [`vacuity`]: the detection of vacuous runs; [`timeline`]: a run's events as sentences;
@@ -16,6 +17,7 @@
 #![forbid(unsafe_code)]
 
 pub mod assertions;
+pub mod calls;
 pub mod checkpoints;
 pub mod code_coverage;
 pub mod compressed;

@@ -411,6 +411,9 @@ pub struct RunManifest {
     /// The service of each node, in a run of a Compose file.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub services: BTreeMap<NodeId, String>,
+    /// In traced lockstep: the programs' `CLOCK_REALTIME` at the start, in nanoseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub virtual_unix_ns: Option<u64>,
     /// Fields that this crate does not interpret, such as those of newer versions.
     #[serde(flatten)]
     pub unknown: Map<String, Json>,

@@ -157,6 +157,10 @@ pub struct ScriptedOp {
     /// that served the client's last operation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
+    /// The number by which later operations refer to the revision or sequence number that this one
+    /// returns.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub position: Option<u64>,
 }
 
 /// The file representation of a [`ScriptedOp`].
@@ -172,13 +176,14 @@ struct RawOp {
     /// The argument as JSON text: TOML has no null.
     value_json: Option<String>,
     node: Option<NodeId>,
+    position: Option<u64>,
 }
 
 impl TryFrom<RawOp> for ScriptedOp {
     type Error = String;
 
     fn try_from(raw: RawOp) -> Result<ScriptedOp, String> {
-        let RawOp { client, at, when, f, key, value, value_json, node } = raw;
+        let RawOp { client, at, when, f, key, value, value_json, node, position } = raw;
         let at = at.or(when.as_ref().map(|_| Span::default())).ok_or("missing field `at`")?;
         let value = match (value, value_json) {
             (Some(_), Some(_)) => return Err("give `value` or `value_json`, not both".to_owned()),
@@ -186,7 +191,7 @@ impl TryFrom<RawOp> for ScriptedOp {
             (None, Some(text)) => serde_json::from_str(&text)
                 .map_err(|error| format!("`value_json` is not JSON: {error}: {text:.200}"))?,
         };
-        Ok(ScriptedOp { client, at, when, f, key, value, node })
+        Ok(ScriptedOp { client, at, when, f, key, value, node, position })
     }
 }
 

@@ -10,6 +10,7 @@ mod family;
 mod faults;
 mod kills;
 pub mod merged;
+mod subject;
 
 pub use crate::window::traces_between;
 
@@ -20,6 +21,7 @@ use protocol::trace::Fact;
 use serde::Deserialize;
 use serde_json::Value as Json;
 
+use crate::calls::ApiCalls;
 use crate::entry_ops::{EntryOps, number, operation_label, text};
 use crate::marks::RunTimes;
 use crate::message_log::{Fate, MessageRecord};
@@ -30,6 +32,7 @@ use faults::push_faults;
 use kills::effective_faults;
 
 pub use faults::describe_fault;
+pub use subject::{Op, Subject};
 
 /// The number of steps kept at the start and at the end of a long timeline.
 const STEPS_FIRST: usize = 30;
@@ -65,6 +68,8 @@ pub enum Detail {
 pub fn of_run(run: &RunDir, detail: Detail) -> Vec<Step> {
     let mut steps = Vec::new();
     let (faults, mut traces) = records(run, &ALWAYS, detail, &mut steps);
+    steps
+        .extend(ApiCalls::of_operator(run).iter().map(|it| Step::new(it.time, "", it.to_string())));
     if detail == Detail::Outline {
         traces.retain(is_outline);
         push_trace_events(&traces, &EntryOps::default(), &mut steps);
@@ -121,6 +126,15 @@ pub fn faults_before(run: &RunDir, time: u64, nodes: &[protocol::NodeId]) -> Vec
     }
     faults.retain(|event| !omitted.contains(&event.id));
     merge_faults(Vec::new(), faults)
+}
+
+/// The events of the fault log that a timeline shows, each with its sentence.
+pub fn fault_steps(run: &RunDir) -> Vec<(FaultEvent, String)> {
+    let step = |event: FaultEvent| {
+        let text = merge_faults(Vec::new(), vec![event.clone()]).pop()?.text;
+        Some((event, text))
+    };
+    effective_faults(run, &RunTimes::read(run)).into_iter().filter_map(step).collect()
 }
 
 /// Returns the faults and Raft events of an interval, in run time. For another protocol family,

@@ -103,6 +103,8 @@ lenient! {
 
         /// The stable name of the anomaly, such as `G1c`.
         pub anomaly: Option<String>,
+        /// What distinguishes this case of the anomaly from others, such as `filter removed`.
+        pub circumstance: Option<String>,
         /// For each transaction of a dependency cycle, why it precedes the next.
         pub cycle: Vec<String>,
         /// The dependency type of each step of `cycle`, such as `rw`.

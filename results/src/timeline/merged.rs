@@ -10,6 +10,7 @@ use serde::Serialize;
 use serde_json::Value as Json;
 
 use super::{effective_faults, push_faults, text};
+use crate::calls::ApiCalls;
 use crate::entry_ops::operation_label;
 use crate::marks::{RunTimes, UNKNOWN};
 use crate::run_dir::traced_incarnations;
@@ -27,7 +28,7 @@ const LOOK_BACK_NS: u64 = 30_000_000_000;
 pub enum Kind {
     /// A line of a node's log.
     Log,
-    /// An event of the fault log.
+    /// An event of the fault log, or an API call of the operator.
     Fault,
     /// An invocation or completion.
     Op,
@@ -120,6 +121,11 @@ pub fn entries<'a>(
     sources.push((Kind::Op, of_history(run, filter)));
     sources.push((Kind::Fault, of_faults(&faults)));
     sources.extend(filter.nodes.iter().map(|node| (Kind::Process, of_process(clock, node, true))));
+    if filter.kinds.contains(&Kind::Fault) {
+        let calls = ApiCalls::of_operator(run).into_iter();
+        let calls = calls.map(|it| Entry::new(it.time, Kind::Fault, None, it.to_string()));
+        sources.push((Kind::Fault, Box::new(calls)));
+    }
     sources.retain(|(kind, _)| filter.kinds.contains(kind));
     let mut sources: Vec<_> = sources.into_iter().map(|(_, source)| source.peekable()).collect();
     let time = |entry: &Entry| entry.time.unwrap_or(UNKNOWN);

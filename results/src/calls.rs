@@ -1,0 +1,112 @@
+//! `calls.jsonl`: the requests that a client program made in the product's own API.
+//!
+//! The client program writes the file, and no verdict depends on it, so malformed lines are skipped.
+
+use std::collections::HashMap;
+use std::fmt;
+
+use protocol::NodeId;
+use serde::Deserialize;
+
+use crate::assertions::SDK_DIR;
+use crate::time_scan::{self, ALWAYS};
+use crate::{RunDir, RunManifest};
+
+/// A request, and its replies.
+#[derive(Clone, Debug, Deserialize)]
+#[non_exhaustive]
+pub struct ApiCall {
+    id: u64,
+    /// When it was sent, in nanoseconds of the run.
+    pub time: u64,
+    /// The node that it was sent to.
+    pub node: NodeId,
+    /// The method, subject or path.
+    #[serde(rename = "call")]
+    pub name: String,
+    /// The arguments.
+    #[serde(default)]
+    pub request: String,
+    /// The key of the history that it concerns.
+    pub key: Option<String>,
+    /// Whether it belongs to an operator action, a membership change or the setup.
+    #[serde(default, rename = "operator")]
+    pub is_operator: bool,
+    /// Whether it changes nothing.
+    #[serde(default, rename = "read_only")]
+    pub is_read_only: bool,
+    /// Each reply or error, with its time.
+    #[serde(skip)]
+    pub results: Vec<(u64, Result<String, String>)>,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Line {
+    Call(ApiCall),
+    Reply { id: u64, time: u64, result: String },
+    Error { id: u64, time: u64, error: String },
+    About { about: String },
+}
+
+/// Some calls of a run.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ApiCalls {
+    /// How to make such calls.
+    pub about: Option<String>,
+    /// In the order in which they were sent.
+    pub calls: Vec<ApiCall>,
+}
+
+impl ApiCalls {
+    /// The calls that `is_wanted` selects. It sees them without their results.
+    pub fn read(run: &RunDir, is_wanted: impl Fn(&ApiCall) -> bool) -> ApiCalls {
+        let (mut all, mut indexes) = (ApiCalls::default(), HashMap::new());
+        let path = run.path().join(SDK_DIR).join("0/calls.jsonl");
+        let manifest = path.exists().then(|| RunManifest::read(&run.manifest()).ok()).flatten();
+        let Some(manifest) = manifest else { return all };
+        let origin = manifest.virtual_unix_ns.unwrap_or(manifest.started_at_unix_ns);
+        for (_, line) in time_scan::scan(&path, ALWAYS, |_, _| Some(0)) {
+            let (id, time, result) = match serde_json::from_slice(&line) {
+                Ok(Line::Reply { id, time, result }) => (id, time, Ok(result)),
+                Ok(Line::Error { id, time, error }) => (id, time, Err(error)),
+                Ok(Line::About { about }) => {
+                    all.about = Some(about);
+                    continue;
+                }
+                Ok(Line::Call(mut call)) => {
+                    call.time = call.time.saturating_sub(origin);
+                    if is_wanted(&call) {
+                        indexes.insert(call.id, all.calls.len());
+                        all.calls.push(call);
+                    }
+                    continue;
+                }
+                Err(_) => continue,
+            };
+            if let Some(at) = indexes.get(&id) {
+                all.calls[*at].results.push((time.saturating_sub(origin), result));
+            }
+        }
+        all
+    }
+
+    /// The operator's calls that can change something.
+    pub(crate) fn of_operator(run: &RunDir) -> Vec<ApiCall> {
+        ApiCalls::read(run, |it| it.is_operator && !it.is_read_only).calls
+    }
+}
+
+impl fmt::Display for ApiCall {
+    /// The call and its first result, as a sentence of a timeline.
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let call = format!("{} {:.600}", self.name, self.request);
+        write!(out, "the operator calls {} at {}: ", call.trim_end(), self.node)?;
+        match self.results.first() {
+            None => out.write_str("no reply"),
+            Some((_, Ok(reply))) if reply.is_empty() => out.write_str("ok"),
+            Some((_, Ok(text) | Err(text))) => write!(out, "{text:.200}"),
+        }
+    }
+}

@@ -1,0 +1,179 @@
+//! The objects and nodes that a finding is about, and the earlier steps that touched them.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use protocol::NodeId;
+use serde_json::Value as Json;
+
+use super::Step;
+use crate::calls::ApiCalls;
+use crate::entry_ops::{number, operation_label, text};
+use crate::evidence::Evidence;
+use crate::time_scan::{self, ALWAYS};
+use crate::{Check, RunDir};
+
+/// Operations that observe an object without changing it.
+const READS: [&str; 5] = ["get", "range", "read", "scan", "watch"];
+/// The latest steps of each kind that [`Subject::lead_up`] keeps, and its limit for all kinds.
+const STEPS_PER_KIND: usize = 2;
+const STEPS_MAX: usize = 20;
+
+/// An operation of a run's history.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Op {
+    /// The line of its invocation, from 1.
+    pub line: u64,
+    /// The record of its invocation.
+    pub invoked: Json,
+    /// The record of its completion; null without one.
+    pub completed: Json,
+}
+
+impl Op {
+    /// The operations of a run, in the order of their completions. Unreadable lines are skipped.
+    pub fn all(run: &RunDir) -> impl Iterator<Item = Op> {
+        let mut lines = (1..).zip(time_scan::scan(&run.history(), ALWAYS, |_, _| Some(0)));
+        let mut open: BTreeMap<i64, Op> = BTreeMap::new();
+        std::iter::from_fn(move || {
+            for (line, (_, bytes)) in lines.by_ref() {
+                let record: Json = serde_json::from_slice(&bytes).unwrap_or_default();
+                let Some(process) = record["process"].as_i64() else { continue };
+                if record["type"] == "invoke" {
+                    open.insert(process, Op { line, invoked: record, completed: Json::Null });
+                } else if let Some(op) = open.remove(&process) {
+                    return Some(Op { completed: record, ..op });
+                }
+            }
+            open.pop_first().map(|it| it.1)
+        })
+    }
+
+    /// The time of its invocation.
+    pub fn time(&self) -> u64 {
+        number(&self.invoked, "time")
+    }
+
+    /// Whether it only observes its object.
+    pub fn is_read(&self) -> bool {
+        READS.contains(&text(&self.invoked, "f"))
+    }
+
+    /// Its result, or why it has none.
+    pub fn outcome(&self) -> String {
+        match (text(&self.completed, "type"), &self.completed["value"]) {
+            ("ok", value) if self.is_read() || *value != self.invoked["value"] => value.to_string(),
+            ("ok", _) => "ok".to_owned(),
+            ("fail", _) => format!("failed ({})", text(&self.completed, "error")),
+            _ => "unknown outcome".to_owned(),
+        }
+    }
+
+    /// Its type, key and argument.
+    pub fn request(&self) -> String {
+        operation_label(&self.invoked)
+    }
+}
+
+/// What a finding is about.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Subject {
+    /// The nodes that its evidence names.
+    pub nodes: BTreeSet<NodeId>,
+    /// When its evidence was complete; `u64::MAX` if that is unknown.
+    pub time: u64,
+    /// The operations of the counterexample.
+    pub cited: Vec<Op>,
+    reason: String,
+    revision: Option<i64>,
+}
+
+/// Whether `is_it` holds for a field of this name, at any depth.
+fn has_field(value: &Json, name: &str, is_it: &dyn Fn(&Json) -> bool) -> bool {
+    match value {
+        Json::Object(fields) => {
+            fields.get(name).is_some_and(is_it)
+                || fields.values().any(|it| has_field(it, name, is_it))
+        }
+        Json::Array(items) => items.iter().any(|it| has_field(it, name, is_it)),
+        _ => false,
+    }
+}
+
+impl Subject {
+    /// The subject of a violated check.
+    pub fn of(run: &RunDir, check: &Check) -> Subject {
+        let evidence = Evidence::of(check);
+        let lines = BTreeSet::from_iter(evidence.lines.iter().filter_map(|it| it.first()));
+        let cited = Op::all(run).filter(|it| lines.contains(&it.line)).take(lines.len());
+        let cited = Vec::from_iter(cited);
+        let records = evidence.records().iter().chain(&evidence.failures);
+        let served = cited.iter().filter_map(|it| it.completed["node"].as_str().map(NodeId::new));
+        let placed = evidence.places.iter().map(|it| &it.node).chain(&evidence.nodes);
+        let nodes = placed.chain(records.flat_map(|it| &it.node)).cloned().chain(served).collect();
+        let time = evidence.first_record_time().or_else(|| evidence.last_time(run));
+        let (reason, revision) = (check.reason.clone(), evidence.revision);
+        Subject { nodes, time: time.unwrap_or(u64::MAX), cited, reason, revision }
+    }
+
+    /// Whether the counterexample has this operation.
+    pub fn cites(&self, op: &Op) -> bool {
+        self.cited.iter().any(|it| it.line == op.line)
+    }
+
+    /// Whether this key is an object of the finding.
+    pub fn has_key(&self, key: &Json) -> bool {
+        let is_cited = !key.is_null() && self.cited.iter().any(|it| it.invoked["key"] == *key);
+        is_cited || key.is_string() && self.reason.contains(&key.to_string())
+    }
+
+    /// Whether an operation requests the finding's revision, or a write returns it.
+    fn has_revision(&self, op: &Op) -> bool {
+        let is_it = |it: &Json| self.revision.is_some_and(|revision| *it == revision);
+        is_it(&op.invoked["value"]["revision"])
+            || !op.is_read() && is_it(&op.completed["value"]["revision"])
+    }
+
+    /// Whether an operation concerns an object of the finding. One that names no key, such as a
+    /// compaction, concerns all objects.
+    pub fn is_touched_by(&self, op: &Op) -> bool {
+        let is_repeated = |it: &Op| it.invoked["key"].is_null() && it.request() == op.request();
+        has_field(&op.invoked, "key", &|key| self.has_key(key))
+            || !has_field(&op.invoked, "key", &|key| !key.is_null()) && !self.cited.is_empty()
+            || self.has_revision(op)
+            || self.cited.iter().any(is_repeated)
+    }
+
+    /// The latest writes to the finding's objects and the latest calls of the operator, of each
+    /// kind, in time order. The counterexample's own operations are omitted.
+    pub fn lead_up(&self, run: &RunDir) -> Vec<Step> {
+        let mut kinds: HashMap<String, Vec<Step>> = HashMap::new();
+        let mut keep = |kind: String, step: Step| {
+            let latest = kinds.entry(kind).or_default();
+            latest.push(step);
+            latest.drain(..latest.len().saturating_sub(STEPS_PER_KIND));
+        };
+        let is_write = |it: &Op| !it.is_read() && it.completed["type"] != "fail";
+        for op in Op::all(run).filter(|it| it.time() <= self.time && is_write(it)) {
+            if self.is_touched_by(&op) && !self.cites(&op) {
+                let (client, f) = (text(&op.invoked, "client"), text(&op.invoked, "f"));
+                let step =
+                    format!("client {client}: {:.300} -> {:.200}", op.request(), op.outcome());
+                keep(format!("{f} {}", self.has_revision(&op)), Step::new(op.time(), client, step));
+            }
+        }
+        for call in ApiCalls::of_operator(run).into_iter().filter(|it| it.time <= self.time) {
+            if call.key.as_deref().is_none_or(|key| self.has_key(&key.into())) {
+                let has_failed = call.results.iter().any(|it| it.1.is_err());
+                keep(
+                    format!("{} {has_failed}", call.name),
+                    Step::new(call.time, "", call.to_string()),
+                );
+            }
+        }
+        let mut steps = Vec::from_iter(kinds.into_values().flatten());
+        steps.sort_by(|a, b| (a.time, &a.text).cmp(&(b.time, &b.text)));
+        steps.split_off(steps.len().saturating_sub(STEPS_MAX))
+    }
+}
