@@ -100,5 +100,6 @@ fn sources(folder: &Path) -> io::Result<Vec<(String, PathBuf)>> {
 fn is_needed_to_run(path: &str) -> bool {
     let name = path.rsplit('/').next().unwrap_or(path);
     let is_test = name.starts_with("test_") || name.ends_with("_test.go") || name == "tests.rs";
-    !is_test && !["system.toml", "README.md", "rustfmt.toml", ".gitignore"].contains(&name)
+    let is_prose = Path::new(name).extension().is_some_and(|it| it == "md");
+    !is_test && !is_prose && !["system.toml", "rustfmt.toml", ".gitignore"].contains(&name)
 }

@@ -5,6 +5,7 @@
 
 mod breach;
 mod service;
+mod start;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
@@ -20,6 +21,7 @@ pub use breach::BreachKind;
 pub use service::{
     BlindSpot, LivenessFailure, NodeAnswers, Outcomes, Periods, Response, Responses, Service,
 };
+pub use start::{Start, suggests_secret};
 
 /// The error in the history for a command that was killed so that an `eventually_` command
 /// could run, or because it is an entrypoint.
@@ -115,6 +117,16 @@ pub struct Internal {
     /// The kind of each item of `breaches`. Empty in old runs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub breach_kinds: Vec<BreachKind>,
+    /// In traced lockstep: what must be equal for the seed to repeat. Absent in old runs, whose
+    /// programs saw the host's paths and environment, and had unaligned stacks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repeats_with: Option<String>,
+    /// The options that differ from their defaults, each as a sentence.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub changed_options: Vec<String>,
+    /// The system file's known bugs of the version under test.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub known_bugs: Vec<OpenBug>,
     /// Fields of newer versions.
     #[serde(flatten)]
     unknown: Map<String, Json>,
@@ -177,6 +189,18 @@ impl DerefMut for Manifest {
     fn deref_mut(&mut self) -> &mut RunManifest {
         &mut self.public
     }
+}
+
+/// A known bug that a verdict names if a finding matches it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct OpenBug {
+    pub signature: String,
+    /// Text that the finding's reason must contain.
+    pub contains: String,
+    /// Whether other bugs can have this signature too.
+    pub is_candidate: bool,
+    /// Its title and link.
+    pub name: String,
 }
 
 /// Why the nodes were not ready in time.

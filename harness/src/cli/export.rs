@@ -2,14 +2,28 @@
 
 use std::io::{BufWriter, Write};
 use std::path::PathBuf;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use clap::Args;
-use results::{RunDir, exit_code};
+use results::scenario::Overrides;
+use results::{RunDir, Settings, Span, exit_code};
 
-use super::{output, usage_error};
+use super::terminal::{Terminal, listen};
+use super::{output, runtime, usage_error};
 use crate::browse::export::{self, Format};
 use crate::host::output_file;
+use crate::host::scratch::Scratch;
+use crate::judge::signature::Signature;
 use crate::manifest::Manifest;
+use crate::run::page::verdict_of;
+use crate::search::executor;
+use crate::search::frontend::Frontend as _;
+use crate::search::issue::trials::Trials;
+use crate::search::issue::{Issue, first_cause};
+use crate::search::launcher::Launcher;
+use crate::search::replay::Replay;
+use crate::search::shrink::explicit;
 
 /// Flags of `export`.
 #[derive(Args)]
@@ -23,6 +37,10 @@ pub struct Arguments {
     /// Output file [default: standard output].
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
+    /// For `issue`: the time for running the same steps with other seeds and in real time. `0s` runs
+    /// nothing.
+    #[arg(long, default_value = "1m")]
+    budget: Span,
 }
 
 /// Writes the run in the format.
@@ -36,16 +54,50 @@ pub fn main(arguments: &Arguments) -> u8 {
 fn export(arguments: &Arguments) -> Result<(), String> {
     let run = RunDir::open(&arguments.run).map_err(|error| error.to_string())?;
     let manifest = Manifest::read(&run.manifest()).map_err(|error| error.to_string())?;
-    if arguments.format == Format::Lcov {
-        // A run without code coverage is a usage error, not a failed write.
-        export::lcov(&run)?;
-    }
+    // These are rendered first, because a run without code coverage or without a violation is a
+    // usage error, not a failed write.
+    let text = match arguments.format {
+        Format::Lcov => export::lcov(&run)?,
+        Format::Issue => issue(&run, &manifest, arguments.budget)?,
+        Format::Perfetto | Format::Edn => String::new(),
+    };
+    let write = |out: &mut dyn Write| match arguments.format {
+        Format::Perfetto => export::perfetto::write(&run, &manifest, out),
+        Format::Edn => export::edn::write(&run, out),
+        Format::Lcov | Format::Issue => out.write_all(text.as_bytes()),
+    };
     let Some(path) = &arguments.out else {
         let mut out = BufWriter::new(std::io::stdout().lock());
-        let written = export::write(&run, &manifest, arguments.format, &mut out);
-        output::note_loss(written.and_then(|()| out.flush()));
+        output::note_loss(write(&mut out).and_then(|()| out.flush()));
         return Ok(());
     };
-    let write = |out: &mut dyn Write| export::write(&run, &manifest, arguments.format, out);
     output_file::write(path, run.path(), "", write)
+}
+
+/// The bug report of the run's first cause.
+fn issue(run: &RunDir, manifest: &Manifest, budget: Span) -> Result<String, String> {
+    let verdict = verdict_of(run);
+    let (signature, check) = first_cause(&verdict)
+        .ok_or_else(|| format!("run {} violates nothing: there is no bug to report", run.id()))?;
+    let issue = Issue::of(run, &verdict, &check).map_err(|error| error.to_string())?;
+    let trials = (!budget.0.is_zero()).then(|| trials(run, &signature, budget)).transpose();
+    let trials = trials.inspect_err(|why| output::print_note(&format!("nothing was run: {why}")));
+    let scenario = update!(Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() });
+    Ok(issue.page(&trials.ok().flatten().unwrap_or_default(), &scenario))
+}
+
+/// Runs the run's faults and operations as a script, so that other seeds take the same steps.
+fn trials(run: &RunDir, signature: &Signature, budget: Span) -> anyhow::Result<Trials> {
+    let replay = Replay::open(run.path(), None, &Overrides::default(), &Terminal)?.for_variations();
+    let script = match replay.scenario.op.is_empty() {
+        true => explicit::of_run(run, &replay.manifest)?,
+        false => replay.scenario.clone(),
+    };
+    let (runtime, scratch) = (runtime()?, Scratch::new("export")?);
+    let (stop, began) = (listen(&runtime), Instant::now());
+    Terminal.step(&format!("trying other seeds and real time, for at most {budget}"));
+    let should_stop = || stop.load(Ordering::Relaxed) || began.elapsed() >= budget.0;
+    let launcher = Launcher::new(&replay.prepared, scratch.path(), runtime.handle());
+    let launcher = Launcher { should_stop: &should_stop, ..launcher };
+    Ok(Trials::of(&launcher, &script, signature, executor::processors(), began + budget.0))
 }

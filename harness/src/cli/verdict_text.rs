@@ -17,7 +17,9 @@ use super::output::{BOLD, DIM, GREEN, PLAIN, RED, YELLOW};
 use super::text::{Page, plain};
 use crate::host::shell::quoted;
 use crate::judge::signature::{Finding, findings};
-use crate::judge::{Disruption, EXCEPTIONS, OK_UNDER_FAULTS, unchecked_in, unchecked_text};
+use crate::judge::{
+    Disruption, EXCEPTIONS, KNOWN_BUGS, LEAD_UP, OK_UNDER_FAULTS, unchecked_in, unchecked_text,
+};
 use crate::search::cpu_meter::CPU_STAT;
 use crate::words::successes;
 pub use crate::words::{plural, shown};
@@ -47,8 +49,16 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
         Overall::Valid => valid(page, verdict),
         Overall::Violation => {
             violations(page, verdict, verbose);
+            listed(
+                page,
+                verdict,
+                LEAD_UP,
+                "Before it",
+                "the latest writes and operator calls of each kind",
+            );
             lost_writes(page, verdict);
-            stalls(page, verdict);
+            let hint = "the latest; `shrink` finds those that matter";
+            listed(page, verdict, RunVerdict::SITES, "Faults at sites", hint);
         }
         Overall::Unknown => unknown(page, verdict, run.as_deref()),
         Overall::HarnessFailure => {}
@@ -74,15 +84,20 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
     for exception in verdict.stats.get(EXCEPTIONS).and_then(Json::as_array).into_iter().flatten() {
         page.item(0, (YELLOW, "exception"), TEXT_AT, &plain(&text_of(exception)));
     }
-    for signature in verdict.stats.get("signatures").and_then(Json::as_array).into_iter().flatten()
-    {
-        page.item(0, (BOLD, "signature"), TEXT_AT, &text_of(signature));
+    let stats = ["signatures"].into_iter().chain(KNOWN_BUGS);
+    for (stat, label) in stats.zip(["signature", "known bug", "may be"]) {
+        for line in verdict.stats.get(stat).and_then(Json::as_array).into_iter().flatten() {
+            page.item(0, (BOLD, label), TEXT_AT, &text_of(line));
+        }
     }
     let fact = |name: &str| verdict.stats.get(name).map(text_of);
     for name in ["model", "faulty", "seed", "digest"] {
         if let Some(value) = fact(name).filter(|_| name != "model" || run.is_none()) {
             page.item(0, (BOLD, name), TEXT_AT, &value);
         }
+    }
+    if let Some(terms) = fact("repeat").filter(|_| verdict.verdict == Overall::Violation) {
+        page.item(0, (BOLD, "repeat"), TEXT_AT, &terms);
     }
     if let Some(ms) = verdict.stats.get(CPU_STAT).and_then(Json::as_u64) {
         cpu_time(page, Duration::from_millis(ms));
@@ -281,12 +296,10 @@ fn lost_writes(page: &mut Page, verdict: &RunVerdict) {
     page.gap();
 }
 
-/// The faults at sites before the first violation.
-fn stalls(page: &mut Page, verdict: &RunVerdict) {
-    let Some(sentences) = verdict.stats.get(RunVerdict::SITES) else { return };
-    page.line(format!(
-        "{BOLD}Faults at sites{BOLD:#} (the latest; `shrink` finds those that matter)"
-    ));
+/// Writes the sentences of a stat, if the verdict has it.
+fn listed(page: &mut Page, verdict: &RunVerdict, stat: &str, title: &str, hint: &str) {
+    let Some(sentences) = verdict.stats.get(stat) else { return };
+    page.line(format!("{BOLD}{title}{BOLD:#} ({hint})"));
     outline(page, sentences, "", 2);
     page.gap();
 }

@@ -543,6 +543,7 @@ impl Clients {
             workload.expire(at);
         }
         workload.completed(at, &current.operation, &outcome);
+        self.source.script.iter_mut().for_each(|it| it.completed(at, &outcome));
         let period = match current.invoked_at < self.healed_at {
             true => Period::BeforeHeal,
             false if self.source.reads_only() => Period::ReadOnly,

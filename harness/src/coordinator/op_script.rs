@@ -1,13 +1,14 @@
 //! A scenario's scripted operations: their clients, times, triggers and nodes.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use protocol::NodeId;
 use results::script::ScriptedOp;
-use workloads::Operation;
 use workloads::generator::Generators;
+use workloads::{Operation, Outcome};
 
 use super::event::{ClientIndex, Nanos, nanos};
+use super::positions::Positions;
 use crate::nemesis::moments::{Condition, Seen};
 
 /// The remaining operations of each client.
@@ -23,6 +24,14 @@ pub struct Script {
     /// Set after the last heal, when reads are added to probe for progress.
     pub probing: bool,
     probes: usize,
+    /// By key; empty unless an operation on that key has a `position`.
+    positions: BTreeMap<String, Positions>,
+    /// The key and `position` of each client's operation in progress.
+    awaited: BTreeMap<ClientIndex, (String, u64)>,
+}
+
+fn key_of(operation: &Operation) -> String {
+    operation.key.as_ref().map(ToString::to_string).unwrap_or_default()
 }
 
 pub struct Scripted {
@@ -31,6 +40,7 @@ pub struct Scripted {
     pub operation: Operation,
     /// The node of the first attempt.
     pub node: Option<usize>,
+    position: Option<u64>,
 }
 
 struct Triggered {
@@ -49,7 +59,9 @@ impl Script {
         let mut queues: Vec<VecDeque<Scripted>> = (0..clients).map(|_| VecDeque::new()).collect();
         let mut seen = BTreeSet::new();
         let (mut first_accesses, mut triggered) = (Vec::new(), Vec::new());
+        let mut positions = BTreeMap::new();
         for (script, operation) in list {
+            positions.extend(script.position.map(|_| (key_of(&operation), Positions::default())));
             let accessed = match &operation.key {
                 Some(key) => key.to_string(),
                 None => format!("{} {}", operation.f, operation.value),
@@ -59,7 +71,8 @@ impl Script {
             }
             let follows_event = script.node.as_ref().is_some_and(|it| it.as_str() == "@node");
             let node = script.node.and_then(|node| nodes.iter().position(|id| *id == node));
-            let scripted = Scripted { at: nanos(script.at.0), operation, node };
+            let scripted =
+                Scripted { at: nanos(script.at.0), operation, node, position: script.position };
             let client = script.client as ClientIndex;
             if let Some(when) = &script.when {
                 let condition =
@@ -73,7 +86,17 @@ impl Script {
         for queue in &mut queues {
             queue.make_contiguous().sort_by_key(|scripted| scripted.at);
         }
-        Script { queues, triggered, first_accesses, began: 0, probing: false, probes: 0 }
+        let awaited = BTreeMap::new();
+        Script {
+            queues,
+            triggered,
+            first_accesses,
+            began: 0,
+            probing: false,
+            probes: 0,
+            positions,
+            awaited,
+        }
     }
 
     /// Marks the start of the workload.
@@ -132,7 +155,19 @@ impl Script {
     /// The client's next operation, if it is due.
     pub fn pop(&mut self, client: ClientIndex, now: Nanos) -> Option<Scripted> {
         self.due(client).filter(|due| now >= *due)?;
-        self.queues[client].pop_front()
+        let mut next = self.queues[client].pop_front()?;
+        let key = key_of(&next.operation);
+        self.positions.entry(key.clone()).and_modify(|it| it.translate(&mut next.operation.value));
+        self.awaited.extend(next.position.map(|position| (client, (key, position))));
+        Some(next)
+    }
+
+    /// Notes the outcome of the client's operation.
+    pub fn completed(&mut self, client: ClientIndex, outcome: &Outcome) {
+        if let (Some((key, position)), Outcome::Ok(reply)) = (self.awaited.remove(&client), outcome)
+        {
+            self.positions.entry(key).or_default().learn(position, reply);
+        }
     }
 
     /// Whether the workload can read back anything that the script accesses.

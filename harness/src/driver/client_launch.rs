@@ -41,6 +41,7 @@ pub struct ClientStart {
 impl Launcher {
     fn client_places(&self) -> Result<Places, PrepareError> {
         let mut places = self.places.clone();
+        places.mount(self.mounts());
         for (name, value) in &self.options {
             places.set_option(name, value);
         }
@@ -55,7 +56,8 @@ impl Launcher {
     /// `PrepareError`.
     pub fn prepare_client(&self, folder: &Path) -> Result<ClientStart, PrepareError> {
         let places = self.client_places()?;
-        let (mut env, mut directories) = (self.system.client_env(&places)?, Vec::new());
+        let (mut env, mut directories) =
+            (self.system.client_env(&places, self.base_env())?, Vec::new());
         let whitewater = fill("{whitewater}", &places)?;
         let port = self.system.ports.on_own_host(Ports::CLIENT).to_string();
         let mut argv = match self.system.client.as_ref().map(|it| (&it.command, &it.http)) {

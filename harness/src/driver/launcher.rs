@@ -8,8 +8,9 @@ use protocol::launch::Timing;
 use results::RunDir;
 
 use super::initialization::InitState;
+use crate::host::environment::BASIC;
 use crate::system::options::Values;
-use crate::system::{Byzantine, Places, Restart, System, SystemError};
+use crate::system::{Byzantine, Places, Portable, Restart, System, SystemError};
 
 /// Launch settings shared by all nodes.
 pub struct Launcher {
@@ -34,6 +35,10 @@ pub struct Launcher {
     pub byzantine: Byzantine,
     /// Placeholders that hold for all nodes.
     pub places: Places,
+    /// Present for a built-in system in traced lockstep.
+    pub portable: Option<Portable>,
+    /// False for a recorded run whose stacks began wherever the environment ended.
+    pub aligns_stacks: bool,
     /// Nodes' timing.
     pub timing: Timing,
     /// The run's seed.
@@ -54,6 +59,27 @@ pub struct Launcher {
     pub sets_clocks: bool,
     /// Edits messages in transit. Traced lockstep over TCP does not support it.
     pub rewrite: Option<crate::net::Rewrite>,
+}
+
+impl Launcher {
+    /// The bind mounts of [`Launcher::portable`].
+    pub(super) fn mounts(&self) -> &[(PathBuf, PathBuf)] {
+        self.portable.as_ref().map_or(&[], |it| &it.mounts)
+    }
+
+    /// The variables of [`Launcher::portable`], which a program's own override.
+    pub(super) fn base_env(&self) -> BTreeMap<String, String> {
+        self.portable.as_ref().map(|it| it.env.clone()).unwrap_or_default()
+    }
+
+    /// The environment of a tracee. It inherits few variables, and none that vary between runs.
+    pub(super) fn traced_env(&self, own: BTreeMap<String, String>) -> BTreeMap<String, String> {
+        let inherited = BASIC.into_iter().filter(|_| self.portable.is_none());
+        let inherited = inherited.filter_map(|name| Some((name, std::env::var(name).ok()?)));
+        // Cached bytecode would make runs differ.
+        let fixed = [("PYTHONDONTWRITEBYTECODE", "1".into()), ("TMPDIR", "/tmp".into())];
+        inherited.chain(fixed).map(|(name, value)| (name.to_owned(), value)).chain(own).collect()
+    }
 }
 
 /// A node cannot be prepared, because of a harness failure or an invalid system file.

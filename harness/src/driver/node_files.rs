@@ -20,6 +20,7 @@ use crate::host::crash_log;
 use crate::host::guardian::StartNode;
 use crate::host::supervisor::container::{Lifecycle, RECORDS};
 use crate::host::supervisor::{self, DIRECTORY, EXIT_CAUSE, INIT_LOG, INITIALIZED, SPEC};
+use crate::manifest::Start;
 use crate::net::Addresses;
 use crate::net::{Ports, netns};
 
@@ -268,7 +269,8 @@ impl Launcher {
         let container = self.container(node).zip(self.node_rootfs(node)?);
         let inner_data = container.as_ref().map(|_| self.storage(Some(node)).join("data"));
         let data = inner_data.as_deref().or(traced_data).unwrap_or(&config.data_dir);
-        let mut texts = self.write_files(&spec, &places, [&node_dir, data], is_initialized)?;
+        let files = self.write_files(&spec, &places, [&node_dir, data], is_initialized)?;
+        let mut texts = Vec::from_iter(files.values().cloned());
         let (mut argv, mut env) = (places.fill_all(&spec.command)?, places.fill_env(&spec.env));
         if let Some(restart) = self.restarts.get(node) {
             argv = [places.fill_all(&restart.wrapper)?, argv, places.fill_all(&restart.args)?]
@@ -276,6 +278,22 @@ impl Launcher {
             env.extend(places.fill_env(&restart.env));
         }
         env.extend(self.system.scenario_env.clone());
+        let (address, command) = (config.client_addr.clone(), argv.clone());
+        let init = spec.init.iter().map(|it| places.fill_all(it)).collect::<Result<_, _>>()?;
+        let has_empty_data = data.read_dir().is_ok_and(|mut it| it.next().is_none());
+        Start {
+            node: node.clone(),
+            incarnation,
+            address,
+            has_empty_data,
+            init,
+            command,
+            env: env.clone(),
+            files,
+        }
+        .without_secrets(container.is_some())
+        .append_to(&self.run_dir)?;
+        env = self.base_env().into_iter().chain(env).collect();
         let mut stop_signal = self.system.stop_signal(&places)?;
         if self.system.antithesis {
             crate::host::antithesis::prepare(&node_dir, folder, incarnation, &mut env)?;
@@ -345,14 +363,14 @@ impl Launcher {
         })
     }
 
-    /// Writes `[files]`, after clearing the remains of an interrupted `init`. Returns their texts.
+    /// Writes `[files]`, after clearing the remains of an interrupted `init`. Returns their texts by path.
     fn write_files(
         &self,
         spec: &NodeSpec,
         places: &Places,
         [node_dir, data]: [&Path; 2],
         is_initialized: bool,
-    ) -> Result<Vec<String>, PrepareError> {
+    ) -> Result<BTreeMap<PathBuf, String>, PrepareError> {
         if !spec.init.is_empty() {
             let failed = |source| results::Error::Io { doing: "empty", path: data.into(), source };
             data_dir::remove(data).and_then(|()| std::fs::create_dir(data)).map_err(failed)?;
@@ -370,7 +388,7 @@ impl Launcher {
         if !is_initialized && spec.init.is_empty() && files.iter().any(|file| file.is_once) {
             write_file(&initialization::marker(node_dir), b"\n")?;
         }
-        Ok(files.into_iter().map(|file| file.text).collect())
+        Ok(files.into_iter().map(|file| (file.path, file.text)).collect())
     }
 
     /// The commands for the supervisor. The placeholders in `main` are already expanded.
@@ -407,6 +425,7 @@ impl Launcher {
 
     fn node_places(&self, node: &NodeId, config: &NodeConfig, path: &Path, mode: &str) -> Places {
         let mut places = self.upgrade(node).map_or(&self.places, |it| &it.places).clone();
+        places.mount(self.mounts());
         places.set("config", path.display().to_string());
         places.set("id", config.id.as_str());
         places.set("data_dir", config.data_dir.display().to_string());

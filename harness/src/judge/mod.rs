@@ -26,6 +26,7 @@ pub use history::init::Init;
 pub use history::write_verify::MODEL as WRITE_VERIFY;
 pub use run::availability::AVAILABILITY;
 pub use run::commands::histories as command_histories;
+pub use run::context::{KNOWN_BUGS, LEAD_UP};
 pub use run::disruption::Disruption;
 pub use run::liveness::{ELECTIONS_MIN, LIVENESS, OP_TIMEOUTS_MIN};
 pub use run::outside_files::{Access, OutsideFile};

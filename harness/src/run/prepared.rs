@@ -105,6 +105,11 @@ impl Prepared {
         self.faults.chosen.iter().any(|kind| is_named(kind.name))
     }
 
+    /// Whether the system file lists a cluster of one node.
+    pub(crate) fn runs_alone(&self) -> bool {
+        self.built.system.sizes.contains(&1)
+    }
+
     /// Whether checks rely on the spacing of faults.
     pub(crate) fn promises_quiet_times(&self) -> bool {
         self.scenario.availability == Some(true)

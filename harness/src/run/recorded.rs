@@ -1,5 +1,6 @@
 //! Makes new runs behave like a recorded run, which an earlier version may have made.
 
+use results::scenario::Mode;
 use workloads::Keys;
 
 use super::Prepared;
@@ -19,6 +20,8 @@ pub struct Compatibility {
     pub awaits_service: bool,
     /// False for a run or a soak that predates stalls.
     pub may_draw_stalls: bool,
+    /// False for a recorded run whose traced programs saw the host's paths and environment.
+    pub is_portable: bool,
 }
 
 impl Default for Compatibility {
@@ -28,6 +31,7 @@ impl Default for Compatibility {
             digest_format: DIGEST_FORMAT,
             awaits_service: true,
             may_draw_stalls: true,
+            is_portable: true,
         }
     }
 }
@@ -61,6 +65,8 @@ impl Prepared {
     #[must_use]
     pub fn with_draws_of(mut self, recorded: &Manifest) -> Prepared {
         self.built.system.keys = Some(recorded.internal.keys.unwrap_or(Keys::Text));
+        self.compatibility.is_portable =
+            recorded.internal.repeats_with.is_some() || recorded.scenario.mode != Mode::Lockstep;
         if self.built.system.client.is_some() {
             self.built.options.draw_only(&recorded.scenario.options);
         }

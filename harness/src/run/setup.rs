@@ -14,12 +14,14 @@ use super::faults::clock_errors_max;
 use super::{Prepared, maelstrom};
 use crate::coordinator::{ExitRule, Plan, Selection};
 use crate::driver::Launcher;
+use crate::host::environment::BASIC;
 use crate::host::machine;
 use crate::judge::note_parts;
 use crate::manifest::Manifest;
 use crate::nemesis::schedule::Pace;
 use crate::nemesis::stall;
 use crate::net::AddedLatency;
+use crate::system::Portable;
 use crate::{observe, system};
 
 const DAY_NS: u64 = 24 * 60 * 60 * 1_000_000_000;
@@ -55,6 +57,8 @@ impl Prepared {
             nodes: self.nodes(),
             byzantine: self.byzantine(seed),
             places: self.built.places.clone(),
+            portable: self.portable(),
+            aligns_stacks: self.compatibility.is_portable,
             timing: scenario.timing,
             seed,
             // A deterministic run must not depend on the wall clock.
@@ -67,6 +71,32 @@ impl Prepared {
             sets_clocks: self.sets_clocks(),
             rewrite: self.hooks.rewrite.clone(),
         })
+    }
+
+    /// A user's own binary may need the user's environment.
+    fn portable(&self) -> Option<Portable> {
+        let is_own = self.binary().is_some() || self.built.system.commands.is_some();
+        (self.backend().is_traced() && self.compatibility.is_portable && !is_own)
+            .then(|| Portable::of(&self.scenario.system, &self.built.system, &self.built.places))?
+    }
+
+    /// What must be equal, besides the scenario, for a traced run to repeat.
+    fn repeats_with(&self) -> String {
+        let rest = match self.portable() {
+            _ if self.built.system.has_images() => "images".to_owned(),
+            Some(_) => "binaries, built by the same compiler".to_owned(),
+            None => format!("binaries, at the same paths, and the same {}", BASIC.join(", ")),
+        };
+        format!("with this version of whitewater and the same {rest}")
+    }
+
+    fn changed_options(&self, seed: u64) -> Vec<String> {
+        let values = self.options(seed);
+        let changed = self.built.options.iter().filter_map(|(name, option)| {
+            let value = values.get(name).filter(|it| **it != option.default)?;
+            Some(format!("{name} = {value} instead of {}: {}", option.default, option.summary))
+        });
+        changed.collect()
     }
 
     fn observe(&self, seed: u64) -> Result<Option<observe::Settings>, system::SystemError> {
@@ -251,6 +281,13 @@ impl Prepared {
             several_leaders_a_term: self.built.system.terms == system::Terms::SeveralLeaders,
             ..RunManifest::new(run_dir.id(), scenario, model, self.built.system.model.clone())
         }));
+        if self.backend().is_traced() {
+            manifest.virtual_unix_ns = Some(begins_ns(self.scenario.date));
+            manifest.internal.repeats_with =
+                self.compatibility.is_portable.then(|| self.repeats_with());
+        }
+        manifest.internal.changed_options = self.changed_options(seed);
+        manifest.internal.known_bugs = self.known_bugs().map(Into::into).collect();
         manifest.internal.draws_stalls = self.draws(|name| name == stall::KIND.name);
         manifest.internal.kills_discard_state = !self.built.system.model.durable
             || self.disk(seed) == Disk::ForgetUnsynced && !self.promises_power_loss(seed);

@@ -103,6 +103,17 @@ impl<'a> Launcher<'a> {
         finished
     }
 
+    /// Whether one run of the scenario has the failure; `None` if the run was inconclusive. The run
+    /// is not kept.
+    pub fn violates(&self, scenario: &Settings, question: Question<'_>) -> Option<bool> {
+        let finished = Launcher { question: Some(question), ..*self }.run(scenario)?;
+        let _ = std::fs::remove_dir_all(finished.run_dir.path());
+        match &finished.result {
+            RunResult::Judged(verdict) => shows_failure(verdict, question.failure),
+            RunResult::NeverServed(_) | RunResult::Unsupported(_) => None,
+        }
+    }
+
     fn launch(&self, given: &Settings) -> Option<Finished> {
         let mut scenario = given.clone();
         if let Some(most) = self.recovery_max {

@@ -255,7 +255,10 @@ impl System {
             None => roles.into_iter().find(|it| lacks(&it.1).is_none()),
         };
         let Some((name, role)) = found else {
-            let path = self.client_env(places).ok().and_then(|mut it| it.remove("PATH"));
+            let path = self
+                .client_env(places, Default::default())
+                .ok()
+                .and_then(|mut it| it.remove("PATH"));
             let path = path.or_else(|| std::env::var("PATH").ok()).unwrap_or_default();
             let is_installed = |name: &&String| {
                 path.split(':')

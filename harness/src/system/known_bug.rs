@@ -1,9 +1,10 @@
-//! `[[known_bug]]`: open upstream bugs, which a soak counts and accepts.
+//! `[[known_bug]]`: open bugs, which verdicts name, and which a soak counts and accepts.
 
 use serde::{Deserialize, Serialize};
 
 use super::System;
 use super::versions::release;
+use crate::manifest::OpenBug;
 
 /// An open bug of the system.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,8 +23,30 @@ pub struct KnownBug {
     /// The affected releases; empty if all are affected.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub versions: Vec<Releases>,
-    /// The URL of the bug report.
+    /// Where the bug is described.
     pub link: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub title: String,
+    /// Other bugs can have this signature too, so a soak names this one and does not accept it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub candidate: bool,
+}
+
+impl KnownBug {
+    /// Its title and link.
+    pub fn name(&self) -> String {
+        match self.title.is_empty() {
+            true => self.link.clone(),
+            false => format!("{} ({})", self.title, self.link),
+        }
+    }
+}
+
+impl From<&KnownBug> for OpenBug {
+    fn from(bug: &KnownBug) -> OpenBug {
+        let (signature, contains) = (bug.signature.clone(), bug.contains.clone());
+        OpenBug { signature, contains, is_candidate: bug.candidate, name: bug.name() }
+    }
 }
 
 /// One release, or an inclusive range such as `3.6.0..=3.6.17`.
@@ -100,8 +123,11 @@ mod tests {
             let signature = Signature::from(bug.signature.as_str());
             assert!(is_built_in(signature.check()));
             assert!(bug.may_violate.iter().all(|it| is_built_in(it)));
-            assert!(!signature.cause().is_empty() && !bug.versions.is_empty(), "{bug:?}");
-            assert!(bug.link.starts_with("https://"), "{bug:?}");
+            let is_pinned = !signature.cause().is_empty() && !bug.versions.is_empty();
+            assert!(is_pinned || bug.candidate, "{bug:?}");
+            let page = bug.link.split('#').next().unwrap();
+            let page = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(page);
+            assert!(bug.link.starts_with("https://") || page.is_file(), "{bug:?}");
         }
     }
 }

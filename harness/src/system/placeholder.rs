@@ -105,6 +105,17 @@ impl Places {
         places
     }
 
+    /// Replaces the paths below each source of a mount by those below its target.
+    pub fn mount(&mut self, mounts: &[(PathBuf, PathBuf)]) {
+        for name in ["cache_dir", "system_dir", "whitewater"] {
+            let Some(path) = self.values.get_mut(name) else { continue };
+            let seen = |(own, seen): &(PathBuf, PathBuf)| {
+                Some(seen.join(Path::new(path).strip_prefix(own).ok()?).display().to_string())
+            };
+            *path = mounts.iter().find_map(seen).unwrap_or_else(|| path.clone());
+        }
+    }
+
     pub fn set(&mut self, name: impl Into<String>, value: impl Into<String>) {
         self.values.insert(name.into(), value.into());
     }
@@ -177,12 +188,17 @@ impl System {
     ///
     /// # Errors
     /// An unknown placeholder in `client.env`.
-    pub fn client_env(&self, places: &Places) -> Result<BTreeMap<String, String>, SystemError> {
+    pub fn client_env(
+        &self,
+        places: &Places,
+        mut base: BTreeMap<String, String>,
+    ) -> Result<BTreeMap<String, String>, SystemError> {
         let of_node =
             Places { values: self.node_placeholders().map(|it| (it, String::new())).collect() };
         let (mut env, emptied) = (self.env.clone(), of_node.fill_env(&self.env));
         env.retain(|name, text| emptied[name] == *text);
-        let mut env = places.fill_env(&env);
+        base.extend(places.fill_env(&env));
+        let mut env = base;
         for (name, text) in self.client.iter().flat_map(|client| &client.env) {
             env.insert(name.clone(), fill(text, places)?);
         }
@@ -215,7 +231,7 @@ impl System {
         places
             .values
             .retain(|name, _| !NODE_PLACEHOLDERS.contains(&name.as_str()) && name != "role");
-        self.client_env(&places)?;
+        self.client_env(&places, BTreeMap::new())?;
         if let Some(commands) = &self.commands {
             places.set("history", "");
             commands
@@ -338,7 +354,7 @@ mod tests {
         let (system, mut places) = (crate::system::tests::parse(text).unwrap(), Places::default());
         places.set("count", "3");
         let literal = "{\"a\": 3} {level} ${id} {";
-        assert!(system.client_env(&places).unwrap().values().eq([literal, "3"]));
+        assert!(system.client_env(&places, BTreeMap::new()).unwrap().values().eq([literal, "3"]));
         places.set("id", "n1");
         assert!(places.fill_env(&system.env).values().eq(["n1/3", literal, "0"]));
     }

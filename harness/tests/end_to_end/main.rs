@@ -13,6 +13,7 @@ mod availability;
 mod backends;
 mod bad_input;
 mod branching;
+mod bug_reports;
 mod byzantine;
 mod checking;
 #[cfg(target_arch = "x86_64")]

@@ -1,14 +1,10 @@
 //! Exports a run in the formats of other tools.
 
-mod edn;
-mod perfetto;
-
-use std::io::{self, Write};
+pub mod edn;
+pub mod perfetto;
 
 use results::RunDir;
 use results::code_coverage::CodeCoverage;
-
-use crate::manifest::Manifest;
 
 /// An export format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -19,23 +15,8 @@ pub enum Format {
     Edn,
     /// The function coverage of a traced run, for genhtml.
     Lcov,
-}
-
-/// Writes the run.
-///
-/// # Errors
-/// The run cannot be read, or the output cannot be written.
-pub fn write(
-    run: &RunDir,
-    manifest: &Manifest,
-    format: Format,
-    out: &mut dyn Write,
-) -> io::Result<()> {
-    match format {
-        Format::Perfetto => perfetto::write(run, manifest, out),
-        Format::Edn => edn::write(run, out),
-        Format::Lcov => out.write_all(lcov(run).map_err(io::Error::other)?.as_bytes()),
-    }
+    /// A bug report in Markdown, for a reader who does not know whitewater.
+    Issue,
 }
 
 /// The tracefile of a run.

@@ -81,9 +81,11 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     match chosen {
         Some((seed, ran)) if debugs => gdb::attach(arguments, &setup, seed, Some(&ran), interrupts),
         Some((seed, ran)) if failed > 0 => {
-            if matches!(inputs::STDIN.get(), Some(Ok(data)) if !data.is_empty()) {
-                output::print_note("the seed repeats only with the same stdin");
-            }
+            let has_stdin = matches!(inputs::STDIN.get(), Some(Ok(data)) if !data.is_empty());
+            let stdin = if has_stdin { "stdin, " } else { "" };
+            output::print_note(&format!(
+                "the seed repeats only with the same {stdin}binaries, directory and environment"
+            ));
             output::print_command(&format!("repeat: {}", arguments.line(seed, "")));
             output::print_command(&format!("debug:  {}", arguments.line(seed, " --gdb")));
             Ok(ran.status().0)

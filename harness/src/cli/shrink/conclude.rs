@@ -9,6 +9,7 @@ use super::super::text::Page;
 use super::super::verdict_text::{TEXT_AT, plural, shown, typed};
 use super::super::{Format, output};
 use crate::host::shell::quoted;
+use crate::search::issue;
 use crate::search::shrink::outcome::{Confirmation, Shrunk, size};
 
 /// The column at which the text of a timeline step begins.
@@ -27,13 +28,17 @@ pub fn conclude(shrunk: &Shrunk, format: Format) -> u8 {
                 "nodes": scenario.nodes, "seed": scenario.seed,
                 "is_least": is_minimal, "failed": rate.failed, "confirmations": rate.runs, "interval_95": rate.interval(),
                 "depends_on_seed": shrunk.depends_on_seed(),
-                "other_seeds": shrunk.other_seeds.map(|it| json!({ "runs": it.runs, "failed": it.failed })),
+                "other_seeds": shrunk.trials.other_seeds.map(|it| json!({ "runs": it.runs, "failed": it.failed })),
+                "is_smaller": shrunk.is_smaller(),
+                "real_time": shrunk.trials.real_time.as_ref().and_then(|it| it.as_ref().ok()),
+                "issue": confirmation.issue.as_ref().map(|_| issue::beside(path)),
                 "account": Vec::from_iter(steps.iter().map(ToString::to_string)),
             }));
         }
         Format::Text => {
             let mut page = output::results_page();
-            describe(&mut page, shrunk, &size(scenario), &shrunk.how_often());
+            let size = if shrunk.is_smaller() { size(scenario) } else { shrunk.reduction() };
+            describe(&mut page, shrunk, &size, &shrunk.how_often());
             output::print(page);
         }
     }
@@ -62,10 +67,26 @@ fn describe(page: &mut Page, shrunk: &Shrunk, size: &str, how_often: &str) {
     page.gap();
     let effort = format!("{} in {:.1} s", plural(*runs, "run"), elapsed.as_secs_f64());
     page.item(0, (BOLD, "size"), TEXT_AT, &format!("{size}; it {how_often}"));
+    if shrunk.is_smaller() {
+        page.item(
+            0,
+            (BOLD, "before"),
+            TEXT_AT,
+            &crate::search::shrink::outcome::size(&shrunk.original),
+        );
+    }
     if let Some(text) = shrunk.seed_dependence() {
         page.item(0, (BOLD, "seed"), TEXT_AT, &text);
+        shrunk
+            .trials
+            .real_time
+            .iter()
+            .for_each(|_| page.paragraph(TEXT_AT, &shrunk.trials.in_real_time()));
     }
     page.item(0, (BOLD, "search"), TEXT_AT, &effort);
+    if confirmation.issue.is_some() {
+        page.item(0, (BOLD, "issue"), TEXT_AT, &shown(issue::beside(path)));
+    }
     let path = shown(path);
     page.item(0, (BOLD, "scenario"), TEXT_AT, &path);
     let path = typed(&path);

@@ -68,10 +68,10 @@ impl Drop for Display {
 
 fn describe(progress: &Progress, elapsed: Duration, budget: Duration) -> String {
     let Progress { pass, rate, faults, operations, nodes } = progress;
-    let counts =
-        [(*faults as u64, "fault"), (*operations as u64, "operation"), (u64::from(*nodes), "node")];
-    let counts = counts.into_iter().filter(|it| *it != (0, "operation"));
-    let size = Vec::from_iter(counts.map(|(count, noun)| plural(count, noun))).join(", ");
+    let faults = faults.map_or("random faults".to_owned(), |it| plural(it as u64, "fault"));
+    let operations = (*operations > 0).then(|| plural(*operations as u64, "operation"));
+    let counts = [Some(faults), operations, Some(plural((*nodes).into(), "node"))];
+    let size = Vec::from_iter(counts.into_iter().flatten()).join(", ");
     let elapsed = Span(Duration::from_secs(elapsed.as_secs()));
     format!(
         "{elapsed} of {}: {pass}; {size}; {} of {} runs failed",
@@ -91,7 +91,7 @@ mod tests {
         let progress = Progress {
             pass: "removing fault events",
             rate: Rate { runs: 21, failed: 9 },
-            faults: 14,
+            faults: Some(14),
             operations: 0,
             nodes: 5,
         };

@@ -212,10 +212,7 @@ fn known(page: &mut Page, known: &KnownSummary) {
             note(RED, format!("{title} was accepted until {until} only ({reason})"))
         }
         _ if known.is_upstream() => {
-            note(
-                YELLOW,
-                format!("{title}: {} with an open upstream bug, {reason}", plural(*count, "run")),
-            );
+            note(YELLOW, format!("{title}: {} with an open bug, {reason}", plural(*count, "run")));
         }
         _ => note(YELLOW, format!("{title}: {}, {reason}", plural(*count, "run"))),
     }
@@ -230,6 +227,10 @@ fn failure(page: &mut Page, summary: &Summary, group: &GroupSummary, folder: &Pa
         page.paragraph(TEXT_AT, &versions);
     }
     page.paragraph(TEXT_AT, &first.reason);
+    group.candidates.iter().for_each(|bug| page.item(0, (BOLD, "may be"), TEXT_AT, bug));
+    if let Some(path) = group.issue_page(folder) {
+        page.item(0, (BOLD, "issue"), TEXT_AT, &shown(path));
+    }
     let shrink_result = group.shrunk.as_ref();
     if let Some(scenario) = shrink_result.and_then(|shrink_result| shrink_result.shrunk.as_ref()) {
         let often = if is_flaky(group) { "intermittently" } else { "every time" };

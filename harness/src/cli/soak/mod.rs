@@ -107,7 +107,7 @@ struct CriteriaFlags {
     /// Known failures, each with an expiry date (a TOML file; docs/guide/soak.md#known-failures).
     #[arg(long, value_name = "FILE", help_heading = "Verdict")]
     known: Option<PathBuf>,
-    /// Fail on the open upstream bugs that the system file lists, too.
+    /// Fail on the open bugs that the system file lists, too.
     #[arg(long, help_heading = "Verdict")]
     no_known_bugs: bool,
     /// Maximum percentage of undecided runs. Unless it is 0, a few runs in which a random fault had

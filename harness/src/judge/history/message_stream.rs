@@ -72,6 +72,7 @@ fn finding(violation: &Violation) -> Check {
     let mut evidence = Evidence::of_operations(&violation.operations);
     evidence.operations.iter_mut().for_each(|it| *it = abridged(it));
     evidence.anomaly = Some(violation.anomaly.to_owned());
+    evidence.circumstance = violation.circumstance.map(str::to_owned);
     let reason = abridged(&format!("{} in {}", violation.anomaly, violation.why));
     Check::new(NAME, CheckVerdict::Violation, reason).with_evidence(evidence.into())
 }

@@ -6,6 +6,7 @@ pub(super) mod assertions;
 pub(super) mod availability;
 pub(super) mod commands;
 mod confidentiality;
+pub(super) mod context;
 pub(super) mod disruption;
 mod family;
 mod fault_effects;
@@ -22,7 +23,6 @@ pub(super) mod regression;
 pub(super) mod replicas;
 pub(super) mod run_checks;
 mod samples;
-mod sites;
 mod tested;
 pub(super) mod traces;
 mod under_faults;
@@ -214,7 +214,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
         verdict.stats.insert(disruption::STAT.to_owned(), serde_json::json!(seen));
     }
     power_loss::explain(run, &faults, &mut verdict);
-    sites::explain(run, &faults, &mut verdict);
+    context::explain(run, &manifest, &faults, &mut verdict);
     if damage.of_file(&run.history()).is_none() {
         verdict.stats.extend(gst::stats(run, &faults));
     }
@@ -231,6 +231,9 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     if let Some(digest) = manifest.digest.get("run") {
         verdict.stats.insert("digest".to_owned(), digest.clone().into());
     }
+    verdict
+        .stats
+        .extend(manifest.internal.repeats_with.clone().map(|it| ("repeat".into(), it.into())));
     verdict.stats.insert("directory".to_owned(), run.path().display().to_string().into());
     verdict.faults = results::vacuity::count_faults(&faults);
     let signatures = Vec::from_iter(causes(&verdict).into_iter().map(|it| it.signature));

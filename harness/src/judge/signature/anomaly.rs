@@ -110,6 +110,14 @@ pub fn name(check: &Check) -> String {
     anomaly.or(guarantee).or_else(classify).unwrap_or_default()
 }
 
+/// The cause in the signature of that anomaly: its name, and its circumstance in parentheses.
+pub fn cause(check: &Check) -> String {
+    match Evidence::of(check).circumstance {
+        Some(circumstance) => format!("{} ({circumstance})", name(check)),
+        None => name(check),
+    }
+}
+
 /// The further anomalies of a violated check, each as a check of its own.
 pub fn others(check: &Check) -> impl Iterator<Item = Check> {
     Evidence::of(check).others.into_iter().flatten().map(|evidence| {
@@ -126,11 +134,15 @@ pub fn others(check: &Check) -> impl Iterator<Item = Check> {
 /// already has. Both arguments must be violations of the same check.
 pub fn add(check: &mut Check, other: &Check) {
     let own = name(check);
+    let Evidence { circumstance, .. } = Evidence::of(check);
     let mut all = Evidence::of(check).others.unwrap_or_default();
     let count = all.len();
     for other in [other.clone()].into_iter().chain(others(other)) {
         let (name, mut evidence) = (name(&other), Evidence::of(&other));
-        if name != own && all.iter().all(|it| it.anomaly.as_ref() != Some(&name)) {
+        let kind = (Some(&name), &evidence.circumstance);
+        if kind != (Some(&own), &circumstance)
+            && all.iter().all(|it| (it.anomaly.as_ref(), &it.circumstance) != kind)
+        {
             (evidence.anomaly, evidence.reason) = (Some(name), Some(other.reason));
             evidence.others = None;
             all.push(evidence);

@@ -2,8 +2,8 @@
 //!
 //! A signature is `CHECK: CAUSE`. The cause is a message without its numbers (`text`), or the name
 //! of an anomaly (`anomaly`). A crash has the signature `crash: MESSAGE`, whether it was seen as an
-//! exit, as a line of the log, or both. As a pattern, `CHECK` alone matches every cause, and `*`
-//! any text.
+//! exit, as a line of the log, or both. As a pattern, `CHECK` alone matches every cause, an anomaly
+//! alone matches each of its circumstances, and `*` any text.
 //!
 //! Soak groups, known failures, `score`, `shrink`, `[expect]` and `replay` all compare failures
 //! with [`Signature::matches`]. Users' files contain signatures, so anomaly names are stable.
@@ -31,6 +31,9 @@ use crate::host::crash_log;
 
 /// The check name in the signature of a crash, which `unexpected-exit` or `log-alarms` reports.
 const CRASH: &str = "crash";
+
+/// The stat that names the earliest violated check, if a node crashed later.
+pub const BEFORE_EXIT: &str = "violated_before_exit";
 
 /// The check names under which a soak reports exceeded performance limits.
 pub const THRESHOLDS: [&str; 3] = ["outage", "latency", "throughput"];
@@ -110,7 +113,7 @@ pub fn findings(verdict: &RunVerdict) -> Vec<Finding<'_>> {
     all
 }
 
-/// The distinct failures of a verdict, the most specific first. Two kinds of consequence are
+/// The distinct failures of a verdict: one that preceded a crash, then the most specific. Two kinds of consequence are
 /// omitted: violations that another check implies, and a lack of progress after a crash if some
 /// node was still down.
 pub fn causes(verdict: &RunVerdict) -> Vec<Finding<'_>> {
@@ -122,7 +125,8 @@ pub fn causes(verdict: &RunVerdict) -> Vec<Finding<'_>> {
         let is_consequence = check.is_implied() || is_explained && signature.is_about_progress();
         !is_consequence && seen.insert(signature.clone())
     });
-    all.sort_by_cached_key(|it| it.signature.rank());
+    let first = verdict.stats.get(BEFORE_EXIT).and_then(Json::as_str);
+    all.sort_by_cached_key(|it| (Some(it.check.name.as_str()) != first, it.signature.rank()));
     all
 }
 
@@ -185,7 +189,7 @@ fn parts(check: &Check) -> Vec<(Signature, Check)> {
             .map(|(part, own)| (Signature::new(name, part.unwrap_or(anomaly::OTHER)), own))
             .collect(),
         _ if is_built_in(name) => ([check.clone()].into_iter().chain(anomaly::others(check)))
-            .map(|own| (Signature::new(name, anomaly::name(&own)), own))
+            .map(|own| (Signature::new(name, anomaly::cause(&own)), own))
             .collect(),
         _ => vec![(Signature::new(name, text::of_verdict(check)), check.clone())],
     }
@@ -282,7 +286,10 @@ impl Signature {
         let is_same_check = self.check == found.check
             || (is_logged(&self.check) && is_logged(&found.check))
             || (is_level(&self.check) && is_level(&found.check));
-        is_same_check && text::matches(&self.cause, &found.cause)
+        let has_circumstance = is_built_in(&found.check) && !found.is_message();
+        let general = found.cause.split_once(" (").filter(|_| has_circumstance).map(|it| it.0);
+        let mut causes = general.into_iter().chain([found.cause.as_str()]);
+        is_same_check && causes.any(|cause| text::matches(&self.cause, cause))
     }
 
     /// Whether this pattern describes the finding. A bare check name matches only findings of that

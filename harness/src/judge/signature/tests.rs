@@ -241,3 +241,25 @@ proptest! {
         prop_assert!(read.matches(&signature));
     }
 }
+
+#[test]
+fn an_anomaly_matches_each_of_its_circumstances() {
+    let lost = |it: &str| violated("stream", "", json!({ "anomaly": "lost", "circumstance": it }));
+    let both = anomaly::combine([lost("a b"), lost("c"), lost("a b")]).unwrap();
+    assert_eq!(signatures(vec![both]), ["stream: lost (a b)", "stream: lost (c)"]);
+    let matches = |pattern: &str| Signature::from(pattern).matches(&"stream: lost (a b)".into());
+    assert!(
+        ["stream", "stream: lost", "stream: lost (a b)", "stream: * (a b)"].map(matches)
+            == [true; 4]
+    );
+    assert!(!matches("stream: lost (c)") && !matches("stream: los"));
+}
+
+#[test]
+fn a_violation_before_a_crash_is_the_first_cause() {
+    let checks = vec![exit("exit code 2", "panic: late"), violated("log-matching", "", Json::Null)];
+    let mut verdict = RunVerdict::new("x", checks, Vec::new());
+    assert_eq!(causes(&verdict)[0].check.name, UNEXPECTED_EXIT);
+    verdict.stats.insert(BEFORE_EXIT.to_owned(), "log-matching".into());
+    assert_eq!(causes(&verdict)[0].check.name, "log-matching");
+}

@@ -10,6 +10,7 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use crate::manifest::suggests_secret;
 pub use crate::manifest::{Bundle, Input, Inputs};
 use results::RunDir;
 use results::manifest::file_digest;
@@ -190,17 +191,11 @@ const SECRET: &str = "may hold a secret";
 
 /// Whether the name of a file, or of a link's target, suggests credentials.
 fn is_secret(path: &Path) -> bool {
-    const SUFFIXES: [&str; 9] =
-        ["key", "keyfile", "token", ".env", ".p12", ".pfx", ".jks", ".creds", ".keytab"];
-    const PARTS: [&str; 8] =
-        ["secret", "passw", "credential", "_key.", "-key.", "apikey", "token.", "kubeconfig"];
     let paths = [path.to_owned(), path.canonicalize().unwrap_or_default()];
-    paths.iter().filter_map(|it| it.file_name()).any(|name| {
-        let name = name.to_string_lossy().to_lowercase();
-        name.starts_with('.')
-            || SUFFIXES.iter().any(|it| name.ends_with(it))
-            || PARTS.iter().any(|it| name.contains(it))
-    })
+    paths
+        .iter()
+        .filter_map(|it| it.file_name())
+        .any(|name| suggests_secret(&name.to_string_lossy()))
 }
 
 /// Whether a file, or a link's target, is in a directory such as `secrets` or `.aws` that does not

@@ -50,6 +50,12 @@ pub fn locate(
 
 /// Reports the programs of a built system that are missing or differ from the recorded ones.
 pub fn compare_programs(manifest: &Manifest, prepared: &Prepared, frontend: &dyn Frontend) {
+    if prepared.backend().is_traced() && manifest.internal.repeats_with.is_none() {
+        frontend.note(
+            "an earlier version recorded this run, which depended on the environment: a replay may \
+             diverge, and a shrunk scenario may need another seed",
+        );
+    }
     let Some(recorded) = manifest.internal.inputs.clone() else { return };
     let programs = &prepared.snapshot().inputs.programs;
     let only_in = |a: &BTreeMap<String, _>, b: &BTreeMap<String, _>| {

@@ -49,6 +49,35 @@ pub fn ddmin<T: Clone>(
     items
 }
 
+/// The candidates that [`sweep`] passes together.
+const BATCH: usize = 8;
+
+/// A cheaper [`ddmin`], whose result need not be 1-minimal. For each size of part, it tries once to
+/// remove each part, starting with the last. It never tests the empty list.
+///
+/// Cost: O(k log len) tests if k elements cause the failure.
+pub fn sweep<T: Clone>(
+    mut items: Vec<T>,
+    should_stop: &dyn Fn() -> bool,
+    mut first_failing: impl FnMut(&[Vec<T>]) -> Option<usize>,
+) -> Vec<T> {
+    let mut size = items.len();
+    while size > 1 {
+        size = size.min(items.len()).div_ceil(2);
+        let mut end = items.len();
+        while end > 0 && size < items.len() && !should_stop() {
+            let ends = Vec::from_iter((1..=end).rev().step_by(size).take(BATCH));
+            let without =
+                |end: &usize| [&items[..end.saturating_sub(size)], &items[*end..]].concat();
+            let mut candidates = Vec::from_iter(ends.iter().map(without));
+            let found = first_failing(&candidates);
+            end = ends[found.unwrap_or(ends.len() - 1)].saturating_sub(size);
+            items = found.map_or(items, |at| candidates.swap_remove(at));
+        }
+    }
+    items
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
@@ -75,6 +104,20 @@ mod tests {
             };
             let minimal = ddmin((0..length).collect(), |candidates| first(candidates, fails));
             prop_assert_eq!(minimal, needed.into_iter().collect::<Vec<_>>());
+        }
+
+        #[test]
+        fn a_sweep_finds_the_required_elements_in_few_tests(
+            needed in prop::collection::btree_set(0u32..500, 1..6),
+        ) {
+            let tests = std::cell::Cell::new(0);
+            let fails = |list: &[u32]| {
+                tests.set(tests.get() + 1);
+                needed.iter().all(|it| list.contains(it))
+            };
+            let kept = sweep((0..500).collect(), &|| false, |candidates| first(candidates, fails));
+            prop_assert!(tests.get() <= 22 * needed.len(), "{} tests", tests.get());
+            prop_assert_eq!(kept, Vec::from_iter(needed));
         }
 
         #[test]

@@ -1,14 +1,16 @@
 //! Converts a recorded run into an explicit scenario: one that scripts its faults and operations.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use protocol::NodeId;
+use results::fault_group::Group;
 use results::scenario::Mode;
-use results::script::{Roles, ScriptedOp, scripted_faults};
+use results::script::{Roles, ScriptedFault, ScriptedOp, scripted_faults};
+use results::timeline::{Op, Subject};
 use results::{Error, FaultEvent, RunDir, Settings, Span};
-use serde::Deserialize;
-use serde_json::Value as Json;
 
+use super::finding_time::workload_end;
+use crate::coordinator::position_in;
 use crate::manifest::Manifest;
 
 /// The run's scenario with its seed, and with all its faults and operations scripted.
@@ -17,38 +19,80 @@ use crate::manifest::Manifest;
 /// A file of the run cannot be read.
 pub fn of_run(run: &RunDir, manifest: &Manifest) -> Result<Settings, Error> {
     let scenario = with_faults(run, manifest)?;
-    let op = operations(run, manifest)?.into_iter().map(|(_, op)| op).collect();
+    let healed = manifest.times.healed_at.unwrap_or(u64::MAX);
+    let all = operations(run, manifest).into_iter().filter(|it| it.0.time() < healed);
+    let op = all.map(|(_, op)| update!(ScriptedOp { position: None, ..op })).collect();
     Ok(update!(Settings { op, ..scenario }))
 }
 
-/// Like [`of_run`], but returns two scenarios with fewer operations. The first has only the
-/// counterexample in the evidence of `check`, and the second has all operations on the
-/// counterexample's keys. Empty if the evidence names no operation before the final heal.
+/// Like [`of_run`], but returns the large cuts that a finding suggests, the largest first. They keep
+/// only its own operations or those on its objects, and no fault or only those on its nodes.
 ///
 /// # Errors
 /// A file of the run cannot be read.
-pub fn of_evidence(
-    run: &RunDir,
-    manifest: &Manifest,
-    check: &results::Check,
-) -> Result<Vec<Settings>, Error> {
-    let lines = results::evidence::Evidence::of(check).lines;
-    let named: Vec<usize> =
-        lines.iter().filter_map(|lines| lines.first()).map(|line| *line as usize).collect();
-    if named.is_empty() {
-        return Ok(Vec::new());
-    }
+pub fn cuts(run: &RunDir, manifest: &Manifest, subject: &Subject) -> Result<Vec<Settings>, Error> {
     let scenario = with_faults(run, manifest)?;
-    let all = operations(run, manifest)?;
-    let is_named = |line: &usize| named.contains(line);
-    let keys: Vec<Option<Json>> =
-        all.iter().filter(|(line, _)| is_named(line)).map(|(_, op)| op.key.clone()).collect();
-    let mut subsets: Vec<Vec<ScriptedOp>> = vec![
-        all.iter().filter(|(line, _)| is_named(line)).map(|(_, op)| op.clone()).collect(),
-        all.iter().filter(|(_, op)| keys.contains(&op.key)).map(|(_, op)| op.clone()).collect(),
+    let mut all = operations(run, manifest);
+    // The harness ends a script with reads of its keys. It cannot derive other final operations.
+    let is_underived = |it: &ScriptedOp| it.key.is_none() && it.value.is_object();
+    let healed = manifest.times.healed_at.unwrap_or(u64::MAX);
+    all.retain(|(op, it)| {
+        let is_workload = op.time() < workload_end(manifest) || is_underived(it);
+        op.time() < healed || is_workload && op.time() <= subject.time
+    });
+    // A script that goes on after the last heal must still end its faults there.
+    let limit = Duration::from_nanos(healed.saturating_sub(manifest.times.ready.unwrap_or(0)));
+    let subset = |keeps: &dyn Fn(&Op) -> bool| {
+        Vec::from_iter(all.iter().filter(|it| keeps(&it.0)).map(|it| it.1.clone()))
+    };
+    let (cited, everything) = (subset(&|it| subject.cites(it)), subset(&|_| true));
+    let is_poll =
+        |op: &Op| op.is_read() && subject.cited.iter().any(|it| it.request() == op.request());
+    let touching = subset(&|it| subject.is_touched_by(it) && !it.is_read() || is_poll(it));
+    // A finding without an object, such as a crash, may need no operation.
+    let first = Vec::from_iter(everything.first().filter(|_| touching.is_empty()).cloned());
+    let is_near = |it: &&ScriptedFault| {
+        it.kind.starts_with("action-") || it.targets.iter().any(|node| subject.nodes.contains(node))
+    };
+    let timed = timed_faults(run, manifest)?;
+    let (none, near) = (Vec::new(), Vec::from_iter(timed.iter().filter(is_near).cloned()));
+    // The cited operations alone lack the writes to which their positions refer.
+    let has_positions = everything.iter().any(|it| it.position.is_some());
+    let pairs = [
+        (&cited, &scenario.fault),
+        (&first, &scenario.fault),
+        (&touching, &none),
+        (&touching, &near),
+        (&touching, &timed),
+        (&touching, &scenario.fault),
+        (&everything, &none),
+        (&everything, &timed),
+        (&everything, &scenario.fault),
     ];
-    subsets.retain(|op| !op.is_empty());
-    Ok(subsets.into_iter().map(|op| update!(Settings { op, ..scenario.clone() })).collect())
+    let pairs = pairs.into_iter().skip(has_positions.into()).filter(|it| !it.0.is_empty());
+    let cut = |(op, fault): (&Vec<ScriptedOp>, &Vec<ScriptedFault>)| {
+        let mut cut =
+            update!(Settings { op: op.clone(), fault: fault.clone(), ..scenario.clone() });
+        if let Some(last) = op.last().filter(|it| it.at >= scenario.time_limit) {
+            cut.time_limit = Span(last.at.0 + Duration::from_millis(1));
+            for fault in &mut cut.fault {
+                let left = Span(limit.saturating_sub(fault.at.0).max(Duration::from_millis(1)));
+                fault.lasts = Some(fault.lasts.map_or(left, |lasts| lasts.min(left)));
+            }
+        }
+        cut
+    };
+    Ok(pairs.map(cut).collect())
+}
+
+/// The faults other than stalls, at the times at which they were injected. With fewer operations,
+/// their triggers would fire at other times, or never.
+fn timed_faults(run: &RunDir, manifest: &Manifest) -> Result<Vec<ScriptedFault>, Error> {
+    let mut events = results::fault_log::read_fault_log(&run.faults())?.records;
+    events.retain(|it| Group::of_fault(&it.fault) != Some(Group::Stall));
+    events.iter_mut().for_each(|it| it.trigger = "schedule".into());
+    let faults = scripted_faults(&events, manifest.times.ready.unwrap_or(0)).into_iter();
+    Ok(faults.map(|it| update!(ScriptedFault { roles: Roles::default(), ..it })).collect())
 }
 
 /// The run's scenario with its seed and scripted faults. The workload is unchanged.
@@ -75,58 +119,32 @@ pub fn with_faults(run: &RunDir, manifest: &Manifest) -> Result<Settings, Error>
     }))
 }
 
-/// The fields of a history event that an [`ScriptedOp`] needs.
-#[derive(Deserialize)]
-struct Line {
-    time: u64,
-    #[serde(rename = "type")]
-    kind: String,
-    f: String,
-    #[serde(default)]
-    key: Option<Json>,
-    #[serde(default)]
-    value: Json,
-    #[serde(default)]
-    client: Option<String>,
-    #[serde(default)]
-    node: Option<NodeId>,
-}
-
-/// The operations invoked before the final heal, with their 1-based lines in the history. The final
-/// reads are omitted: the harness adds them to every run.
-fn operations(run: &RunDir, manifest: &Manifest) -> Result<Vec<(usize, ScriptedOp)>, Error> {
-    let ready_ns = manifest.times.ready.unwrap_or(0);
-    if manifest.internal.commands.is_some() {
-        // Test commands cannot be scripted.
-        return Ok(Vec::new());
-    }
-    let healed_ns = manifest.times.healed_at.unwrap_or(u64::MAX);
-    let path = run.history();
-    let text = std::fs::read_to_string(&path).map_err(|source| Error::Io {
-        doing: "read",
-        path,
-        source,
-    })?;
-    let mut list = Vec::new();
-    // The last line may be torn; lines that do not parse are skipped.
-    let lines = (1..).zip(text.lines());
-    for (at, line) in lines.filter_map(|(at, text)| Some((at, serde_json::from_str(text).ok()?))) {
-        let line: Line = line;
-        let number = |name: String| name.strip_prefix('c').and_then(|n| n.parse().ok());
-        let Some(client) = line.client.and_then(number) else { continue };
-        if line.kind != "invoke" || line.time < ready_ns || line.time >= healed_ns {
-            continue;
-        }
-        let op = update!(ScriptedOp {
-            client,
-            at: Span(Duration::from_nanos(line.time - ready_ns)),
-            f: line.f,
-            key: line.key,
-            value: line.value,
-            node: line.node,
+/// The operations of the workload, in the order of their invocations. Each write has the position
+/// that it was the first to return.
+fn operations(run: &RunDir, manifest: &Manifest) -> Vec<(Op, ScriptedOp)> {
+    let (ready, mut positions) = (manifest.times.ready.unwrap_or(0), BTreeSet::new());
+    let scripted = |op: Op| {
+        let record = &op.invoked;
+        let key = record.get("key").filter(|it| !it.is_null()).cloned();
+        let is_write = op.completed["type"] == "ok"
+            && !op.is_read()
+            && op.completed["value"] != record["value"];
+        let position = position_in(&op.completed["value"]).filter(|_| is_write);
+        let scripted = update!(ScriptedOp {
+            client: record["client"].as_str()?.strip_prefix('c')?.parse().ok()?,
+            at: Span(Duration::from_nanos(op.time().checked_sub(ready)?)),
+            f: record["f"].as_str()?.to_owned(),
+            position: position.filter(|it| positions.insert((record["key"].to_string(), *it))),
+            key,
+            value: record["value"].clone(),
+            node: record["node"].as_str().map(Into::into),
             ..ScriptedOp::default()
         });
-        list.push((at, op));
-    }
-    Ok(list)
+        Some((op, scripted))
+    };
+    // Test commands cannot be scripted.
+    let all = Op::all(run).take_while(|_| manifest.internal.commands.is_none());
+    let mut all = Vec::from_iter(all.filter_map(scripted));
+    all.sort_by_key(|it| it.0.line);
+    all
 }

@@ -35,15 +35,20 @@ pub fn episodes_until(
     Some(update!(Settings { episode, ..scenario.clone() }))
 }
 
+/// The time at which the workload, which continues through the recovery phase, gave way to the
+/// final operations.
+pub fn workload_end(manifest: &Manifest) -> u64 {
+    let waited = manifest.recovery.as_ref().map_or(0, |it| it.waited_ns);
+    manifest.times.healed_at.map_or(u64::MAX, |healed| healed.saturating_add(waited))
+}
+
 /// The time, since the start of the workload, of the last event in the check's evidence before the
-/// final heal. `None` if all evidence follows the heal, in which case the finding may depend on the
-/// whole run.
+/// [`workload_end`]. `None` if there is none, in which case the finding may depend on the whole run.
 pub fn finding_time(run: &RunDir, manifest: &Manifest, check: &Check) -> Option<Duration> {
     let ready_ns = manifest.times.ready?;
-    let healed_ns = manifest.times.healed_at.unwrap_or(u64::MAX);
     let evidence = Evidence::of(check);
     let times = evidence.first_record_time().map_or_else(|| evidence.times(run), |it| vec![it]);
-    let last = times.into_iter().filter(|time| *time < healed_ns).max()?;
+    let last = times.into_iter().filter(|time| *time < workload_end(manifest)).max()?;
     Some(Duration::from_nanos(last.saturating_sub(ready_ns)))
 }
 

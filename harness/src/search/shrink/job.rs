@@ -38,6 +38,16 @@ pub struct Target {
     pub violated: Vec<Signature>,
 }
 
+impl Target {
+    /// The run with its faults and operations scripted, or else the scenario.
+    pub fn scripted(&self) -> Settings {
+        let run = self.run.as_ref().filter(|_| self.scenario.episodes().is_empty());
+        let scripted =
+            run.and_then(|(run, manifest, _)| super::explicit::of_run(run, manifest).ok());
+        scripted.unwrap_or_else(|| self.scenario.clone())
+    }
+}
+
 /// One invocation of `shrink`.
 pub struct Job<'a> {
     pub frontend: &'a dyn Frontend,

@@ -9,20 +9,20 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use results::scenario::Mode;
-use results::timeline::Detail;
+use results::timeline::{Detail, Subject};
 use results::{RunDir, RunVerdict, Settings, Span};
 
 use super::explicit;
-use super::finding_time::{episodes_until, finding_time, truncate_after};
+use super::finding_time::{episodes_until, finding_time, truncate_after, workload_end};
 use super::job::{BUDGET, Job};
 use super::outcome::{Confirmation, Shrunk, checkpoint, confirm_once};
-use super::passes::{reduce, reseeded};
+use super::passes::reduce;
 use super::seed_search::{self, SmallRunSearch, first_failing_seed};
-use super::shrinker::{Oracle, Runner as _, Shrinker};
+use super::shrinker::{Oracle, Progress, Shrinker};
 use crate::judge::signature::Signature;
 use crate::manifest::Manifest;
 use crate::search::early_stop::Question;
-use crate::search::executor;
+use crate::search::issue::trials::Trials;
 use crate::search::launcher::Launcher;
 use crate::search::statistics::Rate;
 
@@ -42,19 +42,22 @@ const SEARCH_MAX: Duration = Duration::from_mins(1);
 const RECORDED_FAULT_SEEDS: u64 = 24;
 /// Runs that check that the result fails every time.
 const CONFIRMATIONS: u32 = 3;
-/// Runs that measure whether the result depends on its seed.
-const OTHER_SEEDS: u64 = 8;
+/// The share of the budget that is left for those runs and the [`Trials`].
+const RESERVE_DIVISOR: u32 = 5;
 
 /// Restarts end once the best scenario is within both limits, because it is then small enough to
 /// read.
 const SMALL_FAULTS: usize = 3;
 const SMALL_OPERATIONS: usize = 10;
+const TRACED_OPERATIONS: usize = 20;
 /// The time limits of the first reduction, each seed search and each restart are the budget divided
 /// by these numbers.
 const FIRST_REDUCTION_DIVISOR: u32 = 6;
 const SEARCH_DIVISOR: u32 = 4;
 const RESTART_DIVISOR: u32 = 3;
 const RESTARTS_MAX: u64 = 12;
+
+type Show<'a> = &'a (dyn Fn(&Progress) + Sync);
 
 /// The failing scenario from which shrinking starts.
 struct Start {
@@ -82,22 +85,23 @@ impl Best {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn is_small(&self) -> bool {
+    fn is_small(&self, operations_max: usize) -> bool {
         self.get().is_some_and(|best| {
             is_explicit(&best)
                 && best.fault.len() <= SMALL_FAULTS
-                && best.op.len() <= SMALL_OPERATIONS
+                && best.op.len() <= operations_max
         })
     }
 }
 
 /// The order of scenarios by size: those with scripted operations first, then by number of events,
-/// number of nodes, serialized length and duration.
-fn size_key(scenario: &Settings) -> (bool, usize, u32, usize, Duration) {
+/// number of nodes, highest position, serialized length and duration.
+fn size_key(scenario: &Settings) -> (bool, usize, u32, u64, usize, Duration) {
     let events = scenario.fault.len() + scenario.op.len() + scenario.episodes().len();
     let bytes = serde_json::to_string(&(&scenario.fault, &scenario.op, &scenario.options));
     let bytes = bytes.map_or(usize::MAX, |text| text.len());
-    (!is_explicit(scenario), events, scenario.nodes, bytes, scenario.time_limit.0)
+    let last = scenario.op.iter().filter_map(|it| it.position).max().unwrap_or(0);
+    (!is_explicit(scenario), events, scenario.nodes, last, bytes, scenario.time_limit.0)
 }
 
 /// Shrinks the job's target. `None` if it is a real-time failure that lockstep does not reproduce.
@@ -114,7 +118,8 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
         None if job.prepared.backend().is_traced() => job.budget(),
         None => BUDGET.max(job.began.elapsed() + BUDGET / 2),
     };
-    let is_over = || (job.is_interrupted)() || job.began.elapsed() >= limit;
+    let is_past = |time| (job.is_interrupted)() || job.began.elapsed() >= time;
+    let is_over = || is_past(limit.saturating_sub(limit / RESERVE_DIVISOR));
     // The end of the current phase, in milliseconds since the job began.
     let deadline_ms = AtomicU64::new(u64::MAX);
     let begin_phase = |time: Duration| {
@@ -133,24 +138,53 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
     };
     save(&scenario, Rate { runs: 1, failed: 1 });
     let options = job.prepared.nodes_options();
-    let seeds = if job.prepared.backend().is_traced() { TRACED_SEEDS } else { 1 };
-    let shrinker = Shrinker::new(&launcher, &check, job.workers(), &is_phase_over)
+    let is_traced = job.prepared.backend().is_traced();
+    let mut shrinker = Shrinker::new(&launcher, &check, job.workers(), &is_phase_over)
         .with_numeric_options(seed_search::numeric_options(options))
-        .with_oracle(Oracle::Deterministic { seeds })
+        .with_oracle(Oracle::Deterministic { seeds: if is_traced { TRACED_SEEDS } else { 1 } })
         .on_progress(&*display)
         .on_accept(&save);
-    begin_phase(limit / FIRST_REDUCTION_DIVISOR);
-    let mut smallest = reduce(&shrinker, scenario.clone());
+    shrinker.runs_alone = job.prepared.runs_alone();
+    let phase = &Job { launcher, ..*job };
+    // A shrunk run often still fails when its operations are scripted, even if the original run did
+    // not. Scripting it again also gives it the positions that it really has.
+    let script_again = |reduced: &Settings| {
+        let is_stale = !is_explicit(reduced) || reduced.op.iter().any(|it| it.position.is_some());
+        let scripted = (is_stale && !is_phase_over())
+            .then(|| rerun_as_explicit(phase, reduced, &check, &*display))??;
+        (is_explicit(&scripted) && size_key(&scripted) < size_key(reduced)).then(|| {
+            save(&scripted, Rate { runs: 1, failed: 1 });
+            scripted
+        })
+    };
+    let mut smallest = scenario.clone();
+    if is_traced && !is_explicit(&smallest) {
+        // A generated workload stays expensive, so it gets only part of the budget at first.
+        begin_phase(limit / SEARCH_DIVISOR);
+        smallest = reduce(&shrinker, smallest);
+        begin_phase(limit);
+        smallest = script_again(&smallest).unwrap_or(smallest);
+    }
+    let reduce = |shrinker: &Shrinker<'_>, scenario| {
+        let reduced = reduce(shrinker, scenario);
+        script_again(&reduced).map_or(reduced, |scripted| reduce(shrinker, scripted))
+    };
+    // Under the tracer, a restart costs as much as the first reduction.
+    begin_phase(if is_traced { limit } else { limit / FIRST_REDUCTION_DIVISOR });
+    smallest = reduce(&shrinker, smallest);
     for round in 0..RESTARTS_MAX {
-        if best.is_small() || is_over() {
+        if best.is_small(if is_traced { TRACED_OPERATIONS } else { SMALL_OPERATIONS }) || is_over()
+        {
             break;
         }
         begin_phase(limit / SEARCH_DIVISOR);
         smallest = best.get().unwrap_or(smallest);
         let next = match &mut small_runs {
-            Some(search) if round % 2 == 1 => search.next(job, &is_phase_over, |run, scenario| {
-                Some(start_from_dir(job, run, scenario, &check).ok()?.scenario)
-            }),
+            Some(search) if round % 2 == 1 || is_traced => {
+                search.next(phase, &is_phase_over, |run, scenario| {
+                    Some(start_from_dir(phase, run, scenario, &check, &*display).ok()?.scenario)
+                })
+            }
             _ => seed_search::pin(&shrinker, &smallest, options, round),
         };
         if let Some(next) = next {
@@ -160,16 +194,9 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
         }
     }
     begin_phase(limit);
-    smallest = reduce(&shrinker, best.get().unwrap_or(smallest));
-    // A shrunk run often still fails when its operations are scripted, even if the original run did
-    // not.
-    while !is_explicit(&smallest)
-        && !is_over()
-        && let Some(start) = rerun_as_explicit(job, &smallest, &check)
-        && is_explicit(&start)
-    {
-        smallest = reduce(&shrinker, start);
-    }
+    // Of equal scenarios, prefer the later one, which may have simpler settings.
+    let other = best.get().filter(|it| size_key(it) < size_key(&smallest));
+    smallest = reduce(&shrinker, other.unwrap_or(smallest));
     if !is_over() {
         smallest = seed_search::unpin(&shrinker, smallest, recovery_limit);
     }
@@ -179,18 +206,33 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
         Vec::from_iter(shrinker.into_accepted().into_iter().map(|it| it.0).chain([scenario]));
     larger.sort_by_cached_key(|it| Reverse(size_key(it)));
     drop(display);
-    let confirm = |it: &Settings| confirm_once(&job.launcher, it, &check, Detail::Everything);
-    let mut first = confirm(&smallest);
+    // A product's trace events would bury the requests that a reader can repeat.
+    let detail = if is_traced { Detail::Outline } else { Detail::Everything };
+    let confirm = |launcher, it: &Settings| confirm_once(launcher, it, &check, detail);
+    job.frontend.step("confirming the result");
+    // A broken cluster can make the rest of a run very slow, so the run may be cut short. Only if it
+    // has not failed by then is it repeated without a limit, because there is no result without it.
+    let is_late = || is_past(limit.mul_f64(0.9));
+    let limited = Launcher { should_stop: &is_late, ..job.launcher };
+    let mut first = if is_late() { Confirmation::default() } else { confirm(&limited, &smallest) };
+    if first.rate.runs == 0 {
+        let question = Some(Question { failure: &check, is_cancelled: &|| false });
+        first = confirm_once(&Launcher { question, ..job.launcher }, &smallest, &check, detail);
+    }
     // Candidate runs stop at the failure. In a complete run, the check may report a different
     // failure instead. If so, fall back to a larger scenario.
     while first.rate == (Rate { runs: 1, failed: 0 })
-        && !(job.is_interrupted)()
+        && !is_past(limit * 2)
         && let Some(next) = larger.pop()
     {
-        (first, smallest, is_minimal) = (confirm(&next), next, false);
+        (first, smallest, is_minimal) = (confirm(&job.launcher, &next), next, false);
     }
-    let confirmation =
-        (1..CONFIRMATIONS).map(|_| confirm(&smallest)).fold(first, Confirmation::and);
+    // An interrupted run takes a moment to end.
+    let should_stop = || is_past(limit.mul_f64(0.98));
+    let question = is_traced.then_some(Question { failure: &check, is_cancelled: &|| false });
+    let rest = Launcher { should_stop: &should_stop, question, ..job.launcher };
+    let more = (1..CONFIRMATIONS).take_while(|_| !should_stop());
+    let confirmation = more.map(|_| confirm(&rest, &smallest)).fold(first, Confirmation::and);
     if confirmation.rate.failed == 0 {
         let _ = std::fs::remove_file(job.out);
         return Err(format!(
@@ -199,34 +241,20 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
             confirmation.rate.runs
         ));
     }
-    let other_seeds = Some(with_other_seeds(job, &smallest, &check));
+    job.frontend.step("trying the result with other seeds, and in real time");
+    let trials = Trials::of(&rest, &smallest, &check, job.workers(), job.began + limit);
     Ok(Some(Shrunk {
         path: job.out.to_owned(),
         scenario: job.marked(&smallest),
+        original: job.target.scripted(),
         check,
         runs,
         elapsed: job.began.elapsed(),
         is_minimal,
         confirmation,
         is_deterministic: true,
-        other_seeds,
+        trials,
     }))
-}
-
-/// Measures whether the scenario also fails with other seeds.
-fn with_other_seeds(job: &Job<'_>, scenario: &Settings, check: &Signature) -> Rate {
-    let began = Instant::now();
-    let is_over = || (job.is_interrupted)() || began.elapsed() >= job.budget() / SEARCH_DIVISOR;
-    let launcher = Launcher { should_stop: job.is_interrupted, ..job.launcher };
-    let run = |offset: u64| {
-        let seed = Some(scenario.seed.unwrap_or_default().wrapping_add(offset));
-        launcher.violates(
-            &reseeded(scenario, seed),
-            Question { failure: check, is_cancelled: job.is_interrupted },
-        )
-    };
-    let offsets = (1..=OTHER_SEEDS).take_while(|_| !is_over());
-    executor::map(offsets, job.workers(), run).into_iter().flatten().collect()
 }
 
 /// Whether a scenario scripts its operations, so that the passes can remove them.
@@ -235,9 +263,14 @@ fn is_explicit(scenario: &Settings) -> bool {
 }
 
 /// Runs a scenario and converts that run into an explicit scenario.
-fn rerun_as_explicit(job: &Job<'_>, scenario: &Settings, check: &Signature) -> Option<Settings> {
+fn rerun_as_explicit(
+    job: &Job<'_>,
+    scenario: &Settings,
+    check: &Signature,
+    show: Show<'_>,
+) -> Option<Settings> {
     let run = job.launcher.run(scenario)?.run_dir;
-    let start = start_from_dir(job, &run, scenario, check);
+    let start = start_from_dir(job, &run, scenario, check, show);
     let _ = std::fs::remove_dir_all(run.path());
     Some(start.ok()?.scenario)
 }
@@ -248,7 +281,8 @@ fn start(job: &Job<'_>) -> Result<Option<Start>, String> {
     let check = job.check();
     let is_in_real_time = !job.prepared.backend().is_deterministic();
     if let (Some((run, manifest, _)), Some(check), false) = (&target.run, &check, is_in_real_time) {
-        return start_from_run(job, run, manifest, &target.scenario, check).map(Some);
+        let display = (job.display)(check.check(), job.began, job.budget());
+        return start_from_run(job, run, manifest, &target.scenario, check, &*display).map(Some);
     }
     let limit = if is_in_real_time { (job.budget() / 3).min(SEARCH_MAX) } else { job.budget() };
     let is_over = || job.is_over(job.budget() - limit);
@@ -256,20 +290,27 @@ fn start(job: &Job<'_>) -> Result<Option<Start>, String> {
         return Ok(Some(start));
     }
     job.frontend.step("looking for the failure in lockstep");
-    let length = target.scenario.time_limit.0.min(SEARCH_LENGTH);
-    let search = update!(Settings {
-        mode: Mode::Lockstep,
-        time_limit: Span(length),
-        rate: target.scenario.rate.or(Some(SEARCH_RATE)),
-        ..target.scenario.clone()
-    });
+    let given = update!(Settings { mode: Mode::Lockstep, ..target.scenario.clone() });
+    // A script must keep its length, and a traced run its rate.
+    let is_traced = job.prepared.lockstep_backend().is_some_and(|it| it.is_traced());
+    let is_fixed =
+        is_traced || !is_in_real_time && !(given.op.is_empty() && given.fault.is_empty());
+    let search = match is_fixed {
+        true => given,
+        false => update!(Settings {
+            time_limit: Span(given.time_limit.0.min(SEARCH_LENGTH)),
+            rate: given.rate.or(Some(SEARCH_RATE)),
+            ..given
+        }),
+    };
     let own = target.scenario.seed.map(|seed| seed..seed.saturating_add(1));
     let seeds = own.into_iter().chain([job.seeds.clone()]);
     for seeds in seeds {
         if let Some(found) = first_failing_seed(job, &search, seeds, check.as_ref(), &is_over) {
             let check = check.or_else(|| job.choose(&found.violated)).unwrap_or_default();
             job.frontend.step(&format!("seed {} violates {check}", found.seed));
-            return start_from_dir(job, &found.run, &search, &check).map(Some);
+            let display = (job.display)(check.check(), job.began, job.budget());
+            return start_from_dir(job, &found.run, &search, &check, &*display).map(Some);
         }
     }
     match is_in_real_time {
@@ -305,7 +346,7 @@ fn recorded_faults(
     let found = first_failing_seed(job, &recorded, seeds, Some(check), &is_over);
     let Some(found) = found else { return Ok(None) };
     job.frontend.step(&format!("with seed {} they violate {check}", found.seed));
-    start_from_dir(job, &found.run, &recorded, check).map(Some)
+    start_from_dir(job, &found.run, &recorded, check, &|_| {}).map(Some)
 }
 
 /// [`start_from_run`] with the manifest in the run directory.
@@ -314,19 +355,21 @@ fn start_from_dir(
     run: &RunDir,
     scenario: &Settings,
     check: &Signature,
+    show: Show<'_>,
 ) -> Result<Start, String> {
     let manifest = Manifest::read(&run.manifest()).map_err(|error| error.to_string())?;
-    start_from_run(job, run, &manifest, scenario, check)
+    start_from_run(job, run, &manifest, scenario, check, show)
 }
 
-/// The most explicit form of a lockstep run that still fails. In order of preference it scripts the
-/// counterexample's operations, all operations, only the faults, or nothing.
+/// The most explicit form of a lockstep run that still fails. In order of preference it is one of the
+/// [`explicit::cuts`], scripts all operations, only the faults, or nothing.
 fn start_from_run(
     job: &Job<'_>,
     run: &RunDir,
     manifest: &Manifest,
     scenario: &Settings,
     check: &Signature,
+    show: Show<'_>,
 ) -> Result<Start, String> {
     let text = |error: results::Error| error.to_string();
     let common = |one: Settings| {
@@ -342,42 +385,56 @@ fn start_from_run(
     let violated = violated.as_deref();
     // Truncating after the finding shortens every later run.
     let found_at = violated.and_then(|found| finding_time(run, manifest, found));
+    let subject = violated.map(|found| Subject::of(run, found));
     let own = update!(Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() });
     let mut candidates = Vec::from_iter(episodes_until(run, &own, found_at));
-    // A script of many episodes would hardly repeat their races, so it waits until few are left.
-    if own.episodes().len() <= SMALL_FAULTS {
-        candidates = match violated {
-            Some(found) => explicit::of_evidence(run, manifest, found).map_err(text)?,
-            None => Vec::new(),
-        };
+    // A script of many episodes would hardly repeat their races, so it is tried only without them.
+    let has_episodes = own.episodes().len() > SMALL_FAULTS;
+    let mut cuts = subject
+        .as_ref()
+        .map_or(Ok(Vec::new()), |it| explicit::cuts(run, manifest, it))
+        .map_err(text)?;
+    if has_episodes {
+        cuts.retain(|it| it.fault.is_empty());
+        candidates.splice(..0, cuts);
+    } else {
+        candidates = cuts;
         candidates.push(explicit::of_run(run, manifest).map_err(text)?);
         candidates.push(explicit::with_faults(run, manifest).map_err(text)?);
     }
-    candidates.push(own);
+    // If all evidence precedes the final operations, the rest of a scripted run adds nothing.
+    let is_early = subject.is_some_and(|it| it.time < workload_end(manifest));
+    let is_traced = job.prepared.backend().is_traced();
     let with_prefix = |full: Settings| {
         let prefix = found_at.and_then(|found_at| truncate_after(&full, found_at));
-        prefix.into_iter().chain([full])
+        let is_enough = prefix.is_some() && is_early && is_traced && is_explicit(&full);
+        prefix.into_iter().chain((!is_enough).then_some(full))
     };
+    candidates.push(own);
     let full: Vec<Settings> = candidates.into_iter().map(common).flat_map(with_prefix).collect();
     let with_short_recovery = |one: &Settings| {
         update!(Settings { recovery_limit: seed_search::recovery_limit(one, check), ..one.clone() })
     };
-    let candidates: Vec<Settings> =
-        full.iter().map(with_short_recovery).chain(full.iter().cloned()).collect();
-    let is_over = || job.is_over(Duration::ZERO);
-    let shrinker = Shrinker::new(&job.launcher, check, job.workers(), &is_over);
-    match shrinker.first_failing(&candidates) {
-        Some(at) => {
-            let scenario = candidates[at].clone();
-            let small_runs = SmallRunSearch::of_run(job, run, manifest, check, found_at);
-            Ok(Start { scenario, check: check.clone(), small_runs })
+    let short = full.iter().filter(|_| !is_traced).map(with_short_recovery);
+    let candidates: Vec<Settings> = short.chain(full.iter().cloned()).collect();
+    let is_over = || job.is_over(job.budget() / RESERVE_DIVISOR) || (job.launcher.should_stop)();
+    let launcher = Launcher { should_stop: &is_over, ..job.launcher };
+    let shrinker = Shrinker::new(&launcher, check, job.workers(), &is_over).on_progress(show);
+    shrinker.report("cutting around the finding", &explicit::of_run(run, manifest).map_err(text)?);
+    let scenario = match shrinker.first_failing(&candidates) {
+        Some(at) => candidates[at].clone(),
+        // The run itself has failed, and the confirmation will run it again.
+        None if is_over() && !(job.is_interrupted)() => full[full.len() - 1].clone(),
+        None if is_over() => {
+            return Err(format!("stopped before the violation of {check} was reproduced"));
         }
-        None if is_over() => Err(format!(
-            "stopped before the violation of {check} was reproduced: try a larger --budget"
-        )),
-        None => Err(format!(
-            "the same seed does not violate {check} again: `whitewater replay` shows where the \
-             runs diverge"
-        )),
-    }
+        None => {
+            return Err(format!(
+                "the same seed does not violate {check} again: `whitewater replay` shows where the \
+                 runs diverge"
+            ));
+        }
+    };
+    let small_runs = SmallRunSearch::of_run(job, run, manifest, check, found_at);
+    Ok(Start { scenario, check: check.clone(), small_runs })
 }

@@ -6,13 +6,19 @@ use std::time::Duration;
 use results::Settings;
 use results::evidence::Evidence;
 use results::script::Expectation;
-use results::timeline::{self, Detail};
+use results::timeline::{self, Detail, Op};
 
 use super::job::Job;
 use crate::judge::signature::Signature;
 use crate::run::RunResult;
+use crate::search::issue::trials::Trials;
+use crate::search::issue::{self, Issue};
 use crate::search::launcher::{Launcher, shows_failure};
 use crate::search::statistics::Rate;
+use crate::words::truncate;
+
+/// An outline also shows the scripted operations, if there are at most this many.
+const OPERATIONS_SHOWN: usize = 50;
 
 /// The result of shrinking.
 pub struct Shrunk {
@@ -29,14 +35,35 @@ pub struct Shrunk {
     pub confirmation: Confirmation,
     /// Whether the scenario must fail in every run.
     pub is_deterministic: bool,
-    /// In lockstep: the failure rate with other seeds.
-    pub other_seeds: Option<Rate>,
+    pub trials: Trials,
+    /// What was shrunk.
+    pub original: Settings,
 }
 
 impl Shrunk {
     /// The name of the violated check.
     pub fn violated(&self) -> &str {
         self.confirmation.violated.as_ref().map_or(self.check.check(), |check| &check.name)
+    }
+
+    /// Whether any fault, operation, node or time was removed. A scenario that draws its faults or
+    /// operations has as many as the original.
+    pub fn is_smaller(&self) -> bool {
+        let (now, then) = (&self.scenario, &self.original);
+        now.faults == then.faults && now.fault.len() < then.fault.len()
+            || (1..then.op.len()).contains(&now.op.len())
+            || then.op.is_empty() && !now.op.is_empty()
+            || now.episodes().len() < then.episodes().len()
+            || (now.nodes, now.clients) < (then.nodes, then.clients)
+            || now.time_limit < then.time_limit
+    }
+
+    /// The size before and after, in words.
+    pub fn reduction(&self) -> String {
+        match self.is_smaller() {
+            true => format!("shrunk to {}", size(&self.scenario)),
+            false => format!("nothing could be removed from its {}", size(&self.original)),
+        }
     }
 
     /// The reproduction rate, in words.
@@ -50,12 +77,12 @@ impl Shrunk {
 
     /// Whether another seed avoids the violation; `None` if that was not measured.
     pub fn depends_on_seed(&self) -> Option<bool> {
-        self.other_seeds.filter(|it| it.runs > 0).map(|it| it.failed < it.runs)
+        self.trials.other_seeds.filter(|it| it.runs > 0).map(|it| it.failed < it.runs)
     }
 
     /// [`Shrunk::depends_on_seed`] as a sentence; `None` in real time.
     pub fn seed_dependence(&self) -> Option<String> {
-        let Rate { runs, failed } = self.other_seeds?;
+        let Rate { runs, failed } = self.trials.other_seeds?;
         Some(match self.depends_on_seed() {
             Some(true) => format!(
                 "It depends on its seed: it fails with {failed} of {runs} other seeds, so another \
@@ -68,10 +95,10 @@ impl Shrunk {
         })
     }
 
-    /// Writes the final scenario file.
+    /// Writes the final scenario file, and its bug report.
     pub(super) fn save(self) -> anyhow::Result<Shrunk> {
         let mut comments = vec![
-            format!("Violates {}; shrunk to {}.", self.check, size(&self.scenario)),
+            format!("Violates {}; {}.", self.check, self.reduction()),
             format!("It {}.", self.how_often()),
         ];
         comments.extend(self.seed_dependence());
@@ -79,6 +106,13 @@ impl Shrunk {
         comments.extend(self.confirmation.steps.iter().map(Step::to_string));
         write(&self.path, self.scenario.clone(), (self.violated(), &self.check), &comments)
             .map_err(anyhow::Error::msg)?;
+        if let Some(issue) = &self.confirmation.issue {
+            let page = issue.page(
+                &self.trials,
+                &update!(Settings { mark: None, expect: None, ..self.scenario.clone() }),
+            );
+            results::write_atomically(&issue::beside(&self.path), page.as_bytes())?;
+        }
         Ok(self)
     }
 }
@@ -112,6 +146,7 @@ pub struct Confirmation {
     pub steps: Vec<Step>,
     /// The violated check of that run.
     pub violated: Option<results::Check>,
+    pub issue: Option<Issue>,
 }
 
 /// Runs a scenario once, and records its timeline if it fails.
@@ -129,10 +164,21 @@ pub fn confirm_once(
         confirmation.rate.add(fails);
         if let Some(violation) = check.find(verdict).as_deref() {
             confirmation.violated = Some(violation.clone());
+            confirmation.issue = Issue::of(&finished.run_dir, verdict, violation).ok();
             let line = |it: timeline::Step| Step { time: Some(it.time), text: it.text };
             let untimed = |text| Step { time: None, text };
             let (shown, _) = results::trace_file::shown_group(&finished.run_dir, [violation]);
             confirmation.steps = timeline::of_run(&shown, detail).into_iter().map(line).collect();
+            if detail == Detail::Outline && (1..=OPERATIONS_SHOWN).contains(&scenario.op.len()) {
+                let mut ops = Vec::from_iter(Op::all(&shown));
+                ops.sort_by_key(|it| it.line);
+                let ops = ops.iter().take(scenario.op.len()).map(|it| Step {
+                    time: Some(it.time()),
+                    text: format!("{} -> {}", it.request(), truncate(&it.outcome(), 200)),
+                });
+                confirmation.steps.extend(ops);
+                confirmation.steps.sort_by_key(|it| it.time);
+            }
             confirmation.steps.push(untimed(format!("{}: {}", violation.name, violation.reason)));
             if detail == Detail::Outline {
                 // An outline timeline omits the counterexample, so append it.
@@ -153,8 +199,8 @@ impl Confirmation {
     #[must_use]
     pub fn and(self, other: Confirmation) -> Confirmation {
         let steps = if self.steps.is_empty() { other.steps } else { self.steps };
-        let violated = self.violated.or(other.violated);
-        Confirmation { rate: self.rate.and(other.rate), steps, violated }
+        let (violated, issue) = (self.violated.or(other.violated), self.issue.or(other.issue));
+        Confirmation { rate: self.rate.and(other.rate), steps, violated, issue }
     }
 }
 
@@ -193,6 +239,7 @@ pub fn size(scenario: &Settings) -> String {
         operations => counted(operations, "operation"),
     };
     let faults = match scenario.episodes().len() {
+        0 if scenario.faults.iter().any(|it| it != "none") => "random faults".to_owned(),
         0 => counted(scenario.fault.len(), "fault event"),
         episodes => counted(episodes, "episode"),
     };

@@ -19,6 +19,7 @@ use super::shrinker::{FAILURES_MIN, Oracle, Shrinker};
 use crate::judge::signature::Signature;
 use crate::judge::{AVAILABILITY, DURABILITY, LIVENESS};
 use crate::search::capacity::{Gauge, Machine, Need};
+use crate::search::issue::trials::Trials;
 use crate::search::launcher::Launcher;
 use crate::search::statistics::Rate;
 use crate::search::{executor, frontend::usage};
@@ -104,6 +105,7 @@ pub fn shrink(job: &Job<'_>) -> anyhow::Result<Shrunk> {
     accepted.extend(shrinker.into_accepted());
     drop(display);
     let (smallest, confirmation) = confirm(job, &check, parallel, accepted);
+    let trials = Trials { other_seeds: None, real_time: Some(Ok(confirmation.rate)) };
     Ok(Shrunk {
         path: job.out.to_owned(),
         scenario: job.marked(&smallest),
@@ -113,7 +115,8 @@ pub fn shrink(job: &Job<'_>) -> anyhow::Result<Shrunk> {
         is_minimal,
         confirmation,
         is_deterministic: false,
-        other_seeds: None,
+        original: job.target.scripted(),
+        trials,
     })
 }
 

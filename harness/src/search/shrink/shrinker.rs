@@ -7,10 +7,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use results::Settings;
 
 use crate::judge::signature::Signature;
-use crate::run::RunResult;
 use crate::search::early_stop::Question;
 use crate::search::executor;
-use crate::search::launcher::{Launcher, shows_failure};
+use crate::search::launcher::Launcher;
 use crate::search::statistics::Rate;
 
 /// Failures that the statistical oracle requires: a single one may be a fluke.
@@ -48,6 +47,11 @@ impl Oracle {
     pub fn is_deterministic(self) -> bool {
         matches!(self, Oracle::Deterministic { .. })
     }
+
+    /// Whether it is the oracle of traced lockstep, where a run takes seconds.
+    pub fn is_traced(self) -> bool {
+        matches!(self, Oracle::Deterministic { seeds: 2.. })
+    }
 }
 
 /// Runs candidates. Tests substitute a fake.
@@ -58,12 +62,7 @@ pub trait Runner: Sync {
 
 impl Runner for Launcher<'_> {
     fn violates(&self, scenario: &Settings, question: Question<'_>) -> Option<bool> {
-        let finished = Launcher { question: Some(question), ..*self }.run(scenario)?;
-        let _ = std::fs::remove_dir_all(finished.run_dir.path());
-        match &finished.result {
-            RunResult::Judged(verdict) => shows_failure(verdict, question.failure),
-            RunResult::NeverServed(_) | RunResult::Unsupported(_) => None,
-        }
+        Launcher::violates(self, scenario, question)
     }
 }
 
@@ -74,8 +73,8 @@ pub struct Progress {
     pub pass: &'static str,
     /// The failure rate of all runs so far.
     pub rate: Rate,
-    /// Remaining fault events or episodes.
-    pub faults: usize,
+    /// Remaining fault events or episodes; `None` if the seed draws them.
+    pub faults: Option<usize>,
     /// Remaining scripted operations; 0 if the workload generates them.
     pub operations: usize,
     /// Remaining nodes.
@@ -92,6 +91,8 @@ pub struct Shrinker<'a> {
     pub workers: usize,
     /// Numeric node options that may be lowered.
     pub numeric_options: Vec<String>,
+    /// Whether a single node of the system can serve.
+    pub runs_alone: bool,
     /// True once the budget is spent or the user has interrupted.
     should_stop: &'a (dyn Fn() -> bool + Sync),
     on_progress: &'a (dyn Fn(&Progress) + Sync),
@@ -107,6 +108,7 @@ struct State {
     /// All runs, including inconclusive ones.
     runs: u64,
     rate: Rate,
+    progress: Progress,
 }
 
 impl<'a> Shrinker<'a> {
@@ -123,6 +125,7 @@ impl<'a> Shrinker<'a> {
             oracle: Oracle::Deterministic { seeds: 1 },
             workers: workers.max(1),
             numeric_options: Vec::new(),
+            runs_alone: false,
             should_stop,
             on_progress: &|_| {},
             on_accept: &|_, _| {},
@@ -176,13 +179,16 @@ impl<'a> Shrinker<'a> {
 
     /// Reports that a pass begins on `best`.
     pub fn report(&self, pass: &'static str, best: &Settings) {
-        (self.on_progress)(&Progress {
-            pass,
-            rate: self.rate(),
-            faults: best.fault.len() + best.episodes().len(),
-            operations: best.op.len(),
-            nodes: best.nodes,
-        });
+        let are_drawn = best.episodes().is_empty() && best.faults.iter().any(|it| it != "none");
+        let faults = (!are_drawn).then(|| best.fault.len() + best.episodes().len());
+        let (operations, nodes) = (best.op.len(), best.nodes);
+        self.state().progress = Progress { pass, rate: Rate::default(), faults, operations, nodes };
+        self.show_progress();
+    }
+
+    fn show_progress(&self) {
+        let progress = self.state().progress.clone();
+        (self.on_progress)(&Progress { rate: self.rate(), ..progress });
     }
 
     /// Accepts the first candidate that fails and returns its index. Candidates run in batches of
@@ -205,6 +211,8 @@ impl<'a> Shrinker<'a> {
                 let (best, rate) = (&batch[at], results[at].1);
                 (self.on_accept)(best, rate);
                 self.state().accepted.push((best.clone(), rate));
+                let pass = self.state().progress.pass;
+                self.report(pass, best);
                 return Some(number * self.workers + at);
             }
         }
@@ -234,6 +242,8 @@ impl<'a> Shrinker<'a> {
         let mut state = self.state();
         state.runs += times as u64;
         state.rate = state.rate.and(rate);
+        drop(state);
+        self.show_progress();
         rate
     }
 

@@ -207,12 +207,12 @@ impl Known {
         let entry = |PlannedBug { bug, cells }: &PlannedBug| KnownFailure {
             pattern: bug.into(),
             only: String::new(),
-            reason: bug.link.clone(),
+            reason: bug.name(),
             until: None,
             cells: Some(cells.clone()),
         };
         if !self.ignores_bugs {
-            self.failure.extend(bugs.iter().map(entry));
+            self.failure.extend(bugs.iter().filter(|it| !it.bug.candidate).map(entry));
         }
         self
     }

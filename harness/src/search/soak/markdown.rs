@@ -15,6 +15,7 @@ use super::log::{FaultTally, ShrinkResult};
 use super::summary::{GroupSummary, KnownSummary, State, Summary};
 use crate::host::shell::quoted;
 use crate::judge::unchecked_text;
+use crate::search::markdown::{code, escaped};
 use crate::words::successes;
 
 /// The maximum number of cells listed. `summary.json` has all of them.
@@ -454,6 +455,12 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     if group.signature.is_some() {
         let _ = writeln!(out, "- its runs violate {}", escaped(&group.checks.join(", ")));
     }
+    for bug in &group.candidates {
+        let _ = writeln!(out, "- it may be a known bug: {}", escaped(bug));
+    }
+    if let Some(page) = group.issue_page(folder) {
+        let _ = writeln!(out, "- bug report: {}", code(&results::shown(&page)));
+    }
     if let Some(command) = summary.command(first, folder).filter(|_| summary.is_searched) {
         let _ = writeln!(out, "- repeat it: {}", code(&command));
     }
@@ -504,32 +511,6 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
                 pattern.count,
                 pattern.first.seed_text
             );
-        }
-    }
-    out
-}
-
-/// A code span for one line. CommonMark has no escapes there: the delimiter must be longer than
-/// every run of backticks inside.
-fn code(text: &str) -> String {
-    let longest = text.split(|char| char != '`').map(str::len).max().unwrap_or(0);
-    let (delimiter, pad) = ("`".repeat(longest + 1), if longest > 0 { " " } else { "" });
-    format!("{delimiter}{pad}{text}{pad}{delimiter}")
-}
-
-/// Escapes Markdown and HTML syntax, and control characters.
-fn escaped(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for char in text.chars() {
-        match char {
-            '&' => out += "&amp;",
-            '<' => out += "&lt;",
-            '\n' | '\r' | '\t' => out.push(' '),
-            control if results::is_control(control) => out.extend(control.escape_default()),
-            '\\' | '`' | '*' | '_' | '[' | ']' | '|' | '~' | '#' | '!' | '$' => {
-                out.extend(['\\', char]);
-            }
-            other => out.push(other),
         }
     }
     out

@@ -77,6 +77,11 @@ impl Shrinker {
         let text = std::fs::read(&report).unwrap_or_default();
         let report: Json = serde_json::from_slice(&text).unwrap_or_default();
         let number = |name: &str| report.get(name).and_then(Json::as_u64).unwrap_or(0);
+        if report["is_smaller"] == false {
+            let (runs, failed) = (number("confirmations"), number("failed"));
+            let problem = "nothing could be removed within the budget".to_owned();
+            return Some(ShrinkResult { runs, failed, ..unshrunk(problem) });
+        }
         if scenario.exists() && report.is_object() {
             let relative = scenario.strip_prefix(soak).unwrap_or(&scenario);
             return Some(ShrinkResult {

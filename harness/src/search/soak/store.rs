@@ -37,6 +37,7 @@ use super::versions::Current;
 use crate::judge::signature::Signature;
 use crate::judge::unchecked_in;
 use crate::run::page;
+use crate::search::issue;
 
 /// A soak's directory, locked and open for more runs.
 pub struct Store {
@@ -468,7 +469,9 @@ impl Store {
                 let _ = verdict.write(&run.verdict());
             }
             let _ = page::keep(&run, &verdict);
-            self.kept_bytes += size_of(&target.join(report::FILE_NAME));
+            let _ = issue::keep(&run, &verdict);
+            let pages = [report::FILE_NAME, issue::FILE_NAME];
+            self.kept_bytes += pages.iter().map(|it| size_of(&target.join(it))).sum::<u64>();
         }
         Some(kept)
     }

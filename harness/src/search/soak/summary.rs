@@ -12,6 +12,7 @@ use serde::Serialize;
 use super::criteria::{Criteria, Outcome};
 use super::discovery::Discovery;
 use super::groups::{Group, GroupKey, RunSet};
+use super::known::PlannedBug;
 use super::known::{Day, Known};
 use super::log::Faults;
 use super::observe::Thresholds;
@@ -20,6 +21,8 @@ use super::plan::Shard;
 use super::tally::{Tally, add_faults};
 use crate::host::shell::quoted;
 use crate::judge::signature::Signature;
+use crate::search::failure_pattern::FailurePattern;
+use crate::search::issue;
 use crate::search::statistics::wilson;
 use crate::words::shown;
 
@@ -182,6 +185,9 @@ pub struct GroupSummary {
     pub patterns: Vec<PatternSummary>,
     /// The `reason` of each known failure that matches one of its runs.
     pub known: Vec<String>,
+    /// The system file's bugs that can have this signature, and are not accepted.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub candidates: BTreeSet<String>,
     /// The kept directory of a failed run, relative to the soak's directory.
     pub kept: Option<PathBuf>,
     /// The shrunk scenario, or why there is none.
@@ -189,6 +195,13 @@ pub struct GroupSummary {
 }
 
 impl GroupSummary {
+    /// The bug report of the shrunk scenario, or else of the kept run, in the soak's `folder`.
+    pub fn issue_page(&self, folder: &Path) -> Option<PathBuf> {
+        let shrunk = self.shrunk.iter().flat_map(|it| &it.shrunk).map(|it| issue::beside(it));
+        let pages = shrunk.chain(self.kept.iter().map(|it| it.join(issue::FILE_NAME)));
+        pages.map(|it| folder.join(it)).find(|it| it.is_file())
+    }
+
     /// Whether the failure is an exceeded threshold. Only soaks check thresholds.
     pub fn is_threshold(&self) -> bool {
         let own = self.signature.as_ref().map(|it| vec![it.check().to_owned()]);
@@ -486,7 +499,20 @@ impl Names<'_> {
         let entries = tally.known().failure.iter().enumerate();
         let known = entries.filter(|(entry, _)| group.known.contains(entry));
         let (unaccepted, versions) = (tally.unaccepted(group, today), &tally.versions);
+        let is_candidate = |PlannedBug { bug, cells }: &&PlannedBug| {
+            let shows = |it| FailurePattern::from(bug).matches_logged(it, &group.all.first.reason);
+            bug.candidate
+                && key.signature.as_ref().is_some_and(shows)
+                && group.cells.keys().any(|it| cells.contains(&self.name(*it)))
+        };
         GroupSummary {
+            candidates: self
+                .0
+                .known_bugs
+                .iter()
+                .filter(is_candidate)
+                .map(|it| it.bug.name())
+                .collect(),
             signature: key.signature.clone(),
             signatures: group.signatures.clone(),
             title: key.title(),

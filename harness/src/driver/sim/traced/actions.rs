@@ -9,7 +9,7 @@ use tracer::{Program, SiteWatch};
 
 use super::client::Asked;
 use super::limits::{self, FOLDER};
-use super::machine::{Node, Timer, Traced, environment, open_log, uses_udp};
+use super::machine::{Node, Timer, Traced, open_log, uses_udp};
 use crate::coordinator::end_of_log;
 use crate::coordinator::event::{ClockSetting, Event, HaltPoint, client_name};
 use crate::driver::client_program::CLIENT_PROGRAM;
@@ -245,11 +245,16 @@ impl Driver for Traced {
             folders.push((self.sim.launcher.run_dir.node_dir(id).join(name), folder.join(name)));
             self.machine.exempt_from_power_loss(folder.join(name));
         }
+        folders.extend_from_slice(self.sim.launcher.mounts());
         folders.extend(start.sdk_library.map(|it| (it, tracer::mounts::SDK_LIBRARY.into())));
         let program = start.program.to_string_lossy().into_owned();
         let program = Program {
             command: [program].into_iter().chain(start.args).collect(),
-            environment: if rootfs.is_some() { start.env } else { environment(&start.env) },
+            environment: if rootfs.is_some() {
+                start.env
+            } else {
+                self.sim.launcher.traced_env(start.env)
+            },
             directory: start.cwd,
             folders,
             descriptors,

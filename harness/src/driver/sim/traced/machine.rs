@@ -37,7 +37,6 @@ use crate::driver::sim::state::{Driven, LockstepSetup, Sim};
 use crate::driver::supervised::Control;
 use crate::driver::trace_tail::Tail;
 use crate::driver::{Launcher, Watcher};
-use crate::host::environment::BASIC;
 use crate::host::guardian::ExitStatus;
 use crate::host::scratch::Scratch;
 use crate::host::stop_signal::StopSignal;
@@ -189,6 +188,9 @@ impl Traced {
         let roots = Scratch::new_unless("roots", |_| true).map_err(DriveError::Scratch)?;
         machine.keep_roots_in(roots.path().to_owned());
         machine.begin_at(launcher.begins_ns);
+        if launcher.aligns_stacks {
+            machine.align_stacks();
+        }
         machine
             .set_hosts_file(&launcher.system.hosts_file(&launcher.nodes))
             .map_err(DriveError::Scratch)?;
@@ -624,7 +626,7 @@ fn start_client(
     let (input, ours) = std::io::pipe().map_err(|error| failed(&error))?;
     let (printed, output) = std::io::pipe().map_err(|error| failed(&error))?;
     let log = open_log(&launcher.run_dir.client_log()).map_err(|error| failed(&error))?;
-    let mut folders = Vec::new();
+    let mut folders = launcher.mounts().to_vec();
     for name in start.directories {
         let seen_as = Path::new("/").join(name);
         machine.allow_outside(seen_as.clone());
@@ -633,7 +635,11 @@ fn start_client(
     folders.extend(start.sdk_library.map(|it| (it, tracer::mounts::SDK_LIBRARY.into())));
     let program = Program {
         command: start.argv,
-        environment: if start.rootfs.is_some() { start.env } else { environment(&start.env) },
+        environment: if start.rootfs.is_some() {
+            start.env
+        } else {
+            launcher.traced_env(start.env)
+        },
         directory: "/".into(),
         folders,
         descriptors: [input.into(), output.into(), log.into()],
@@ -650,19 +656,6 @@ fn start_client(
 
 pub(super) fn open_log(path: &Path) -> std::io::Result<File> {
     OpenOptions::new().append(true).create(true).open(path)
-}
-
-/// The environment of a tracee. It inherits few variables, and none that vary between runs.
-pub(super) fn environment(own: &BTreeMap<String, String>) -> BTreeMap<String, String> {
-    let inherited =
-        BASIC.iter().filter_map(|name| Some(((*name).to_owned(), std::env::var(name).ok()?)));
-    let fixed = [
-        // Cached bytecode would make runs differ.
-        ("PYTHONDONTWRITEBYTECODE".to_owned(), "1".to_owned()),
-        ("TMPDIR".to_owned(), "/tmp".to_owned()),
-    ];
-    let own = own.iter().map(|(name, value)| (name.clone(), value.clone()));
-    inherited.chain(fixed).chain(own).collect()
 }
 
 /// Watches the decoder's files in programs that start from now on, and hides the observers' traces,

@@ -15,6 +15,7 @@ pub const STEADY_TIMEOUTS: (&str, u64) = ("steady_timeouts", 1);
 pub const NODES_MIN: u32 = 3;
 /// Seeds with which the deterministic oracle tests a smaller cluster.
 const SEEDS_PER_SIZE: u64 = 24;
+const TRACED_SEEDS_PER_SIZE: u64 = 4;
 
 /// Tests smaller clusters. Changing the cluster size changes every random draw, so the
 /// deterministic oracle needs several seeds.
@@ -25,12 +26,25 @@ pub fn remove_nodes(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     }
     let candidates = if shrinker.oracle.is_deterministic() {
         let (seed, smallest) = (best.seed.unwrap_or(0), resized(&best, NODES_MIN).unbranched());
-        let seeds = (0..SEEDS_PER_SIZE).map(|offset| Some(seed.wrapping_add(offset)));
+        let count =
+            if shrinker.oracle.is_traced() { TRACED_SEEDS_PER_SIZE } else { SEEDS_PER_SIZE };
+        let seeds = (0..count).map(|offset| Some(seed.wrapping_add(offset)));
         seeds.map(|seed| update!(Settings { seed, ..smallest.clone() })).collect()
     } else {
         (NODES_MIN..best.nodes).take(2).map(|nodes| resized(&best, nodes)).collect()
     };
     shrinker.improve(best, candidates)
+}
+
+/// Tries a script without faults on a single node, which makes all later candidates cheaper.
+pub fn keep_one_node(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
+    if !shrinker.runs_alone || best.op.is_empty() || !best.fault.is_empty() || has_fixed_size(&best)
+    {
+        return best;
+    }
+    shrinker.report("removing nodes", &best);
+    let candidate = resized(&best, 1);
+    shrinker.improve(best, vec![candidate])
 }
 
 /// Whether the scenario names Byzantine nodes, which a smaller cluster might not tolerate.
@@ -81,6 +95,9 @@ fn resized(scenario: &Settings, nodes: u32) -> Settings {
     let mut op = scenario.op.clone();
     for op in &mut op {
         op.node = op.node.take().filter(|id| remains(id.as_str()));
+        if op.value["node"].as_str().is_some_and(|id| !remains(id)) {
+            op.value["node"] = all[0].as_str().into();
+        }
     }
     update!(Settings { nodes, fault, op, ..scenario.clone() })
 }

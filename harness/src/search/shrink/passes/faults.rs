@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use protocol::NodeId;
+use protocol::launch::Disk;
 use results::link::{Link, LinkMessage};
 use results::script::{EventTrigger, ScriptedFault};
 use results::{Settings, Span};
 use serde_json::{Map, Value as Json, json};
 
-use super::{ddmin_nonempty, reseeded};
+use super::{ddmin_nonempty, reseeded, sweep_by_kind};
 use crate::nemesis;
 use crate::search::shrink::ddmin::ddmin;
 use crate::search::shrink::shrinker::{Oracle, Shrinker};
@@ -18,6 +19,26 @@ use crate::search::shrink::shrinker::{Oracle, Shrinker};
 const WINDOW_MAX: usize = 3;
 /// Lengths of the message prefixes that [`drop_single_messages`] tests.
 const MESSAGE_PREFIXES: [u64; 4] = [8, 16, 32, 64];
+
+pub fn remove_all_faults(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
+    shrinker.report("removing fault events", &best);
+    let candidate = update!(Settings { fault: Vec::new(), ..best.clone() });
+    shrinker.improve(best, vec![candidate])
+}
+
+/// Tries kills without power loss, which a reader can repeat with a signal.
+pub fn keep_unsynced_writes(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
+    shrinker.report("simplifying faults", &best);
+    let candidate = update!(Settings { disk: Disk::Real, disk_model: None, ..best.clone() });
+    let candidates = Vec::from_iter((!best.fault.is_empty()).then_some(candidate));
+    shrinker.improve(best, candidates)
+}
+
+pub fn sweep_faults(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
+    shrinker.report("removing fault events", &best);
+    let with = |fault| update!(Settings { fault, ..best.clone() });
+    sweep_by_kind(shrinker, best.fault.clone(), |it| &it.kind, with)
+}
 
 /// Runs ddmin on the faults. If each subset is tested with several seeds, the search continues with
 /// the seed that failed.

@@ -11,7 +11,7 @@ mod workload;
 
 use results::Settings;
 
-use super::ddmin::ddmin;
+use super::ddmin::{ddmin, sweep};
 use super::shrinker::Shrinker;
 
 type Pass = fn(&Shrinker<'_>, Settings) -> Settings;
@@ -21,28 +21,47 @@ type Pass = fn(&Shrinker<'_>, Settings) -> Settings;
 enum Scope {
     Both,
     Deterministic,
+    /// Protocol lockstep, which can afford thousands of candidates.
+    Protocol,
+    Traced,
     Statistical,
 }
 
-/// The passes, in order. The statistical oracle can afford only dozens of candidates, so it skips
-/// the fine-grained passes, and begins with those that remove the most.
+/// The passes, in order. The traced and the statistical oracle can afford only dozens of candidates,
+/// so they skip the fine-grained passes, and begin with those that remove the most.
 const PASSES: &[(Scope, Pass)] = &[
     (Scope::Deterministic, episodes::remove_episodes),
     (Scope::Deterministic, remove_branches),
-    (Scope::Deterministic, cluster::lower_options),
-    (Scope::Deterministic, workload::sample_operations),
-    (Scope::Deterministic, time::truncate_by_sixteenths),
-    (Scope::Both, faults::remove_faults),
+    (Scope::Traced, faults::remove_all_faults),
+    (Scope::Traced, cluster::keep_one_node),
+    (Scope::Traced, time::truncate_if_long),
+    (Scope::Traced, time::shorten_gaps),
+    (Scope::Traced, workload::sweep_keys),
+    (Scope::Traced, faults::sweep_faults),
+    (Scope::Traced, cluster::remove_nodes),
+    (Scope::Protocol, cluster::lower_options),
+    (Scope::Protocol, workload::sample_operations),
+    (Scope::Protocol, time::truncate_by_sixteenths),
+    (Scope::Traced, time::trim_end),
+    (Scope::Traced, workload::sweep_operations),
+    (Scope::Traced, time::shorten_gaps),
+    (Scope::Protocol, faults::remove_faults),
+    (Scope::Statistical, faults::remove_faults),
     (Scope::Statistical, time::remove_idle_start),
     (Scope::Statistical, time::truncate_by_quarters),
-    (Scope::Deterministic, workload::remove_clients),
-    (Scope::Deterministic, workload::remove_operations),
-    (Scope::Both, cluster::remove_nodes),
+    (Scope::Protocol, workload::remove_clients),
+    (Scope::Protocol, workload::remove_operations),
+    (Scope::Traced, cluster::reset_options),
+    (Scope::Traced, faults::keep_unsynced_writes),
+    (Scope::Traced, faults::remove_faults),
+    (Scope::Protocol, cluster::remove_nodes),
+    (Scope::Statistical, cluster::remove_nodes),
     (Scope::Statistical, workload::reduce_load),
     (Scope::Both, workload::reduce_commands),
     (Scope::Both, faults::simplify_faults),
-    (Scope::Deterministic, cluster::reset_options),
-    (Scope::Both, faults::remove_links),
+    (Scope::Protocol, cluster::reset_options),
+    (Scope::Protocol, faults::remove_links),
+    (Scope::Statistical, faults::remove_links),
     (Scope::Statistical, cluster::reset_options),
     (Scope::Deterministic, faults::drop_single_messages),
     (Scope::Deterministic, time::round_times),
@@ -57,11 +76,16 @@ pub fn reduce(shrinker: &Shrinker<'_>, mut best: Settings) -> Settings {
     let passes = PASSES.iter().filter(|(scope, _)| match scope {
         Scope::Both => true,
         Scope::Deterministic => is_deterministic,
+        Scope::Protocol => is_deterministic && !shrinker.oracle.is_traced(),
+        Scope::Traced => shrinker.oracle.is_traced(),
         Scope::Statistical => !is_deterministic,
     });
     for _ in 0..if is_deterministic { DETERMINISTIC_ROUNDS_MAX } else { STATISTICAL_ROUNDS_MAX } {
         let before = best.clone();
-        best = passes.clone().fold(best, |best, (_, pass)| pass(shrinker, best));
+        best = passes
+            .clone()
+            .take_while(|_| !shrinker.should_stop())
+            .fold(best, |best, (_, pass)| pass(shrinker, best));
         if best == before || shrinker.should_stop() {
             break;
         }
@@ -94,4 +118,33 @@ fn ddmin_nonempty<T: Clone>(
         [only] if only.is_empty() => None,
         _ => shrinker.first_failing(&Vec::from_iter(lists.iter().map(|list| candidate(list)))),
     })
+}
+
+/// Removes whole kinds of item with [`sweep`], and then single items.
+fn sweep_by_kind<T: Clone>(
+    shrinker: &Shrinker<'_>,
+    items: Vec<T>,
+    kind_of: impl Fn(&T) -> &str,
+    candidate: impl Fn(Vec<T>) -> Settings,
+) -> Settings {
+    let should_stop = &|| shrinker.should_stop();
+    let first_failing = |lists: &mut dyn Iterator<Item = Vec<T>>| {
+        shrinker.first_failing(&Vec::from_iter(lists.map(&candidate)))
+    };
+    let of_kinds = |kinds: &[&str]| {
+        Vec::from_iter(items.iter().filter(|it| kinds.contains(&kind_of(it))).cloned())
+    };
+    let mut kinds = Vec::new();
+    for kind in items.iter().map(&kind_of) {
+        kinds.extend((!kinds.contains(&kind)).then_some(kind));
+    }
+    // Kinds pay only if they have several items each.
+    if items.len() > 3 * kinds.len() {
+        kinds = sweep(kinds, should_stop, |lists| {
+            first_failing(&mut lists.iter().map(|it| of_kinds(it)))
+        });
+    }
+    candidate(sweep(of_kinds(&kinds), should_stop, |lists| {
+        first_failing(&mut lists.iter().cloned())
+    }))
 }

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use results::Settings;
 use results::script::ScriptedOp;
 
-use super::{Shrinker, ddmin_nonempty};
+use super::{Shrinker, ddmin_nonempty, sweep_by_kind};
+use crate::search::shrink::ddmin::sweep;
 
 /// Clients and operations per second that [`reduce_load`] tests, lightest first.
 const LOADS: [(u32, f64); 3] = [(2, 10.0), (3, 30.0), (5, 50.0)];
@@ -21,6 +22,26 @@ pub fn sample_operations(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     let strides = [32, 16, 8, 4, 2].iter().filter(|stride| **stride < best.op.len());
     let candidates = strides.map(every).collect();
     shrinker.improve(best, candidates)
+}
+
+/// Removes all operations on a key at once.
+pub fn sweep_keys(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
+    shrinker.report("removing keys", &best);
+    let key_of = |op: &ScriptedOp| op.key.as_ref().map(ToString::to_string);
+    let with = |keys: &Vec<Option<String>>| {
+        let op = best.op.iter().filter(|it| keys.contains(&key_of(it))).cloned().collect();
+        update!(Settings { op, ..best.clone() })
+    };
+    let keys = Vec::from_iter(BTreeSet::from_iter(best.op.iter().map(key_of)));
+    with(&sweep(keys, &|| shrinker.should_stop(), |lists| {
+        shrinker.first_failing(&Vec::from_iter(lists.iter().map(with)))
+    }))
+}
+
+pub fn sweep_operations(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
+    shrinker.report("removing operations", &best);
+    let with = |op| update!(Settings { op, ..best.clone() });
+    sweep_by_kind(shrinker, best.op.clone(), |it| &it.f, with)
 }
 
 /// Runs ddmin on the clients of the scripted operations.

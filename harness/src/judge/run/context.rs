@@ -1,0 +1,65 @@
+//! Adds to a violation the events that preceded it, and the known bugs that match it.
+
+use results::evidence::Evidence;
+use results::timeline::{Subject, describe_fault};
+use results::{CheckVerdict, FaultEvent, FaultOp, RunDir, RunVerdict};
+
+use super::run_checks::UNEXPECTED_EXIT;
+use crate::judge::compat::reason_contains;
+use crate::judge::signature::{BEFORE_EXIT, Signature, findings};
+use crate::manifest::{Manifest, OpenBug};
+
+/// The stat with the steps that touched the object of the first violated check.
+pub const LEAD_UP: &str = "lead_up";
+/// The stats with the known bugs that a finding identifies, and with those that it may show.
+pub const KNOWN_BUGS: [&str; 2] = ["known_bugs", "candidate_bugs"];
+
+/// The maximum number of faults at sites that a verdict names.
+const LISTED_MAX: usize = 8;
+
+pub fn explain(run: &RunDir, manifest: &Manifest, faults: &[FaultEvent], verdict: &mut RunVerdict) {
+    let mut violated = verdict.checks.iter().filter(|it| it.verdict == CheckVerdict::Violation);
+    let Some(subject) = violated.clone().next().map(|it| Subject::of(run, it)) else { return };
+    let timed = |time: u64, text: &str| format!("{:.3}s {text}", time as f64 / 1e9);
+    let lead_up = subject.lead_up(run).iter().map(|it| timed(it.time, &it.text)).collect();
+    let until = super::power_loss::first_violation(run, verdict);
+    let is_at_site = |event: &&FaultEvent| {
+        let when = &event.trigger["when"];
+        let has_fired = event.op == FaultOp::Inject && event.trigger.get("event").is_some();
+        has_fired && when.get("site").is_some() && when.get("after").is_none()
+    };
+    let sites = faults.iter().filter(is_at_site).filter(|it| Some(it.time) <= until);
+    let mut sites = Vec::from_iter(sites.map(|it| timed(it.time, &describe_fault(it))));
+    sites.drain(..sites.len().saturating_sub(LISTED_MAX));
+    let [known, candidates] = known_bugs(&manifest.internal.known_bugs, verdict);
+    if violated.clone().any(|it| it.name == UNEXPECTED_EXIT)
+        && let Some(first) = violated.find(|it| Evidence::of(it).last_time(run) == until)
+        && first.name != UNEXPECTED_EXIT
+    {
+        verdict.stats.insert(BEFORE_EXIT.to_owned(), first.name.clone().into());
+    }
+    let names = [LEAD_UP, RunVerdict::SITES].into_iter().chain(KNOWN_BUGS);
+    for (name, lines) in names.zip([lead_up, sites, known, candidates]) {
+        if !lines.is_empty() {
+            verdict.stats.insert(name.to_owned(), lines.into());
+        }
+    }
+}
+
+/// The names of the bugs that a finding identifies, and of the candidates for the other findings.
+fn known_bugs(bugs: &[OpenBug], verdict: &RunVerdict) -> [Vec<String>; 2] {
+    let mut names = [Vec::new(), Vec::new()];
+    for finding in findings(verdict) {
+        let matching = bugs.iter().filter(|it| {
+            Signature::from(it.signature.as_str()).describes(&finding)
+                && reason_contains(&finding.check.reason, &it.contains)
+        });
+        let is_open = matching.clone().all(|it| it.is_candidate);
+        for bug in matching.filter(|it| it.is_candidate == is_open) {
+            if !names.iter().any(|it| it.contains(&bug.name)) {
+                names[usize::from(is_open)].push(bug.name.clone());
+            }
+        }
+    }
+    names
+}

@@ -1,0 +1,108 @@
+//! `starts.jsonl`: the command line, variables and files with which each node was started.
+
+use std::collections::BTreeMap;
+use std::io::Write as _;
+use std::path::PathBuf;
+
+use protocol::NodeId;
+use results::json_log::read_json_log;
+use results::{Error, RunDir};
+use serde::{Deserialize, Serialize};
+
+const FILE: &str = "starts.jsonl";
+const OMITTED: &str = "OMITTED";
+
+/// The start of one incarnation.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Start {
+    pub node: NodeId,
+    pub incarnation: u32,
+    /// Where clients connect; empty for a stdio node.
+    pub address: String,
+    pub has_empty_data: bool,
+    /// The commands that ran first.
+    pub init: Vec<Vec<String>>,
+    pub command: Vec<String>,
+    /// The variables that the system file and the scenario set.
+    pub env: BTreeMap<String, String>,
+    pub files: BTreeMap<PathBuf, String>,
+}
+
+/// Whether the name of a file, a variable or a flag suggests credentials.
+pub fn suggests_secret(name: &str) -> bool {
+    const SUFFIXES: [&str; 9] =
+        ["key", "keyfile", "token", ".env", ".p12", ".pfx", ".jks", ".creds", ".keytab"];
+    const PARTS: [&str; 8] =
+        ["secret", "passw", "credential", "_key.", "-key.", "apikey", "token.", "kubeconfig"];
+    let name = name.to_lowercase();
+    name.starts_with('.')
+        || SUFFIXES.iter().any(|it| name.ends_with(it))
+        || PARTS.iter().any(|it| name.contains(it))
+}
+
+impl Start {
+    /// Replaces what may be a secret. An image's variables and arguments may come from the user's
+    /// `.env` file, so it loses all of the former, and the values of flags such as `--requirepass`.
+    #[must_use]
+    pub fn without_secrets(mut self, has_image: bool) -> Start {
+        self.env.retain(|_, _| !has_image);
+        let files = self.files.iter_mut().map(|(path, text)| (path.to_string_lossy(), text));
+        for (name, text) in self.env.iter_mut().map(|(name, text)| (name.into(), text)).chain(files)
+        {
+            if name.split('/').any(suggests_secret) || text.contains("PRIVATE KEY") {
+                OMITTED.clone_into(text);
+            }
+        }
+        let mut is_value = false;
+        for word in self.command.iter_mut().filter(|_| has_image) {
+            let name = word.split('=').next().unwrap_or_default().to_owned();
+            let is_flag = name.starts_with('-')
+                && (suggests_secret(&name) || name.ends_with("pass") || name.ends_with("auth"));
+            if std::mem::replace(&mut is_value, is_flag && name == *word) {
+                OMITTED.clone_into(word);
+            } else if is_flag && name != *word {
+                *word = format!("{name}={OMITTED}");
+            }
+        }
+        self
+    }
+
+    /// # Errors
+    /// The file cannot be written.
+    pub fn append_to(&self, run: &RunDir) -> Result<(), Error> {
+        let path = run.path().join(FILE);
+        let line = serde_json::to_string(self).unwrap_or_default() + "\n";
+        let file = std::fs::File::options().append(true).create(true).open(&path);
+        let written = file.and_then(|mut it| it.write_all(line.as_bytes()));
+        written.map_err(|source| Error::Io { doing: "write", path, source })
+    }
+
+    /// The starts of a run, in order. Old runs have none.
+    pub fn all(run: &RunDir) -> Vec<Start> {
+        read_json_log(&run.path().join(FILE), "a start").map(|it| it.records).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn possible_secrets_are_omitted() {
+        let text = |has_image| {
+            let start = serde_json::json!({
+                "node": "n1", "incarnation": 0, "address": "", "has_empty_data": true, "init": [],
+                "command": ["db", "--requirepass", "s1", "--password=s2", "--port", "70"],
+                "env": { "TLS": "-----BEGIN PRIVATE KEY-----s3", "API_TOKEN": "s4", "MODE": "fast" },
+                "files": { "secrets/a": "s5", "db.conf": "size 9" },
+            });
+            let start: Start = serde_json::from_value(start).unwrap();
+            serde_json::to_string(&start.without_secrets(has_image)).unwrap()
+        };
+        let kept = |text: String| {
+            ["s1", "s2", "s3", "s4", "s5", "70", "fast", "size 9"].map(|it| text.contains(it))
+        };
+        assert_eq!(kept(text(true)), [false, false, false, false, false, true, false, true]);
+        assert_eq!(kept(text(false)), [true, true, false, false, false, true, true, true]);
+    }
+}

@@ -1,0 +1,228 @@
+//! The bug report of a failing run: one page of Markdown for a reader who does not know whitewater.
+//!
+//! [`setup`] and [`steps`] say how to reproduce the failure with the product alone, and [`trials`]
+//! measures how readily it occurs. All text from the run goes through [`super::markdown`].
+
+mod setup;
+mod steps;
+pub mod trials;
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+
+use results::evidence::Evidence;
+use results::marks::RunTimes;
+use results::timeline::Subject;
+use results::{Check, RunDir, RunVerdict, Settings};
+
+use super::markdown::{block, code, escaped};
+use crate::judge::KNOWN_BUGS;
+use crate::judge::signature::{Signature, causes};
+use crate::manifest::Manifest;
+use crate::words::truncate;
+use trials::Trials;
+
+/// The page's name in a run that a soak keeps.
+pub const FILE_NAME: &str = "issue.md";
+
+const TITLE_CHARS: usize = 160;
+const LINE_CHARS: usize = 500;
+const LOG_LINES: usize = 10;
+/// Marks of a log line's severity, the highest first.
+const SEVERITIES: [&[&str]; 2] =
+    [&["panic", "fatal", "[ftl]", "[err", "\"error\",", " error "], &["warn", "[wrn]"]];
+
+/// The behaviour of a correct system, in terms that need no knowledge of the check.
+const EXPECTED: [(&str, &str); 3] = [
+    (
+        "linearizable",
+        "each operation takes effect at one instant between its request and its reply, so that a read \
+         reflects every write that was acknowledged before it began",
+    ),
+    (
+        checker::revisioned::NAME,
+        "all replies agree with one order of atomic writes, and a watch delivers each event from its \
+         start revision once and in order, unless it is cancelled",
+    ),
+    (
+        checker::message_stream::NAME,
+        "the stream is available, each replica has an acknowledged message exactly until a request \
+         or the retention policy removes it, and a consumer delivers it until its ack",
+    ),
+];
+
+/// Where the page of a shrunk scenario is written.
+pub fn beside(scenario: &Path) -> PathBuf {
+    scenario.with_extension(FILE_NAME)
+}
+
+/// The part of the page that describes one run.
+#[derive(Debug)]
+pub struct Issue {
+    text: String,
+    repeats_with: Option<String>,
+}
+
+impl Issue {
+    /// Describes the run's violation of `check`.
+    ///
+    /// # Errors
+    /// The manifest cannot be read.
+    pub fn of(run: &RunDir, verdict: &RunVerdict, check: &Check) -> Result<Issue, results::Error> {
+        let manifest = Manifest::read(&run.manifest())?;
+        let subject = Subject::of(run, check);
+        // Advice on the system file means nothing to the product's maintainers.
+        let sentences = check.reason.split(". ").enumerate();
+        let sentences = sentences.filter(|it| it.0 == 0 || !it.1.contains("`promises."));
+        let sentences = Vec::from_iter(sentences.map(|it| it.1));
+        let title =
+            format!("{}: {}", setup::product(&manifest), truncate(sentences[0], TITLE_CHARS));
+        let mut text = format!(
+            "# {}\n\nThe fault-injection tool whitewater found this. The steps below do not need it.\n",
+            escaped(&title)
+        );
+        if check.outside_model {
+            text += "\nThe steps include faults that the product is not said to tolerate.\n";
+        }
+        text += &setup::section(run, &manifest);
+        // If only traces or logs show the violation, the steps go on to what clients saw of it.
+        let mut seen = causes(verdict).into_iter().map(|it| Subject::of(run, &it.check));
+        let later = |it: &Subject| {
+            subject.cited.is_empty() && !it.cited.is_empty() && it.time > subject.time
+        };
+        let seen = seen.find(later).unwrap_or_else(|| subject.clone());
+        text += &steps::section(run, &manifest, &seen);
+        text += "\n## What happened\n\n";
+        let of_model = EXPECTED.iter().find(|it| it.0 == check.name).map(|it| it.1);
+        let expected = of_model.or(report::meaning::meaning(&check.name).map(|it| it.expected));
+        if let Some(expected) = expected.filter(|it| !it.is_empty()) {
+            let _ = writeln!(text, "Expected: {expected}.\n");
+        }
+        let _ = writeln!(
+            text,
+            "Observed: {}",
+            escaped(&truncate(&sentences.join(". "), 4 * LINE_CHARS))
+        );
+        let evidence = Evidence::of(check);
+        let cited = seen.cited.iter().map(|it| {
+            let node = it.completed["node"].as_str().unwrap_or("any node");
+            let time = seconds(it.completed["time"].as_u64().unwrap_or(it.time()));
+            format!("{time} at {node}: {} -> {}", it.request(), it.outcome())
+        });
+        let replicas = check.evidence["differing"][0]["values"].as_object().into_iter().flatten();
+        let replicas = replicas.map(|(node, value)| format!("{node} has {value}"));
+        let cited = cited.chain(evidence.summaries.iter().cloned()).chain(replicas);
+        list(&mut text, "These observations show it", cited);
+        let others = causes(verdict).into_iter().filter(|it| it.check.reason != check.reason);
+        list(&mut text, "The same run also showed", others.map(|it| it.check.reason.clone()));
+        if let Some(log) =
+            evidence.records().first().map(|it| &it.log_tail).filter(|it| !it.is_empty())
+        {
+            let from = log.iter().position(|it| severity(it) == Some(0)).unwrap_or(0);
+            let crash = Vec::from_iter(log[from..].iter().map(|it| truncate(it, 4 * LINE_CHARS)));
+            let _ = write!(text, "\nThe log ends with:\n\n{}", block("text", &crash));
+        }
+        list(
+            &mut text,
+            "The rarest warnings and errors before it were",
+            log_lines(run, &manifest, &subject).into_iter(),
+        );
+        for (stat, verb) in KNOWN_BUGS.into_iter().zip(["matches", "may be"]) {
+            let bugs = verdict.stats.get(stat).and_then(|it| it.as_array()).into_iter().flatten();
+            for bug in bugs.filter_map(|it| it.as_str()) {
+                let _ =
+                    writeln!(text, "\nIt {verb} a bug that whitewater lists: {}.", escaped(bug));
+            }
+        }
+        Ok(Issue { text, repeats_with: manifest.internal.repeats_with })
+    }
+
+    /// The whole page. It embeds `scenario`, which repeats the run.
+    pub fn page(&self, trials: &Trials, scenario: &Settings) -> String {
+        let toml = scenario.to_toml_for(&[], &crate::run::resolve);
+        let terms =
+            self.repeats_with.as_ref().map(|it| format!(" It repeats exactly {}.", escaped(it)));
+        let system = crate::system::split_version(&scenario.system).0;
+        let beside = match Path::new(system).is_file() {
+            true => format!(" It needs the file {}, which this page lacks.", code(system)),
+            false => String::new(),
+        };
+        format!(
+            "{}\n## How often\n\n{}\n\nWith whitewater {}, save the scenario below as `bug.toml`, and run {}.{beside}{}\n\n\
+             <details><summary>bug.toml</summary>\n\n{}\n</details>\n",
+            self.text,
+            trials.sentences(),
+            env!("CARGO_PKG_VERSION"),
+            code("whitewater run bug.toml"),
+            terms.unwrap_or_default(),
+            block("toml", &[toml]),
+        )
+    }
+}
+
+/// The check of a verdict's first cause, and the pattern by which trials recognise the failure. If
+/// clients saw anything, that is any violation of their check: the first broken invariant and the
+/// kind of anomaly vary with the seed.
+pub fn first_cause(verdict: &RunVerdict) -> Option<(Signature, Check)> {
+    let all = causes(verdict);
+    let (first, seen) =
+        (all.first()?, all.iter().find(|it| !Evidence::of(&it.check).lines.is_empty()));
+    let pattern =
+        seen.map_or_else(|| first.signature.recurrence(), |it| it.check.name.as_str().into());
+    Some((pattern, first.check.clone().into_owned()))
+}
+
+/// Writes the page of a run's first cause into its directory, without trials.
+///
+/// # Errors
+/// The manifest cannot be read, or the page cannot be written.
+pub fn keep(run: &RunDir, verdict: &RunVerdict) -> Result<(), results::Error> {
+    let Some((_, check)) = first_cause(verdict) else { return Ok(()) };
+    let manifest = Manifest::read(&run.manifest())?;
+    let scenario = update!(Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() });
+    let page = Issue::of(run, verdict, &check)?.page(&Trials::default(), &scenario);
+    results::write_atomically(&run.path().join(FILE_NAME), page.as_bytes())
+}
+
+fn seconds(ns: u64) -> String {
+    format!("{:.3} s", ns as f64 / 1e9)
+}
+
+/// Appends an introduction and a code block, unless there are no lines.
+fn list(text: &mut String, introduction: &str, lines: impl Iterator<Item = String>) {
+    let lines = Vec::from_iter(lines.map(|it| truncate(&it, LINE_CHARS)));
+    if !lines.is_empty() {
+        let _ = write!(text, "\n{introduction}:\n\n{}", block("text", &lines));
+    }
+}
+
+/// The index in [`SEVERITIES`] of a log line, judged by its start.
+fn severity(line: &str) -> Option<usize> {
+    let start = truncate(line, 80).to_lowercase();
+    SEVERITIES.iter().position(|marks| marks.iter().any(|it| start.contains(it)))
+}
+
+/// The latest line of each of the rarest kinds of error and warning, in time order. Kinds that also
+/// occurred while the cluster started are routine, and are omitted.
+fn log_lines(run: &RunDir, manifest: &Manifest, subject: &Subject) -> Vec<String> {
+    let (clock, ready) = (RunTimes::read(run), manifest.times.ready.unwrap_or(0));
+    // For each kind: whether it is routine, its severity, its count, and its latest line.
+    let mut kinds: BTreeMap<String, (bool, usize, u64, (u64, String))> = BTreeMap::new();
+    for node in &manifest.nodes {
+        for (time, line) in clock.log(run, node, 0..=subject.time) {
+            let line = truncate(String::from_utf8_lossy(&line).trim_end(), LINE_CHARS);
+            let Some(severity) = severity(&line) else { continue };
+            let words = line.split(|it: char| !it.is_alphanumeric());
+            let kind = words.filter(|it| it.chars().all(char::is_lowercase)).take(24).collect();
+            let seen = kinds.entry(kind).or_default();
+            let latest = (time, format!("{} {node}: {line}", seconds(time)));
+            *seen = (seen.0 || time < ready, severity, seen.2 + 1, latest.max(seen.3.clone()));
+        }
+    }
+    let mut kinds = Vec::from_iter(kinds.into_values().filter(|it| !it.0));
+    kinds.sort();
+    let mut lines = Vec::from_iter(kinds.into_iter().take(LOG_LINES).map(|it| it.3));
+    lines.sort();
+    lines.into_iter().map(|it| it.1).collect()
+}

@@ -1,0 +1,112 @@
+//! The section "Setup": the product's version, and how its servers were started.
+
+use std::fmt::Write as _;
+use std::path::Path;
+
+use results::RunDir;
+use results::marks::RunTimes;
+
+use super::list;
+use crate::host::shell::quoted;
+use crate::manifest::{Manifest, Start};
+use crate::search::markdown::{block, escaped};
+use crate::system::split_version;
+use crate::words::{plural, truncate};
+
+const FILE_CHARS: usize = 4_000;
+
+/// The product's name and version.
+pub(super) fn product(manifest: &Manifest) -> String {
+    let name = Path::new(split_version(&manifest.scenario.system).0);
+    let is_generic = |it: &&std::ffi::OsStr| ["system", "compose"].iter().any(|name| it == name);
+    let own = name.file_stem().filter(|it| !is_generic(it));
+    let name = own.or(name.parent().and_then(Path::file_name)).unwrap_or(name.as_os_str());
+    let version = manifest.system_version.as_ref().or(manifest.versions.system.as_ref());
+    format!("{} {}", name.display(), version.map_or("", String::as_str)).trim_end().to_owned()
+}
+
+/// A start as lines: its files, and shell commands with one flag on each line.
+pub(super) fn lines(start: &Start) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (path, text) in &start.files {
+        lines.push(format!("cat >{} <<'END_OF_FILE'", quoted(&path.to_string_lossy())));
+        lines.extend(truncate(text, FILE_CHARS).lines().map(str::to_owned));
+        lines.push("END_OF_FILE".to_owned());
+    }
+    lines.extend(start.env.iter().map(|(name, value)| format!("export {name}={}", quoted(value))));
+    for command in start.init.iter().chain([&start.command]) {
+        let Some((program, args)) = command.split_first() else { continue };
+        // The directory of a build is an accident of the machine.
+        let mut text = quoted(program.rsplit('/').next().unwrap_or(program)).to_string();
+        for word in args {
+            let _ = write!(
+                text,
+                " {}{}",
+                if word.starts_with('-') { "\\\n  " } else { "" },
+                quoted(word)
+            );
+        }
+        lines.extend(text.lines().map(str::to_owned));
+    }
+    lines
+}
+
+/// The lines of `start` that `other` lacks.
+pub(super) fn changes(start: &Start, other: &Start) -> Vec<String> {
+    let bare =
+        |it: &Start| lines(it).into_iter().map(|it| it.trim_end_matches('\\').trim().to_owned());
+    let known = Vec::from_iter(bare(other));
+    bare(start).filter(|it| !known.contains(it)).collect()
+}
+
+/// The first lines of the first node's log that have a version number.
+fn logged_versions(run: &RunDir, manifest: &Manifest) -> Vec<String> {
+    let (clock, ready) = (RunTimes::read(run), manifest.times.ready.unwrap_or(u64::MAX));
+    let log = manifest.nodes.iter().take(1).flat_map(|it| clock.log(run, it, 0..=ready));
+    let lines = log.take(200).map(|it| String::from_utf8_lossy(it.1.trim_ascii()).into_owned());
+    let version =
+        regex_lite::Regex::new(r"(?i)(version|starting)\D{0,40}\d+\.\d+").expect("a constant");
+    lines.filter(|it| version.is_match(it)).take(3).collect()
+}
+
+pub(super) fn section(run: &RunDir, manifest: &Manifest) -> String {
+    let mut starts = Start::all(run);
+    starts.retain(|it| it.incarnation == 0);
+    let described = manifest.nodes.iter().map(|node| {
+        let start = starts.iter().find(|it| it.node == *node && !it.address.is_empty());
+        let host =
+            start.and_then(|it| it.address.rsplit_once(':')).map(|it| format!(" at {}", it.0));
+        manifest.label(node) + &host.unwrap_or_default()
+    });
+    let build = manifest.scenario.binary.as_ref().map(|it| format!(" (the build {it})"));
+    let mut text = format!(
+        "\n## Setup\n\n{} on Linux, with {}: {}.\n",
+        escaped(&(product(manifest) + &build.unwrap_or_default())),
+        plural(manifest.nodes.len() as u64, "server"),
+        escaped(&Vec::from_iter(described).join(", "))
+    );
+    if manifest.system_version.is_none() && manifest.versions.system.is_none() {
+        list(&mut text, "Its log names the version", logged_versions(run, manifest).into_iter());
+        text += "\n";
+    }
+    let Some((first, others)) = starts.split_first() else {
+        return text + "\nThis run did not record their command lines.\n";
+    };
+    let _ = write!(
+        text,
+        "Each has its own host and working directory, and starts with an empty data directory. {} starts so:\n\n{}",
+        escaped(&manifest.label(&first.node)),
+        block("sh", &lines(first))
+    );
+    for start in others {
+        let name = escaped(&manifest.label(&start.node));
+        list(&mut text, &format!("{name} differs in"), changes(start, first).into_iter());
+    }
+    let options = manifest.internal.changed_options.iter().cloned();
+    list(
+        &mut text,
+        "These settings of the servers or the test differ from their defaults",
+        options,
+    );
+    text
+}

@@ -1,0 +1,263 @@
+//! The section "Steps": the requests, faults and restarts up to the finding.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+
+use results::calls::{ApiCall, ApiCalls};
+use results::fault_group::Group;
+use results::marks::RunTimes;
+use results::power_loss::PowerLoss;
+use results::timeline::{self, Op, Subject};
+use results::{FaultEvent, FaultOp, RunDir, window};
+
+use super::{LINE_CHARS, seconds, setup};
+use crate::manifest::{Manifest, Start};
+use crate::run::inputs;
+use crate::search::markdown::{code, escaped};
+use crate::words::{plural, truncate};
+
+/// A run with more random operations shows only the latest on the finding's objects.
+const OPERATIONS_MAX: usize = 50;
+const STEPS_MAX: usize = 200;
+const REQUEST_CHARS: usize = 2_000;
+
+/// A time, the step as Markdown, and the lines below it.
+type Step = (u64, String, Vec<String>);
+
+pub(super) fn section(run: &RunDir, manifest: &Manifest, subject: &Subject) -> String {
+    let (ops, omitted) = operations(run, manifest, subject);
+    let ApiCalls { mut about, mut calls, .. } =
+        ApiCalls::read(run, |call| match call.is_operator {
+            true => !call.is_read_only && call.time <= subject.time,
+            // A write's own lookups explain nothing, unless that write shows the failure.
+            false => ops.iter().any(|op| {
+                is_part(call, op)
+                    && (!call.is_read_only || op.is_read() || op.completed["time"] == subject.time)
+            }),
+        });
+    // The operator repeats a refused request, often at every node.
+    let mut refusals = BTreeSet::new();
+    calls.retain(|it| match it.results.first() {
+        Some((_, Err(error))) if it.is_operator => {
+            refusals.insert(format!("{} {} {error}", it.name, it.request))
+        }
+        _ => true,
+    });
+    let mut steps = events(run, manifest, !calls.is_empty());
+    steps.retain(|it| it.0 <= subject.time);
+    steps.extend(calls.iter().map(|it| of_call(it, subject.time)));
+    if calls.iter().all(|it| it.is_operator) {
+        steps.extend(ops.iter().map(of_operation));
+        about = about.or_else(|| client_commands(run, manifest));
+    }
+    steps.sort_by_key(|it| it.0);
+    let mut text = "\n## Steps\n\nTimes count from the start of the servers.".to_owned();
+    text.extend(about.map(|it| format!(" {}", escaped(&it))));
+    if steps.iter().any(|it| it.1.contains(" loses unsynced writes:")) {
+        text += " A loss of unsynced writes simulates a power loss: undo those writes before the \
+                 restart. The runs in real time below have no power loss.";
+    }
+    let early = steps.len().saturating_sub(STEPS_MAX);
+    if omitted + early > 0 {
+        let _ = write!(
+            text,
+            "\n\n**This list is incomplete:** it omits {}. `whitewater shrink` finds those that matter.",
+            plural((omitted + early) as u64, "step"),
+        );
+    }
+    text += "\n\n";
+    for (number, (time, step, below)) in (1..).zip(&steps[early..]) {
+        let _ = writeln!(text, "{number}. {}: {step}", seconds(*time));
+        below.iter().for_each(|line| _ = writeln!(text, "     - {line}"));
+    }
+    text
+}
+
+/// The operations to show, and the number of others before the finding. Reads after the last heal
+/// only look for the failure, so they are shown if the finding cites them, or cites nothing.
+fn operations(run: &RunDir, manifest: &Manifest, subject: &Subject) -> (Vec<Op>, usize) {
+    let healed = manifest.times.healed_at.unwrap_or(u64::MAX);
+    let scripted = manifest.scenario.op.iter().map(|it| (it.f.as_str(), it.key.as_ref()));
+    let is_scripted = |op: &Op| {
+        scripted.clone().any(|it| {
+            op.invoked["f"] == it.0 && op.invoked.get("key").filter(|it| !it.is_null()) == it.1
+        })
+    };
+    let is_step = |it: &Op| {
+        it.time() < healed
+            || !it.is_read()
+            || subject.cites(it)
+            || subject.cited.is_empty() && is_scripted(it)
+    };
+    let mut all =
+        Vec::from_iter(Op::all(run).filter(|it| it.time() <= subject.time && is_step(it)));
+    // A system that is stuck is asked again and again. The first attempt and the cited one suffice.
+    let mut failed = BTreeSet::new();
+    all.retain(|it| {
+        let is_retry = it.time() >= healed && it.completed["type"] != "ok";
+        !is_retry || subject.cites(it) || failed.insert(it.invoked["f"].to_string())
+    });
+    let count = all.len();
+    let limit = if manifest.scenario.op.is_empty() { OPERATIONS_MAX } else { STEPS_MAX };
+    if count > limit {
+        let has_object = all.iter().any(|it| subject.is_touched_by(it));
+        let matters = |it: &Op| !it.is_read() && (!has_object || subject.is_touched_by(it));
+        let latest = all.iter().rev().filter(|it| matters(it)).take(limit).map(|it| it.line);
+        let latest = BTreeSet::from_iter(latest);
+        all.retain(|it| subject.cites(it) || latest.contains(&it.line));
+    }
+    let omitted = count - all.len();
+    (all, omitted)
+}
+
+/// Whether the client program may have made the call for this operation.
+fn is_part(call: &ApiCall, op: &Op) -> bool {
+    let end = op.completed["time"].as_u64().unwrap_or(u64::MAX);
+    let is_at_node = [&op.invoked, &op.completed].iter().any(|it| it["node"] == call.node.as_str());
+    is_at_node
+        && (op.time()..=end).contains(&call.time)
+        && call
+            .key
+            .as_deref()
+            .is_none_or(|key| op.invoked["key"].as_str().is_none_or(|it| it == key))
+}
+
+fn of_call(call: &ApiCall, until: u64) -> Step {
+    let request = format!("{} {}", call.name, truncate(&call.request, REQUEST_CHARS));
+    let verb = if call.is_operator { "As the operator, send" } else { "Send" };
+    let mut below = Vec::new();
+    for (time, result) in call.results.iter().filter(|it| it.0 <= until || call.results.len() == 1)
+    {
+        let is_late = time.saturating_sub(call.time) > 50_000_000;
+        let when = if is_late { format!(" at {}", seconds(*time)) } else { String::new() };
+        below.push(match result {
+            Ok(reply) if reply.is_empty() => format!("It succeeds{when}."),
+            Ok(reply) => format!("Reply{when}: {}", code(&truncate(reply, LINE_CHARS))),
+            Err(error) => format!("Error{when}: {}", code(&truncate(error, LINE_CHARS))),
+        });
+    }
+    below.extend(below.is_empty().then(|| "No reply arrives.".to_owned()));
+    (
+        call.time,
+        format!("{verb} {} to {}.", code(request.trim_end()), escaped(call.node.as_str())),
+        below,
+    )
+}
+
+/// The definitions of the operations in the `[client.command]` of the run's system file.
+fn client_commands(run: &RunDir, manifest: &Manifest) -> Option<String> {
+    let bundles = manifest.internal.inputs.as_ref()?.bundles.iter().enumerate();
+    let (at, bundle) = bundles.into_iter().find(|it| it.1.name == manifest.scenario.system)?;
+    let copy = run.path().join(inputs::directory(at)).join(&bundle.files.first()?.path);
+    let system: toml::Table = std::fs::read_to_string(copy).ok()?.parse().ok()?;
+    let commands = system.get("client")?.get("command")?.as_table()?.iter();
+    let sentences = commands.filter_map(|(name, command)| {
+        let words = command.get("run")?.as_array()?.iter().filter_map(toml::Value::as_str);
+        Some(format!("To {name}, run: {}.", Vec::from_iter(words).join(" ")))
+    });
+    Some(Vec::from_iter(sentences).join(" "))
+}
+
+/// The history has only the time of an operation's first attempt, and the node of its last.
+fn of_operation(op: &Op) -> Step {
+    let [first, last] = [&op.invoked, &op.completed].map(|it| it["node"].as_str());
+    let (request, node) = (truncate(&op.request(), REQUEST_CHARS), first.or(last));
+    let mut step = format!("Do {} at {}.", code(&request), escaped(node.unwrap_or("any node")));
+    if let attempts @ 2.. = op.completed["msg_ids"].as_array().map_or(0, Vec::len) {
+        let last = escaped(last.unwrap_or("any node"));
+        let _ =
+            write!(step, " It takes {attempts} attempts; the result is from the last, at {last}.");
+    }
+    let end = op.completed["time"].as_u64().map(|it| format!(" at {}", seconds(it)));
+    let result = code(&truncate(&op.outcome(), LINE_CHARS));
+    (op.time(), step, vec![format!("Result{}: {result}", end.unwrap_or_default())])
+}
+
+/// The faults, restarts and elections. Recorded calls replace the faults that request them.
+fn events(run: &RunDir, manifest: &Manifest, has_calls: bool) -> Vec<Step> {
+    let mut steps = Vec::new();
+    let faults = timeline::fault_steps(run);
+    for (event, text) in &faults {
+        let lost = PowerLoss::of(event).map(|it| it.lost).unwrap_or_default();
+        let text = match (Group::of_fault(&event.fault), event.op) {
+            (None | Some(Group::Membership | Group::Transfer), FaultOp::Inject | FaultOp::Heal)
+                if has_calls =>
+            {
+                continue;
+            }
+            (Some(Group::Kill | Group::Damage | Group::Restart), FaultOp::Heal) => continue,
+            (Some(Group::Stall), FaultOp::Inject) => stall(event, text),
+            (Some(Group::Stall), FaultOp::Heal) => escaped(&format!(
+                "Let the paused thread of {} continue.",
+                event.targets.iter().map(ToString::to_string).collect::<String>()
+            )),
+            (Some(Group::Kill), FaultOp::Inject) => {
+                escaped(&match text.split_once(" within a step") {
+                    Some((killed, _)) => {
+                        format!("{killed} (SIGKILL), just before a file operation.")
+                    }
+                    None => format!("{text} (SIGKILL)."),
+                })
+            }
+            _ if !lost.is_empty() => escaped(text.split_once(": ").map_or(text, |it| it.0)) + ":",
+            (Some(Group::Pause), FaultOp::Inject) => escaped(&format!("{text} (SIGSTOP).")),
+            _ => escaped(&format!("{text}.")),
+        };
+        steps.push((event.time, text, lost.iter().map(|it| code(it)).collect()));
+    }
+    let (clock, starts) = (RunTimes::read(run), Start::all(run));
+    for node in &manifest.nodes {
+        let start = |number| starts.iter().find(|it| it.node == *node && it.incarnation == number);
+        let name = escaped(&manifest.label(node));
+        let mut previous_exit = None;
+        for (number, time, exit) in clock.lifetimes(node) {
+            let Some(exited) = std::mem::replace(&mut previous_exit, exit) else { continue };
+            let is_fault =
+                |it: &(FaultEvent, String)| it.0.time == exited && it.0.targets.contains(node);
+            let cause =
+                faults.iter().find(|it| is_fault(it)).map(|it| Group::of_fault(&it.0.fault));
+            if cause.is_none() {
+                steps.push((exited, format!("({name} has stopped.)"), Vec::new()));
+            }
+            let changes =
+                start(number).zip(start(0)).map(|(now, first)| setup::changes(now, first));
+            let changes = changes.iter().flatten().map(|it| format!("With {}", code(it))).collect();
+            let is_empty = start(number).is_some_and(|it| it.has_empty_data);
+            let data = match cause {
+                _ if !is_empty => "its data",
+                Some(Some(Group::Kill)) => "its data directory, in which it has saved nothing",
+                _ => "an empty data directory",
+            };
+            steps.push((time, format!("Start {name} again, with {data}."), changes));
+        }
+    }
+    if results::trace_file::shown_group(run, []).1.is_none() {
+        let mut leaders = window::traces_between(run, &window::ALWAYS);
+        leaders.retain(|it| it["ev"] == "leader");
+        leaders.sort_by_key(|it| it["t_ns"].as_u64());
+        leaders.dedup_by(|next, kept| next["node"] == kept["node"] && next["term"] == kept["term"]);
+        for event in leaders.iter().filter(|_| manifest.nodes.len() > 1) {
+            let text =
+                format!("({} becomes the leader.)", event["node"].as_str().unwrap_or_default());
+            steps.push((event["t_ns"].as_u64().unwrap_or(0), escaped(&text), Vec::new()));
+        }
+    }
+    steps
+}
+
+fn stall(event: &FaultEvent, text: &str) -> String {
+    let hit = &event.trigger["event"];
+    let (Some(file), Some(node)) =
+        (hit["file"].as_str().filter(|it| !it.is_empty()), event.targets.first())
+    else {
+        return escaped(text);
+    };
+    let is_go = std::path::Path::new(file).extension().is_some_and(|it| it == "go");
+    format!(
+        "In {}, pause the {} that reaches {} in {}. The rest of the process keeps running.",
+        escaped(node.as_str()),
+        if is_go { "goroutine" } else { "thread" },
+        code(&format!("{file}:{}", hit["line"])),
+        code(hit["function"].as_str().or(hit["site"].as_str()).unwrap_or_default()),
+    )
+}

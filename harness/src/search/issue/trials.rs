@@ -1,0 +1,99 @@
+//! Measures whether a lockstep failure also occurs with other seeds, and in real time.
+
+use std::time::{Duration, Instant};
+
+use results::Settings;
+use results::scenario::Mode;
+
+use crate::judge::signature::Signature;
+use crate::search::early_stop::Question;
+use crate::search::executor;
+use crate::search::launcher::Launcher;
+use crate::search::markdown::escaped;
+use crate::search::statistics::Rate;
+
+const OTHER_SEEDS: u64 = 8;
+const REAL_TIME_RUNS: u64 = 2;
+/// The usual time of a run before and after its workload.
+const OVERHEAD: Duration = Duration::from_secs(15);
+
+/// The results; `None` for what was not tried.
+#[derive(Debug, Default)]
+pub struct Trials {
+    pub other_seeds: Option<Rate>,
+    /// The error says why the scenario cannot run in real time.
+    pub real_time: Option<Result<Rate, String>>,
+}
+
+impl Trials {
+    /// Runs the trials, until the launcher's `should_stop` holds. A run in real time is slow to
+    /// interrupt, so it starts only if it can end before `deadline`.
+    pub fn of(
+        launcher: &Launcher<'_>,
+        scenario: &Settings,
+        check: &Signature,
+        jobs: usize,
+        deadline: Instant,
+    ) -> Trials {
+        let rate = |scenario: &Settings, offsets: std::ops::Range<u64>, jobs| -> Rate {
+            let run = |offset: u64| {
+                let seed = Some(scenario.seed.unwrap_or_default().wrapping_add(offset));
+                let other = update!(Settings { seed, ..scenario.clone().unbranched() });
+                launcher.violates(&other, Question { failure: check, is_cancelled: &|| false })
+            };
+            let is_real = scenario.mode != Mode::Lockstep;
+            let length = if is_real { scenario.time_limit.0 + OVERHEAD } else { Duration::ZERO };
+            let has_time = || Instant::now() + length < deadline && !(launcher.should_stop)();
+            let offsets = offsets.take_while(|_| has_time());
+            executor::map(offsets, jobs, run).into_iter().flatten().collect()
+        };
+        if scenario.mode != Mode::Lockstep {
+            let real_time = Some(Ok(rate(scenario, 0..REAL_TIME_RUNS, 1)));
+            return Trials { other_seeds: None, real_time };
+        }
+        // Half of the seeds come last, so that a short budget still reaches real time.
+        let half = 1 + OTHER_SEEDS / 2;
+        let first = rate(scenario, 1..half, jobs);
+        // Nobody files a report of a seeded bug.
+        let real_time = scenario.bug.is_empty().then(|| {
+            let in_mode = |mode| {
+                let Settings { disk, date, .. } = Settings::of_mode(mode);
+                let real = update!(Settings { mode, disk, date, ..scenario.clone().unbranched() });
+                launcher
+                    .prepared
+                    .for_scenario(real.clone())
+                    .map(|_| real)
+                    .map_err(|it| it.to_string())
+            };
+            let real = in_mode(Mode::Tcp).or_else(|why| in_mode(Mode::Stdio).map_err(|_| why))?;
+            Ok(rate(&real, 0..REAL_TIME_RUNS, 1))
+        });
+        Trials {
+            other_seeds: Some(first.and(rate(scenario, half..OTHER_SEEDS + 1, jobs))),
+            real_time,
+        }
+    }
+
+    /// The result in real time, as a sentence.
+    pub fn in_real_time(&self) -> String {
+        match &self.real_time {
+            Some(Ok(Rate { runs: runs @ 1.., failed })) => {
+                format!("In real time, it fails in {failed} of {runs} runs.")
+            }
+            Some(Err(why)) => format!("It cannot be tried in real time: {why}."),
+            _ => "It was not measured in real time.".to_owned(),
+        }
+    }
+
+    /// Both results, as Markdown.
+    pub(super) fn sentences(&self) -> String {
+        let seeds = match self.other_seeds {
+            Some(Rate { runs: runs @ 1.., failed }) => format!(
+                "On a simulated network and clock, the same steps fail with {failed} of {runs} other \
+                 seeds. A seed determines the thread schedule and the latencies."
+            ),
+            _ => "It was not measured with other seeds.".to_owned(),
+        };
+        format!("{seeds} {}", escaped(&self.in_real_time()))
+    }
+}
