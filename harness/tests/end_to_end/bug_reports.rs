@@ -8,7 +8,7 @@ use results::exit_code::{USAGE, VALID, VIOLATION};
 use crate::own_networks::allows_with;
 use crate::scene::Scene;
 
-/// Writes a system with this `[[known_bug]]` key, and a scenario of 43 operations and two faults.
+/// Writes a system with this `[[known_bug]]` key, and a scenario of 11 operations and two faults.
 /// The failure needs only the publish of 30 and its delete.
 fn scenario(scene: &Scene, candidate: bool) -> Option<String> {
     if !allows_with(scene, "traced-programs", Some("python3")) {
@@ -29,12 +29,12 @@ fn scenario(scene: &Scene, candidate: bool) -> Option<String> {
     );
     let mut text = format!(
         "system = {system:?}\nmode = 'lockstep'\nnodes = 1\nworkload = 'stream'\nfaults = []\n\
-         min_ok = 1\ntime_limit = '2s'\noptions.nap = 2000\n\
+         min_ok = 1\ntime_limit = '2s'\nrecovery_limit = '1s'\noptions.nap = 2000\n\
          fault = [{{ kind = 'action-tidy', targets = ['n1'], at = '50ms', for = '50ms' }},\n\
          {{ kind = 'pause-one', targets = ['n1'], at = '200ms', for = '50ms' }}]\nop = [\n"
     );
-    let publishes = (1..=40).map(|it| ("publish", format!("subject = 'a', value = {it}")));
-    let deletes = [7, 30].map(|it| ("delete", format!("sequence = {it}")));
+    let publishes = (23..=30).map(|it| ("publish", format!("subject = 'a', value = {it}")));
+    let deletes = [7, 8].map(|it| ("delete", format!("sequence = {it}")));
     let all = [("create", String::new())].into_iter().chain(publishes).chain(deletes);
     for (at, (f, value)) in all.enumerate() {
         let at = at * 20;

@@ -293,8 +293,8 @@ fn start(job: &Job<'_>) -> Result<Option<Start>, String> {
     let given = update!(Settings { mode: Mode::Lockstep, ..target.scenario.clone() });
     // A script must keep its length, and a traced run its rate.
     let is_traced = job.prepared.lockstep_backend().is_some_and(|it| it.is_traced());
-    let is_fixed =
-        is_traced || !is_in_real_time && !(given.op.is_empty() && given.fault.is_empty());
+    let is_scripted = !given.op.is_empty() || !given.fault.is_empty();
+    let is_fixed = is_traced || is_scripted && !is_in_real_time;
     let search = match is_fixed {
         true => given,
         false => update!(Settings {
