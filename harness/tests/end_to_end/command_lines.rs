@@ -63,12 +63,20 @@ fn writes_that_a_restart_loses_are_found() {
 
 #[test]
 fn a_stale_read_points_to_the_promise_that_leaves_only_convergence() {
-    let Some(strict) = scene("lines-stale", "unreplicated", LINES) else { return };
+    let keys = format!("{LINES}\nclient.command.write.unavailable = ['backup']");
+    let Some(strict) = scene("lines-stale", "unreplicated", &keys) else { return };
     let words = strict.whitewater(&format!("{RUN} --faults none")).expect(VIOLATION).words();
     assert!(
         words.contains("Stale read") && words.contains(r#"promises.reads = "eventual""#),
         "{words}"
     );
+    // The bug report has the tool's commands and the retries at the primary, but no such advice.
+    let page = strict.whitewater("export out/latest --format issue --budget 0s").expect(VALID);
+    let observed = page.stdout.lines().find(|it| it.starts_with("Observed:")).unwrap();
+    assert!(observed.contains("Stale read") && !observed.contains("promises"), "{page}");
+    for said in ["/tool {node} set {key} {value}.", "the result is from the last, at n1"] {
+        assert!(page.stdout.contains(said), "`{said}`: {page}");
+    }
     let keys = format!("{LINES}\npromises.reads = 'eventual'");
     let Some(eventual) = scene("lines-diverged", "unreplicated", &keys) else { return };
     let verdict =
