@@ -113,9 +113,9 @@ pub fn findings(verdict: &RunVerdict) -> Vec<Finding<'_>> {
     all
 }
 
-/// The distinct failures of a verdict: one that preceded a crash, then the most specific. Two kinds of consequence are
-/// omitted: violations that another check implies, and a lack of progress after a crash if some
-/// node was still down.
+/// The distinct failures of a verdict: one that preceded a crash, then the most specific. Two kinds
+/// of consequence are omitted: violations that another check implies, and a lack of progress after
+/// a crash if some node was still down.
 pub fn causes(verdict: &RunVerdict) -> Vec<Finding<'_>> {
     let mut all = findings(verdict);
     let has_exited = all.iter().any(|it| it.check.name == UNEXPECTED_EXIT);

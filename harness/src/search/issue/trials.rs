@@ -54,7 +54,7 @@ impl Trials {
         // Half of the seeds come last, so that a short budget still reaches real time.
         let half = 1 + OTHER_SEEDS / 2;
         let first = rate(scenario, 1..half, jobs);
-        // Nobody files a report of a seeded bug.
+        // Real-time trials are slow, and a bug enabled by `--bug` is not reported upstream.
         let real_time = scenario.bug.is_empty().then(|| {
             let in_mode = |mode| {
                 let Settings { disk, date, .. } = Settings::of_mode(mode);
