@@ -235,6 +235,12 @@ pub(crate) fn registers(thread: Pid) -> Result<Registers, TraceError> {
     ptrace::getregs(thread).map_err(refused("read the registers of", thread))
 }
 
+/// The x87 and SSE data registers.
+pub(crate) fn floats(thread: Pid) -> Result<([u32; 32], [u32; 64]), TraceError> {
+    let read = ptrace::getregset::<ptrace::regset::NT_PRFPREG>(thread);
+    read.map(|it| (it.st_space, it.xmm_space)).map_err(refused("read the registers of", thread))
+}
+
 pub(crate) fn set_registers(thread: Pid, registers: Registers) -> Result<(), TraceError> {
     ptrace::setregs(thread, registers).map_err(refused("set the registers of", thread))
 }

@@ -1,10 +1,12 @@
 //! Runs one time slice of a thread: dispatches its ptrace stops, steps over breakpoints, and
 //! preempts spin loops.
 
+use std::collections::BTreeSet;
 use std::os::unix::ffi::OsStrExt as _;
 
 use nix::libc;
 
+use crate::arch::decode::{LENGTH_MAX, memory_operand};
 use crate::arch::registers::{INT3, Registers, Snapshot, SyscallAbi as _};
 use crate::arch::signatures::name_of;
 use crate::arch::{rdrand, trampoline};
@@ -245,10 +247,14 @@ fn check_spinning(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
     if interrupts.is_power_of_two() {
         let steps = (limits::STEPS_FIRST * interrupts as usize).min(limits::STEPS_MAX);
         match find_loop(kernel, at, steps, |state| state)? {
-            StepOutcome::Loop(found) => {
-                deschedule_spinner(kernel, at, found);
-                return Ok(false);
-            }
+            StepOutcome::Loop(found) => match makes_progress(kernel, at, &found)? {
+                Ok(true) => {}
+                Ok(false) => {
+                    deschedule_spinner(kernel, at, found);
+                    return Ok(false);
+                }
+                Err(stop) => return handle_stop(kernel, at, stop),
+            },
             StepOutcome::Stopped(stop) => return handle_stop(kernel, at, stop),
             StepOutcome::Work => {}
         }
@@ -280,6 +286,30 @@ fn check_spinning(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
     kernel.account_clock_reads(at);
     kernel.scheduler.deschedule(at, limits::SPIN_NS_MAX);
     Ok(false)
+}
+
+/// Whether a loop whose general registers repeat still computes, with a counter in memory or in a
+/// floating-point register. Steps through two iterations, from the head.
+fn makes_progress(
+    kernel: &mut Kernel,
+    at: usize,
+    found: &Loop,
+) -> Result<Result<bool, Stop>, TraceError> {
+    let id = kernel.scheduler[at].id;
+    let (mut operands, mut at_head) = (BTreeSet::new(), Vec::new());
+    for _ in 0..2 {
+        for _ in 0..found.instructions {
+            let r = kernel.scheduler[at].registers()?;
+            let code = tracee::read::<LENGTH_MAX>(id, r.ip());
+            operands.extend(code.and_then(|code| memory_operand(&code, &r)));
+            if let Err(stop) = single_step(kernel, at)? {
+                return Ok(Err(stop));
+            }
+        }
+        let memory = Vec::from_iter(operands.iter().map(|it| tracee::read_u64(id, *it)));
+        at_head.push((kernel.scheduler[at].registers()?.snapshot(), tracee::floats(id)?, memory));
+    }
+    Ok(Ok(at_head[0] != at_head[1] || at_head[1].0 != found.first))
 }
 
 fn deschedule_spinner(kernel: &mut Kernel, at: usize, found: Loop) {

@@ -103,3 +103,16 @@ CASE(sleeps_reject_invalid_times) {
     SHOW(syscall(SYS_select, 0, NULL, NULL, NULL, &(struct timeval){0, -1}));
     OK(adjtimex(&clock)), SHOW(labs(clock.time.tv_sec - time(NULL)) < 60);
 }
+
+// The general registers of these loops repeat, but they are no spin loops, and take no virtual time.
+CASE(a_counter_in_memory_is_progress) {
+    static long left = 60000000L << 8;  // The flags depend on the low byte.
+    __asm__ volatile("1: lock subq $256, %0; jg 1b" : "+m"(left));
+    SHOW(left);
+}
+
+CASE(a_floating_point_counter_is_progress) {
+    double count = 0;
+    while (count < 3e8) count += 1;
+    SHOW(count);
+}

@@ -1,6 +1,8 @@
-//! The lengths of x86-64 instructions, by the opcode maps in Intel's manual (volume 2, appendix A).
+//! The lengths and memory operands of x86-64 instructions, by the opcode maps in Intel's manual (volume 2, appendix A).
 //!
 //! Opcodes that user programs do not use count as invalid, which distinguishes data from code.
+
+use super::registers::Registers;
 
 /// The operands of the one-byte opcodes.
 ///
@@ -25,7 +27,7 @@ const ONE_BYTE: &[u8; 256] = b"\
     xxbbxxxxjjxbxxxx\
     pxpp..gG..xx..mm";
 
-const LENGTH_MAX: usize = 15;
+pub(crate) const LENGTH_MAX: usize = 15;
 
 /// The operands of an opcode in the map `0F` (1), `0F 38` (2) or `0F 3A` (3), or in one of EVEX.
 fn operands_in(map: u8, opcode: u8) -> u8 {
@@ -43,6 +45,46 @@ fn operands_in(map: u8, opcode: u8) -> u8 {
 
 /// The offset of the opcode after the prefixes, and the length of the instruction.
 pub(crate) fn decode(code: &[u8]) -> Option<(usize, usize)> {
+    layout(code).map(|(start, _, length)| (start, length))
+}
+
+/// The address of an instruction's ModRM memory operand, if it has one. `r` are the registers before
+/// it executes. EVEX's scaling of a short displacement is ignored.
+pub(crate) fn memory_operand(code: &[u8], r: &Registers) -> Option<u64> {
+    let (start, modrm, length) = layout(code)?;
+    let (prefixes, operand) = (&code[..start], code.get(modrm?..length)?);
+    // The bits X and B, which extend the index and the base register.
+    let extensions = match code[start] {
+        0xc4 | 0x62 => !code[start + 1] >> 5,
+        _ => prefixes.last().copied().filter(|rex| rex & 0xf0 == 0x40).unwrap_or(0),
+    };
+    let low = [r.rax, r.rcx, r.rdx, r.rbx, r.rsp, r.rbp, r.rsi, r.rdi];
+    let high = [r.r8, r.r9, r.r10, r.r11, r.r12, r.r13, r.r14, r.r15];
+    let register =
+        |number: u8, bit: u8| (if extensions & bit == 0 { low } else { high })[number as usize];
+    let (mode, has_sib) = (operand[0] >> 6, operand[0] & 7 == 4);
+    if mode == 3 {
+        return None;
+    }
+    let (sib, rest) = (operand[usize::from(has_sib)], &operand[1 + usize::from(has_sib)..]);
+    let index = match sib >> 3 & 7 {
+        _ if !has_sib => 0,
+        4 if extensions & 2 == 0 => 0,
+        index => register(index, 2) << (sib >> 6),
+    };
+    let (base, displacement) = match (mode, sib & 7) {
+        (0, 5) if has_sib => (0, i32::from_le_bytes(*rest.first_chunk()?)),
+        (0, 5) => (r.rip + length as u64, i32::from_le_bytes(*rest.first_chunk()?)),
+        (0, base) => (register(base, 1), 0),
+        (1, base) => (register(base, 1), rest[0].cast_signed().into()),
+        (_, base) => (register(base, 1), i32::from_le_bytes(*rest.first_chunk()?)),
+    };
+    let segment = if prefixes.contains(&0x64) { r.fs_base } else { 0 };
+    Some(segment.wrapping_add(base).wrapping_add(index).wrapping_add_signed(displacement.into()))
+}
+
+/// The offsets of the opcode and of the ModRM byte, if any, and the length.
+fn layout(code: &[u8]) -> Option<(usize, Option<usize>, usize)> {
     let start = code.iter().take(LENGTH_MAX).position(|it| ONE_BYTE[usize::from(*it)] != b'p')?;
     let byte = |offset: usize| code.get(start + offset).copied();
     let opcode = byte(0)?;
@@ -92,12 +134,33 @@ pub(crate) fn decode(code: &[u8]) -> Option<(usize, usize)> {
         b'z' | b'Z' | b'G' | b'v' => operand_bytes,
         _ => 0,
     };
-    Some((start, start + opcode_bytes + address_bytes + immediate)).filter(|it| it.1 <= LENGTH_MAX)
+    let modrm = (address_bytes > 0).then_some(start + opcode_bytes);
+    let length = start + opcode_bytes + address_bytes + immediate;
+    (length <= LENGTH_MAX).then_some((start, modrm, length))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn memory_operands_have_their_addresses() {
+        // SAFETY: all fields are integers.
+        let zero: Registers = unsafe { std::mem::zeroed() };
+        let r = Registers { rip: 0x9000, rbp: 0x500, rcx: 3, r12: 0x70, fs_base: 0x8000, ..zero };
+        let cases: [(&[u8], _); 7] = [
+            (&[0x83, 0x45, 0xfc, 0x01], Some(0x4fc)), // addl $1, -4(%rbp)
+            (&[0x83, 0x05, 0x10, 0, 0, 0, 0x01], Some(0x9017)), // addl $1, 16(%rip)
+            (&[0x49, 0xff, 0x04, 0xcc], Some(0x88)),  // incq (%r12,%rcx,8)
+            (&[0x64, 0xff, 0x04, 0x25, 0xf8, 0xff, 0xff, 0xff], Some(0x7ff8)), // incl %fs:-8
+            (&[0xc4, 0xc1, 0x7b, 0x11, 0x04, 0x24], Some(0x70)), // vmovsd %xmm0, (%r12)
+            (&[0xff, 0xc4], None),                    // inc %esp
+            (&[0xf3, 0x90], None),                    // pause
+        ];
+        for (code, address) in cases {
+            assert_eq!(memory_operand(code, &r), address, "{code:x?}");
+        }
+    }
 
     /// Compares with binutils on the C library, which has AVX2 and AVX-512 code.
     #[test]
