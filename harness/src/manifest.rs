@@ -121,6 +121,9 @@ pub struct Internal {
     /// programs saw the host's paths and environment, and had unaligned stacks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repeats_with: Option<String>,
+    /// In traced lockstep: whether programs saw a fixed mount table, cgroup and `/sys`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hides_computer: bool,
     /// The options that differ from their defaults, each as a sentence.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub changed_options: Vec<String>,

@@ -39,6 +39,8 @@ pub struct Launcher {
     pub portable: Option<Portable>,
     /// False for a recorded run whose stacks began wherever the environment ended.
     pub aligns_stacks: bool,
+    /// False for a recorded run whose programs saw the machine's mounts, cgroups and `/sys`.
+    pub hides_computer: bool,
     /// Nodes' timing.
     pub timing: Timing,
     /// The run's seed.

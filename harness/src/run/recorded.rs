@@ -22,6 +22,8 @@ pub struct Compatibility {
     pub may_draw_stalls: bool,
     /// False for a recorded run whose traced programs saw the host's paths and environment.
     pub is_portable: bool,
+    /// False for a recorded run whose traced programs saw the host's mounts, cgroups and `/sys`.
+    pub hides_computer: bool,
 }
 
 impl Default for Compatibility {
@@ -32,6 +34,7 @@ impl Default for Compatibility {
             awaits_service: true,
             may_draw_stalls: true,
             is_portable: true,
+            hides_computer: true,
         }
     }
 }
@@ -65,8 +68,9 @@ impl Prepared {
     #[must_use]
     pub fn with_draws_of(mut self, recorded: &Manifest) -> Prepared {
         self.built.system.keys = Some(recorded.internal.keys.unwrap_or(Keys::Text));
-        self.compatibility.is_portable =
-            recorded.internal.repeats_with.is_some() || recorded.scenario.mode != Mode::Lockstep;
+        let is_real_time = recorded.scenario.mode != Mode::Lockstep;
+        self.compatibility.is_portable = recorded.internal.repeats_with.is_some() || is_real_time;
+        self.compatibility.hides_computer = recorded.internal.hides_computer || is_real_time;
         if self.built.system.client.is_some() {
             self.built.options.draw_only(&recorded.scenario.options);
         }

@@ -59,6 +59,7 @@ impl Prepared {
             places: self.built.places.clone(),
             portable: self.portable(),
             aligns_stacks: self.compatibility.is_portable,
+            hides_computer: self.compatibility.hides_computer,
             timing: scenario.timing,
             seed,
             // A deterministic run must not depend on the wall clock.
@@ -285,6 +286,7 @@ impl Prepared {
             manifest.virtual_unix_ns = Some(begins_ns(self.scenario.date));
             manifest.internal.repeats_with =
                 self.compatibility.is_portable.then(|| self.repeats_with());
+            manifest.internal.hides_computer = self.compatibility.hides_computer;
         }
         manifest.internal.changed_options = self.changed_options(seed);
         manifest.internal.known_bugs = self.known_bugs().map(Into::into).collect();

@@ -1,6 +1,7 @@
 //! Normalizes nondeterministic `/proc` files: usage statistics, random IDs and mounts.
 
 use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
 
 use nix::libc;
 
@@ -132,6 +133,34 @@ pub(crate) fn normalize(
     }
 }
 
+/// The content of a file about cgroups, on a kernel that has only the root of version 2.
+pub(crate) fn without_cgroups(path: &str) -> Option<&'static str> {
+    match path.strip_prefix("/proc")?.rsplit_once('/')? {
+        ("", "cgroups") => Some("#subsys_name\thierarchy\tnum_cgroups\tenabled\n"),
+        (_, "cgroup") => Some("0::/\n"),
+        (_, "cpuset") => Some("/\n"),
+        _ => None,
+    }
+}
+
+/// Whether a file without a replacement reads the same in every run on one computer, because it
+/// shows only configuration or the tracee's own state.
+pub(crate) fn is_stable(path: &str) -> bool {
+    const NAMES: &str = "arp auxv children cmdline comm coredump_filter crypto current devices \
+        environ filesystems gid_map if_inet6 ipv6_route limits loginuid maps mem oom_adj \
+        oom_score_adj personality route sessionid setgroups timerslack_ns uid_map version \
+        version_signature";
+    let name = path.rsplit('/').next().unwrap_or_default();
+    match path.strip_prefix("/proc/") {
+        Some(rest) if rest.starts_with("sys/") => {
+            !["aio-nr", "dentry-state", "inode-nr", "inode-state", "nr"].contains(&name)
+        }
+        Some(_) => NAMES.split(' ').any(|it| it == name),
+        // An empty file of the fixed `/sys`.
+        None => true,
+    }
+}
+
 /// Rewrites some lines of the form `name:value`.
 fn replace_values(text: &str, replace: impl Fn(&str, &str) -> Option<String>) -> String {
     let replaced = |line: &str| {
@@ -183,6 +212,33 @@ pub(crate) fn mounts(text: &str, inodes: &mut Inodes) -> Option<String> {
     Some(normalize)
 }
 
+/// Reduces a `mountinfo` to the top mounts of the standard mount points and of `own`, in that order
+/// and with fixed options. Other mounts come and go with containers, logins and removable disks.
+pub(crate) fn own_mounts(text: &str, own: &[PathBuf]) -> String {
+    let standard = [("/", "tmpfs"), ("/proc", "proc"), ("/sys", "sysfs"), ("/dev", "tmpfs")];
+    let standard = standard.into_iter().chain([("/dev/shm", "tmpfs")]);
+    let points = standard.map(|(point, kind)| (Path::new(point), kind));
+    let points = points.chain(own.iter().map(|point| (point.as_path(), "tmpfs")));
+    let line = |(at, (point, kind)): (usize, (&Path, &str))| {
+        let point = point.to_str()?.replace(' ', "\\040");
+        let top = text.lines().rfind(|line| line.split(' ').nth(4) == Some(&point))?;
+        let (device, parent) = (top.split(' ').nth(2)?, usize::from(at > 0));
+        Some(format!("{} {parent} {device} / {point} rw - {kind} {kind} rw\n", at + 1))
+    };
+    points.enumerate().filter_map(line).collect()
+}
+
+/// Converts a `mountinfo` to the format of `/proc/mounts`.
+pub(crate) fn as_fstab(text: &str) -> String {
+    let line = |line: &str| {
+        let (mount, file_system) = line.split_once(" - ")?;
+        let [point, options] = [4, 5].map(|at| mount.split(' ').nth(at));
+        let [kind, source] = [0, 1].map(|at| file_system.split(' ').nth(at));
+        Some(format!("{} {} {} {} 0 0\n", source?, point?, kind?, options?))
+    };
+    text.lines().filter_map(line).collect()
+}
+
 #[cfg(test)]
 mod tests {
     fn normalize(path: &str, text: &str, now: u64) -> Option<String> {
@@ -219,6 +275,20 @@ mod tests {
         assert_eq!(normalize("/proc/7/status", status, 0).unwrap(), expected);
         assert_eq!(normalize("/proc/self/maps", "", 0), None);
         assert_eq!(normalize("/home/stat", "", 0), None);
+    }
+
+    #[test]
+    fn other_mounts_of_the_computer_are_hidden() {
+        let own = "1 0 8:1 / / rw - xfs /dev/sda1 rw\n2 1 0:4 / /proc rw - proc proc rw\n\
+                   3 1 8:1 /x /a\\040b rw - xfs /dev/sda1 rw\n4 3 0:9 / /a\\040b rw - tmpfs x rw\n";
+        let more = format!("5 1 0:50 / /run/user/1000 rw - tmpfs tmpfs rw\n{own}");
+        let [own, more] = [own, &more].map(|it| super::own_mounts(it, &["/a b".into()]));
+        assert_eq!(own, more);
+        assert!(own.ends_with(" 1 0:9 / /a\\040b rw - tmpfs tmpfs rw\n"), "{own}");
+        assert_eq!(
+            super::as_fstab(&own),
+            "tmpfs / tmpfs rw 0 0\nproc /proc proc rw 0 0\ntmpfs /a\\040b tmpfs rw 0 0\n"
+        );
     }
 
     #[test]

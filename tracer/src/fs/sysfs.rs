@@ -1,4 +1,4 @@
-//! The `/sys` of an image: the files that runtimes and allocators read, with fixed contents. The
+//! The `/sys` that programs see: the files that runtimes and allocators read, with fixed contents. The
 //! host's own sysfs would make runs differ between machines.
 
 use std::io;

@@ -74,6 +74,7 @@ pub(crate) struct Kernel {
     /// A tracee has made a FIFO, so an `open` may block.
     pub(crate) has_fifos: bool,
     pub(crate) aligns_stacks: bool,
+    pub(crate) hides_computer: bool,
     pub(crate) caveats: Vec<Caveat>,
     /// The first caveat about a busy loop.
     pub(crate) busy_loop: Option<Caveat>,
@@ -119,6 +120,7 @@ impl Kernel {
             proc_text: None,
             has_fifos: false,
             aligns_stacks: false,
+            hides_computer: false,
             caveats: Vec::new(),
             busy_loop: None,
             is_page_ahead: false,

@@ -21,7 +21,7 @@ use crate::namespaces::rootfs::{Access, Rootfs};
 pub(crate) const MACHINE: &str = "/.whitewater/machine";
 /// The name of `/etc/hosts` in that folder.
 pub(crate) const HOSTS: &str = "hosts";
-/// The name of an image's `/sys` in that folder.
+/// The name of the fixed `/sys` in that folder.
 pub(crate) const SYSFS: &str = "sys";
 /// Where tracees see the real `/tmp`.
 pub(crate) const REAL_TMP: &str = "/.whitewater/tmp";

@@ -45,7 +45,7 @@ use crate::time::Nanos;
 pub struct Machine {
     pub(super) kernel: Kernel,
     seed: u64,
-    folder: PathBuf,
+    pub(super) folder: PathBuf,
     /// Holds each host's root directory.
     roots: PathBuf,
     /// Files and directories that power loss does not affect.
@@ -117,12 +117,6 @@ impl Machine {
         &self.kernel.outside.accesses
     }
 
-    /// Omits the names with this prefix from listings of `dir`, named as programs see it. Use this
-    /// for files that the caller creates there at nondeterministic times.
-    pub fn hide_entries(&mut self, dir: PathBuf, prefix: &str) {
-        self.kernel.hidden.push((dir, prefix.to_owned()));
-    }
-
     /// Starts a program on a host.
     ///
     /// # Errors
@@ -147,11 +141,7 @@ impl Machine {
     ) -> Result<ProcessId, TraceError> {
         self.kernel.unix_sockets.forget(host);
         if let Some(image) = image {
-            let sys = self.folder.join(root::SYSFS);
-            if !sys.exists() {
-                let written = crate::fs::sysfs::write(&sys, self.kernel.scheduler.processors());
-                written.map_err(|error| TraceError::own("write /sys", &error))?;
-            }
+            self.fixed_sys()?;
             let stored = image
                 .mounts
                 .iter()
@@ -170,8 +160,13 @@ impl Machine {
         };
         folders.retain(|folder| !self.exempt.contains(folder));
         let forgets = program.forgets;
-        let HostState { name: hostname, address, .. } = &self.kernel.hosts[host];
         let own: Vec<PathBuf> = program.folders.iter().map(|(_, seen)| seen.clone()).collect();
+        let hides_computer = self.kernel.hides_computer && image.is_none();
+        if hides_computer && Path::new("/sys").is_dir() {
+            program.folders.push((self.fixed_sys()?, "/sys".into()));
+        }
+        let mount_points = hides_computer.then(|| own.clone());
+        let HostState { name: hostname, address, .. } = &self.kernel.hosts[host];
         let streams = program.descriptors.iter().filter_map(|it| inode_of(it).ok()).collect();
         let root = self.roots.join(host.to_string());
         let launched = launch(hostname, *address, &self.folder, &root, image, program)?;
@@ -206,6 +201,7 @@ impl Machine {
         ));
         self.kernel.programs[id].image_mounts =
             storage.map(|it| it.iter().filter_map(mount_of).collect());
+        self.kernel.programs[id].mount_points = mount_points;
         self.kernel.programs[id].traces_mappings = forgets || self.kernel.watch.is_some();
         let process = self.kernel.processes.add(Process::new(launched.program, host, id, None));
         let at = self.kernel.add_thread(launched.program, process);
@@ -232,12 +228,6 @@ impl Machine {
     /// is ready, for at most 10 ms at a time. Such a loop otherwise runs far slower than real time.
     pub fn throttle_busy_polling(&mut self) {
         self.kernel.scheduler.throttles_polling = true;
-    }
-
-    /// Starts the stack of each new program at the same address, as long as its arguments and
-    /// environment take less than 50 KiB.
-    pub fn align_stacks(&mut self) {
-        self.kernel.aligns_stacks = true;
     }
 
     /// Allows power-loss outcomes that ext4 and XFS exclude, for programs that start from now on.

@@ -5,3 +5,4 @@ mod commands;
 pub(crate) mod courier;
 mod sites;
 mod slice;
+mod view;

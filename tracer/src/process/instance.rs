@@ -1,6 +1,7 @@
 //! A running program: the state that all its processes share.
 
 use std::io::Read as _;
+use std::path::PathBuf;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -29,6 +30,8 @@ pub(crate) struct Instance {
     pub(crate) traces_mappings: bool,
     /// For a program that runs in an image, the mounts of its writable layer and its volumes.
     pub(crate) image_mounts: Option<Vec<u64>>,
+    /// If the computer's mounts are hidden from it, the mount points of its own folders.
+    pub(crate) mount_points: Option<Vec<PathBuf>>,
     random: Random,
 }
 
@@ -54,6 +57,7 @@ impl Instance {
             power_loss: None,
             traces_mappings: false,
             image_mounts: None,
+            mount_points: None,
             random,
         }
     }

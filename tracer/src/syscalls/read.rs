@@ -138,6 +138,7 @@ fn read_proc(kernel: &mut Kernel, at: usize, r: &Registers, file: &OwnedFd) -> O
     // Offsets refer to the normalized text, so successive partial reads must see the same text.
     let begun = kernel.proc_text.take_if(|it| from > 0 && (it.0, &it.1) == (number, &path));
     let read = || std::fs::read_to_string(proc_path(file)).ok();
+    let (hides, program) = (kernel.hides_computer, kernel.process(at).program);
     let text = match (begun, path.to_str()?) {
         (Some((.., text)), _) => text,
         (_, "/proc/sys/kernel/random/uuid") => procfs::uuid(kernel.random_of(at)),
@@ -149,8 +150,25 @@ fn read_proc(kernel: &mut Kernel, at: usize, r: &Registers, file: &OwnedFd) -> O
         }
         (_, path) if path.ends_with("/net/tcp") => kernel.network.table(host, false),
         (_, path) if path.ends_with("/net/tcp6") => kernel.network.table(host, true),
-        (_, path) if path.ends_with("/mountinfo") => procfs::mounts(&read()?, &mut kernel.inodes)?,
-        (_, path) => procfs::normalize(path, kernel.scheduler.now(), read)?,
+        (_, path) if path.ends_with("/mountinfo") || hides && path.ends_with("/mounts") => {
+            let real = std::fs::read(format!("/proc/{id}/mountinfo")).ok()?;
+            let real = String::from_utf8_lossy(&real).into_owned();
+            let table = match &kernel.programs[program].mount_points {
+                Some(own) => procfs::own_mounts(&real, own),
+                None => real,
+            };
+            let table = procfs::mounts(&table, &mut kernel.inodes)?;
+            if path.ends_with("/mounts") { procfs::as_fstab(&table) } else { table }
+        }
+        (_, path) if hides && let Some(text) = procfs::without_cgroups(path) => text.to_owned(),
+        (_, path) => {
+            let text = procfs::normalize(path, kernel.scheduler.now(), read);
+            if hides && text.is_none() && !procfs::is_stable(path) {
+                let what = format!("read {path}, which shows changing state of the real kernel");
+                kernel.caveat(at, what, true);
+            }
+            text?
+        }
     };
     let rest = text.as_bytes().get(from as usize..).unwrap_or_default();
     let count = scatter(id, r, rest);

@@ -186,6 +186,9 @@ fn virtualize_entries(kernel: &mut Kernel, at: usize, r: &Registers, mut rest: &
                 .see(kernel.actor(at), inode, || Some(path.join(OsStr::from_bytes(name))));
         }
     }
+    if kernel.hides_computer && !is_in_image(kernel, at) && path.as_os_str() == "/tmp" {
+        kernel.caveat(at, "listed /tmp, which shows the files of other programs".to_owned(), true);
+    }
     kernel.note_input(at, &names, || ("listing", path));
     visible
 }

@@ -13,7 +13,8 @@ use whitewater_tracer::{AccessKind, Exit, Host, Machine, Output, Program};
 use super::programs::SUBCOMMAND;
 use super::run::SECOND;
 
-pub const TESTS: [(&str, fn()); 9] = [
+pub const TESTS: [(&str, fn()); 10] = [
+    ("the_computer_can_be_hidden", the_computer_can_be_hidden),
     ("shm_is_per_start_and_tmp_per_host", shm_is_per_start_and_tmp_per_host),
     ("users_files_stay_visible_and_writable", users_files_stay_visible_and_writable),
     ("the_machines_folder_has_a_fixed_path", the_machines_folder_has_a_fixed_path),
@@ -68,6 +69,22 @@ impl Hosts {
     fn sh(&mut self, host: usize, script: &str) -> String {
         self.run(host, &["/bin/sh", "-ec", script])
     }
+}
+
+fn the_computer_can_be_hidden() {
+    let mut hosts = Hosts::new();
+    hosts.machine.hide_computer();
+    let points = "/\n/proc\n/sys\n/dev\n/dev/shm\n/own-directory\n";
+    assert_eq!(hosts.sh(0, "cut -d' ' -f5 /proc/self/mountinfo"), points);
+    assert_eq!(hosts.sh(0, "cut -d' ' -f2 /proc/mounts"), points);
+    let files = "/proc/self/cgroup /sys/fs/cgroup/memory.max /sys/class/net/eth0/mtu";
+    assert_eq!(hosts.sh(0, &format!("cat {files}")), "0::/\nmax\n1500\n");
+    hosts.sh(0, "cat /proc/self/maps /proc/meminfo /proc/sys/vm/overcommit_memory; ls /usr");
+    assert_eq!(hosts.machine.caveats(), []);
+    hosts.sh(0, "cat /proc/zoneinfo; ls /tmp");
+    let caveats = hosts.machine.caveats().iter().filter(|it| it.may_diverge);
+    let caveats = Vec::from_iter(caveats.map(|it| it.what.split(',').next().unwrap()));
+    assert_eq!(caveats, ["read /proc/zoneinfo", "listed /tmp"]);
 }
 
 fn shm_is_per_start_and_tmp_per_host() {

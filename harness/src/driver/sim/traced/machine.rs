@@ -191,6 +191,9 @@ impl Traced {
         if launcher.aligns_stacks {
             machine.align_stacks();
         }
+        if launcher.hides_computer {
+            machine.hide_computer();
+        }
         machine
             .set_hosts_file(&launcher.system.hosts_file(&launcher.nodes))
             .map_err(DriveError::Scratch)?;
