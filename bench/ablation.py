@@ -98,7 +98,7 @@ def main() -> None:
     out = arguments.directory / hashlib.sha256(settings + arguments.whitewater.read_bytes()).hexdigest()[:12]
     out.mkdir(parents=True, exist_ok=True)
     (out / "list.toml").write_text("\n".join(entries))
-    flags = ["--search", "guided", "--tries", "1", "--cpu", "12s", "--jobs", "1", "--out", out]
+    flags = ["--search", "guided", "--repeat", "1", "--cpu", "12s", "--jobs", "1", "--out", out]
     subprocess.run([arguments.whitewater, "score", out / "list.toml", *flags], stdout=subprocess.DEVNULL, check=True)
     lines = (json.loads(it) for it in (out / "trials.1-of-1.jsonl").read_text().splitlines() if it.endswith("}"))
     results = {it["bug"]: it for it in lines}

@@ -39,7 +39,8 @@ pub struct Arguments {
     #[arg(long)]
     check: Option<Signature>,
     /// Branches per probed time [default: 16; 6 for unmodified binaries].
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(4..))]
+    #[arg(long = "repeat", alias = "samples", value_name = "TIMES")]
+    #[arg(value_parser = clap::value_parser!(u32).range(4..))]
     samples: Option<u32>,
     /// Time budget. When it ends, the result is less precise.
     #[arg(long, default_value = "10m")]
@@ -124,12 +125,12 @@ fn print(found: &Explanation, check: &str) {
             to.rate.share() * 100.0
         ),
         None if is_common => "The failure is likely from the start: it needs no rare event.".into(),
-        None => "No rise of the failure rate is significant. Try more --samples.".into(),
+        None => "No rise of the failure rate is significant. Try a higher --repeat.".into(),
     };
     let seen = found.found_at.map_or(String::new(), |it| format!(" It showed at {}.", seconds(it)));
     page.paragraph(0, &(summary + &seen));
     if found.rise.is_some_and(|(from, to)| !is_significant(from.rate, to.rate)) {
-        page.paragraph(0, "This step alone is not significant: confirm it with more --samples.");
+        page.paragraph(0, "This step alone is not significant: confirm it with a higher --repeat.");
     }
     let earlier = found.before.len().saturating_sub(EVENTS_SHOWN);
     list(&mut page, "Faults and elections before:", &found.before[earlier..]);

@@ -145,7 +145,7 @@ pub fn score() -> String {
         + &help(
             &[
                 (
-                    "whitewater score --tries 1",
+                    "whitewater score --repeat 1",
                     "the seeded bugs of the reference node, guided and random",
                 ),
                 (
@@ -218,7 +218,7 @@ pub fn replay() -> String {
     help(
         &[
             ("whitewater replay results/runs/latest", "replay the latest run"),
-            ("whitewater replay results/runs/latest --times 50", "measure the reproduction rate"),
+            ("whitewater replay results/runs/latest --repeat 50", "measure the reproduction rate"),
             ("whitewater replay results/runs/latest --variants 40", "test a fix on variations"),
         ],
         &[
@@ -268,7 +268,7 @@ pub fn explain() -> String {
         &[
             ("whitewater explain results/runs/latest", "the run that has just failed"),
             (
-                "whitewater explain results/runs/latest --samples 40",
+                "whitewater explain results/runs/latest --repeat 40",
                 "detect a smaller rise in the failure rate",
             ),
         ],

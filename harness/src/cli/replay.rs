@@ -20,7 +20,7 @@ use crate::search::launcher::{recurrences, violations};
 use crate::search::replay::{Difference, Replay, first_difference};
 use crate::search::statistics::Rate;
 
-/// The default of `--times` in real time.
+/// The default of `--repeat` in real time.
 const TIMES_DEFAULT: u32 = 10;
 
 /// Flags of `replay`.
@@ -32,7 +32,7 @@ pub struct Arguments {
     /// A run directory, such as `results/runs/latest`. For a history file, use `reproduce`.
     run: PathBuf,
     /// Number of replays [default: 10 in real time, 1 in lockstep].
-    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long = "repeat", alias = "times", value_parser = clap::value_parser!(u32).range(1..))]
     times: Option<u32>,
     /// Run N variations around the failure, and report the failure rate.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..), conflicts_with = "times")]
@@ -196,7 +196,7 @@ fn measure_rate(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
     let times = arguments.times.unwrap_or(TIMES_DEFAULT);
     if *format == Format::Text {
         let length = scenario.time_limit;
-        output::print_step(&format!("replaying {times} times, {length} each (--times)"));
+        output::print_step(&format!("replaying {times} times, {length} each (--repeat)"));
     }
     let (mut rate, mut worst) = (Rate::default(), exit_code::VALID);
     let mut of_check = vec![0; wanted.len()];

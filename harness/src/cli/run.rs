@@ -67,10 +67,12 @@ pub struct Arguments {
     format: Format,
 }
 
-/// The stop condition of a seed range.
+/// The stop condition of a seed range, here and in `exec`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Until {
-    /// A check found a violation.
+pub(super) enum Until {
+    /// A check is violated; in `exec`, the command fails, dies of a signal or hangs.
+    Failure,
+    /// The same as `failure`.
     Violation,
 }
 
@@ -130,7 +132,7 @@ fn run_scenario(arguments: &Arguments, file: Option<&Path>) -> anyhow::Result<u8
         json: arguments.format == Format::Json,
         several: is_range || arguments.repeat > 1,
         verbose: arguments.verbose,
-        until_violation: arguments.until == Some(Until::Violation),
+        until_violation: arguments.until.is_some(),
     };
     if style.several {
         let interrupts = interrupts.clone();

@@ -52,8 +52,8 @@ pub struct Arguments {
     #[arg(long, value_enum, conflicts_with = "no_trace", help_heading = "Score")]
     traces: Option<Traces>,
     /// Trials for each bug and search.
-    #[arg(long, default_value_t = 3, help_heading = "Score")]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..=1000))]
+    #[arg(long = "repeat", alias = "tries", value_name = "TIMES", help_heading = "Score")]
+    #[arg(default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
     tries: u32,
     /// CPU time of a trial, including the nodes.
     #[arg(long, value_name = "TIME", default_value = "30s", help_heading = "Score")]

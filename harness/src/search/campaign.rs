@@ -157,7 +157,7 @@ impl<F: FnMut(u64, Result<Repeated, Failure>) -> bool> Strategy for SeedRange<'_
             self.silent_since = Instant::now();
         } else if self.notes_silence && silence >= SILENCE {
             let running = (self.due..self.seeds.start).filter(|it| !self.early.contains_key(it));
-            let seeds = running.map(|it| it.to_string()).collect::<Vec<_>>().join(" and ");
+            let seeds = running.map(|it| it.to_string()).collect::<Vec<_>>().join(", ");
             (self.campaign.note)(&format!(
                 "still running: seed {seeds} (no result for {SILENCE:?})"
             ));

@@ -126,7 +126,7 @@ fn old_forms_are_hidden_from_help() {
     for flag in ["--nodes", "--model", "--budget"] {
         assert!(has_flag("reproduce", flag) && !has_flag("replay", flag), "{flag}");
     }
-    for flag in ["--system", "--binary", "--trust-embedded", "--variants", "--times"] {
+    for flag in ["--system", "--binary", "--trust-embedded", "--variants", "--repeat"] {
         assert!(has_flag("replay", flag), "{flag}");
     }
     assert!(has_flag("run", "--regressions") && !has_flag("run", "--corpus"));

@@ -11,10 +11,11 @@ mod series;
 
 use std::time::Duration;
 
-use clap::{Args, ValueEnum};
+use clap::Args;
 use results::scenario::Seeds;
 use results::{Date, Span};
 
+use super::run::Until;
 use super::{debug, help};
 use crate::host::doctor;
 use crate::host::shell::quoted;
@@ -82,13 +83,6 @@ pub struct Arguments {
     /// Stop when a thread first reaches this function or FILE:LINE.
     #[arg(long, conflicts_with_all = ["at", "before"], help_heading = "Debugging")]
     site: Option<String>,
-}
-
-/// The stop condition of a seed range.
-#[derive(Clone, Copy, ValueEnum)]
-enum Until {
-    /// The command exits with an error, dies of a signal, or hangs.
-    Failure,
 }
 
 impl Arguments {
