@@ -1,4 +1,5 @@
 # A nightly soak test on GitHub Actions.
+# Set the repository variable WHITEWATER_URL to the URL of a release archive.
 name: soak
 on:
   schedule:
@@ -13,14 +14,19 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - name: Install whitewater
-        run: cargo install --locked --git URL-OF-WHITEWATER whitewater
-      - name: Build the node
-        run: cargo build --release
+        env:
+          WHITEWATER_URL: ${{ vars.WHITEWATER_URL }}
+        run: |
+          cd "$(mktemp -d)"
+          curl -fsSL -O "${WHITEWATER_URL:?set this repository variable}" -O "$WHITEWATER_URL.sha256"
+          sha256sum --check ./*.sha256
+          tar -xzf ./*.tar.gz --strip-components 1
+          pwd >> "$GITHUB_PATH"
       - name: Allow user namespaces, which Ubuntu 24.04 restricts
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - name: Soak
         # Cancellation signals only the step's own process, hence `exec`.
-        run: exec whitewater soak --for 5h --min-runs 100 --system ./my-raft.toml --out soaks
+        run: exec whitewater soak --for 5h --min-runs 100 --system ./system.toml --mode lockstep --out soaks
       - name: Show the summary
         if: always()
         run: if [ -d soaks/latest ]; then cat soaks/latest/summary.md >> "$GITHUB_STEP_SUMMARY"; fi

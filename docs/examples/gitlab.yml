@@ -1,14 +1,22 @@
 # A nightly soak test on GitLab: add it to .gitlab-ci.yml, and a pipeline schedule to the project.
+# Set the CI/CD variable WHITEWATER_URL to the URL of a release archive.
 soak:
-  image: rust:1.95
+  # Any image that has curl and can build your node.
+  image: buildpack-deps:bookworm
   rules:
     - if: $CI_PIPELINE_SOURCE == "schedule"
   # GitLab.com's hosted runners end every job after 3 hours. One is left for builds and the upload.
   timeout: 3h
   script:
-    - cargo install --locked --git URL-OF-WHITEWATER whitewater
-    - cargo build --release
-    - whitewater soak --for 2h --min-runs 50 --system ./my-raft.toml --out soaks
+    - |
+      (
+        cd "$(mktemp -d)"
+        curl -fsSL -O "${WHITEWATER_URL:?set this variable}" -O "$WHITEWATER_URL.sha256"
+        sha256sum --check ./*.sha256
+        tar -xzf ./*.tar.gz --strip-components 1
+        install whitewater /usr/local/bin/
+      )
+    - whitewater soak --for 2h --min-runs 50 --system ./system.toml --mode lockstep --out soaks
   artifacts:
     when: always
     expire_in: 2 weeks

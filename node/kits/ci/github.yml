@@ -1,5 +1,5 @@
 # Checks the contract and runs seeded fault schedules on every change.
-# Set the repository variable WHITEWATER_GIT to the URL of whitewater's repository.
+# Set the repository variable WHITEWATER_URL to the URL of a release archive of whitewater.
 name: whitewater
 on: [push, pull_request]
 permissions:
@@ -12,8 +12,13 @@ jobs:
       - uses: actions/checkout@v4
       - name: Install whitewater
         env:
-          WHITEWATER_GIT: ${{ vars.WHITEWATER_GIT }}
-        run: cargo install --locked --git "${WHITEWATER_GIT:?set this repository variable}" whitewater
+          WHITEWATER_URL: ${{ vars.WHITEWATER_URL }}
+        run: |
+          cd "$(mktemp -d)"
+          curl -fsSL -O "${WHITEWATER_URL:?set this repository variable}" -O "$WHITEWATER_URL.sha256"
+          sha256sum --check ./*.sha256
+          tar -xzf ./*.tar.gz --strip-components 1
+          pwd >> "$GITHUB_PATH"
       - name: Allow user namespaces, which Ubuntu 24.04 restricts
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: whitewater conform system.toml

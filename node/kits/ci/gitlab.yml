@@ -1,11 +1,19 @@
 # Checks the contract and runs seeded fault schedules on every change.
-# Set the CI/CD variable WHITEWATER_GIT to the URL of whitewater's repository.
+# Set the CI/CD variable WHITEWATER_URL to the URL of a release archive of whitewater.
 whitewater:
+  # Any image that has curl and can build your node.
   image: rust:1.95
   timeout: 45m
   script:
     - if [ -f go.mod ] || [ -f client/go.mod ]; then apt-get update && apt-get install -y golang-go; fi
-    - cargo install --locked --git "${WHITEWATER_GIT:?set this variable}" whitewater
+    - |
+      (
+        cd "$(mktemp -d)"
+        curl -fsSL -O "${WHITEWATER_URL:?set this variable}" -O "$WHITEWATER_URL.sha256"
+        sha256sum --check ./*.sha256
+        tar -xzf ./*.tar.gz --strip-components 1
+        install whitewater /usr/local/bin/
+      )
     - whitewater conform system.toml
     - whitewater run --system system.toml --mode lockstep --seed 1..101 --until violation
   artifacts:
