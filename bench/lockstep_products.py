@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures traced lockstep on products, and prints a table.
 
-Each seed runs twice in lockstep, once in real time, and once in the lockstep of --baseline. All get the same
+Each seed runs twice in lockstep, once in real time, and with --baseline once in another build. All get the same
 workload and kinds of faults. The same command resumes.
 """
 

@@ -186,7 +186,7 @@ pub struct ScenarioFlags {
     #[arg(long, value_name = "N", help_heading = "Faults")]
     byzantine: Option<ByzantineNodes>,
     /// Comma-separated heuristics to switch on (`NAME`, `all`) or off (`no-NAME`); see
-    /// docs/guide/soak.md#heuristics.
+    /// docs/reference/search.md#heuristics.
     #[arg(long, value_name = "NAMES", value_delimiter = ',', help_heading = "Faults")]
     #[arg(hide_short_help = true)]
     heuristics: Option<Vec<String>>,

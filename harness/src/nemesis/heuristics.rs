@@ -3,7 +3,7 @@
 
 macro_rules! heuristics {
     ($($variant:ident $name:literal $is_default:literal,)*) => {
-        /// A heuristic. docs/guide/soak.md#heuristics describes each one.
+        /// A heuristic. docs/reference/search.md#heuristics describes each one.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Heuristic { $($variant,)* }
 
