@@ -133,10 +133,12 @@ pub(crate) fn normalize(
     }
 }
 
-/// The content of a file about cgroups, on a kernel that has only the root of version 2.
-pub(crate) fn without_cgroups(path: &str) -> Option<&'static str> {
+/// The content of a file about cgroups, on a kernel that has only the root of version 2, or about
+/// PID 1, which is the launch helper.
+pub(crate) fn fixed(path: &str) -> Option<&'static str> {
     match path.strip_prefix("/proc")?.rsplit_once('/')? {
         ("", "cgroups") => Some("#subsys_name\thierarchy\tnum_cgroups\tenabled\n"),
+        ("/1" | "/1/task/1", "cmdline") => Some("init\0"),
         (_, "cgroup") => Some("0::/\n"),
         (_, "cpuset") => Some("/\n"),
         _ => None,

@@ -15,7 +15,7 @@ use nix::mount::{MsFlags, mount};
 use crate::namespaces::mounts::{
     NEW_ROOT, NamedPaths, SDK_LIBRARY, Source, entries, failed, make_private, mount_private_shm,
 };
-use crate::namespaces::rootfs::{Access, Rootfs};
+use crate::namespaces::rootfs::{Access, Rootfs, make_read_only};
 
 /// Where tracees see the machine's folder, with its sockets and the shared page.
 pub(crate) const MACHINE: &str = "/.whitewater/machine";
@@ -56,6 +56,10 @@ pub(super) fn enter(
             false if target == Path::new(SDK_LIBRARY) => source.provide_sdk_library(),
             false => source.bind(target),
         };
+        // All hosts share the fixed `/sys`.
+        let bound = bound.and_then(|()| {
+            if target == Path::new("/sys") { make_read_only(target) } else { Ok(()) }
+        });
         bound.map_err(failed(format!("bind-mount {}", target.display())))?;
     }
     Ok(())

@@ -177,7 +177,7 @@ fn attach(source: Option<&Source>, target: &Path) -> io::Result<()> {
 
 /// Remounts `target` read-only. Its other flags are passed again, because a user namespace may not
 /// clear them. statvfs(3) and mount(2) use the same bits for these flags.
-fn make_read_only(target: &Path) -> io::Result<()> {
+pub(crate) fn make_read_only(target: &Path) -> io::Result<()> {
     let kept =
         statvfs(target)?.flags() & (FsFlags::ST_NOSUID | FsFlags::ST_NODEV | FsFlags::ST_NOEXEC);
     let flags = MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY;

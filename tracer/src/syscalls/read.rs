@@ -160,7 +160,7 @@ fn read_proc(kernel: &mut Kernel, at: usize, r: &Registers, file: &OwnedFd) -> O
             let table = procfs::mounts(&table, &mut kernel.inodes)?;
             if path.ends_with("/mounts") { procfs::as_fstab(&table) } else { table }
         }
-        (_, path) if hides && let Some(text) = procfs::without_cgroups(path) => text.to_owned(),
+        (_, path) if hides && let Some(text) = procfs::fixed(path) => text.to_owned(),
         (_, path) => {
             let text = procfs::normalize(path, kernel.scheduler.now(), read);
             if hides && text.is_none() && !procfs::is_stable(path) {

@@ -79,6 +79,7 @@ fn the_computer_can_be_hidden() {
     assert_eq!(hosts.sh(0, "cut -d' ' -f2 /proc/mounts"), points);
     let files = "/proc/self/cgroup /sys/fs/cgroup/memory.max /sys/class/net/eth0/mtu";
     assert_eq!(hosts.sh(0, &format!("cat {files}")), "0::/\nmax\n1500\n");
+    assert_eq!(hosts.sh(0, "cat /proc/1/cmdline; test ! -w /sys/fs/cgroup"), "init\0");
     hosts.sh(0, "cat /proc/self/maps /proc/meminfo /proc/sys/vm/overcommit_memory; ls /usr");
     assert_eq!(hosts.machine.caveats(), []);
     hosts.sh(0, "cat /proc/zoneinfo; ls /tmp");
