@@ -98,9 +98,17 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest) -> String {
         escaped(&manifest.label(&first.node)),
         block("sh", &lines(first))
     );
+    let mut shown = first;
     for start in others {
-        let name = escaped(&manifest.label(&start.node));
-        list(&mut text, &format!("{name} differs in"), changes(start, first).into_iter());
+        let [name, other] = [start, shown].map(|it| escaped(&manifest.label(&it.node)));
+        // A list of new lines is enough only if each replaces an old one.
+        if lines(start).len() == lines(shown).len() {
+            let title = format!("{name} differs from {other} in");
+            list(&mut text, &title, changes(start, shown).into_iter());
+        } else {
+            let _ = write!(text, "\n{name} starts so:\n\n{}", block("sh", &lines(start)));
+            shown = start;
+        }
     }
     let options = manifest.internal.changed_options.iter().cloned();
     list(

@@ -11,9 +11,10 @@ use results::timeline::{self, Op, Subject};
 use results::{FaultEvent, FaultOp, RunDir, window};
 
 use super::{LINE_CHARS, seconds, setup};
+use crate::host::shell::quoted;
 use crate::manifest::{Manifest, Start};
 use crate::run::inputs;
-use crate::search::markdown::{code, escaped};
+use crate::search::markdown::{block, code, escaped};
 use crate::words::{plural, truncate};
 
 /// A run with more random operations shows only the latest on the finding's objects.
@@ -26,15 +27,14 @@ type Step = (u64, String, Vec<String>);
 
 pub(super) fn section(run: &RunDir, manifest: &Manifest, subject: &Subject) -> String {
     let (ops, omitted) = operations(run, manifest, subject);
-    let ApiCalls { mut about, mut calls, .. } =
-        ApiCalls::read(run, |call| match call.is_operator {
-            true => !call.is_read_only && call.time <= subject.time,
-            // A write's own lookups explain nothing, unless that write shows the failure.
-            false => ops.iter().any(|op| {
-                is_part(call, op)
-                    && (!call.is_read_only || op.is_read() || op.completed["time"] == subject.time)
-            }),
-        });
+    let ApiCalls { about, mut calls, .. } = ApiCalls::read(run, |call| match call.is_operator {
+        true => !call.is_read_only && call.time <= subject.time,
+        // A write's own lookups explain nothing, unless that write shows the failure.
+        false => ops.iter().any(|op| {
+            is_part(call, op)
+                && (!call.is_read_only || op.is_read() || op.completed["time"] == subject.time)
+        }),
+    });
     // The operator repeats a refused request, often at every node.
     let mut refusals = BTreeSet::new();
     calls.retain(|it| match it.results.first() {
@@ -46,9 +46,10 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest, subject: &Subject) -> S
     let mut steps = events(run, manifest, !calls.is_empty());
     steps.retain(|it| it.0 <= subject.time);
     steps.extend(calls.iter().map(|it| of_call(it, subject.time)));
+    let mut commands = None;
     if calls.iter().all(|it| it.is_operator) {
         steps.extend(ops.iter().map(of_operation));
-        about = about.or_else(|| client_commands(run, manifest));
+        commands = client_commands(run, manifest);
     }
     steps.sort_by_key(|it| it.0);
     let mut text = "\n## Steps\n\nTimes count from the start of the servers.".to_owned();
@@ -56,6 +57,10 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest, subject: &Subject) -> S
     if steps.iter().any(|it| it.1.contains(" loses unsynced writes:")) {
         text += " A loss of unsynced writes simulates a power loss: undo those writes before the \
                  restart. The runs in real time below have no power loss.";
+    }
+    if let Some(commands) = commands {
+        let commands = block("sh", &commands);
+        let _ = write!(text, " The requests are these commands:\n\n{}", commands.trim_end());
     }
     let early = steps.len().saturating_sub(STEPS_MAX);
     if omitted + early > 0 {
@@ -144,18 +149,25 @@ fn of_call(call: &ApiCall, until: u64) -> Step {
     )
 }
 
-/// The definitions of the operations in the `[client.command]` of the run's system file.
-fn client_commands(run: &RunDir, manifest: &Manifest) -> Option<String> {
+/// The `[client.command]` of the run's system file, as lines of a shell script.
+fn client_commands(run: &RunDir, manifest: &Manifest) -> Option<Vec<String>> {
     let bundles = manifest.internal.inputs.as_ref()?.bundles.iter().enumerate();
     let (at, bundle) = bundles.into_iter().find(|it| it.1.name == manifest.scenario.system)?;
     let copy = run.path().join(inputs::directory(at)).join(&bundle.files.first()?.path);
     let system: toml::Table = std::fs::read_to_string(copy).ok()?.parse().ok()?;
     let commands = system.get("client")?.get("command")?.as_table()?.iter();
-    let sentences = commands.filter_map(|(name, command)| {
+    let scripts = commands.filter_map(|(name, command)| {
         let words = command.get("run")?.as_array()?.iter().filter_map(toml::Value::as_str);
-        Some(format!("To {name}, run: {}.", Vec::from_iter(words).join(" ")))
+        let line = Vec::from_iter(words.map(quoted)).join(" ");
+        Some(match command.get("stdin").and_then(toml::Value::as_str) {
+            Some(input) => {
+                let input = input.strip_suffix('\n').unwrap_or(input);
+                format!("# {name}\n{line} <<'END_OF_INPUT'\n{input}\nEND_OF_INPUT")
+            }
+            None => format!("# {name}\n{line}"),
+        })
     });
-    Some(Vec::from_iter(sentences).join(" "))
+    Some(scripts.collect())
 }
 
 /// The history has only the time of an operation's first attempt, and the node of its last.
