@@ -27,8 +27,8 @@ jobs:
         if: matrix.part == 'adapters'
         run: |
           sudo apt-get update
-          sudo apt-get install -y rabbitmq-server go-dqlite postgresql
-          sudo systemctl stop rabbitmq-server postgresql
+          sudo apt-get install -y rabbitmq-server go-dqlite postgresql redis-server
+          sudo systemctl stop rabbitmq-server postgresql redis-server
           "$CONDA/bin/conda" create -y -p "$RUNNER_TEMP/mongodb" --override-channels -c conda-forge mongodb
           sudo ln -s "$RUNNER_TEMP/mongodb" /opt/mongodb
           "$CONDA/bin/conda" create -y -p "$RUNNER_TEMP/vault" --override-channels -c conda-forge vault=1.21.4

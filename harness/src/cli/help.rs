@@ -353,7 +353,7 @@ pub fn runs() -> String {
             ("whitewater runs --nights", "nightly trend"),
             (
                 "whitewater runs --sql 'SELECT nodes, avg(p99_ms) FROM runs GROUP BY nodes'",
-                "a custom query (docs/guide/reports.md#queries)",
+                "a custom query (docs/reference/commands.md#runs-and-serve)",
             ),
         ],
         &[("0", "the query succeeded"), ("2", "no such directory, or an invalid query")],

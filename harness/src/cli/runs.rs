@@ -66,7 +66,7 @@ pub fn main(arguments: &Arguments) -> u8 {
         Ok(table) => table,
         Err(why) => {
             return usage_error(&format!(
-                "{why} (docs/guide/reports.md#queries names tables and columns)"
+                "{why} (docs/reference/commands.md#runs-and-serve names tables and columns)"
             ));
         }
     };

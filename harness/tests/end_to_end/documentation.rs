@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use regex_lite::Regex;
-use results::exit_code::VALID;
+use results::exit_code::{VALID, VIOLATION};
 
 use crate::scene::Scene;
 
@@ -142,4 +142,14 @@ fn the_example_scenario_runs_and_its_own_fault_is_injected() {
     let faults = std::fs::read_to_string(scene.only_run("out").join("faults.jsonl")).unwrap();
     let own = faults.lines().find(|line| line.contains("leader-elected"));
     assert!(own.is_some_and(|line| line.contains(r#""fault":"kill-one""#)), "{faults}");
+}
+
+#[test]
+fn the_guide_shows_the_verdict_of_the_example_history() {
+    let example = root().join("docs/examples/stale-read.edn");
+    let checked = Scene::new("example-history").whitewater(&format!("check {}", example.display()));
+    let printed = checked.expect(VIOLATION).stdout;
+    let page = std::fs::read_to_string(root().join("docs/guide/histories.md")).unwrap();
+    let shown = page.split("```text\n").nth(1).unwrap().split("```").next().unwrap();
+    assert!(shown.split("…\n").all(|part| printed.contains(part)), "{printed}");
 }

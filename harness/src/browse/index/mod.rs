@@ -29,7 +29,7 @@ const TABLES_VERSION: i64 = 1;
 /// How long to wait for another process's write lock.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The schema; docs/guide/reports.md#queries describes the columns.
+/// The schema; docs/reference/commands.md#runs-and-serve describes the columns.
 const TABLES: &str = "
     CREATE TABLE runs (
         id TEXT, time TEXT, soak TEXT, number INTEGER, cell TEXT, path TEXT,
