@@ -26,7 +26,7 @@ use crate::error::TraceError;
 use crate::launch::seccomp::install_filter;
 use crate::launch::spawn::lock_for_spawn;
 use crate::launch::{open_files, root};
-use crate::namespaces::mounts::NamedPaths;
+use crate::namespaces::mounts::{NamedPaths, entries};
 use crate::namespaces::rootfs::Rootfs;
 use crate::namespaces::unshare_as_allowed;
 use crate::network::interface;
@@ -41,6 +41,10 @@ const SUBCOMMAND: &str = "__traced";
 
 /// The helper argument that routes UDP.
 const DATAGRAMS: &str = "datagrams";
+
+/// The helper argument, in place of `RLIMIT_NOFILE`, with which a program inherits nothing from the
+/// tracer's parent.
+const ISOLATED: &str = "isolated";
 
 /// Placeholder for an absent argument. A test binary would treat an empty one as a filter that
 /// matches all tests.
@@ -66,6 +70,7 @@ pub(crate) fn launch(
     folder: &Path,
     root: &Path,
     image: Option<&Rootfs>,
+    is_isolated: bool,
     program: Program,
 ) -> Result<Launched, TraceError> {
     let name = program.command.first().cloned().unwrap_or_default();
@@ -77,7 +82,7 @@ pub(crate) fn launch(
     let [input, output, errors] = program.descriptors.map(Stdio::from);
     let mut helper = Command::new("/proc/self/exe");
     helper.arg(SUBCOMMAND).arg(std::process::id().to_string());
-    helper.arg(open_files::raise().to_string());
+    helper.arg(if is_isolated { ISOLATED.to_owned() } else { open_files::raise().to_string() });
     helper.arg(if program.datagrams { DATAGRAMS } else { ABSENT });
     let root = if image.is_some() { ABSENT.as_ref() } else { root };
     helper.arg(address.to_string()).arg(hostname).arg(folder).arg(root).arg(&program.directory);
@@ -192,7 +197,7 @@ pub fn run_if_asked() -> Option<ExitCode> {
 struct HelperArgs<'a> {
     /// The tracer's PID.
     tracer: &'a CString,
-    /// `RLIMIT_NOFILE`.
+    /// `RLIMIT_NOFILE`, or [`ISOLATED`].
     open_files: &'a CString,
     /// [`DATAGRAMS`] or [`ABSENT`].
     datagrams: &'a CString,
@@ -239,8 +244,13 @@ fn exec_in_namespaces(
     raise(Signal::SIGSTOP).map_err(failed("wait to be traced"))?;
     let fixed = personality::get().map(|now| now | Persona::ADDR_NO_RANDOMIZE);
     fixed.and_then(personality::set).map_err(failed("disable ASLR"))?;
-    let limit = args.open_files.to_string_lossy().parse().map_err(|_| "invalid RLIMIT_NOFILE")?;
-    open_files::set(limit).map_err(failed("set RLIMIT_NOFILE"))?;
+    if args.open_files.as_bytes() == ISOLATED.as_bytes() {
+        drop_inherited_state(command).map_err(failed("reset the inherited state"))?;
+    } else {
+        let limit = args.open_files.to_string_lossy().parse();
+        let limit = limit.map_err(|_| "invalid RLIMIT_NOFILE")?;
+        open_files::set(limit).map_err(failed("set RLIMIT_NOFILE"))?;
+    }
     let spaces = CloneFlags::CLONE_NEWPID
         | CloneFlags::CLONE_NEWNS
         | CloneFlags::CLONE_NEWNET
@@ -278,6 +288,27 @@ fn exec_in_namespaces(
     }
     let program = command.first().ok_or("the command is empty")?;
     execvp(program, command).map_err(failed(&format!("start {}", program.to_string_lossy())))
+}
+
+/// Removes what differs between a terminal, a script and a CI job: leaked descriptors, which shift
+/// the numbers of all others, ignored signals, and `RLIMIT_NOFILE`. A descriptor that the command
+/// names as `/dev/fd/N` stays open.
+fn drop_inherited_state(command: &[CString]) -> nix::Result<()> {
+    let named = NamedPaths::new(command.iter().map(|it| OsStr::from_bytes(it.as_bytes())));
+    for name in entries("/proc/self/fd".as_ref()) {
+        let descriptor = name.to_str().and_then(|it| it.parse::<i32>().ok());
+        let is_named = named.reach(&Path::new("/dev/fd").join(&name));
+        if let Some(descriptor) = descriptor.filter(|it| *it > libc::STDERR_FILENO && !is_named) {
+            // SAFETY: nothing in this process owns an inherited descriptor. That of the listing is
+            // closed already, so the call fails for it.
+            unsafe { libc::close(descriptor) };
+        }
+    }
+    for number in Signal::iterator().filter(|it| ![Signal::SIGKILL, Signal::SIGSTOP].contains(it)) {
+        // SAFETY: the action is not a handler.
+        unsafe { signal(number, SigHandler::SigDfl) }?;
+    }
+    open_files::fix()
 }
 
 /// Sets up mounts, hostname and interfaces. Returns a namespace that PID 1 must keep open.

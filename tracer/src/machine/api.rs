@@ -169,7 +169,9 @@ impl Machine {
         let HostState { name: hostname, address, .. } = &self.kernel.hosts[host];
         let streams = program.descriptors.iter().filter_map(|it| inode_of(it).ok()).collect();
         let root = self.roots.join(host.to_string());
-        let launched = launch(hostname, *address, &self.folder, &root, image, program)?;
+        let is_isolated = self.kernel.hides_computer;
+        let launched =
+            launch(hostname, *address, &self.folder, &root, image, is_isolated, program)?;
         let storage = image.map(|_| open_folders(launched.program, &own)).transpose()?;
         let inherited = mounted_devices("self");
         for device in mounted_devices(&launched.program.to_string()) {

@@ -21,8 +21,9 @@ impl Machine {
     }
 
     /// Hides this computer's mount table, cgroups and `/sys`, which runtimes read when they start.
-    /// A program that reads other changing state of the kernel, or lists `/tmp`, then gets a
-    /// caveat. Call this before starting any program.
+    /// Programs inherit no other descriptors than their standard streams, and no ignored signals, and
+    /// get a fixed `RLIMIT_NOFILE`. A program that reads other changing state of
+    /// the kernel, or lists `/tmp`, gets a caveat. Call this before starting any program.
     pub fn hide_computer(&mut self) {
         self.kernel.hides_computer = true;
     }

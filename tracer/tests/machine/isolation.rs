@@ -80,6 +80,11 @@ fn the_computer_can_be_hidden() {
     let files = "/proc/self/cgroup /sys/fs/cgroup/memory.max /sys/class/net/eth0/mtu";
     assert_eq!(hosts.sh(0, &format!("cat {files}")), "0::/\nmax\n1500\n");
     assert_eq!(hosts.sh(0, "cat /proc/1/cmdline; test ! -w /sys/fs/cgroup"), "init\0");
+    // `dup` clears close-on-exec, and the tests lower their soft limit.
+    let leaked = nix::unistd::dup(File::open("/dev/null").unwrap()).unwrap();
+    hosts.sh(0, &format!("test ! -e /proc/self/fd/{}", leaked.as_raw_fd()));
+    drop(leaked);
+    hosts.sh(0, "test $(ulimit -Sn) = $(ulimit -Hn)");
     hosts.sh(0, "cat /proc/self/maps /proc/meminfo /proc/sys/vm/overcommit_memory; ls /usr");
     assert_eq!(hosts.machine.caveats(), []);
     hosts.sh(0, "cat /proc/zoneinfo; ls /tmp");
