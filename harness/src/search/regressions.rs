@@ -220,6 +220,7 @@ impl Row {
             false if self.signatures.is_empty() => self.found.join(", "),
             false => Vec::from_iter(self.signatures.iter().map(Signature::to_string)).join("; "),
         };
+
         let mut text = match (self.mark, self.ok, &self.problem) {
             (Some(Mark::MustStayFixed), true, _) => "stays fixed".to_owned(),
             (_, true, _) => format!("fails as expected ({})", self.signature),
@@ -239,12 +240,14 @@ impl Row {
             ),
             (_, false, None) => format!("must violate {}, and violates {found}", self.signature),
         };
+
         if let (Some(Mark::MustStayFixed), Some(problem)) = (self.mark, &self.problem) {
             text = match self.found.is_empty() {
                 true => format!("inconclusive: {}", problem.reason),
                 false => format!("was fixed and fails again: it violates {found}"),
             };
         }
+
         if let Some(Rate { failed, runs }) = self.variants {
             text += &format!("; {failed} of {runs} variations fail");
         }
@@ -338,6 +341,7 @@ pub fn run(
             system.clone_into(&mut scenario.system);
         }
     }
+
     let scratch = Scratch::new("regressions")
         .map_err(|error| UsageError(format!("cannot create a temporary directory: {error}")))?;
     let mut prepared: Vec<Prepared> = Vec::new();
@@ -354,6 +358,7 @@ pub fn run(
         };
         prepared.push(next);
     }
+
     let workers = jobs.map_or_else(executor::processors, |jobs| jobs as usize);
     // An explicit `jobs` limit is divided among the scenarios, whose variations run concurrently.
     let variation_workers = if jobs.is_some() { workers / scenarios.len() } else { workers };

@@ -121,6 +121,7 @@ impl Ledger for Lists {
     fn conclude(&self, healed_ns: Option<u64>, within: Span) -> Check {
         let limit_ns = u64::try_from(within.0.as_nanos()).unwrap_or(u64::MAX);
         let deadline_ns = healed_ns.map(|it| it.max(self.last_append_ns).saturating_add(limit_ns));
+
         let (mut count, mut lost, mut first_lost, mut unconfirmed) = (0, 0, None, None);
         for (key, list) in self.by_key.iter().filter(|(_, list)| !list.acknowledged.is_empty()) {
             count += list.acknowledged.len();
@@ -140,11 +141,13 @@ impl Ledger for Lists {
                 _ => _ = unconfirmed.get_or_insert(key),
             }
         }
+
         if let Some((key, (value, lines), read)) = first_lost {
             let reason = format!(
                 "Final reads still lack {lost} of {count} acknowledged appends {within} after the \
                  last heal and the last append."
             );
+
             let (mut appended, mut observed) =
                 (Call::new("append", Some(key), value), Call::new("read", Some(key), &Value::Null));
             (appended.outcome, observed.note) =
@@ -165,6 +168,7 @@ impl Ledger for Lists {
                 ),
             ]);
             evidence.anomaly = Some("lost-append".to_owned());
+
             let on = key
                 .as_text()
                 .map_or_else(|| format!("key {key}"), |it| it.escape_debug().to_string());
@@ -173,6 +177,7 @@ impl Ledger for Lists {
             let check = Check::new(DURABILITY, CheckVerdict::Violation, reason);
             return check.with_evidence(evidence.into()).with_headline(&headline);
         }
+
         let (verdict, reason) = match unconfirmed {
             None => (CheckVerdict::Valid, format!("reads show all {count} acknowledged appends")),
             Some(key) => {

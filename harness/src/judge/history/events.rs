@@ -53,6 +53,7 @@ pub fn each<T: EventSink>(
         Err(results::Error::Stopped { .. }) => return Ok((counter.tally, extent)),
         reader => reader?,
     };
+
     loop {
         let mut batch = match reader.next_piece() {
             Ok(Some(batch)) => batch,
@@ -63,11 +64,13 @@ pub fn each<T: EventSink>(
             Err(results::Error::Stopped { .. }) => break,
             Err(error) => return Err(error.into()),
         };
+
         for timed in batch.drain(..) {
             counter.count(&timed.event, timed.time_ns);
             line = timed.event.line;
             sink.event(timed.event).map_err(|problem| refused(source, &problem))?;
         }
+
         let plain = reader.plain();
         if let Some(last) = plain.last_line() {
             counter.tally.invoked += plain.count(EventKind::Invoke);
@@ -77,12 +80,14 @@ pub fn each<T: EventSink>(
             line = last;
             sink.plain(plain).map_err(|problem| refused(source, &problem))?;
         }
+
         reader.give_back(batch);
         extent = Extent::UpTo { line };
         if watch.should_stop() {
             break;
         }
     }
+
     let tally = Tally {
         torn_line: reader.torn().map(|torn| torn.line),
         is_truncated: reader.is_cut(),

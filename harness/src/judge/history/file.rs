@@ -129,6 +129,7 @@ impl HistoryFile<'_> {
                 }
             }
         };
+
         // Maelstrom's checker accepts registers that start at 0, although its workload asks for
         // nil.
         let zero = Init::Same(0.into());
@@ -141,6 +142,7 @@ impl HistoryFile<'_> {
         {
             judged = ambiguous_model::disagree(judged, "--init null", "--init 0");
         }
+
         judged.checks.extend(test.activity(self.source, self.watch));
         Ok(judged)
     }
@@ -195,6 +197,7 @@ impl HistoryFile<'_> {
             }
             init => init.cloned(),
         };
+
         let request = object::CheckRequest {
             source: self.source,
             model,
@@ -206,17 +209,20 @@ impl HistoryFile<'_> {
             reads_within: None,
         };
         let found = object::judge(&request, self.watch)?;
+
         let (mut checks, failures) = found.checks(self.watch, &Entries::new());
         if let Some(hint) = initial_value::hint(&request, &found, self.watch) {
             checks[0].reason += &format!("; {hint}");
         }
         checks.extend(Check::not_covered(&found.not_covered()));
+
         let mut stats = found.stats();
         if found.verdict.is_some() {
             stats.insert("model".to_owned(), found.model.name().into());
         }
         let judged =
             HistoryJudged { checks, failures, tally: found.tally, extent: found.extent, stats };
+
         // Select a second checker for the observations that the model ignores.
         let second = found.ignored.and_then(|event| match found.model {
             Model::Standard(ModelKind::Mutex) => event.value.as_int().map(|_| CheckerKind::Lock),

@@ -91,6 +91,7 @@ pub fn judge(
     let is_in_line_order = reader.as_ref().is_ok_and(HistoryReader::is_in_line_order);
     let (tally, extent) = events::each(source, reader, origin, watch, &mut builder)
         .map_err(|error| located(error, source))?;
+
     let mut stats = tally.stats();
     stats.insert("model".to_owned(), NAME.into());
     let mut not_covered = Vec::new();
@@ -104,6 +105,7 @@ pub fn judge(
         let mut judgement = revisioned::judge(&history, &budget);
         judgement.not_covered.extend(source.unread().iter().cloned());
         judgement.not_covered.extend(tally.torn_line.map(|line| format!("truncated line {line}")));
+
         // A truncated event log is still a prefix of the history. A truncated etcd report is not in
         // time order, so it may lack any write.
         let lacks_writes = !is_in_line_order && (tally.is_truncated || tally.torn_line.is_some());
@@ -118,6 +120,7 @@ pub fn judge(
                 Some(check) => check,
                 None => without_violation(&judgement, tally.invoked, watch),
             };
+
         not_covered = listed(&judgement);
         stats.insert("keys".to_owned(), judgement.keys.into());
         stats.insert("revision".to_owned(), judgement.revision.into());
@@ -125,6 +128,7 @@ pub fn judge(
         stats.insert("watch_events".to_owned(), judgement.watch_events.into());
         check
     };
+
     let mut checks = vec![check];
     not_covered.extend(init.map(|_| "--init (the revisions define the initial state)".to_owned()));
     checks.extend(Check::not_covered(&not_covered));

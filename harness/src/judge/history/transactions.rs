@@ -116,6 +116,7 @@ pub fn judge(
         }
     };
     let (tally, extent) = events::each(source, reader, origin, watch, &mut transactions)?;
+
     let should_stop = || watch.should_stop();
     let initial = init.map_or(Ok(InitialState::Empty), |init| {
         init.of_transactions(transactions.keys(), kind != Kind::Registers)
@@ -126,10 +127,12 @@ pub fn judge(
     if tally.lacks_invocations {
         assessed.iter_mut().for_each(|one| discount_real_time(&mut one.judgement));
     }
+
     let check =
         |one: &Assessment| with_waived(check(&one.judgement, extent, watch.ended()), &one.waived);
     let mut checks: Vec<Check> = assessed.iter().map(check).collect();
     checks.extend(Check::not_covered(&limits(&assessed, requirement, &initial)));
+
     let mut failures = Vec::new();
     if verify {
         match verified(&assessed) {
@@ -137,6 +140,7 @@ pub fn judge(
             Err(failure) => failures.push(failure),
         }
     }
+
     let (mut stats, judgement) = (tally.stats(), &assessed[0].judgement);
     let model = if kind == Kind::Registers { "rw-register" } else { "list-append" };
     stats.insert("model".to_owned(), model.into());

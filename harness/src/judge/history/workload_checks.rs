@@ -42,8 +42,10 @@ pub fn judge(
             opening(question, init).map_err(|problem| events::refused(source, &problem))?;
         asking = asking.with_opening(opening);
     }
+
     let reader = HistoryReader::open_source(source, &watch.for_reader());
     let (tally, extent) = events::each(source, reader, origin, watch, &mut asking)?;
+
     let check = |verdict, reason| Check::new(question.name(), verdict, reason);
     let is_cut = extent != Extent::Whole || tally.is_truncated || tally.torn_line.is_some();
     let is_settled = !matches!(origin, Origin::Run { is_settled: false, .. });
@@ -54,6 +56,7 @@ pub fn judge(
         _ => quiescent_reads.contains(read),
     };
     let conclusion = asking.conclude(&has_settled);
+
     let check = match (conclusion.answer, extent) {
         (CheckOutcome::Violated { .. }, _) if !is_settled && question.needs_complete_history() => {
             let why = "data is missing, but the run ended before convergence was due, or the \
@@ -90,6 +93,7 @@ pub fn judge(
         (CheckOutcome::Unknown(why), _) => check(CheckVerdict::Unknown, why),
         (CheckOutcome::Holds(what), _) => check(CheckVerdict::Valid, what),
     };
+
     let mut stats = tally.stats();
     stats.insert("model".to_owned(), question.name().into());
     let checks = [check].into_iter().chain(Check::not_covered(&conclusion.not_covered)).collect();

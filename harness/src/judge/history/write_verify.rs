@@ -142,10 +142,13 @@ impl Ledger for Registers {
             Some((it.state(deadline_ns), key, it, it.acknowledged.as_ref()?))
         });
         let keys = Vec::from_iter(keys);
-        let first_of_worst = keys.iter().min_by_key(|it| (std::cmp::Reverse(it.0), it.3.lines));
+
+        let first_of_worst =
+            keys.iter().min_by_key(|(state, .., write)| (std::cmp::Reverse(*state), write.lines));
         let Some(&(state, key, register, write)) = first_of_worst else {
             return Check::new(DURABILITY, CheckVerdict::Unknown, "no write was acknowledged");
         };
+
         let share = format!(
             "{} of {} written keys",
             keys.iter().filter(|it| it.0 == state).count(),
@@ -153,6 +156,7 @@ impl Ledger for Registers {
         );
         let on =
             key.as_text().map_or_else(|| format!("key {key}"), |it| it.escape_debug().to_string());
+
         let (anomaly, headline, finding) = match state {
             State::Confirmed => {
                 return Check::new(
@@ -184,6 +188,7 @@ impl Ledger for Registers {
                 ("lost-write", headline, format!("Final reads still lack {share}"))
             }
         };
+
         let mut evidence = register.evidence(key, write);
         evidence.anomaly = Some(anomaly.to_owned());
         let reason = format!("{finding} {within} after the last heal and the last write.");

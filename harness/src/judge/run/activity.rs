@@ -111,6 +111,7 @@ impl Activity {
     pub fn of(run: &RunDir, manifest: &Manifest, faults: Option<FaultTimes>) -> Activity {
         let mut activity = Activity::default();
         let Ok(history) = File::open(run.history()) else { return activity };
+
         let (clients, parts) =
             (i64::from(manifest.scenario.clients.max(1)), parts::of(manifest).len());
         let healed_at = manifest.times.healed_at.unwrap_or(u64::MAX);
@@ -121,11 +122,13 @@ impl Activity {
             healed_at.saturating_add(manifest.recovery.as_ref().map_or(u64::MAX, |it| {
                 if it.waited_ns < it.limit_ns { it.waited_ns } else { it.waited_ns / 2 }
             }));
+
         // For each workload of registers, whether it is built in.
         let are_built_in = Vec::from_iter(parts::of(manifest).iter().map(|it| {
             (it.model == "cas-register")
                 .then(|| workloads::catalogue::named(&it.workload).is_some())
         }));
+
         let mut registers = BTreeMap::<String, Register>::new();
         let (mut kinds, mut invoked) = (BTreeMap::<(usize, String), Kind>::new(), HashMap::new());
         for line in BufReader::new(history).lines().map_while(Result::ok) {
@@ -139,6 +142,7 @@ impl Activity {
                 activity.invoked_in_test += u64::from(line.time < test_ends_at);
                 continue;
             }
+
             let began = invoked.remove(&process).unwrap_or(line.time);
             let name = line.key.as_str().filter(|_| has_commands);
             let name = name.unwrap_or(operation_kind(&line.f, &line.value)).to_owned();
@@ -146,10 +150,12 @@ impl Activity {
             let kind = kinds.entry((part, name)).or_default();
             let outcomes =
                 if began < healed_at { &mut kind.before_heal } else { &mut kind.after_heal };
+
             let (is_ok, error) = (line.r#type == "ok", line.error.unwrap_or_default());
             let is_stopped = has_commands && error == STOPPED;
             activity.overlaps_faults |= (is_ok || is_stopped)
                 && faults.is_some_and(|it| began < it.to_ns && line.time > it.from_ns);
+
             if let Some(&Some(is_built_in)) = are_built_in.get(part) {
                 let register = registers.entry(line.key.to_string()).or_default();
                 let is_served = is_ok || is_observation(&error);
@@ -157,6 +163,7 @@ impl Activity {
                 register.has_served_again |= is_served && began >= healed_at;
                 register.final_failures += u64::from(!is_served && began >= recovered_at);
             }
+
             if is_ok {
                 outcomes.ok += 1;
                 activity.ok_in_test += u64::from(began < test_ends_at);
@@ -173,6 +180,7 @@ impl Activity {
                 kind.last_error = error;
             }
         }
+
         let kinds = kinds.into_iter().map(|((part, name), kind)| Kind { part, name, ..kind });
         registers.retain(|_, it| {
             it.is_valid && !it.has_served_again && it.final_failures >= FINAL_FAILURES_MIN

@@ -180,6 +180,7 @@ fn scan_log(
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(error),
     };
+
     let overlap = manifest.alarms.iter().map(String::len).max().unwrap_or(0);
     let (mut line, mut number, mut reported) = (Vec::new(), 1, 0);
     let mut end = 0;
@@ -198,6 +199,7 @@ fn scan_log(
                 collector.follow(text.trim_end());
             }
         }
+
         if line.ends_with(b"\n") {
             line.clear();
             number += 1;
@@ -206,6 +208,7 @@ fn scan_log(
             line.drain(..line.len().saturating_sub(overlap));
         }
     }
+
     collector.close();
     Ok(())
 }

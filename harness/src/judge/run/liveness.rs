@@ -178,6 +178,7 @@ impl Shortfall {
         if service.is_unanswered && !self.doubts.is_empty() {
             self.doubts.push("no node answered a command".to_owned());
         }
+
         // A node with a closed port may be a standby that listens only when it is active. It is
         // therefore not blamed while another node listens and no command fails.
         let has_failed = kinds.iter().any(|it| it.after_heal.failed > 0);
@@ -186,6 +187,7 @@ impl Shortfall {
             let why = format!("{node} listened before the faults, and no longer does");
             self.add(is_dead, ClosedPort, why);
         }
+
         for name in service.stuck.difference(&service.served_again) {
             if !service.repeatable.contains(name) {
                 self.untried.push(name.clone());
@@ -196,6 +198,7 @@ impl Shortfall {
                 self.doubts.push(format!("{name} got no reply after the last heal"));
             }
         }
+
         if !service.is_unanswered || self.doubts.is_empty() {
             self.add_nodes(service, true, false);
         }
@@ -254,6 +257,7 @@ fn stuck(manifest: &Manifest, activity: &Activity, recovery: &Recovery) -> Check
     let what = format!(
         "{who}no progress within {waited_s:.1} s ({timeouts:.0} election timeouts) of the last heal"
     );
+
     let (verdict, reason) = match why_undecided(manifest, recovery) {
         None => {
             let probes = match manifest.scenario.mode {
@@ -264,6 +268,7 @@ fn stuck(manifest: &Manifest, activity: &Activity, recovery: &Recovery) -> Check
         }
         Some(why) => (CheckVerdict::Unknown, format!("{what}, but {why}: {unmet}")),
     };
+
     let mut check = Check::new(LIVENESS, verdict, reason).with_evidence(json!(recovery));
     if manifest.internal.service.as_ref().is_some_and(|it| it.were_all_running) {
         check.evidence[WERE_ALL_RUNNING] = true.into();
@@ -273,6 +278,7 @@ fn stuck(manifest: &Manifest, activity: &Activity, recovery: &Recovery) -> Check
             "Let correct nodes answer clients themselves, or name other nodes with --byzantine.",
         );
     }
+
     if lagging.is_empty() || verdict != CheckVerdict::Violation {
         return check;
     }
@@ -325,6 +331,7 @@ fn why_undecided(manifest: &Manifest, recovery: &Recovery) -> Option<String> {
              replies clients do not trust"
         ));
     }
+
     let scenario = &manifest.scenario;
     let timeout = Duration::from_millis(manifest.election_timeout_ms_max());
     let least = timeout
@@ -337,11 +344,13 @@ fn why_undecided(manifest: &Manifest, recovery: &Recovery) -> Option<String> {
             least.as_secs_f64()
         ));
     }
+
     let suspended_ns = suspensions::of(manifest).healed_ns;
     if suspended_ns.saturating_mul(100) > recovery.waited_ns.saturating_mul(LATE_PERCENT_MAX) {
         let suspended_s = suspended_ns as f64 / 1e9;
         return Some(format!("the harness or the machine was suspended for {suspended_s:.1} s"));
     }
+
     let is_responsive = recovery.probes >= PROBES_MIN && !has_late_probes(recovery);
     // Virtual time does not depend on the machine's speed.
     let is_responsive = is_responsive || scenario.mode == Mode::Lockstep;

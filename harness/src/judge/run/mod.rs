@@ -75,6 +75,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     if let RunOutcome::NeverServed { reason } = &manifest.outcome {
         return Err(JudgeError::NeverServed(reason.clone()));
     }
+
     if let Some(level) = options.level {
         let is_transactions = |part: &Part| {
             matches!(part.model.parse(), Ok(CheckerChoice::ListAppend | CheckerChoice::RwRegister))
@@ -87,6 +88,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
             return Err(JudgeError::History { path: run.manifest(), problem });
         }
     }
+
     let limits = options.limits.unwrap_or(manifest.scenario.budget);
     let began = Instant::now();
     let faults = run_checks::faults(run)?;
@@ -94,6 +96,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     let mut checks = Vec::new();
     let mut stats = Default::default();
     let mut idle = None;
+
     let fault_times = under_faults::times(&manifest, &faults);
     let damage = FileDamage::of(run, &manifest);
     let lost_history = damage.of_file(&run.history());
@@ -107,6 +110,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
         history: None,
         are_nodes_silent: false,
     };
+
     match judge_histories(run, &manifest, is_settled, fault_times, limits, options) {
         Ok(mut judged) => {
             if let Some(results) = &manifest.internal.commands {
@@ -116,6 +120,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
             }
             checks.extend(judged.checks);
             damage.require_history(&run.history(), &mut checks);
+
             if let Some(min) = manifest.scenario.min_ok_fraction {
                 let is_whole = manifest.outcome == RunOutcome::Completed
                     && lost_history.is_none()
@@ -127,6 +132,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
                 };
                 checks.push(ok_fraction::check(min, counts, is_whole));
             }
+
             failures.extend(judged.failures);
             stats = judged.stats;
             idle = match judged.tally.ok {
@@ -136,6 +142,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
             if fault_times.is_some() {
                 stats.insert(OK_UNDER_FAULTS.to_owned(), judged.tally.ok_under_faults.into());
             }
+
             let messages = messages::stats(run, &manifest, judged.tally.invoked);
             records.are_nodes_silent = manifest.system_model.family == "none"
                 && damage.of_file(&run.messages()).is_none()
@@ -157,11 +164,13 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
             }),
         },
     }
+
     let tested = tested::judge(&records);
     checks.extend(run_checks::untested(&manifest));
     let (invariants, mut timing) = traces::check(run, &manifest, &damage, limits, options.at_once);
     let unchecked = traces::unchecked(&invariants, &manifest);
     checks.extend(invariants);
+
     let uncovered = checks.extract_if(.., |check| check.name == Check::NOT_COVERED);
     let mut uncovered: Vec<String> = uncovered.map(|check| check.reason).collect();
     uncovered.extend(tested.not_covered);
@@ -171,10 +180,12 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     let scanned = coverage::scan(run, &manifest);
     uncovered.extend(assertions::not_covered(&scanned));
     checks.extend(Check::not_covered(&uncovered));
+
     checks.extend(assertions::check(&scanned, &damage));
     if let Some(check) = checks.iter_mut().find(|it| it.name == commands::COMMANDS) {
         commands::require_oracle(check, &manifest, &scanned);
     }
+
     checks.push(run_checks::unexpected_exits(&manifest));
     checks.push(tested.liveness);
     checks.extend(availability::check(run, &manifest, &faults, &damage));
@@ -190,6 +201,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
         damage.require(&run.faults(), &mut vacuity);
         checks.push(vacuity);
     }
+
     if let Some(promised) = results::trace_file::confirmation_of(&manifest)
         && !confirmation::are_tolerated(promised, &faults, manifest.times.end.unwrap_or(u64::MAX))
     {
@@ -199,6 +211,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     caveats.extend(manifest.caveats.clone());
     caveats.extend(manifest.internal.commands.iter().flat_map(|it| it.notes.clone()));
     mark_outside_model(&manifest, &mut checks);
+
     let mut verdict = RunVerdict::new(run.id(), checks, failures);
     verdict.stats = stats;
     if !caveats.is_empty() {
@@ -213,6 +226,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     if let Some(seen) = Disruption::measure(run, &manifest, &faults) {
         verdict.stats.insert(disruption::STAT.to_owned(), serde_json::json!(seen));
     }
+
     power_loss::explain(run, &faults, &mut verdict);
     context::explain(run, &manifest, &faults, &mut verdict);
     if damage.of_file(&run.history()).is_none() {
@@ -227,6 +241,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
         let labels: Vec<String> = nodes.iter().map(|node| manifest.label(node)).collect();
         verdict.stats.insert("faulty".to_owned(), labels.join(", ").into());
     }
+
     verdict.stats.insert("seed".to_owned(), manifest.seed.into());
     if let Some(digest) = manifest.digest.get("run") {
         verdict.stats.insert("digest".to_owned(), digest.clone().into());
@@ -235,6 +250,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
         .stats
         .extend(manifest.internal.repeats_with.clone().map(|it| ("repeat".into(), it.into())));
     verdict.stats.insert("directory".to_owned(), run.path().display().to_string().into());
+
     verdict.faults = results::vacuity::count_faults(&faults);
     let signatures = Vec::from_iter(causes(&verdict).into_iter().map(|it| it.signature));
     if !signatures.is_empty() {
@@ -260,12 +276,14 @@ fn judge_histories(
     let init = Init::of_scenario(&manifest.scenario);
     let init = init.map_err(|problem| JudgeError::History { path: run.manifest(), problem })?;
     let init = init.as_ref();
+
     let mut judged = Vec::new();
     for (at, part) in parts.into_iter().enumerate() {
         let source = parts::source(run, manifest, at, part_count)?;
         let watch = || Watch::start(limits, options.at_once);
         let healed_ns = manifest.times.healed_at.filter(|_| is_settled);
         let verified_within = part.durable_within.filter(|_| part.model == write_verify::MODEL);
+
         if part.model == programs::MODEL
             || manifest.internal.commands.is_some()
             || verified_within.is_some()
@@ -287,6 +305,7 @@ fn judge_histories(
             judged.push((part.workload, HistoryJudged { checks, failures, tally, extent, stats }));
             continue;
         }
+
         let of_part = match part.by(run)? {
             CheckerChoice::Object(model) => {
                 let (mut judged, watch) = judge_history_of(
@@ -335,10 +354,12 @@ fn judge_histories(
         };
         judged.push((part.workload, of_part));
     }
+
     let mut judged = parts::merge(judged);
     if parts::of(manifest).iter().any(|it| it.model == write_verify::MODEL) {
         judged.checks.iter_mut().for_each(write_verify::mention_eventual_reads);
     }
+
     if manifest.internal.has_late_replies && judged.extent == Extent::Whole {
         // Recount from the raw history: to its client, an operation with a late reply has still
         // timed out.
@@ -385,6 +406,7 @@ fn judge_history_of(
     let has_claim = manifest.traces && !options.verify && part.reads_within.is_none();
     // Replaying a witness needs a known initial state.
     let has_claim = has_claim && init != Some(&Init::Unknown);
+
     let of_workload = || part.init.as_ref().map(results::history::json_to_value).map(Init::Same);
     let request = CheckRequest {
         source,
@@ -400,10 +422,12 @@ fn judge_history_of(
             .reads_within
             .map(|span| span.0 + Duration::from_nanos(suspensions::of(manifest).run_ns)),
     };
+
     let is_tried_later = has_claim && model == Model::Standard(ModelKind::CasRegister);
     let time = if is_tried_later { limits.time / 2 } else { limits.time };
     let watch = Watch::start(BudgetLimits { time, ..limits }, options.at_once);
     let judged = object::judge(&request, &watch)?;
+
     let is_undecided = matches!(judged.verdict, None | Some(Verdict::Unknown(_)));
     let is_checker_error = judged.verification.as_ref().is_some_and(Result::is_err);
     if !is_tried_later
@@ -413,6 +437,7 @@ fn judge_history_of(
     {
         return Ok((judged, watch));
     }
+
     let rest = limits.time.saturating_sub(watch.began().elapsed());
     let second_watch = Watch::start(BudgetLimits { time: rest, ..limits }, options.at_once);
     let second = object::judge_buffered(&request, &second_watch)?;

@@ -29,6 +29,7 @@ fn judge(mut comparison: Json, is_settled: bool) -> Check {
     {
         differing.retain(has_version);
     }
+
     let differing = differing(&comparison);
     let check = |verdict, reason: String| Check::new(REPLICAS, verdict, reason);
     let Some(first) = differing.first() else {
@@ -46,12 +47,14 @@ fn judge(mut comparison: Json, is_settled: bool) -> Check {
             ),
         };
     };
+
     let keys: BTreeSet<String> = differing.iter().map(|it| it["key"].to_string()).collect();
     let others = match keys.len() - 1 {
         0 => String::new(),
         others => format!(" (and {others} other keys)"),
     };
     let held = first["values"].as_object().map(difference).unwrap_or_default();
+
     if has_version(first) {
         let reason =
             format!("{} diverges at version {}{others}: {held}", first["key"], first["version"]);
@@ -59,6 +62,7 @@ fn judge(mut comparison: Json, is_settled: bool) -> Check {
             "Replica divergence: nodes held different values for the same version of a key.",
         );
     }
+
     let reason = format!("{} diverges permanently{others}: {held}", first["key"]);
     let verdict = if is_settled { CheckVerdict::Violation } else { CheckVerdict::Unknown };
     check(verdict, reason).with_evidence(comparison)

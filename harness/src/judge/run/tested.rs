@@ -234,6 +234,7 @@ impl Records<'_> {
         if self.manifest.internal.has_partial_episodes {
             limits.push("the parts of episodes that did not take place (see episodes.json)".into());
         }
+
         let Some(service) = self.service() else {
             limits.extend(
                 fault_effects::all_skipped(self.faults).filter(|_| scenario.fault.is_empty()),
@@ -242,9 +243,11 @@ impl Records<'_> {
             limits.extend(is_unobserved.then(|| "whether the commands reached the nodes".into()));
             return limits;
         };
+
         if vacuity::count_faults(self.faults).iter().any(|it| self.had_nothing_to_affect(it)) {
             limits.push("faults between nodes, which sent each other no messages".to_owned());
         }
+
         let never = |kind: &Kind| format!("`{}`, which never succeeded", kind.name);
         limits.extend(
             self.unserved(FAILURES_NAMED).filter(|it| it.failed() < FAILURES_MIN).map(never),
@@ -258,6 +261,7 @@ impl Records<'_> {
         limits.extend(
             idle.map(|it| format!("{}, which never succeeded ({})", it.name, it.last_error)),
         );
+
         if has_commands && service.history.is_empty() {
             limits
                 .push("whether the nodes accepted writes (the commands record no history)".into());

@@ -38,6 +38,7 @@ pub fn check(
         let watch = Watch::start(limits, at_once);
         move || watch.should_stop()
     };
+
     let family = trace_file::family_of(manifest);
     let is_raft = family == Some(&raft::FAMILY);
     let own =
@@ -49,6 +50,7 @@ pub fn check(
         checks.extend(Check::not_covered(&limits.collect::<Vec<_>>()));
         return (checks, measured);
     }
+
     let mut not_covered = Vec::new();
     let judged = trace_file::assess(run, manifest, &watch()).and_then(|assessed| {
         measured = assessed.timing.map_or(Json::Null, |timing| timing_stats(&timing, manifest));
@@ -56,6 +58,7 @@ pub fn check(
         not_covered = assessed.not_covered;
         Ok((assessed.findings, stories, assessed.others))
     });
+
     let mut checks: Vec<Check> = match judged {
         Ok((findings, stories, others)) => {
             let check = |(found, story): (&GroupFinding, Vec<Witness>)| {
@@ -74,6 +77,7 @@ pub fn check(
             .map(|invariant| Check::new(invariant.name(), CheckVerdict::Unknown, error.to_string()))
             .collect(),
     };
+
     samples::add(run, manifest, damage, &mut checks);
     let is_undecided = |check: &&mut Check| check.verdict == CheckVerdict::Unknown;
     for check in checks.iter_mut().filter(is_undecided).filter(|_| !manifest.byzantine.is_empty()) {
@@ -81,6 +85,7 @@ pub fn check(
                      seeds, or --no-trace to check only the history.";
         check.add_evidence(|it| it.to_do = Some(to_do.to_owned()));
     }
+
     if is_raft {
         checks.extend(family::shared_by_raft(run, manifest, &checks, &watch()));
     }

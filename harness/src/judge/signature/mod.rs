@@ -157,12 +157,14 @@ fn parts(check: &Check) -> Vec<(Signature, Check)> {
         let records = check.evidence.as_array().into_iter().flatten();
         evidence.records().iter().zip(records).map(part).collect()
     };
+
     let node = |it: &Record| it.node.as_ref().map_or_else(String::new, ToString::to_string);
     let ending = |it: &Record| {
         let seconds = it.time.unwrap_or(0) as f64 / 1e9;
         let said = crash_log::cause(&it.log_tail).map(|line| format!(": {line}"));
         format!("{seconds:.3} s into the run: {}{}", it.status, said.unwrap_or_default())
     };
+
     match name {
         UNEXPECTED_EXIT => of_records(&|it| {
             (

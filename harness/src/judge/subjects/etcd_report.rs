@@ -29,6 +29,7 @@ pub fn take(path: &Path, entries: &mut Entries<'_>) -> Result<Option<HistorySour
             problem = Some(format!("cannot read the directory {}: {error}", shown(folder)));
             Entries::new()
         });
+
         let [requests, watched] = client_files(location, folder);
         if requests.is_some() || watched.is_some() {
             clients.push(folder.clone());
@@ -39,15 +40,18 @@ pub fn take(path: &Path, entries: &mut Entries<'_>) -> Result<Option<HistorySour
             let name = empty.name().strip_prefix(path).unwrap_or(empty.name());
             unread.push(format!("{} (empty)", shown(name)));
         }
+
         operations.extend(requests);
         watches.extend(watched);
     }
+
     if clients.is_empty() {
         return Ok(None);
     }
     if let Some(problem) = problem {
         return Err(problem);
     }
+
     entries.retain(|path, entry| {
         let is_server =
             has_prefix(path, "server-") && matches!(entry, Entry::Folder(_) | Entry::Link);
@@ -56,6 +60,7 @@ pub fn take(path: &Path, entries: &mut Entries<'_>) -> Result<Option<HistorySour
         }
         !is_server && clients.binary_search(path).is_err()
     });
+
     operations.append(&mut watches);
     Ok(Some(HistorySource::joined(path, operations).with_unread(unread)))
 }

@@ -163,6 +163,7 @@ impl Discovery {
             }
             return;
         }
+
         if location.is_run_without_manifest(path) {
             let problem = "a run without its run.json: the harness ended before it wrote one, or \
                            it was lost";
@@ -179,6 +180,7 @@ impl Discovery {
             }
             return;
         }
+
         let mut entries = match location.entries(path) {
             Ok(entries) => entries,
             Err(error) => {
@@ -187,11 +189,13 @@ impl Discovery {
                 return;
             }
         };
+
         match etcd_report::take(path, &mut entries) {
             Ok(report) => self.subjects.extend(report.map(Subject::History)),
             Err(problem) => return self.errors.push(problem),
         }
         self.jepsen_test(path, &mut entries);
+
         for (path, entry) in entries {
             match entry {
                 Entry::Folder(location) => self.folder(&path, location, root),

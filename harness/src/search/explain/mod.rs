@@ -74,10 +74,12 @@ pub fn explain(
     if replayed.digest != replay.manifest.digest {
         frontend.note("the replay differs from the recording: times and events are the replay's");
     }
+
     let run = &replayed.run_dir;
     let end = Manifest::read(&run.manifest())?.times.end.unwrap_or(0);
     let found_at = found_at(run, verdict, check).map(|time| time.min(end));
     let heal_at = found_at.map(|time| Duration::from_nanos(time) + base.op_timeout.0 + MARGIN);
+
     let (mut incomplete, mut failure) = (None, None);
     let last = heal_at.map_or(end, |time| end.min(time.as_nanos() as u64));
     let question = Some(Question { failure: check, is_cancelled: launcher.should_stop });
@@ -87,6 +89,7 @@ pub fn explain(
         let tried = numbers.len() as u32;
         let rate = measure(base, time, heal_at, check, numbers, launcher);
         let rate = rate.map_err(|error| failure = Some(error)).ok()?;
+
         let lost = inconclusive.entry(time).or_default();
         *lost += tried - rate.runs;
         if *lost * 2 >= samples || (rate.runs < tried && (launcher.should_stop)()) {
@@ -96,6 +99,7 @@ pub fn explain(
             });
             return None;
         }
+
         let seconds = time as f64 / 1e9;
         frontend
             .step(&format!("branches at {seconds:.3} s: {} of {} fail", rate.failed, rate.runs));
@@ -104,6 +108,7 @@ pub fn explain(
     if let Some(error) = failure {
         return Err(error);
     }
+
     let rise = bisect::rise(&probes);
     let (mut before, mut events, mut after) = (Vec::new(), Vec::new(), Vec::new());
     if let Some((from, to)) = rise {
@@ -118,6 +123,7 @@ pub fn explain(
         after = events.split_off(events.partition_point(|step| step.time < to.time));
         after.truncate(EVENTS_AFTER);
     }
+
     Ok(Explanation { found_at, probes, rise, before, events, after, incomplete })
 }
 

@@ -123,15 +123,18 @@ impl Ledger {
         if log.played.is_empty() {
             return;
         }
+
         if !std::mem::replace(&mut self.is_current, true) {
             self.menu = Menu::default();
         }
         self.add_menu(log.menu.clone());
+
         for Played { episode, is_reached, rivals, aftermath, points, .. } in &log.played {
             if episode.subject == IDLE {
                 self.add_idle(Some(points.clone()).filter(|_| counts_misses));
                 continue;
             }
+
             let subject = self.subjects.entry(episode.subject.clone()).or_default();
             let Some(point) = &episode.point else {
                 subject.surveys = subject.surveys.saturating_add(1);
@@ -142,11 +145,13 @@ impl Ledger {
                 }
                 continue;
             };
+
             let point = subject.points.entry(point.clone()).or_default();
             if !is_reached {
                 point.misses = point.misses.saturating_add(counts_misses.into());
                 continue;
             }
+
             // A fault may end the race before the operations matter, so they count only alone.
             let fault = episode.rivals.iter().find(|it| !self.menu.operations.contains(*it));
             for rival in episode.rivals.iter().filter(|it| fault.is_none_or(|fault| fault == *it)) {

@@ -160,12 +160,14 @@ impl Node {
             }
             _ => {}
         }
+
         for (index, term, ..) in event.ents.take().unwrap_or_default() {
             self.append(index, term);
         }
         if event.ev == "start" {
             self.synced = self.last;
         }
+
         self.voters.sort_unstable();
         self.commit = event.commit.unwrap_or(self.commit);
         self.term = self.term.max(event.term);

@@ -92,6 +92,7 @@ pub(super) fn read(run: &RunDir, verdict: &RunVerdict, heuristics: Heuristics) -
         branched_at: branch.map_or(0, |it| super::nanos(it.at.0)),
         first: BTreeMap::new(),
     };
+
     let times = RunTimes::read(run);
     if heuristics.has(Heuristic::States) {
         protocol(run, &manifest, &times, &mut found);
@@ -106,6 +107,7 @@ pub(super) fn read(run: &RunDir, verdict: &RunVerdict, heuristics: Heuristics) -
             );
         }
     }
+
     for it in coverage_events::read(run) {
         let (signal, heuristic) = match it.halt_after {
             _ if it.is_site => (Signal::Site, Heuristic::Sites),
@@ -122,6 +124,7 @@ pub(super) fn read(run: &RunDir, verdict: &RunVerdict, heuristics: Heuristics) -
             );
         }
     }
+
     let states = found.first.into_iter().map(|((signal, _, name), (time, node, halt_after))| {
         Occurrence { signal, name, time, node, halt_after }
     });

@@ -72,12 +72,14 @@ impl Issue {
     pub fn of(run: &RunDir, verdict: &RunVerdict, check: &Check) -> Result<Issue, results::Error> {
         let manifest = Manifest::read(&run.manifest())?;
         let subject = Subject::of(run, check);
+
         // Advice on the system file means nothing to the product's maintainers.
         let sentences = check.reason.split(". ").enumerate();
-        let sentences = sentences.filter(|it| it.0 == 0 || !it.1.contains("`promises."));
+        let sentences = sentences.filter(|(at, text)| *at == 0 || !text.contains("`promises."));
         let sentences = Vec::from_iter(sentences.map(|it| it.1));
         let title =
             format!("{}: {}", setup::product(&manifest), truncate(sentences[0], TITLE_CHARS));
+
         let mut text = format!(
             "# {}\n\nThe fault-injection tool whitewater found this. The steps below do not need it.\n",
             escaped(&title)
@@ -86,6 +88,7 @@ impl Issue {
             text += "\nThe steps include faults that the product is not said to tolerate.\n";
         }
         text += &setup::section(run, &manifest);
+
         // If only traces or logs show the violation, the steps go on to what clients saw of it.
         let mut seen = causes(verdict).into_iter().map(|it| Subject::of(run, &it.check));
         let later = |it: &Subject| {
@@ -93,6 +96,7 @@ impl Issue {
         };
         let seen = seen.find(later).unwrap_or_else(|| subject.clone());
         text += &steps::section(run, &manifest, &seen);
+
         text += "\n## What happened\n\n";
         let of_model = EXPECTED.iter().find(|it| it.0 == check.name).map(|it| it.1);
         let expected = of_model.or(report::meaning::meaning(&check.name).map(|it| it.expected));
@@ -104,6 +108,7 @@ impl Issue {
             "Observed: {}",
             escaped(&truncate(&sentences.join(". "), 4 * LINE_CHARS))
         );
+
         let evidence = Evidence::of(check);
         let cited = seen.cited.iter().map(|it| {
             let node = it.completed["node"].as_str().unwrap_or("any node");
@@ -116,6 +121,7 @@ impl Issue {
         list(&mut text, "These observations show it", cited);
         let others = causes(verdict).into_iter().filter(|it| it.check.reason != check.reason);
         list(&mut text, "The same run also showed", others.map(|it| it.check.reason.clone()));
+
         if let Some(log) =
             evidence.records().first().map(|it| &it.log_tail).filter(|it| !it.is_empty())
         {
@@ -128,6 +134,7 @@ impl Issue {
             "The rarest warnings and errors before it were",
             log_lines(run, &manifest, &subject).into_iter(),
         );
+
         for (stat, verb) in KNOWN_BUGS.into_iter().zip(["matches", "may be"]) {
             let bugs = verdict.stats.get(stat).and_then(|it| it.as_array()).into_iter().flatten();
             for bug in bugs.filter_map(|it| it.as_str()) {
@@ -135,6 +142,7 @@ impl Issue {
                     writeln!(text, "\nIt {verb} a bug that whitewater lists: {}.", escaped(bug));
             }
         }
+
         Ok(Issue { text, repeats_with: manifest.internal.repeats_with })
     }
 

@@ -78,6 +78,7 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest) -> String {
             start.and_then(|it| it.address.rsplit_once(':')).map(|it| format!(" at {}", it.0));
         manifest.label(node) + &host.unwrap_or_default()
     });
+
     let build = manifest.scenario.binary.as_ref().map(|it| format!(" (the build {it})"));
     let mut text = format!(
         "\n## Setup\n\n{} on Linux, with {}: {}.\n",
@@ -89,6 +90,7 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest) -> String {
         list(&mut text, "Its log names the version", logged_versions(run, manifest).into_iter());
         text += "\n";
     }
+
     let Some((first, others)) = starts.split_first() else {
         return text + "\nThis run did not record their command lines.\n";
     };
@@ -98,6 +100,7 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest) -> String {
         escaped(&manifest.label(&first.node)),
         block("sh", &lines(first))
     );
+
     let mut shown = first;
     for start in others {
         let [name, other] = [start, shown].map(|it| escaped(&manifest.label(&it.node)));
@@ -110,6 +113,7 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest) -> String {
             shown = start;
         }
     }
+
     let options = manifest.internal.changed_options.iter().cloned();
     list(
         &mut text,

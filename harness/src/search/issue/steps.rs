@@ -35,6 +35,7 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest, subject: &Subject) -> S
                 && (!call.is_read_only || op.is_read() || op.completed["time"] == subject.time)
         }),
     });
+
     // The operator repeats a refused request, often at every node.
     let mut refusals = BTreeSet::new();
     calls.retain(|it| match it.results.first() {
@@ -43,6 +44,7 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest, subject: &Subject) -> S
         }
         _ => true,
     });
+
     let mut steps = events(run, manifest, !calls.is_empty());
     steps.retain(|it| it.0 <= subject.time);
     steps.extend(calls.iter().map(|it| of_call(it, subject.time)));
@@ -52,6 +54,7 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest, subject: &Subject) -> S
         commands = client_commands(run, manifest);
     }
     steps.sort_by_key(|it| it.0);
+
     let mut text = "\n## Steps\n\nTimes count from the start of the servers.".to_owned();
     text.extend(about.map(|it| format!(" {}", escaped(&it))));
     if steps.iter().any(|it| it.1.contains(" loses unsynced writes:")) {
@@ -62,6 +65,7 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest, subject: &Subject) -> S
         let commands = block("sh", &commands);
         let _ = write!(text, " The requests are these commands:\n\n{}", commands.trim_end());
     }
+
     let early = steps.len().saturating_sub(STEPS_MAX);
     if omitted + early > 0 {
         let _ = write!(
@@ -70,6 +74,7 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest, subject: &Subject) -> S
             plural((omitted + early) as u64, "step"),
         );
     }
+
     text += "\n\n";
     for (number, (time, step, below)) in (1..).zip(&steps[early..]) {
         let _ = writeln!(text, "{number}. {}: {step}", seconds(*time));
@@ -217,6 +222,7 @@ fn events(run: &RunDir, manifest: &Manifest, has_calls: bool) -> Vec<Step> {
         };
         steps.push((event.time, text, lost.iter().map(|it| code(it)).collect()));
     }
+
     let (clock, starts) = (RunTimes::read(run), Start::all(run));
     for node in &manifest.nodes {
         let start = |number| starts.iter().find(|it| it.node == *node && it.incarnation == number);
@@ -231,6 +237,7 @@ fn events(run: &RunDir, manifest: &Manifest, has_calls: bool) -> Vec<Step> {
             if cause.is_none() {
                 steps.push((exited, format!("({name} has stopped.)"), Vec::new()));
             }
+
             let changes =
                 start(number).zip(start(0)).map(|(now, first)| setup::changes(now, first));
             let changes = changes.iter().flatten().map(|it| format!("With {}", code(it))).collect();
@@ -243,6 +250,7 @@ fn events(run: &RunDir, manifest: &Manifest, has_calls: bool) -> Vec<Step> {
             steps.push((time, format!("Start {name} again, with {data}."), changes));
         }
     }
+
     if results::trace_file::shown_group(run, []).1.is_none() {
         let mut leaders = window::traces_between(run, &window::ALWAYS);
         leaders.retain(|it| it["ev"] == "leader");
@@ -254,6 +262,7 @@ fn events(run: &RunDir, manifest: &Manifest, has_calls: bool) -> Vec<Step> {
             steps.push((event["t_ns"].as_u64().unwrap_or(0), escaped(&text), Vec::new()));
         }
     }
+
     steps
 }
 

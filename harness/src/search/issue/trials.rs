@@ -47,13 +47,16 @@ impl Trials {
             let offsets = offsets.take_while(|_| has_time());
             executor::map(offsets, jobs, run).into_iter().flatten().collect()
         };
+
         if scenario.mode != Mode::Lockstep {
             let real_time = Some(Ok(rate(scenario, 0..REAL_TIME_RUNS, 1)));
             return Trials { other_seeds: None, real_time };
         }
+
         // Half of the seeds come last, so that a short budget still reaches real time.
         let half = 1 + OTHER_SEEDS / 2;
         let first = rate(scenario, 1..half, jobs);
+
         // Real-time trials are slow, and a bug enabled by `--bug` is not reported upstream.
         let real_time = scenario.bug.is_empty().then(|| {
             let in_mode = |mode| {
@@ -68,6 +71,7 @@ impl Trials {
             let real = in_mode(Mode::Tcp).or_else(|why| in_mode(Mode::Stdio).map_err(|_| why))?;
             Ok(rate(&real, 0..REAL_TIME_RUNS, 1))
         });
+
         Trials {
             other_seeds: Some(first.and(rate(scenario, half..OTHER_SEEDS + 1, jobs))),
             real_time,

@@ -40,12 +40,14 @@ pub fn first_difference(
         let differs = difference(of, file, &one, &other);
         found.extend(differs.filter(|found| !was_cut_off || !found.is_cut(one.len())));
     };
+
     let (faults, history) = (recorded.faults(), recorded.history());
     let lines_of_both = |one: &Path, other: &Path| Ok::<_, Error>((lines(one)?, lines(other)?));
     let (one, other) = lines_of_both(&faults, &now.faults())?;
     compare("faults".into(), faults, one, other);
     let (one, other) = lines_of_both(&history, &now.history())?;
     compare("history".into(), history, one, other);
+
     let logged = messages(recorded)?;
     // Versions whose manifests do not name the backend did not log the messages of traced runs.
     let predates_log = || Manifest::read(&recorded.manifest()).is_ok_and(|it| it.backend.is_none());
@@ -63,6 +65,7 @@ pub fn first_difference(
     {
         compare("messages".into(), recorded.messages(), logged, again);
     }
+
     // Either run may have an incarnation that the other lacks.
     let all: BTreeMap<_, _> = traces(recorded)?.into_iter().chain(traces(now)?).collect();
     for (name, path) in all {
@@ -72,6 +75,7 @@ pub fn first_difference(
         };
         compare(name, recorded.nodes_dir().join(&path), of(recorded)?, of(now)?);
     }
+
     let earliest = |one: &Difference| (one.time.unwrap_or(u64::MAX), one.of.clone());
     Ok(found.into_iter().min_by_key(earliest))
 }

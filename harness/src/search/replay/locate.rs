@@ -135,6 +135,7 @@ impl Locator<'_> {
             self.problems.extend((!Path::new(name).exists()).then_some(missing));
             return name.to_owned();
         };
+
         let bundle = &self.bundles[at];
         let (main, copies) = (&bundle.files[0], self.run.join(inputs::directory(at)));
         let originals = [name.into(), Path::new(&bundle.root).join(&main.path)];
@@ -142,6 +143,7 @@ impl Locator<'_> {
         let is_outdated = |path: &PathBuf| {
             differences(bundle, path).iter().any(|(file, _)| file.omitted.is_none())
         };
+
         if let Some(why) = &main.omitted {
             missing = format!("{missing} (not embedded: {})", why.escape_debug());
         } else if !self.is_trusted {
@@ -159,6 +161,7 @@ impl Locator<'_> {
                 }
             }
         }
+
         let Some(found) = found else {
             self.problems.push(missing);
             let omitted = bundle.files[1..].iter().filter(|it| it.omitted.is_some());

@@ -213,12 +213,14 @@ impl Candidates {
         let (jitter, kept) = (choices.of(&JITTERS), choices.of(&[1.0, 1.0, 0.8]));
         let (follows_leader, waits) =
             (choices.of(&[true, true, false]), choices.of(&[false, true]));
+
         let mut timed = Vec::new();
         for fault in &self.faults {
             let end = fault.end.unwrap_or(window.end);
             if !overlaps(fault.start, end) || !choices.draw.chance(kept) {
                 continue;
             }
+
             let mut script = self.script(fault);
             script.when.take_if(|_| !waits);
             if !follows_leader {
@@ -228,12 +230,14 @@ impl Candidates {
             }
             timed.push((script, fault.start, end));
         }
+
         for outage in self.outages.iter().filter(|it| overlaps(it.start, it.end)) {
             // Reads may succeed while a fault is still active, so the fault may have outlasted the
             // outage.
             let end = outage.end + choices.of(&[1.0, 0.0, 3.0]);
             timed.push((self.guess(outage, choices), outage.start, end));
         }
+
         let place = |(script, start, end): (ScriptedFault, Seconds, Seconds)| {
             let slack = script.when.as_ref().map(|_| TRIGGER_SLACK);
             let shift = jitter * (2.0 * choices.draw.unit() - 1.0) - slack.unwrap_or(0.0);

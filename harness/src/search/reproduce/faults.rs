@@ -247,14 +247,17 @@ impl Translation {
             _ if call.has(&["start"]) && !call.has(&["packet"]) => Effect::Started,
             _ => Effect::Unknown,
         };
+
         let Some(reports) = call.cluster.outcome(&call.request.value, &call.result.value)? else {
             return self.unnamed_nodes(call, named);
         };
+
         let is_whole = |word: &str| PLAIN_WORDS.contains(&word) || ENDS.contains(&word);
         let before = (self.faults.len(), self.active.len());
         let any_is_down = reports.keys().any(|node| self.is_under("kill", Some(node)));
         // `jepsen.nemesis.combined` starts all nodes, whether or not they run.
         let starts_all = call.request.value == "all" && named == Effect::Started;
+
         let mut is_clear = true;
         for (node, reported) in &reports {
             let is_down = self.is_under("kill", Some(node));
@@ -269,6 +272,7 @@ impl Translation {
                 (reported, _) => reported,
             };
             is_clear &= *reported != Effect::Unknown;
+
             match effect {
                 Effect::Killed if !is_down => {
                     self.heal("pause", at, nodes);
@@ -292,6 +296,7 @@ impl Translation {
                 Effect::Killed | Effect::Paused | Effect::Spared | Effect::Done => {}
             }
         }
+
         let has_changed = before != (self.faults.len(), self.active.len());
         if has_changed && !is_clear {
             self.list(call, "unknown effect on some nodes");

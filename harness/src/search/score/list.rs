@@ -120,6 +120,7 @@ impl List {
             resolve_for_search(update!(PartialSettings { seed: None, ..scenario }))
                 .map_err(|error| error.to_string())
         };
+
         if self.seeded {
             let system =
                 frontend.prepare(resolved(PartialSettings::default())?).map_err(|it| it.0)?;
@@ -135,6 +136,7 @@ impl List {
             }));
             self.bug.extend(listed);
         }
+
         let mut folders = BTreeSet::new();
         for Entry { name, .. } in &self.bug {
             if !(1..=NAME_BYTES_MAX).contains(&name.len()) || name.contains(',') {
@@ -146,6 +148,7 @@ impl List {
                 return Err(format!("the bug `{name}` is listed twice, apart from punctuation"));
             }
         }
+
         if let Some(unknown) =
             wanted.iter().flatten().find(|name| self.bug.iter().all(|it| it.name != **name))
         {
@@ -157,6 +160,7 @@ impl List {
                 "no bugs to score: the list has none, or the system no seeded ones".to_owned()
             );
         }
+
         let bug = |Entry { name, shown_by, ignore, contains, scenario }: Entry| {
             let given = [defaults.keys(), scenario.keys(), flags.keys()].concat();
             let scenario = resolved(scenario).map_err(|why| format!("{name}: {why}"))?;

@@ -120,14 +120,16 @@ impl Score<'_> {
                 "ignoring {trials} in {out} with another bug, seed, setting or build"
             ));
         }
+
         let shard = format!("{}-of-{}", self.shard.number, self.shard.of);
         let running = self.out.join(format!("running.{shard}"));
         let path = self.out.join(format!("trials.{shard}.jsonl"));
         let log = OpenOptions::new().append(true).create(true).open(&path);
         let mut log = log.with_context(|| format!("cannot open {}", shown(&path)))?;
         log.try_lock().map_err(|_| usage(format!("another score writes {}", shown(&path))))?;
+
         let order =
-            (0..self.tries as usize).flat_map(|at| (0..cases.len()).map(move |it| (at, it)));
+            (0..self.tries as usize).flat_map(|at| (0..cases.len()).map(move |case| (at, case)));
         for (attempt, number) in order {
             let is_due =
                 |it: &&Case<'_>| it.first == number && !done.contains_key(&it.trials[attempt].0);
@@ -137,6 +139,7 @@ impl Score<'_> {
             if owner != self.shard.number || due.is_empty() {
                 continue;
             }
+
             let Some(outcomes) = self.trial(&due, attempt, &running)? else { break };
             for (case, outcome) in due.into_iter().zip(outcomes) {
                 let (key, first_seed) = case.trials[attempt].clone();
@@ -146,6 +149,7 @@ impl Score<'_> {
                 let (runs, cpu_s) = (plural(outcome.runs, "run"), outcome.cpu_s);
                 self.frontend
                     .step(&format!("{bug}, {search}: {found} in {runs}, {cpu_s:.1} CPU s"));
+
                 let line = Line { key, bug, search, traces, first_seed, outcome };
                 // The leading newline terminates any partial line left by a kill or a full disk.
                 let text = format!("\n{}", serde_json::to_string(&line)?);
@@ -155,6 +159,7 @@ impl Score<'_> {
             }
         }
         let _ = fs::remove_dir_all(running);
+
         let row = |case: &Case<'_>| {
             let trials: Vec<_> = case.trials.iter().filter_map(|(key, _)| done.get(key)).collect();
             Row::new(&case.bug.name, &case.arm.name(), case.prepared.scenario().trace, &trials)
@@ -175,6 +180,7 @@ impl Score<'_> {
         {
             let named = |why: &dyn std::fmt::Display| usage(format!("{}: {why}", bug.name));
             let mut scenario = arm.scenario(bug);
+
             // A prepared system has its decoder only if it was prepared with traces, so a scenario
             // with traces can reuse only such a system.
             let built =
@@ -183,10 +189,12 @@ impl Score<'_> {
                 built.map(|it| it.prepared.for_scenario(scenario.clone())).find_map(Result::ok);
             let prepared = reused.map_or_else(|| self.frontend.prepare(scenario.clone()), Ok);
             let mut prepared = prepared.map_err(|why| named(&why))?;
+
             if scenario.bug.is_empty() && prepared.seeded_bugs().any(|it| it == bug.name) {
                 scenario.bug.push(bug.name.clone());
                 prepared = prepared.for_scenario(scenario.clone())?;
             }
+
             let search = arm.search.unwrap_or_else(|| Search::default_for(&prepared));
             if search == Search::Guided {
                 scenario = guide::guided(&scenario, &guide::switched_off());
@@ -196,11 +204,13 @@ impl Score<'_> {
                 let name = search.name();
                 Err(named(&format!("--search {name} needs {need}; use --search random")))?;
             }
+
             scenario = guide::with_profile(scenario, &search.profile(&prepared, &bug.given));
             let prepared = prepared.for_scenario(scenario.clone())?;
             let version = versions
                 .entry((scenario.system.clone(), scenario.binary.clone()))
                 .or_insert_with(|| prepared.system_version());
+
             let is_shared = |it: &Case<'_>| {
                 std::ptr::eq(it.arm, arm)
                     && it.prepared.scenario() == prepared.scenario()
@@ -208,6 +218,7 @@ impl Score<'_> {
                     && bug.is_distinct()
             };
             let first = cases.iter().position(is_shared).unwrap_or(cases.len());
+
             // The seeds of a shared search must not depend on which of its bugs are selected.
             let leader = cases.get(first).map_or(bug, |it| it.bug);
             let is_shareable = leader.is_distinct() && !scenario.bug.contains(&leader.name);
@@ -227,6 +238,7 @@ impl Score<'_> {
                 let digest = blake3::hash(&serde_json::to_vec(&all).expect("settings are JSON"));
                 (format!("{:.24}", digest.to_hex().as_str()), first_seed)
             };
+
             cases.push(Case {
                 bug,
                 arm,
@@ -236,6 +248,7 @@ impl Score<'_> {
                 trials: (0..self.tries).map(trial).collect(),
             });
         }
+
         Ok(cases)
     }
 

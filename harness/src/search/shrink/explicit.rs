@@ -40,10 +40,11 @@ pub fn cuts(run: &RunDir, manifest: &Manifest, subject: &Subject) -> Result<Vec<
         let is_workload = op.time() < workload_end(manifest) || is_underived(it);
         op.time() < healed || is_workload && op.time() <= subject.time
     });
+
     // A script that goes on after the last heal must still end its faults there.
     let limit = Duration::from_nanos(healed.saturating_sub(manifest.times.ready.unwrap_or(0)));
     let subset = |keeps: &dyn Fn(&Op) -> bool| {
-        Vec::from_iter(all.iter().filter(|it| keeps(&it.0)).map(|it| it.1.clone()))
+        Vec::from_iter(all.iter().filter(|(op, _)| keeps(op)).map(|it| it.1.clone()))
     };
     let (cited, everything) = (subset(&|it| subject.cites(it)), subset(&|_| true));
     let is_poll =
@@ -51,11 +52,13 @@ pub fn cuts(run: &RunDir, manifest: &Manifest, subject: &Subject) -> Result<Vec<
     let touching = subset(&|it| subject.is_touched_by(it) && !it.is_read() || is_poll(it));
     // A finding without an object, such as a crash, may need no operation.
     let first = Vec::from_iter(everything.first().filter(|_| touching.is_empty()).cloned());
+
     let is_near = |it: &&ScriptedFault| {
         it.kind.starts_with("action-") || it.targets.iter().any(|node| subject.nodes.contains(node))
     };
     let timed = timed_faults(run, manifest)?;
     let (none, near) = (Vec::new(), Vec::from_iter(timed.iter().filter(is_near).cloned()));
+
     // The cited operations alone lack the writes to which their positions refer.
     let has_positions = everything.iter().any(|it| it.position.is_some());
     let pairs = [
@@ -69,7 +72,8 @@ pub fn cuts(run: &RunDir, manifest: &Manifest, subject: &Subject) -> Result<Vec<
         (&everything, &timed),
         (&everything, &scenario.fault),
     ];
-    let pairs = pairs.into_iter().skip(has_positions.into()).filter(|it| !it.0.is_empty());
+    let pairs = pairs.into_iter().skip(has_positions.into()).filter(|(ops, _)| !ops.is_empty());
+
     let cut = |(op, fault): (&Vec<ScriptedOp>, &Vec<ScriptedFault>)| {
         let mut cut =
             update!(Settings { op: op.clone(), fault: fault.clone(), ..scenario.clone() });

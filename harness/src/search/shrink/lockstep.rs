@@ -111,6 +111,7 @@ fn size_key(scenario: &Settings) -> (bool, usize, u32, u64, usize, Duration) {
 pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
     let Some(Start { scenario, check, mut small_runs }) = start(job)? else { return Ok(None) };
     let recovery_limit = job.target.scenario.recovery_limit;
+
     // A real-time failure that was reproduced in protocol lockstep does not need the longer default
     // budget of real time.
     let limit = match job.budget {
@@ -120,6 +121,7 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
     };
     let is_past = |time| (job.is_interrupted)() || job.began.elapsed() >= time;
     let is_over = || is_past(limit.saturating_sub(limit / RESERVE_DIVISOR));
+
     // The end of the current phase, in milliseconds since the job began.
     let deadline_ms = AtomicU64::new(u64::MAX);
     let begin_phase = |time: Duration| {
@@ -128,6 +130,7 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
     let is_phase_over = || {
         is_over() || job.began.elapsed().as_millis() as u64 >= deadline_ms.load(Ordering::Relaxed)
     };
+
     let display = (job.display)(check.check(), job.began, limit);
     let launcher = Launcher { should_stop: &is_phase_over, ..job.launcher };
     let best = Best::default();
@@ -137,6 +140,7 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
         }
     };
     save(&scenario, Rate { runs: 1, failed: 1 });
+
     let options = job.prepared.nodes_options();
     let is_traced = job.prepared.backend().is_traced();
     let mut shrinker = Shrinker::new(&launcher, &check, job.workers(), &is_phase_over)
@@ -145,6 +149,7 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
         .on_progress(&*display)
         .on_accept(&save);
     shrinker.runs_alone = job.prepared.runs_alone();
+
     let phase = &Job { launcher, ..*job };
     // A shrunk run often still fails when its operations are scripted, even if the original run did
     // not. Scripting it again also gives it the positions that it really has.
@@ -157,6 +162,7 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
             scripted
         })
     };
+
     let mut smallest = scenario.clone();
     if is_traced && !is_explicit(&smallest) {
         // A generated workload stays expensive, so it gets only part of the budget at first.
@@ -165,6 +171,7 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
         begin_phase(limit);
         smallest = script_again(&smallest).unwrap_or(smallest);
     }
+
     let reduce = |shrinker: &Shrinker<'_>, scenario| {
         let reduced = reduce(shrinker, scenario);
         script_again(&reduced).map_or(reduced, |scripted| reduce(shrinker, scripted))
@@ -172,6 +179,7 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
     // Under the tracer, a restart costs as much as the first reduction.
     begin_phase(if is_traced { limit } else { limit / FIRST_REDUCTION_DIVISOR });
     smallest = reduce(&shrinker, smallest);
+
     for round in 0..RESTARTS_MAX {
         if best.is_small(if is_traced { TRACED_OPERATIONS } else { SMALL_OPERATIONS }) || is_over()
         {
@@ -193,6 +201,7 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
             reduce(&shrinker, next);
         }
     }
+
     begin_phase(limit);
     // Of equal scenarios, prefer the later one, which may have simpler settings.
     let other = best.get().filter(|it| size_key(it) < size_key(&smallest));
@@ -200,12 +209,14 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
     if !is_over() {
         smallest = seed_search::unpin(&shrinker, smallest, recovery_limit);
     }
+
     let mut is_minimal = !is_over();
     let runs = shrinker.runs();
     let mut larger =
         Vec::from_iter(shrinker.into_accepted().into_iter().map(|it| it.0).chain([scenario]));
     larger.sort_by_cached_key(|it| Reverse(size_key(it)));
     drop(display);
+
     // A product's trace events would bury the requests that a reader can repeat.
     let detail = if is_traced { Detail::Outline } else { Detail::Everything };
     let confirm = |launcher, it: &Settings| confirm_once(launcher, it, &check, detail);
@@ -219,6 +230,7 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
         let question = Some(Question { failure: &check, is_cancelled: &|| false });
         first = confirm_once(&Launcher { question, ..job.launcher }, &smallest, &check, detail);
     }
+
     // Candidate runs stop at the failure. In a complete run, the check may report a different
     // failure instead. If so, fall back to a larger scenario.
     while first.rate == (Rate { runs: 1, failed: 0 })
@@ -227,12 +239,14 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
     {
         (first, smallest, is_minimal) = (confirm(&job.launcher, &next), next, false);
     }
+
     // An interrupted run takes a moment to end.
     let should_stop = || is_past(limit.mul_f64(0.98));
     let question = is_traced.then_some(Question { failure: &check, is_cancelled: &|| false });
     let rest = Launcher { should_stop: &should_stop, question, ..job.launcher };
     let more = (1..CONFIRMATIONS).take_while(|_| !should_stop());
     let confirmation = more.map(|_| confirm(&rest, &smallest)).fold(first, Confirmation::and);
+
     if confirmation.rate.failed == 0 {
         let _ = std::fs::remove_file(job.out);
         return Err(format!(
@@ -241,6 +255,7 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
             confirmation.rate.runs
         ));
     }
+
     job.frontend.step("trying the result with other seeds, and in real time");
     let trials = Trials::of(&rest, &smallest, &check, job.workers(), job.began + limit);
     Ok(Some(Shrunk {
@@ -284,11 +299,13 @@ fn start(job: &Job<'_>) -> Result<Option<Start>, String> {
         let display = (job.display)(check.check(), job.began, job.budget());
         return start_from_run(job, run, manifest, &target.scenario, check, &*display).map(Some);
     }
+
     let limit = if is_in_real_time { (job.budget() / 3).min(SEARCH_MAX) } else { job.budget() };
     let is_over = || job.is_over(job.budget() - limit);
     if let Some(start) = recorded_faults(job, check.as_ref(), limit / 2)? {
         return Ok(Some(start));
     }
+
     job.frontend.step("looking for the failure in lockstep");
     let given = update!(Settings { mode: Mode::Lockstep, ..target.scenario.clone() });
     // A script must keep its length, and a traced run its rate.
@@ -303,6 +320,7 @@ fn start(job: &Job<'_>) -> Result<Option<Start>, String> {
             ..given
         }),
     };
+
     let own = target.scenario.seed.map(|seed| seed..seed.saturating_add(1));
     let seeds = own.into_iter().chain([job.seeds.clone()]);
     for seeds in seeds {
@@ -313,6 +331,7 @@ fn start(job: &Job<'_>) -> Result<Option<Start>, String> {
             return start_from_dir(job, &found.run, &search, &check, &*display).map(Some);
         }
     }
+
     match is_in_real_time {
         true => Ok(None),
         false => Err(
@@ -380,12 +399,14 @@ fn start_from_run(
             ..one
         })
     };
+
     let verdict = RunVerdict::read(&run.verdict()).map_err(text)?;
     let violated = check.find(&verdict);
     let violated = violated.as_deref();
     // Truncating after the finding shortens every later run.
     let found_at = violated.and_then(|found| finding_time(run, manifest, found));
     let subject = violated.map(|found| Subject::of(run, found));
+
     let own = update!(Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() });
     let mut candidates = Vec::from_iter(episodes_until(run, &own, found_at));
     // A script of many episodes would hardly repeat their races, so it is tried only without them.
@@ -402,6 +423,7 @@ fn start_from_run(
         candidates.push(explicit::of_run(run, manifest).map_err(text)?);
         candidates.push(explicit::with_faults(run, manifest).map_err(text)?);
     }
+
     // If all evidence precedes the final operations, the rest of a scripted run adds nothing.
     let is_early = subject.is_some_and(|it| it.time < workload_end(manifest));
     let is_traced = job.prepared.backend().is_traced();
@@ -412,11 +434,13 @@ fn start_from_run(
     };
     candidates.push(own);
     let full: Vec<Settings> = candidates.into_iter().map(common).flat_map(with_prefix).collect();
+
     let with_short_recovery = |one: &Settings| {
         update!(Settings { recovery_limit: seed_search::recovery_limit(one, check), ..one.clone() })
     };
     let short = full.iter().filter(|_| !is_traced).map(with_short_recovery);
     let candidates: Vec<Settings> = short.chain(full.iter().cloned()).collect();
+
     let is_over = || job.is_over(job.budget() / RESERVE_DIVISOR) || (job.launcher.should_stop)();
     let launcher = Launcher { should_stop: &is_over, ..job.launcher };
     let shrinker = Shrinker::new(&launcher, check, job.workers(), &is_over).on_progress(show);
@@ -435,6 +459,7 @@ fn start_from_run(
             ));
         }
     };
+
     let small_runs = SmallRunSearch::of_run(job, run, manifest, check, found_at);
     Ok(Start { scenario, check: check.clone(), small_runs })
 }

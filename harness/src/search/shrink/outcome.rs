@@ -165,6 +165,7 @@ pub fn confirm_once(
         if let Some(violation) = check.find(verdict).as_deref() {
             confirmation.violated = Some(violation.clone());
             confirmation.issue = Issue::of(&finished.run_dir, verdict, violation).ok();
+
             let line = |it: timeline::Step| Step { time: Some(it.time), text: it.text };
             let untimed = |text| Step { time: None, text };
             let (shown, _) = results::trace_file::shown_group(&finished.run_dir, [violation]);
@@ -179,6 +180,7 @@ pub fn confirm_once(
                 confirmation.steps.extend(ops);
                 confirmation.steps.sort_by_key(|it| it.time);
             }
+
             confirmation.steps.push(untimed(format!("{}: {}", violation.name, violation.reason)));
             if detail == Detail::Outline {
                 // An outline timeline omits the counterexample, so append it.
@@ -189,6 +191,7 @@ pub fn confirm_once(
             }
         }
     }
+
     // Delete the run now: the scratch directory may be on a tmpfs, where it uses memory.
     let _ = std::fs::remove_dir_all(finished.run_dir.path());
     confirmation

@@ -42,6 +42,7 @@ pub fn shrink(job: &Job<'_>) -> anyhow::Result<Shrunk> {
     })?;
     let starts = plan(job, &check).map_err(usage)?;
     let display = (job.display)(check.check(), job.began, job.budget());
+
     // A failure that takes half the budget to reproduce cannot be shrunk in the other half.
     let should_give_up = || job.is_over(job.budget() / 2);
     let depends_on_timing = [LIVENESS, AVAILABILITY, DURABILITY].contains(&check.check());
@@ -54,6 +55,7 @@ pub fn shrink(job: &Job<'_>) -> anyhow::Result<Shrunk> {
         None if depends_on_timing => 1,
         None => usize::MAX,
     };
+
     let search = Shrinker::new(&launcher, &check, jobs, &should_give_up).on_progress(&*display);
     let reproduced = match reproduce(&starts, &search) {
         Ok(reproduced) => reproduced,
@@ -74,6 +76,7 @@ pub fn shrink(job: &Job<'_>) -> anyhow::Result<Shrunk> {
             return Err(NotReproduced(not_reproduced(&check, rate, (job.is_interrupted)())).into());
         }
     };
+
     let Reproduced { scenario, rate, need, run_time } = reproduced;
     let parallel = match job.jobs {
         Some(jobs) => jobs as usize,
@@ -89,6 +92,7 @@ pub fn shrink(job: &Job<'_>) -> anyhow::Result<Shrunk> {
         parallel as u64 * (left.as_secs_f64() / run_time.as_secs_f64().max(0.1)) as u64,
         Span(Duration::from_secs(left.as_secs())),
     ));
+
     let save = |best: &Settings, rate: Rate| checkpoint(job, best, &check, rate);
     save(&scenario, rate);
     let reserved = run_time * CONFIRMATIONS.div_ceil(parallel) as u32;
@@ -99,11 +103,13 @@ pub fn shrink(job: &Job<'_>) -> anyhow::Result<Shrunk> {
         .on_progress(&*display)
         .on_accept(&save);
     reduce(&shrinker, scenario.clone());
+
     let is_minimal = !is_over();
     let runs = shrinker.runs();
     let mut accepted = vec![(scenario, rate)];
     accepted.extend(shrinker.into_accepted());
     drop(display);
+
     let (smallest, confirmation) = confirm(job, &check, parallel, accepted);
     let trials = Trials { other_seeds: None, real_time: Some(Ok(confirmation.rate)) };
     Ok(Shrunk {
@@ -134,6 +140,7 @@ fn plan(job: &Job<'_>, check: &Signature) -> Result<Vec<Settings>, results::Erro
         }
         None => (scenario.clone(), None),
     };
+
     // A short candidate must not be judged vacuous.
     let full = update!(Settings {
         system: scenario.system.clone(),
@@ -142,6 +149,7 @@ fn plan(job: &Job<'_>, check: &Signature) -> Result<Vec<Settings>, results::Erro
         ..full
     });
     let starts = starting_points(full, found_at);
+
     let seconds = |one: &Settings| (one.time_limit.0 + overhead).as_secs_f64();
     let (first, last) = (seconds(&starts[0]), seconds(&starts[starts.len() - 1]));
     if !job.prepared.offers_lockstep() {
@@ -157,6 +165,7 @@ fn plan(job: &Job<'_>, check: &Signature) -> Result<Vec<Settings>, results::Erro
             found_at.as_secs_f64()
         ));
     }
+
     job.frontend.step(&format!(
         "about {:.0} attempts of {first:.0} s fit into {} (--budget), more if they can run in \
          parallel; Ctrl-C keeps the best so far",

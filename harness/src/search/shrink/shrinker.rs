@@ -258,11 +258,13 @@ impl<'a> Shrinker<'a> {
         if scenario.check().is_err() {
             return (false, Rate::default());
         }
+
         let text = serde_json::to_vec(scenario).expect("a scenario has string keys");
         let key = *blake3::hash(&text).as_bytes();
         if let Some(cached) = self.state().cache.get(&key) {
             return *cached;
         }
+
         let (attempts, needed) = match self.oracle {
             Oracle::Deterministic { .. } => (1, 1),
             Oracle::Statistical { attempts } => (attempts, FAILURES_MIN),
@@ -273,6 +275,7 @@ impl<'a> Shrinker<'a> {
             let sample = self.sample_until(scenario, times, is_cancelled);
             inconclusive += times as u32 - sample.runs;
             rate = rate.and(sample);
+
             if rate.failed >= needed {
                 break true;
             }
@@ -285,6 +288,7 @@ impl<'a> Shrinker<'a> {
                 return (false, rate);
             }
         };
+
         self.state().cache.insert(key, (fails, rate));
         (fails, rate)
     }

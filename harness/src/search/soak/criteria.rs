@@ -83,6 +83,7 @@ impl Criteria {
                 "no run finished (the soak must last longer than --time-limit)".to_owned(),
             );
         }
+
         let exempt = Criteria::searched_runs(tally) + self.ineffective_runs(tally);
         let open = undecided + tally.known_undecided - exempt;
         if open as f64 > self.undecided_max * (runs - exempt) as f64 {
@@ -95,6 +96,7 @@ impl Criteria {
                 set.first.reason
             ));
         }
+
         let untested = tally.untested_runs();
         if untested as f64 > self.undecided_max.max(UNTESTED_MAX) * runs as f64 {
             return Some(format!(
@@ -102,6 +104,7 @@ impl Criteria {
                  or avoid the faults and operations that trigger them"
             ));
         }
+
         let decided = runs - undecided - harness_failed - untested;
         let decided = tally.versions.decided_current().unwrap_or(decided);
         if decided < self.runs_min {
@@ -113,6 +116,7 @@ impl Criteria {
         if let Some(version) = tally.versions.untested() {
             return Some(format!("the system changed, and version {version} has no decided run"));
         }
+
         let faultless = tally.cells.iter().filter(|cell| cell.lacks_faults()).count();
         if faultless > 0 {
             let place = match tally.cells.len() {
@@ -124,6 +128,7 @@ impl Criteria {
                  faults that apply to this system, or say --faults none"
             ));
         }
+
         let (empty, cells) = (tally.cells_undecided(), tally.cells.len());
         (is_complete && self.undecided_max < 1.0 && empty > 0)
             .then(|| format!("{empty} of {cells} combinations have no decided run"))

@@ -64,10 +64,12 @@ fn status(summary: &Summary, cell: &CellSummary, check: &CheckSummary) -> Status
     };
     let mut groups: Vec<&GroupSummary> = summary.groups.iter().filter(has).collect();
     // A check without a signature of its own failed as a consequence of the others.
-    let is_own = |it: &&GroupSummary| it.signature.as_ref().is_none_or(|it| it.is_of(&check.name));
+    let is_own =
+        |group: &&GroupSummary| group.signature.as_ref().is_none_or(|it| it.is_of(&check.name));
     if groups.iter().any(is_own) {
         groups.retain(is_own);
     }
+
     // The summary sorts unaccepted groups first.
     match groups.first() {
         Some(group) if group.counting > 0 => Status::Failed {

@@ -119,6 +119,7 @@ impl Soak {
             jobs,
             shrink,
         } = self;
+
         let is_real_time = prepared.iter().any(|it| !it.backend().is_deterministic());
         if is_real_time
             && prepared.iter().any(Prepared::offers_lockstep)
@@ -128,6 +129,7 @@ impl Soak {
                 "this system supports --mode lockstep, which is deterministic and usually faster",
             );
         }
+
         let tally = Tally::of(&requested, known);
         let mut interrupted = Store::interrupted(&out, &requested, &tally)
             .map_err(Error::msg)
@@ -139,6 +141,7 @@ impl Soak {
         let earlier: Vec<(Store, Summary)> =
             unreported.map(|it| conclude(it, criteria, frontend)).collect();
         let inherited = inherited_failure(&earlier).filter(|_| !fresh);
+
         let (store, finished) = open(next, &out, requested, tally, frontend)
             .map_err(Error::msg)
             .context("cannot start the soak")?;
@@ -146,12 +149,14 @@ impl Soak {
         let free = storage::free_bytes(store.folder()).unwrap_or(u64::MAX);
         let disk_max = store.kept_bytes().saturating_add(free / 2);
         let store = store.with_quotas(keep, disk_max);
+
         corpus.extend((!fresh).then_some(out));
         let guides = Guides::load(store.plan(), &corpus, frontend);
         let interrupts = Interrupts::listen(runtime, frontend);
         let plan = store.plan();
         let with_stalls = |it: Prepared| it.with_stalls(plan.may_draw_stalls);
         let prepared: Vec<Prepared> = prepared.into_iter().map(with_stalls).collect();
+
         let now = machine::unix_ns() / 1_000_000;
         let left = plan.ends_unix_ms().zip(plan.length).map(|(end, length)| {
             // The clock may have been set back since the soak began.
@@ -168,10 +173,12 @@ impl Soak {
             shrinker: Shrinker::new(shrink),
             frontend,
         };
+
         let (folder, display) =
             (store.folder().to_owned(), display(setup.deadline, finished.count));
         let summary = strategy::run(&setup, store, finished, guides, display);
         publish(&summary, &folder);
+
         // Mark the earlier soaks as reported only now. Otherwise a kill of this soak would lose
         // their failures.
         for (store, summary) in &earlier {

@@ -32,12 +32,14 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
         summary.groups.iter().filter(|group| wanted(group)).collect::<Vec<_>>()
     };
     let counting = groups(|group| group.counting > 0);
+
     if let Some(problem) = &summary.problem {
         let _ = write!(out, "\nIncomplete result: {}\n", escaped(problem));
     }
     if let Some(why) = &summary.undecided_reason {
         let _ = write!(out, "\nUndecided: {}\n", escaped(why));
     }
+
     for group in &counting {
         let _ = write!(out, "\n## {}\n\n{}", escaped(&group.title), body(summary, group, folder));
     }
@@ -49,6 +51,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
         let _ =
             write!(out, "\n## {checks}, of an earlier version\n\n{}", body(summary, group, folder));
     }
+
     if !summary.known_failures.is_empty() {
         out += "\n## Known failures\n\n| failure | runs | until | reason |\n|---|---|---|---|\n";
         for known in &summary.known_failures {
@@ -69,6 +72,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
                 escaped(&known.reason)
             );
         }
+
         let accepted = groups(|group| group.is_known && group.counting == 0);
         if !accepted.is_empty() {
             out += "\n| accepted signature | runs | first seed | complete record |\n|---|---|---|---|\n";
@@ -82,6 +86,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
             let _ = write!(out, "\nWarning: {}\n", escaped(&warning));
         }
     }
+
     if let Some(failure) = &summary.harness_failure {
         let _ = write!(
             out,
@@ -92,6 +97,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
             escaped(&failure.reason)
         );
     }
+
     if !summary.undecided_groups.is_empty() {
         out +=
             "\n## Undecided runs\n\n| checks | runs | first seed | reason |\n|---|---|---|---|\n";
@@ -106,6 +112,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
             );
         }
     }
+
     out += &tested(summary);
     if let Some(report) = &summary.exercised {
         out += "\n## Exercised\n\n";
@@ -116,6 +123,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
     if let Some(report) = &summary.code_coverage {
         out += &code_coverage(report, summary.state);
     }
+
     if let Some(episodes) = &summary.episodes {
         let _ = write!(
             out,
@@ -129,6 +137,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
             let _ = writeln!(out, "| {name} | {points} | {disturbed} | {never} |");
         }
     }
+
     if let Some(discovery) = &summary.discovery {
         let (headline, plot) = (discovery.headline(), discovery.plot());
         let _ = write!(
@@ -137,6 +146,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
             super::discovery::LEGEND
         );
     }
+
     out += "\n## Runs\n\n";
     if let Some(cpu_ms) = summary.cpu_ms {
         let cpu = Span(Duration::from_secs(cpu_ms.div_ceil(1_000)));
@@ -160,6 +170,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
     if let Some(more) = summary.cells.len().checked_sub(CELLS_MAX).filter(|more| *more > 0) {
         let _ = writeln!(out, "\n{more} more in `summary.json`.");
     }
+
     if summary.systems.len() > 1 {
         out += "\n| version of the system | runs | violations |\n|---|---|---|\n";
         for (system, counts) in &summary.systems {
@@ -167,6 +178,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
                 writeln!(out, "| {} | {} | {} |", escaped(system), counts.runs, counts.violations);
         }
     }
+
     out
 }
 
@@ -273,12 +285,14 @@ pub fn headline(summary: &Summary) -> String {
     if summary.cells.is_empty() {
         return "Nothing was tested.".to_owned();
     }
+
     let runs = |count: u64| match count {
         1 => "1 run".to_owned(),
         count => format!("{count} runs"),
     };
     let took = (summary.updated_unix_ms.saturating_sub(summary.began_unix_ms)) / 1_000;
     let mut text = format!("{} in {}", runs(summary.runs), Span(Duration::from_secs(took)));
+
     let new = summary.groups.iter().filter(|group| group.counting > 0).count();
     let known = summary.known_runs;
     let _ = match (new, known) {
@@ -290,6 +304,7 @@ pub fn headline(summary: &Summary) -> String {
     if new > 0 && known > 0 {
         let _ = write!(text, ", known ones in {}", runs(known));
     }
+
     if summary.untested_runs > 0 {
         let _ = write!(text, ", {} left untested by them", runs(summary.untested_runs));
     }
@@ -300,6 +315,7 @@ pub fn headline(summary: &Summary) -> String {
         let (none, all) = (summary.cells_undecided, summary.cells.len());
         let _ = write!(text, ", {none} of {all} combinations without a decided run");
     }
+
     let short = summary.vacuous_branches;
     if short > 0 && summary.episodes.is_some() {
         let _ = write!(text, ", {} with vacuous episodes", runs(short));
@@ -311,6 +327,7 @@ pub fn headline(summary: &Summary) -> String {
         let missed = runs(summary.ineffective_runs);
         let _ = write!(text, ", {missed} undecided by the draw of faults");
     }
+
     let exempt = short + summary.ineffective_runs;
     if summary.undecided > exempt {
         let share = 100.0 * (summary.undecided - exempt) as f64 / (summary.runs - exempt) as f64;
@@ -320,6 +337,7 @@ pub fn headline(summary: &Summary) -> String {
     if summary.harness_failures > 0 {
         let _ = write!(text, ", whitewater itself failed in {}", runs(summary.harness_failures));
     }
+
     if let Some(why) = &summary.stopped_early {
         return format!("{text}; {why}.");
     }
@@ -458,12 +476,14 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     for bug in &group.candidates {
         let _ = writeln!(out, "- it may be a known bug: {}", escaped(bug));
     }
+
     if let Some(page) = group.issue_page(folder) {
         let _ = writeln!(out, "- bug report: {}", code(&results::shown(&page)));
     }
     if let Some(command) = summary.command(first, folder).filter(|_| summary.is_searched) {
         let _ = writeln!(out, "- repeat it: {}", code(&command));
     }
+
     if group.cells.len() > 1 {
         let cells: Vec<String> = group.cells.iter().take(20).map(|cell| escaped(cell)).collect();
         let more = if group.cells.len() > 20 { ", …" } else { "" };
@@ -476,6 +496,7 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     if is_flaky(group) {
         out += "- flaky: it does not reproduce every time\n";
     }
+
     if let Some(shrink_result) = &group.shrunk {
         match &shrink_result.shrunk {
             Some(path) => {
@@ -491,6 +512,7 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
             }
         }
     }
+
     if let Some(kept) = &group.kept
         && !is_shrunk(group)
         && !group.is_threshold()
@@ -501,6 +523,7 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     if let Some(kept) = &group.kept {
         let _ = writeln!(out, "- complete record: {}", code(&results::shown(&folder.join(kept))));
     }
+
     if group.patterns.len() > 1 {
         out += "\n| what happened | runs | first seed |\n|---|---|---|\n";
         for pattern in &group.patterns {

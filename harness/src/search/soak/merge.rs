@@ -81,6 +81,7 @@ pub fn merge(folders: &[PathBuf], known: Known) -> Result<Merged, String> {
             Err(problem) => missing.push(problem),
         }
     }
+
     let Some((first, plan)) = plans.first() else {
         return Err(missing.pop().unwrap_or_else(|| "there is no soak".to_owned()));
     };
@@ -92,6 +93,7 @@ pub fn merge(folders: &[PathBuf], known: Known) -> Result<Merged, String> {
             results::shown(other)
         ));
     }
+
     let began = plans.iter().map(|(_, plan)| plan.began_unix_ms).min().unwrap_or(0);
     let shards: BTreeSet<u64> = plans.iter().map(|(_, plan)| plan.shard.number).collect();
     let absent: Vec<String> = (1..=plan.shard.of)
@@ -102,10 +104,12 @@ pub fn merge(folders: &[PathBuf], known: Known) -> Result<Merged, String> {
     if !absent.is_empty() {
         missing.push(format!("missing shard {}", absent.join(", ")));
     }
+
     let folders: Vec<&PathBuf> = plans.iter().map(|(folder, _)| *folder).collect();
     let mut plan = Plan { shard: Shard::WHOLE, began_unix_ms: began, ..plan.clone() };
     plan.known_bugs.retain(|bug| plans.iter().all(|(_, own)| own.known_bugs.contains(bug)));
     let tally = Tally::of(&plan, known);
+
     let mut worst: FxHashMap<u64, (u8, u64)> = FxHashMap::default();
     let mut damaged = 0;
     let mut finished = BTreeSet::new();
@@ -121,6 +125,7 @@ pub fn merge(folders: &[PathBuf], known: Known) -> Result<Merged, String> {
                 *highest = (*highest).max(rank);
             }
         })?;
+
         let reported = Reported::read(folder);
         if reported.as_ref().is_some_and(|reported| reported.runs > runs) {
             missing
@@ -130,6 +135,7 @@ pub fn merge(folders: &[PathBuf], known: Known) -> Result<Merged, String> {
             finished.insert(own.shard.number);
         }
     }
+
     // If the plan has a number of runs, the missing runs are counted below instead.
     if plan.runs.is_none() {
         let unfinished = shards.difference(&finished).take(LISTED_MAX);
@@ -137,6 +143,7 @@ pub fn merge(folders: &[PathBuf], known: Known) -> Result<Merged, String> {
             unfinished.map(|number| format!("shard {number} did not finish or has no runs")),
         );
     }
+
     let mut tally = add_up(&plan, &folders, worst, tally)?;
     code_coverage::load(&mut tally, plans.iter().map(|(folder, own)| (*folder, own)));
     let made = tally.counts.runs;
@@ -198,6 +205,7 @@ fn add_up(
             Line::Unknown => {}
         })?;
     }
+
     for record in duplicates.values() {
         tally.add_duplicate(record, &plan.cells[record.cell].name);
     }

@@ -142,6 +142,7 @@ pub fn record(place: Place, result: &RunResult, thresholds: Thresholds) -> Recor
             return Record { undecided, ..place.record(Overall::Unknown, why.clone()) };
         }
     };
+
     let names = |wanted| {
         let checks = verdict.checks.iter().filter(|it| it.verdict == wanted && !it.is_implied());
         let mut names: Vec<String> = checks.map(|check| check.name.clone()).collect();
@@ -159,6 +160,7 @@ pub fn record(place: Place, result: &RunResult, thresholds: Thresholds) -> Recor
         let reason = reason[..reason.floor_char_boundary(REASON_BYTES_MAX)].to_owned();
         Cause { signature: found.signature, reason }
     };
+
     let mut record = Record {
         causes: signature::causes(verdict).into_iter().map(cause).collect(),
         faults: Some(faults.collect()),
@@ -174,6 +176,7 @@ pub fn record(place: Place, result: &RunResult, thresholds: Thresholds) -> Recor
         ok_per_second: number("ok_per_second"),
         ..place.record(verdict.verdict, reason(verdict))
     };
+
     // The performance of an incomplete run, or of one with a harness failure, is meaningless.
     if record.verdict != Overall::HarnessFailure && !is_cut_short(result) {
         for check in thresholds.unmet(&record) {
@@ -181,6 +184,7 @@ pub fn record(place: Place, result: &RunResult, thresholds: Thresholds) -> Recor
                 let (signature, reason) = (check.name.as_str().into(), check.reason.clone());
                 record.causes.push(Cause { signature, reason });
             }
+
             let (names, verdict) = match check.verdict {
                 CheckVerdict::Violation => (&mut record.violated, Overall::Violation),
                 _ => (&mut record.undecided, Overall::Unknown),
@@ -192,6 +196,7 @@ pub fn record(place: Place, result: &RunResult, thresholds: Thresholds) -> Recor
             }
         }
     }
+
     record
 }
 

@@ -186,6 +186,7 @@ pub fn cells(
     if count.is_none_or(|count| count > CELLS_MAX) {
         return Err(format!("--vary gives more than {CELLS_MAX} combinations"));
     }
+
     let mut combined = vec![(Vec::new(), scenario.clone())];
     for (at, variation) in vary.iter().enumerate() {
         if vary[..at].iter().any(|other| other.key == variation.key) {
@@ -194,6 +195,7 @@ pub fn cells(
                 variation.key
             ));
         }
+
         let mut next = Vec::with_capacity(combined.len() * variation.values.len());
         for (names, base) in &combined {
             for value in &variation.values {
@@ -204,6 +206,7 @@ pub fn cells(
         }
         combined = next;
     }
+
     let shares = combined.len() as u64 * RUNS_PER_CELL_MIN;
     let fitting = length.map(|length| Duration::from_secs(length.0.as_secs() / shares));
     let cell = |(names, scenario): (Vec<String>, PartialSettings)| {
@@ -213,6 +216,7 @@ pub fn cells(
         let is_default =
             scenario.time_limit.is_none() && scenario.fault.is_empty() && scenario.op.is_empty();
         let mut scenario = resolve(scenario).map_err(|error| format!("{name}: {error}"))?;
+
         if let Some(fitting) = fitting.filter(|_| is_default) {
             let least = match scenario.mode {
                 Mode::Lockstep => Settings::of_mode(Mode::Lockstep).time_limit.0,

@@ -65,6 +65,7 @@ impl Shrinker {
             operations: 0,
             problem,
         };
+
         let folder = failure.record.parent()?;
         let number = if earlier == 0 { String::new() } else { format!(".{}", earlier + 1) };
         let scenario = folder.join(format!("shrunk{number}.toml"));
@@ -74,6 +75,7 @@ impl Shrinker {
             Err(error) => return Some(unshrunk(format!("it could not be started: {error}"))),
         };
         let (code, was_interrupted) = wait(&mut child, budget + CONFIRMATION_GRACE, is_over);
+
         let text = std::fs::read(&report).unwrap_or_default();
         let report: Json = serde_json::from_slice(&text).unwrap_or_default();
         let number = |name: &str| report.get(name).and_then(Json::as_u64).unwrap_or(0);
@@ -82,6 +84,7 @@ impl Shrinker {
             let problem = "nothing could be removed within the budget".to_owned();
             return Some(ShrinkResult { runs, failed, ..unshrunk(problem) });
         }
+
         if scenario.exists() && report.is_object() {
             let relative = scenario.strip_prefix(soak).unwrap_or(&scenario);
             return Some(ShrinkResult {
@@ -93,6 +96,7 @@ impl Shrinker {
                 ..unshrunk(String::new())
             });
         }
+
         match code {
             _ if was_interrupted => None,
             Some(code) if code == i32::from(exit_code::UNKNOWN) => {

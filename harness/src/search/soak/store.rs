@@ -307,6 +307,7 @@ impl Store {
             self.log.add(&Line::Checks { cell, checks: new_checks.clone() })?;
             self.tally.add_checks(cell, new_checks);
         }
+
         let (folder, firsts) = self.place(&record);
         let is_first = !self.occupied.contains(&folder);
         let mut functions = CodeCoverage::default();
@@ -320,6 +321,7 @@ impl Store {
                 false => self.keep_replay_files(run, &record, &folder),
             };
         }
+
         let name = self.plan.cells.get(cell).map_or("", |cell| &cell.name);
         if self.tally.groups.values().any(|group| group.failures.contains_key(&record.run)) {
             self.log.add(&Line::Rerun(record.clone()))?;
@@ -328,6 +330,7 @@ impl Store {
             self.log.add(&Line::Run(record.clone()))?;
             self.tally.add(&record, name);
         }
+
         if self.tally.versions.is_current(&record) {
             functions.add_version(&record.system);
             self.tally.code_coverage_mut().merge(functions);
@@ -337,6 +340,7 @@ impl Store {
             // A sample that did not fit is not tried again.
             self.occupied.insert(folder);
         }
+
         let unaccepted = firsts.into_iter().filter(|(status, _)| *status != KnownStatus::Accepted);
         let first = |(_, signature)| {
             let (violated, kept) = (record.violated.clone(), record.kept.as_ref()?);

@@ -153,11 +153,13 @@ pub fn run(
         is_judging_interrupted: false,
         problem: None,
     };
+
     scheduler.refresh_versions();
     // Overwrite a resumed soak's previous summary at once, because that summary marks all of the
     // soak's failures as reported.
     scheduler.report();
     scheduler.gauge = workers.is_none().then(Gauge::start);
+
     // The scheduler applies its own limit, which varies.
     executor::execute(&mut scheduler, usize::MAX, |job| match job {
         Job::Run(place, guided, garbage) => {
@@ -176,6 +178,7 @@ pub fn run(
                     own.zip(repeated.runs.first()).and_then(|(own, it)| guide::reached(it, &own));
                 Ok(repeated)
             });
+
             let place = Place { ended_unix_ms: machine::unix_ns() / 1_000_000, ..place };
             Output::Run(place, repeated, proposal.map(|it| (it, reached)))
         }
@@ -187,6 +190,7 @@ pub fn run(
             || setup.is_over(),
         )),
     });
+
     let _ = std::fs::remove_dir_all(running);
     scheduler.save();
     scheduler.conclude()
@@ -200,6 +204,7 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
         if self.setup.is_over() {
             return None;
         }
+
         let plan = self.store.plan();
         while !self.is_shrinking
             && let Some(failure) = self.failures.pop_front()
@@ -215,6 +220,7 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
                 return Some(Job::Shrink(failure, earlier, backend.is_deterministic()));
             }
         }
+
         if self.running >= self.workers.saturating_sub(usize::from(self.is_shrinking)).max(1) {
             return None;
         }
@@ -222,10 +228,12 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
         let run = rerun.or_else(|| self.missing.pop_front());
         let run = run.or_else(|| plan.next_from(self.next).inspect(|run| self.next = run + 1))?;
         let (cell, seed) = (plan.cell_of(run), plan.seed_of(run));
+
         // The system may be replaced during the soak.
         if self.systems[cell].0 != self.setup.prepared[cell].system_stamps() {
             self.refresh_versions();
         }
+
         self.running += 1;
         let system = self.systems[cell].1.clone();
         let proposal = match self.guides.of(cell).filter(|_| rerun.is_none()) {
@@ -239,6 +247,7 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
                 .unwrap_or(Origin::fresh(seed))
                 .into(),
         };
+
         let plan = self.store.plan();
         let is_plain = plan.search_of(cell) == Search::Random && !plan.profiles.contains_key(&cell);
         let guided = (!is_plain).then(|| {
@@ -388,11 +397,13 @@ impl<D> Scheduler<'_, D> {
                 (place.record(Overall::HarnessFailure, reason), Vec::new(), None)
             }
         };
+
         // A run that was cancelled, or could not be recorded, is repeated when the soak resumes.
         let is_discarded = match record.verdict {
             Overall::Valid | Overall::Violation => false,
             Overall::Unknown | Overall::HarnessFailure => self.setup.is_over() || problem.is_some(),
         };
+
         finished.iter().for_each(|it| self.cpu.add(&it.run_dir));
         if !is_discarded {
             let cpu_ms = self.cpu.elapsed().as_millis() as u64;
@@ -402,6 +413,7 @@ impl<D> Scheduler<'_, D> {
                 && (record.ok_under_faults == Some(0)
                     || record.faults.iter().flatten().all(|it| it.1.effective == 0)
                     || record.ok < plan.cells[record.cell].scenario.min_ok);
+
             if let Some(((proposal, reached), guide)) = guided.zip(self.guides.of(record.cell)) {
                 record.new_states = guide.learn(&proposal, reached.as_ref());
                 // The episodes of a valid run are not worth their space in the log.
@@ -409,6 +421,7 @@ impl<D> Scheduler<'_, D> {
                 record.origin = Some(proposal.origin)
                     .filter(|it| !it.branches.is_empty() || is_cited && !it.episodes.is_empty());
             }
+
             let is_current = self.store.tally().versions.is_current(&record);
             let kinds = self.store.tally().groups.len();
             let exercised = finished.as_ref().and_then(|it| observe::exercised(&it.result));
@@ -424,6 +437,7 @@ impl<D> Scheduler<'_, D> {
                 Ok(first) => self.failures.extend(first),
                 Err(error) => self.stop(exit_code::HARNESS_FAILURE, storage::explain(&error)),
             }
+
             // If the system was replaced during this run, repeat the failed run on the new version.
             if !is_current && self.store.tally().pending_reruns(today()).contains(&run) {
                 self.reruns.insert(run);
@@ -438,6 +452,7 @@ impl<D> Scheduler<'_, D> {
                 self.stop(problem.exit_code, problem.text);
             }
         }
+
         self.garbage.extend(finished.map(|it| it.run_dir.path().to_owned()));
         if let Some(problem) = problem {
             self.stop(exit_code::HARNESS_FAILURE, problem);

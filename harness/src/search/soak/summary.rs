@@ -314,10 +314,12 @@ impl Summary {
         let is_complete =
             plan.shard == Shard::WHOLE && matches!(state, State::Ended | State::Merged);
         let outcome = tally.outcome(today, criteria, is_complete);
+
         let names = Names(plan);
         let mut groups: Vec<GroupSummary> =
             tally.groups.iter().map(|(key, group)| names.group(key, group, tally, today)).collect();
         groups.sort_by_key(|group| (group.counting == 0, u64::MAX - group.count));
+
         let mut undecided_groups: Vec<UndecidedSummary> = tally
             .undecided
             .iter()
@@ -330,6 +332,7 @@ impl Summary {
             .collect();
         undecided_groups.sort_by_key(|group| u64::MAX - group.count);
         undecided_groups.truncate(LISTED_MAX);
+
         let known = |(entry, known): (usize, &super::known::KnownFailure)| KnownSummary {
             checks: known.pattern.may_violate.clone(),
             reason: known.reason.clone(),
@@ -343,6 +346,7 @@ impl Summary {
                 .unwrap_or_default(),
             is_expired: tally.is_expired(entry, today),
         };
+
         let systems = tally.systems.iter().map(|(system, counts)| {
             (system.clone(), SystemSummary { runs: counts.runs, violations: counts.failed })
         });
@@ -351,6 +355,7 @@ impl Summary {
             add_faults(faults.get_or_insert_default(), of_cell);
         }
         let unchecked = tally.cells.iter().filter_map(|cell| cell.unchecked.clone());
+
         Summary {
             caveats: tally.caveats.clone(),
             ok: tally.ok,
@@ -496,6 +501,7 @@ impl Names<'_> {
             .collect();
         patterns.sort_by_key(|pattern| u64::MAX - pattern.count);
         patterns.truncate(LISTED_MAX);
+
         let entries = tally.known().failure.iter().enumerate();
         let known = entries.filter(|(entry, _)| group.known.contains(entry));
         let (unaccepted, versions) = (tally.unaccepted(group, today), &tally.versions);
@@ -505,6 +511,7 @@ impl Names<'_> {
                 && key.signature.as_ref().is_some_and(shows)
                 && group.cells.keys().any(|it| cells.contains(&self.name(*it)))
         };
+
         GroupSummary {
             candidates: self
                 .0

@@ -176,6 +176,7 @@ impl Tally {
         if let Some(ok) = record.ok_under_faults {
             self.ok_under_faults = Some(self.ok_under_faults.unwrap_or(0).saturating_add(ok));
         }
+
         if let Some(new) = record.new_states {
             let discoveries = self.discoveries.get_or_insert_default();
             if new > 0 {
@@ -183,12 +184,14 @@ impl Tally {
                 *sum = sum.saturating_add(new);
             }
         }
+
         Disruption::add(&mut self.disruption, record.disruption);
         if let Some(counts) = &record.exercised {
             self.exercised.get_or_insert_default().add_counts(counts);
         }
         self.systems.entry(record.system.clone()).or_default().add(record.verdict);
         self.last_unix_ms = self.last_unix_ms.max(record.ended_unix_ms);
+
         if let Some(cell) = self.cells.get_mut(record.cell) {
             cell.counts.add(record.verdict);
             cell.add_faults(record);
@@ -196,6 +199,7 @@ impl Tally {
                 *cell.undecided.entry(check.clone()).or_default() += 1;
             }
         }
+
         match record.verdict {
             Overall::Valid => self.versions.add(record),
             Overall::Violation => {
@@ -255,6 +259,7 @@ impl Tally {
             let mut open = acceptance.parts.iter().filter(|part| part.entry.is_none());
             open.clone().count() == acceptance.parts.len() || open.any(|part| part.is_of(check))
         };
+
         let (run, cell) = (record.run, record.cell);
         let mut added = Vec::new();
         for &part in &acceptance.parts {
@@ -268,6 +273,7 @@ impl Tally {
             {
                 group.kept = Some((run, kept.clone()));
             }
+
             let is_repeated = group.failures.contains_key(&run);
             if is_rerun || !is_repeated {
                 *group.systems.entry(record.system.clone()).or_default() += 1;
@@ -275,6 +281,7 @@ impl Tally {
             if is_repeated {
                 continue;
             }
+
             added.push(part);
             group.all.add(record);
             let version = record.system.clone();
@@ -283,6 +290,7 @@ impl Tally {
             if group.patterns.len() > PATTERNS_MAX {
                 group.patterns.pop_last();
             }
+
             *group.cells.entry(cell).or_default() += 1;
             group.known.extend(part.entry);
             let has_same_status =
@@ -292,9 +300,11 @@ impl Tally {
                 acceptance.parts.iter().filter(|it| it.entry.is_some() == part.entry.is_some());
             group.signatures.extend(same_status.filter_map(|it| it.signature().cloned()));
         }
+
         if added.is_empty() {
             return;
         }
+
         self.failed_branches.extend(record.origin.clone().map(|it| (run, it)));
         for entry in BTreeSet::from_iter(added.iter().filter_map(|part| part.entry)) {
             let accepted = self.accepted.entry(entry).or_default();
@@ -304,6 +314,7 @@ impl Tally {
                 *accepted.signatures.entry(signature.clone()).or_default() += 1;
             }
         }
+
         if let Some(cell) = self.cells.get_mut(cell) {
             for check in &record.violated {
                 let (all, are_known) = cell.violated.entry(check.clone()).or_default();

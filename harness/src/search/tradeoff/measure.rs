@@ -147,16 +147,19 @@ fn traced(traces: &Traces, side: &[NodeId], during: &Range<u64>) -> Result<Trace
                 }
                 _ => {}
             }
+
             if time(event) >= during.start {
                 reverted.extend(undone);
             }
         }
     }
+
     let (mut slots, mut values) = (BTreeSet::new(), BTreeSet::new());
     for event in traces.of_correct("decide") {
         slots.insert(event.number("slot")?);
         values.insert(event.text("value")?);
     }
+
     // A proposal for a slot that is still open may yet be decided.
     let is_lost = |(slot, value): &&(Option<u64>, &str)| {
         !values.contains(value) && slot.is_none_or(|slot| slots.contains(&slot))

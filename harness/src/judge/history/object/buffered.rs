@@ -51,6 +51,7 @@ fn check_by_results(operations: Vec<Operation>, rules: &Rules<'_>) -> Result<Che
     if rules.model == Model::Standard(ModelKind::Log) {
         return check_log(operations, rules);
     }
+
     let differing: Vec<&Operation> =
         operations.iter().filter(|operation| result_differs(operation)).collect();
     let Some(first) = differing.first() else {
@@ -64,6 +65,7 @@ fn check_by_results(operations: Vec<Operation>, rules: &Rules<'_>) -> Result<Che
             "{invalid}: a cas must return nothing, a success flag, or its old and new values"
         ));
     }
+
     let is_chosen = differing.iter().all(|operation| operation.input == Value::Null);
     let part = argument_position(&differing);
     if !is_chosen && part.is_none() {
@@ -73,6 +75,7 @@ fn check_by_results(operations: Vec<Operation>, rules: &Rules<'_>) -> Result<Che
         if !matches!(by_results.verdict, Verdict::Violation(_)) {
             return Ok(by_results);
         }
+
         let by_inputs = rules.check(operations.clone(), None)?;
         return match by_inputs.verdict {
             Verdict::Violation(_) => Ok(by_results),
@@ -86,6 +89,7 @@ fn check_by_results(operations: Vec<Operation>, rules: &Rules<'_>) -> Result<Che
             )),
         };
     }
+
     let has_cas = operations.iter().any(|operation| &*operation.f == "cas");
     match part {
         // The expected value of a cas lacks the server's metadata, so strip the metadata from the
@@ -99,6 +103,7 @@ fn check_by_results(operations: Vec<Operation>, rules: &Rules<'_>) -> Result<Che
             if !matches!(by_results.verdict, Verdict::Violation(_)) || part.is_none() {
                 return Ok(by_results);
             }
+
             // Reads may return the value without the metadata, so also check the operations with
             // their original arguments.
             let by_inputs = rules.check(operations, None)?;
@@ -219,6 +224,7 @@ fn interpret_false(mut operations: Vec<Operation>) -> Vec<Operation> {
 /// instead, and some servers count from 1. Neither convention is a violation.
 fn check_log(operations: Vec<Operation>, rules: &Rules<'_>) -> Result<Checked, String> {
     let found = rules.check(operations.clone(), None)?;
+
     let index = |operation: &Operation| match result(operation) {
         Some(Value::Int(index)) if &*operation.f == "append" => Some(*index),
         _ => None,
@@ -230,6 +236,7 @@ fn check_log(operations: Vec<Operation>, rules: &Rules<'_>) -> Result<Checked, S
     if !matches!(found.verdict, Verdict::Violation(_)) || !(are_repeated || lowest == 1) {
         return Ok(found);
     }
+
     let mut begun: HashMap<&Option<Value>, Vec<Point>> = HashMap::new();
     for append in operations.iter().filter(|operation| &*operation.f == "append") {
         begun.entry(&append.key).or_default().push(append.invoked);
@@ -241,11 +248,13 @@ fn check_log(operations: Vec<Operation>, rules: &Rules<'_>) -> Result<Checked, S
             let before = |at: &Point| append.completed.is_some_and(|done| *at < done);
             begun[&append.key].partition_point(before) as i64 <= *index
         });
+
     let note = match are_repeated {
         true => "its appends return the appended value instead of an index",
         false => "its appends return 1-based indexes",
     };
     let line = indexed[0].0.completed.unwrap_or(indexed[0].0.invoked).line;
+
     let mut others = operations.clone();
     for operation in &mut others {
         if let Some(index) = index(operation) {
@@ -253,6 +262,7 @@ fn check_log(operations: Vec<Operation>, rules: &Rules<'_>) -> Result<Checked, S
             operation.outcome = Outcome::Ok(result);
         }
     }
+
     let otherwise = rules.check(others, Some(note.to_owned()))?;
     match otherwise.verdict {
         Verdict::Violation(_) => Ok(found),
@@ -294,6 +304,7 @@ fn with_results_as_arguments(operations: &[Operation], part: Option<usize>) -> V
             written.insert((operation.key.clone(), operation.input.clone()));
         }
     }
+
     let fits = |given: &Value, seen: &Value| match part {
         Some(part) => seen.as_list().and_then(|it| it.get(part)) == Some(given),
         None => *given == Value::Null,
@@ -302,10 +313,12 @@ fn with_results_as_arguments(operations: &[Operation], part: Option<usize>) -> V
         operation.outcome == Outcome::Unknown
             && matches!(&*operation.f, "write" | "put" | "enqueue")
     };
+
     let mut open: HashMap<Option<Value>, Vec<usize>> = HashMap::new();
     for (place, operation) in operations.iter().enumerate().filter(|(_, it)| is_open(it)) {
         open.entry(operation.key.clone()).or_default().push(place);
     }
+
     let mut seen: Vec<(Point, Option<Value>, Value)> = operations
         .iter()
         .filter(|operation| matches!(&*operation.f, "read" | "get" | "dequeue"))
@@ -313,6 +326,7 @@ fn with_results_as_arguments(operations: &[Operation], part: Option<usize>) -> V
         .filter(|(_, _, value)| *value != Value::Null)
         .collect();
     seen.sort_unstable();
+
     for (at, key, value) in seen {
         if written.contains(&(key.clone(), value.clone())) {
             continue;
@@ -326,6 +340,7 @@ fn with_results_as_arguments(operations: &[Operation], part: Option<usize>) -> V
             written.insert((key, value));
         }
     }
+
     // The remaining indeterminate writes get unique values that nothing observes.
     for place in open.into_values().flatten() {
         operations[place].input = Value::Other(format!("(chosen by the server, {place})").into());
@@ -354,12 +369,14 @@ fn expand_drains(operations: Vec<Operation>) -> Result<Vec<Operation>, String> {
     if !operations.iter().any(|operation| &*operation.f == "drain") {
         return Ok(operations);
     }
+
     // Each event is ordered by its original position, then by its index within a drain.
     let mut timed: Vec<([(u64, usize); 2], Operation)> = Vec::new();
     let enqueued = |key: &Option<Value>| {
         let on_key = operations.iter().filter(|operation| operation.key == *key);
         on_key.filter(|it| &*it.f == "enqueue" && !matches!(it.outcome, Outcome::Failed(_))).count()
     };
+
     for operation in &operations {
         let begun = operation.invoked.position;
         let done = operation.completed.map_or(u64::MAX, |point| point.position);
@@ -367,6 +384,7 @@ fn expand_drains(operations: Vec<Operation>) -> Result<Vec<Operation>, String> {
             timed.push(([(begun, 0), (done, 0)], operation.clone()));
             continue;
         }
+
         let dequeue = |outcome: Outcome| Operation {
             f: "dequeue".into(),
             input: Value::Null,
@@ -384,6 +402,7 @@ fn expand_drains(operations: Vec<Operation>) -> Result<Vec<Operation>, String> {
                     let is_same = other.invoked == operation.invoked;
                     is_same || other.invoked.position > done || ends < begun
                 });
+
                 let taken = taken.items().unwrap_or_default().iter().cloned().chain([Value::Null]);
                 for (place, value) in taken.enumerate() {
                     let places = match is_alone {
@@ -406,6 +425,7 @@ fn expand_drains(operations: Vec<Operation>) -> Result<Vec<Operation>, String> {
             }
         }
     }
+
     // Renumbers the positions consecutively.
     let mut places: Vec<((u64, usize), usize, usize)> = Vec::new();
     for (at, (both, operation)) in timed.iter().enumerate() {
@@ -415,6 +435,7 @@ fn expand_drains(operations: Vec<Operation>) -> Result<Vec<Operation>, String> {
         }
     }
     places.sort_unstable_by_key(|(place, at, end)| (*place, *end, *at));
+
     for (position, (_, at, end)) in (0..).zip(places) {
         let operation = &mut timed[at].1;
         match (end, &mut operation.completed) {
@@ -423,6 +444,7 @@ fn expand_drains(operations: Vec<Operation>) -> Result<Vec<Operation>, String> {
             (_, None) => {}
         }
     }
+
     let mut operations: Vec<Operation> =
         timed.into_iter().map(|(_, operation)| operation).collect();
     operations.sort_unstable_by_key(|operation| operation.invoked.position);
@@ -459,6 +481,7 @@ impl Rules<'_> {
                     .map_err(|error| error.to_string());
             }
         };
+
         let natural = (ModelSpec::natural(kind), Vec::new());
         let (spec, overrides) =
             self.init.map_or(natural, |init| init.resolve(kind, sample_key.as_ref()));
@@ -468,10 +491,12 @@ impl Rules<'_> {
         if overrides.is_empty() && !is_unknown && !has_stores {
             return checker::check(history, &spec, &self.budget).map_err(|error| error.to_string());
         }
+
         let mut keys: BTreeMap<&Option<Value>, Vec<Operation>> = BTreeMap::new();
         for operation in history.operations() {
             keys.entry(&operation.key).or_default().push(operation.clone());
         }
+
         let mut all: Option<Verdict> = None;
         for (key, operations) in keys {
             let inits = match (is_unknown, key) {
@@ -484,6 +509,7 @@ impl Rules<'_> {
                 }
                 (false, None) => vec![spec.init.clone()],
             };
+
             let of_key = History::from_operations(operations);
             let mut best: Option<Verdict> = None;
             for init in inits {
@@ -505,6 +531,7 @@ impl Rules<'_> {
                     break;
                 }
             }
+
             if let (true, Some(Verdict::Violation(found))) = (is_unknown, &mut best) {
                 found.why = format!("for every initial state: {}", found.why);
             }
@@ -513,6 +540,7 @@ impl Rules<'_> {
                 (one, two) => one.or(two),
             };
         }
+
         Ok(all.unwrap_or_else(|| {
             Verdict::Valid(Stats { operations: 0, keys: 0, methods: BTreeMap::new() })
         }))

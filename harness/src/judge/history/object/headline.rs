@@ -60,6 +60,7 @@ fn classify(violation: &Violation, initial: &Value, op: &Operation) -> Option<(A
         Some(new) => format!("swapped {} for {}", short(value), short(new)),
         None => format!("read {}", short(value)),
     };
+
     let others = || all.iter().filter(|it| it.invoked != op.invoked && it.invoked < end);
     let sources = || others().filter(|it| written(it) == Some(value));
     if value != initial && sources().next().is_none() {
@@ -71,6 +72,7 @@ fn classify(violation: &Violation, initial: &Value, op: &Operation) -> Option<(A
         // earlier. Otherwise leave the anomaly unclassified.
         others().find(|it| Some(it.invoked) == violation.since && observed(it) == Some(value))?;
     }
+
     let changes = |it: &Operation| written(it).is_some_and(|new| new != value);
     let is_unique = violation.method == Method::UniqueValues;
     let replaces = |it: &Operation| is_unique && observed(it) == Some(value) && changes(it);
@@ -81,15 +83,18 @@ fn classify(violation: &Violation, initial: &Value, op: &Operation) -> Option<(A
             || is_unique && others().any(|it| observed(it) == Some(value) && precedes(it, newer))
     };
     let newer = || others().rev().filter(|it| precedes(it, op) && is_newer(it));
+
     if let Some(write) = newer().find(|it| changes(it)) {
         let what = format!("{did} after {} {} was acknowledged", write.f, short(&write.input));
         return Some((if changes(op) { LOST_WRITE } else { STALE_READ }, what));
     }
+
     if changes(op) {
         let other_cas =
             short(&all.iter().find(|it| it.invoked != op.invoked && replaces(it))?.input);
         return Some((LOST_UPDATE, format!("{did}, and cas {other_cas} also succeeded")));
     }
+
     // A read is also stale if an earlier operation observed a newer value, even if the write of
     // that value has not been acknowledged.
     let is_written = |seen: &Value| others().any(|it| written(it) == Some(seen));

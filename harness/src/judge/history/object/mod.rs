@@ -281,6 +281,7 @@ fn judge_normalised(
                        a file";
         return Err(request.refused(&problem));
     }
+
     let read = read(request, watch, budget, true, true)?;
     let (mut model, builder) = match (read.reading.model, read.reading.sink) {
         (model, Sink::Buffer(builder)) => {
@@ -290,12 +291,14 @@ fn judge_normalised(
         }
         _ => unreachable!("the whole history is held"),
     };
+
     let mut operations = builder.finish().operations().to_vec();
     if let Some(within) = request.reads_within {
         stale::relax(&mut operations, within, request.source, watch)?;
     }
     let sentinel =
         if request.is_of_run { None } else { absent_values::replace_sentinels(&mut operations) };
+
     let only_puts = operations.iter().all(|operation| matches!(&*operation.f, "get" | "put"));
     if (model, &request.init, only_puts)
         == (Model::Standard(ModelKind::KvAppend), &Some(Init::Unknown), true)
@@ -306,6 +309,7 @@ fn judge_normalised(
     if let Model::Standard(kind) = model {
         rename(kind, &mut operations);
     }
+
     let rules = request.rules(model, budget);
     let checked =
         buffered::judge(operations, &rules).map_err(|problem| request.refused(&problem))?;
@@ -323,6 +327,7 @@ fn judge_normalised(
         drops_versions: checked.drops_versions,
         ..Judged::new(request, model, read.tally, read.extent)
     };
+
     if let Some(Verdict::Violation(found)) = &mut judged.verdict {
         let splits = model != Model::Standard(ModelKind::MultiRegister);
         let of_key: Vec<Operation> = checked
@@ -336,6 +341,7 @@ fn judge_normalised(
             **found = checker::verdict::Violation { stats, key: found.key.clone(), ..*first };
         }
     }
+
     if request.verify {
         let reason = "the operations were normalised before the check";
         judged.verification = Some(Ok(Check::new("verified", CheckVerdict::Skipped, reason)));
@@ -381,6 +387,7 @@ fn conclude(read: PassResult<'_>) -> Result<Judged, JudgeError> {
     let model = Model::Standard(kind);
     reading.model = Some(model);
     reading.open_stream(kind, None)?;
+
     let FormatQuirks {
         puts_scalar, puts_collection, collection_read, has_key, has_keyless, ..
     } = reading.quirks;
@@ -396,6 +403,7 @@ fn conclude(read: PassResult<'_>) -> Result<Judged, JudgeError> {
         );
         return Err(request.refused(&problem));
     }
+
     let refused = |error: &dyn std::fmt::Display| request.refused(error);
     let (verdict, verification) = match reading.sink {
         Sink::Stream(stream) => (stream.finish().map_err(|error| refused(&error))?, None),
@@ -408,6 +416,7 @@ fn conclude(read: PassResult<'_>) -> Result<Judged, JudgeError> {
                 .init
                 .as_ref()
                 .map_or(natural, |init| init.resolve(kind, sample_key.as_ref()));
+
             let judged = match (request.verify, request.claim) {
                 _ if !overrides.is_empty() => {
                     let found = request.rules(model, *budget).judge_history(&history);
@@ -429,6 +438,7 @@ fn conclude(read: PassResult<'_>) -> Result<Judged, JudgeError> {
         // Unreachable in practice: `open_stream` has replaced this sink.
         Sink::Held(_) => (valid_without_operations(), None),
     };
+
     let (verdict, ignored) = (Some(verdict), reading.quirks.ignored);
     let undecided = Judged::new(request, model, tally, extent);
     Ok(Judged { verdict, ignored, is_ambiguous, verification, ..undecided })

@@ -175,6 +175,7 @@ pub fn read<'a>(
         true => Origin::Run { faults: request.faults, is_settled: true },
         false => Origin::File,
     });
+
     let mut line = 0;
     let mut reader = match HistoryReader::open_source(request.source, &watch.for_reader()) {
         Err(results::Error::Stopped { .. }) => None,
@@ -182,6 +183,7 @@ pub fn read<'a>(
     };
     let mut extent = Extent::UpTo { line };
     let mut needs_normalising = false;
+
     while let Some(reader) = &mut reader {
         let mut batch = match reader.next_piece() {
             Ok(Some(batch)) => batch,
@@ -198,6 +200,7 @@ pub fn read<'a>(
             Err(results::Error::Stopped { .. }) => break,
             Err(error) => return Err(error.into()),
         };
+
         for timed in batch.drain(..) {
             counter.count(&timed.event, timed.time_ns);
             line = timed.event.line;
@@ -211,12 +214,14 @@ pub fn read<'a>(
             }
         }
         reader.give_back(batch);
+
         needs_normalising |= !to_the_end && reading.needs_normalising();
         extent = Extent::UpTo { line };
         if needs_normalising || watch.should_stop() {
             break;
         }
     }
+
     counter.tally.performance = counter.meter.and_then(PerformanceMeter::stop);
     counter.tally.info -= reading.annotations.min(counter.tally.info);
     Ok(PassResult { reading, tally: counter.tally, extent, needs_normalising })

@@ -67,6 +67,7 @@ fn judge(
     let (mut windows, ended_by) = windows::of(faults, &manifest.nodes, terms);
     narrow(&mut windows, run, manifest, limit)?;
     let outages = outages(run, manifest, &windows, limit)?;
+
     let effective: BTreeSet<u64> =
         faults.iter().filter(|event| event.shows_effect()).map(|event| event.id).collect();
     let (mut passed, mut longest, mut undecided) = (0, 0, None);
@@ -79,11 +80,13 @@ fn judge(
             }
             undecided.get_or_insert(check);
         }
+
         if outages[0].length() < limit && window.faults.iter().any(|it| effective.contains(&it.id))
         {
             (passed, longest) = (passed + 1, outages[0].length().max(longest));
         }
     }
+
     let ended = ended_by.map_or_else(String::new, |event| {
         format!("; not required after {} at {}", event.fault, seconds(event.time))
     });
@@ -95,6 +98,7 @@ fn judge(
                 format!("progress in {windows}; longest outage {longest}, limit {limit}{ended}");
             return Check::new(AVAILABILITY, CheckVerdict::Valid, reason);
         }
+
         let reason = format!(
             "no window of {limit} had a tolerated crash or stable partition, and client requests \
              to the majority{ended}"
@@ -159,6 +163,7 @@ fn outages(
     let mut progress: Vec<_> = windows.iter().map(begin).collect();
     let mut pending: HashMap<i64, (Nanos, NodeSet)> = HashMap::new();
     let mut ever_served = [false; CLASSES.len()];
+
     for line in BufReader::new(File::open(run.history())?).split(b'\n') {
         let Ok(line) = serde_json::from_slice::<Line>(&line?) else { continue };
         let node = manifest.nodes.iter().position(|id| Some(id) == line.node.as_ref());
@@ -168,17 +173,20 @@ fn outages(
             continue;
         }
         let Some((invoked, first)) = pending.remove(&line.process) else { continue };
+
         let is_served = line.is_served();
         // Clients retry refused requests until the operation times out. A `fail` well before the
         // timeout, such as a conflict, is neither progress nor proof of an outage.
         let is_early =
             line.time.saturating_sub(invoked) < nanos(manifest.scenario.op_timeout.0) / 2;
         let is_rejected = !is_served && line.r#type == "fail" && is_early;
+
         let nodes = if is_served { last } else { first | last };
         let at = windows.partition_point(|window| window.to < line.time);
         let counts = windows.get(at).is_some_and(|window| {
             window.from <= line.time && (window.is_partial || nodes & window.majority != 0)
         });
+
         for (class, (_, types)) in CLASSES.iter().enumerate() {
             if types.is_empty() || types.contains(&line.f.as_str()) {
                 ever_served[class] |= is_served;
@@ -191,6 +199,7 @@ fn outages(
             }
         }
     }
+
     let close = |(window, mut progress): (&Window<'_>, [Progress; CLASSES.len()])| {
         std::array::from_fn(|class| {
             let outage = progress[class].close(window.to);
@@ -227,6 +236,7 @@ fn finding(
         format!("{} of {} (fault {})", event.fault, targets.join(", "), event.id)
     };
     let faults: Vec<String> = window.faults.iter().map(describe).collect();
+
     let what = format!(
         "the majority {} served no {class} from {} to {} ({} attempts, limit {}) during {}",
         majority.join(", "),
@@ -236,6 +246,7 @@ fn finding(
         terms.outage_limit,
         faults.join(" and "),
     );
+
     let lagging = window.lagging.map(|at| {
         format!("{} may not have caught up from an earlier fault", manifest.nodes[at].as_str())
     });
@@ -250,6 +261,7 @@ fn finding(
         majority,
         attempts: outage.attempts,
     }));
+
     if window.lagging.is_some() {
         check.with_advice("Raise --fault-interval.")
     } else if !outage.is_proven {

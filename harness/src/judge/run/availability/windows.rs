@@ -46,12 +46,13 @@ pub fn of<'a>(
     // A node runs until it reaches its crash point, which can be long after the injection.
     let stops = events.iter().filter(|it| it.shows_effect() && it.evidence.get("node").is_some());
     let stopped_at: BTreeMap<u64, Nanos> = stops.map(|event| (event.id, event.time)).collect();
+
     let mut windows = Vec::new();
     let mut active: BTreeMap<u64, (&FaultEvent, Impact)> = BTreeMap::new();
     let mut returned = vec![None; nodes.len()];
     let mut from = 0;
     for event in events.iter().filter(|it| matches!(it.op, FaultOp::Inject | FaultOp::Heal)) {
-        let impact = active.values().fold(Impact::none(nodes.len()), |all, it| all.and(&it.1));
+        let impact = active.values().fold(Impact::none(nodes.len()), |all, (_, one)| all.and(one));
         let (majority, is_partial) = (terms.majority(&impact, nodes.len()), impact.is_partial());
         if let Some(majority) = majority.filter(|_| !active.is_empty()) {
             windows.push(Window {
@@ -67,21 +68,25 @@ pub fn of<'a>(
                 returned: members(majority).filter_map(|at| Some((at, returned[at]?))).collect(),
             });
         }
+
         let unaffected = majority.filter(|_| !is_partial).unwrap_or(0);
         for at in members(!unaffected).take_while(|at| *at < nodes.len()) {
             returned[at] = Some(event.time);
         }
+
         from = event.time;
         if event.op == FaultOp::Heal {
             active.remove(&event.id);
             continue;
         }
+
         let impact = Impact::of(&event.fault, &event.targets, &event.params, nodes);
         if impact.excuse == Excuse::RestOfRun {
             return (windows, Some(event));
         }
         active.insert(event.id, (event, impact));
     }
+
     (windows, None)
 }
 

@@ -119,6 +119,7 @@ impl<'a> Planner<'a> {
             if attempt == first && self.draw.chance(calm_share) && self.surveyed.insert(subject) {
                 return Some(calm(subject));
             }
+
             let weight = |(name, point): &(&String, &Point)| {
                 let shared = &self.points[name];
                 let is_open = match attempt / ATTEMPTS {
@@ -137,6 +138,7 @@ impl<'a> Planner<'a> {
             }
         }
         let (subject, point, rival) = chosen?;
+
         let mut others = self.operations.clone();
         self.draw.shuffle(&mut others);
         others.sort_by_key(|it| self.points[point].tried.contains(it));
@@ -144,10 +146,12 @@ impl<'a> Planner<'a> {
         // a fault.
         let repeats = self.draw.chance(if self.operations.contains(&rival) { 0.4 } else { 0.8 });
         others.splice(..0, ledger.menu.operations.get(subject).filter(|_| repeats));
+
         let mut rivals = vec![rival.clone()];
         for other in others.into_iter().take(self.draw.range(1..OPERATIONS_MAX + 1) as usize) {
             rivals.extend((!rivals.contains(other)).then(|| other.clone()));
         }
+
         let followed = ledger.subjects.get(subject).and_then(|it| it.aftermaths.get(rival));
         let weight = |it: &&Aftermath| match followed.is_some_and(|all| all.contains(it)) {
             _ if **it == Aftermath::Read => {

@@ -61,12 +61,14 @@ fn resized(scenario: &Settings, nodes: u32) -> Settings {
         let link = Link::parse(name);
         link.is_some_and(|link| remains(link.from.as_str()) && remains(link.to.as_str()))
     };
+
     let mut fault = scenario.fault.clone();
     for fault in &mut fault {
         fault.targets.retain(|id| remains(id.as_str()));
         for role in [&mut fault.roles.leader, &mut fault.roles.node] {
             *role = role.take().filter(|id| remains(id.as_str()));
         }
+
         if let Some(Json::Array(links)) = fault.params.get_mut("links") {
             links.retain(|link| link.as_str().is_some_and(link_remains));
         }
@@ -79,11 +81,13 @@ fn resized(scenario: &Settings, nodes: u32) -> Settings {
                 }
             }
         }
+
         if let Some(when) = &mut fault.when {
             when.node = when.node.take().filter(|id| remains(id.as_str()));
             when.link = when.link.take().filter(|link| link_remains(link));
         }
     }
+
     fault.retain(|fault| {
         let links = fault.params.get("links").and_then(Json::as_array);
         let members = fault.params.get("members").and_then(Json::as_array).into_iter().flatten();
@@ -92,6 +96,7 @@ fn resized(scenario: &Settings, nodes: u32) -> Settings {
             && links.is_none_or(|links| !links.is_empty())
             && voters.all(|voters| voters.is_some_and(|voters| !voters.is_empty()))
     });
+
     let mut op = scenario.op.clone();
     for op in &mut op {
         op.node = op.node.take().filter(|id| remains(id.as_str()));
@@ -99,6 +104,7 @@ fn resized(scenario: &Settings, nodes: u32) -> Settings {
             op.value["node"] = all[0].as_str().into();
         }
     }
+
     update!(Settings { nodes, fault, op, ..scenario.clone() })
 }
 

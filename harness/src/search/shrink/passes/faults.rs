@@ -100,6 +100,7 @@ fn simplifications(fault: &ScriptedFault) -> Vec<ScriptedFault> {
         simpler.params.insert(key.into(), value);
         simpler
     };
+
     let mut variants = Vec::new();
     for key in nemesis::HALT_KEYS.iter().chain(&["crashes", nemesis::stall::BURSTS]) {
         let mut simpler = fault.clone();
@@ -107,6 +108,7 @@ fn simplifications(fault: &ScriptedFault) -> Vec<ScriptedFault> {
             variants.push(simpler);
         }
     }
+
     if !["links", nemesis::twins::ROUNDS].iter().any(|key| fault.params.contains_key(*key)) {
         for target in fault.targets.iter().filter(|_| fault.targets.len() > 1) {
             variants
@@ -117,6 +119,7 @@ fn simplifications(fault: &ScriptedFault) -> Vec<ScriptedFault> {
             variants.push(update!(ScriptedFault { targets, ..fault.clone() }));
         }
     }
+
     for key in ["members", nemesis::twins::ROUNDS] {
         let Some(Json::Array(steps)) = fault.params.get(key) else { continue };
         for at in (0..steps.len()).filter(|_| steps.len() > 1) {
@@ -125,6 +128,7 @@ fn simplifications(fault: &ScriptedFault) -> Vec<ScriptedFault> {
             variants.push(with_param(key, fewer.into()));
         }
     }
+
     if let Some(when) = &fault.when {
         if fault.patience.is_some() {
             variants.push(update!(ScriptedFault { patience: None, ..fault.clone() }));
@@ -142,6 +146,7 @@ fn simplifications(fault: &ScriptedFault) -> Vec<ScriptedFault> {
             variants.push(update!(ScriptedFault { when: Some(when), ..fault.clone() }));
         }
     }
+
     if fault.params.get("probability").and_then(Json::as_f64).is_some_and(|it| it < 1.0) {
         variants.push(with_param("probability", json!(1.0)));
     }
