@@ -35,10 +35,12 @@ use checker::history::History;
 use checker::model::ModelKind;
 use checker::transactions::Requirement;
 use checker::verdict::Verdict;
+use results::coverage::{self, Scanned};
 use results::evidence::Evidence;
 use results::history::{HistoryReader, HistorySource};
 use results::manifest::RunOutcome;
-use results::{BudgetLimits, Check, CheckVerdict, HarnessFailure, RunDir, RunVerdict, coverage};
+use results::{BudgetLimits, Check, CheckVerdict, FaultEvent, HarnessFailure, RunDir, RunVerdict};
+use serde_json::Value as Json;
 
 use super::history::findings::{Entries, Extent};
 use super::history::model::Model;
@@ -57,6 +59,7 @@ use crate::programs;
 use activity::Activity;
 use disruption::Disruption;
 use integrity::FileDamage;
+use tested::{Records, Tested};
 
 /// The stat that counts the successes between the first effective fault and the last heal.
 pub const OK_UNDER_FAULTS: &str = "ok_under_faults";
@@ -70,6 +73,34 @@ pub const EXCEPTIONS: &str = "exceptions";
 /// [`JudgeError`] if the manifest or the fault log cannot be read. A problem with a single check is
 /// reported in the verdict, as `unknown` or as a harness failure.
 pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError> {
+    let mut manifest = read_manifest(run, options)?;
+    let limits = options.limits.unwrap_or(manifest.scenario.budget);
+    let began = Instant::now();
+    let faults = run_checks::faults(run)?;
+    if let Some(promised) = results::trace_file::confirmation_of(&manifest)
+        && !confirmation::are_tolerated(promised, &faults, manifest.times.end.unwrap_or(u64::MAX))
+    {
+        manifest.outside_model.push("promises.confirmations".to_owned());
+    }
+    let damage = &FileDamage::of(run, &manifest);
+    let judge = RunJudge { run, manifest: &manifest, faults: &faults, damage, limits, options };
+
+    let mut found = Findings::default();
+    found.failures.extend(run_checks::harness_failures(&manifest));
+    let tested = judge.check_history(&mut found);
+    let timing = judge.check_traces(&mut found);
+    let scanned = coverage::scan(run, &manifest);
+    judge.list_not_covered(&tested, &scanned, &mut found.checks);
+    judge.check_system(tested, &scanned, &mut found);
+
+    let mut verdict = judge.conclude(found);
+    judge.add_stats(&scanned, timing, &mut verdict);
+    add_duration(&mut verdict, began.elapsed());
+    Ok(verdict)
+}
+
+/// Reads the manifest, and refuses a run that never served or that the options do not fit.
+fn read_manifest(run: &RunDir, options: Options) -> Result<Manifest, JudgeError> {
     let mut manifest = Manifest::read(&run.manifest())?;
     run_checks::add_unrecorded_failure(run, &mut manifest);
     if let RunOutcome::NeverServed { reason } = &manifest.outcome {
@@ -88,176 +119,201 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
             return Err(JudgeError::History { path: run.manifest(), problem });
         }
     }
+    Ok(manifest)
+}
 
-    let limits = options.limits.unwrap_or(manifest.scenario.budget);
-    let began = Instant::now();
-    let faults = run_checks::faults(run)?;
-    let mut failures = run_checks::harness_failures(&manifest);
-    let mut checks = Vec::new();
-    let mut stats = Default::default();
-    let mut idle = None;
+struct RunJudge<'a> {
+    run: &'a RunDir,
+    manifest: &'a Manifest,
+    faults: &'a [FaultEvent],
+    damage: &'a FileDamage,
+    limits: BudgetLimits,
+    options: Options,
+}
 
-    let fault_times = under_faults::times(&manifest, &faults);
-    let damage = FileDamage::of(run, &manifest);
-    let lost_history = damage.of_file(&run.history());
-    // A truncated history may lack the final reads.
-    let is_settled = liveness::is_settled(&manifest) && lost_history.is_none();
-    let activity = Activity::of(run, &manifest, fault_times);
-    let mut records = tested::Records {
-        manifest: &manifest,
-        faults: &faults,
-        activity: &activity,
-        history: None,
-        are_nodes_silent: false,
-    };
+#[derive(Default)]
+struct Findings {
+    checks: Vec<Check>,
+    failures: Vec<HarnessFailure>,
+    stats: serde_json::Map<String, Json>,
+    /// Why the clients achieved too little, if they did.
+    idle: Option<String>,
+}
 
-    match judge_histories(run, &manifest, is_settled, fault_times, limits, options) {
-        Ok(mut judged) => {
-            if let Some(results) = &manifest.internal.commands {
-                judged.checks = commands::history_checks(run, &manifest, options);
-                judged.checks.push(commands::exits(results));
-                judged.tally = commands::tally(&manifest, results, &activity, judged.tally);
-            }
-            checks.extend(judged.checks);
-            damage.require_history(&run.history(), &mut checks);
+impl RunJudge<'_> {
+    /// Checks what the clients saw, and decides whether the run tested anything.
+    fn check_history(&self, found: &mut Findings) -> Tested {
+        let RunJudge { run, manifest, faults, damage, limits, options } = *self;
+        let Findings { checks, failures, stats, idle } = found;
+        let fault_times = under_faults::times(manifest, faults);
+        let lost_history = damage.of_file(&run.history());
+        // A truncated history may lack the final reads.
+        let is_settled = liveness::is_settled(manifest) && lost_history.is_none();
+        let activity = &Activity::of(run, manifest, fault_times);
+        let mut records =
+            Records { manifest, faults, activity, history: None, are_nodes_silent: false };
 
-            if let Some(min) = manifest.scenario.min_ok_fraction {
-                let is_whole = manifest.outcome == RunOutcome::Completed
-                    && lost_history.is_none()
-                    && judged.extent == Extent::Whole;
-                // Old runs also count the operations of the recovery phase.
-                let counts = match manifest.internal.service {
-                    Some(_) => (activity.ok_in_test, activity.invoked_in_test),
-                    None => (judged.tally.ok, judged.tally.invoked),
+        match judge_histories(run, manifest, is_settled, fault_times, limits, options) {
+            Ok(mut judged) => {
+                if let Some(results) = &manifest.internal.commands {
+                    judged.checks = commands::history_checks(run, manifest, options);
+                    judged.checks.push(commands::exits(results));
+                    judged.tally = commands::tally(manifest, results, activity, judged.tally);
+                }
+                checks.extend(judged.checks);
+                damage.require_history(&run.history(), checks);
+
+                if let Some(min) = manifest.scenario.min_ok_fraction {
+                    let is_whole = manifest.outcome == RunOutcome::Completed
+                        && lost_history.is_none()
+                        && judged.extent == Extent::Whole;
+                    // Old runs also count the operations of the recovery phase.
+                    let counts = match manifest.internal.service {
+                        Some(_) => (activity.ok_in_test, activity.invoked_in_test),
+                        None => (judged.tally.ok, judged.tally.invoked),
+                    };
+                    checks.push(ok_fraction::check(min, counts, is_whole));
+                }
+
+                failures.extend(judged.failures);
+                *stats = judged.stats;
+                *idle = match judged.tally.ok {
+                    0 => Some("no operation succeeded".to_owned()),
+                    _ => under_faults::starved(manifest, faults, judged.tally.ok_under_faults),
                 };
-                checks.push(ok_fraction::check(min, counts, is_whole));
+                if fault_times.is_some() {
+                    stats.insert(OK_UNDER_FAULTS.to_owned(), judged.tally.ok_under_faults.into());
+                }
+
+                let messages = messages::stats(run, manifest, judged.tally.invoked);
+                records.are_nodes_silent = manifest.system_model.family == "none"
+                    && damage.of_file(&run.messages()).is_none()
+                    && messages.as_ref().is_some_and(|it| it["between_nodes"]["sent"] == 0);
+                stats.extend(messages.map(|messages| ("messages".to_owned(), messages)));
+                records.history = Some((judged.tally, judged.extent));
             }
-
-            failures.extend(judged.failures);
-            stats = judged.stats;
-            idle = match judged.tally.ok {
-                0 => Some("no operation succeeded".to_owned()),
-                _ => under_faults::starved(&manifest, &faults, judged.tally.ok_under_faults),
-            };
-            if fault_times.is_some() {
-                stats.insert(OK_UNDER_FAULTS.to_owned(), judged.tally.ok_under_faults.into());
+            // The harness was stopped before it created the history.
+            Err(_) if manifest.outcome == RunOutcome::Running && !run.history().exists() => {
+                let reason = "there is no history";
+                checks.push(Check::new("linearizable", CheckVerdict::Unknown, reason));
             }
-
-            let messages = messages::stats(run, &manifest, judged.tally.invoked);
-            records.are_nodes_silent = manifest.system_model.family == "none"
-                && damage.of_file(&run.messages()).is_none()
-                && messages.as_ref().is_some_and(|it| it["between_nodes"]["sent"] == 0);
-            stats.extend(messages.map(|messages| ("messages".to_owned(), messages)));
-            records.history = Some((judged.tally, judged.extent));
+            Err(error) => match lost_history {
+                Some(why) => checks.push(Check::new("linearizable", CheckVerdict::Unknown, why)),
+                // The harness wrote this history, so an unreadable one is a harness failure.
+                None => failures.push(HarnessFailure {
+                    during: "judging the run's history".to_owned(),
+                    reason: error.to_string(),
+                }),
+            },
         }
-        // The harness was stopped before it created the history.
-        Err(_) if manifest.outcome == RunOutcome::Running && !run.history().exists() => {
-            let reason = "there is no history";
-            checks.push(Check::new("linearizable", CheckVerdict::Unknown, reason));
+
+        checks.extend(run_checks::untested(manifest));
+        tested::judge(&records)
+    }
+
+    /// Checks the protocol's invariants, and returns the timing that the traces show.
+    fn check_traces(&self, found: &mut Findings) -> Json {
+        let RunJudge { run, manifest, damage, limits, options, .. } = *self;
+        let (invariants, timing) = traces::check(run, manifest, damage, limits, options.at_once);
+        if let Some(names) = traces::unchecked(&invariants, manifest) {
+            found.stats.insert(traces::UNCHECKED.to_owned(), names.into());
         }
-        Err(error) => match lost_history {
-            Some(why) => checks.push(Check::new("linearizable", CheckVerdict::Unknown, why)),
-            // The harness wrote this history, so an unreadable one is a harness failure.
-            None => failures.push(HarnessFailure {
-                during: "judging the run's history".to_owned(),
-                reason: error.to_string(),
-            }),
-        },
+        found.checks.extend(invariants);
+        timing
     }
 
-    let tested = tested::judge(&records);
-    checks.extend(run_checks::untested(&manifest));
-    let (invariants, mut timing) = traces::check(run, &manifest, &damage, limits, options.at_once);
-    let unchecked = traces::unchecked(&invariants, &manifest);
-    checks.extend(invariants);
-
-    let uncovered = checks.extract_if(.., |check| check.name == Check::NOT_COVERED);
-    let mut uncovered: Vec<String> = uncovered.map(|check| check.reason).collect();
-    uncovered.extend(tested.not_covered);
-    uncovered.extend(commands::not_covered(&manifest));
-    uncovered.extend(power_loss::not_covered(&faults));
-    uncovered.extend(availability::not_covered(&manifest));
-    let scanned = coverage::scan(run, &manifest);
-    uncovered.extend(assertions::not_covered(&scanned));
-    checks.extend(Check::not_covered(&uncovered));
-
-    checks.extend(assertions::check(&scanned, &damage));
-    if let Some(check) = checks.iter_mut().find(|it| it.name == commands::COMMANDS) {
-        commands::require_oracle(check, &manifest, &scanned);
+    fn list_not_covered(&self, tested: &Tested, scanned: &Scanned, checks: &mut Vec<Check>) {
+        let uncovered = checks.extract_if(.., |check| check.name == Check::NOT_COVERED);
+        let mut uncovered: Vec<String> = uncovered.map(|check| check.reason).collect();
+        uncovered.extend_from_slice(&tested.not_covered);
+        uncovered.extend(commands::not_covered(self.manifest));
+        uncovered.extend(power_loss::not_covered(self.faults));
+        uncovered.extend(availability::not_covered(self.manifest));
+        uncovered.extend(assertions::not_covered(scanned));
+        checks.extend(Check::not_covered(&uncovered));
     }
 
-    checks.push(run_checks::unexpected_exits(&manifest));
-    checks.push(tested.liveness);
-    checks.extend(availability::check(run, &manifest, &faults, &damage));
-    checks.extend(confidentiality::check(run, &faults, &damage));
-    checks.extend(replicas::check(&manifest));
-    checks.extend(upgrade::check(&manifest, &faults));
-    checks.extend(alarms::check(run, &manifest, &damage));
-    checks.extend(regression::check(&manifest.scenario, &faults, idle));
-    checks.push(run_checks::node_contract(&manifest));
-    checks.push(damage.add_to(run_checks::completed(&manifest)));
-    if let Some(mut vacuity) = tested.vacuity {
-        damage.require(&run.history(), &mut vacuity);
-        damage.require(&run.faults(), &mut vacuity);
-        checks.push(vacuity);
+    /// Adds the remaining checks, in the order of the report.
+    fn check_system(&self, tested: Tested, scanned: &Scanned, found: &mut Findings) {
+        let RunJudge { run, manifest, faults, damage, .. } = *self;
+        let checks = &mut found.checks;
+        checks.extend(assertions::check(scanned, damage));
+        if let Some(check) = checks.iter_mut().find(|it| it.name == commands::COMMANDS) {
+            commands::require_oracle(check, manifest, scanned);
+        }
+
+        checks.push(run_checks::unexpected_exits(manifest));
+        checks.push(tested.liveness);
+        checks.extend(availability::check(run, manifest, faults, damage));
+        checks.extend(confidentiality::check(run, faults, damage));
+        checks.extend(replicas::check(manifest));
+        checks.extend(upgrade::check(manifest, faults));
+        checks.extend(alarms::check(run, manifest, damage));
+        checks.extend(regression::check(&manifest.scenario, faults, found.idle.take()));
+        checks.push(run_checks::node_contract(manifest));
+        checks.push(damage.add_to(run_checks::completed(manifest)));
+
+        if let Some(mut vacuity) = tested.vacuity {
+            damage.require(&run.history(), &mut vacuity);
+            damage.require(&run.faults(), &mut vacuity);
+            checks.push(vacuity);
+        }
     }
 
-    if let Some(promised) = results::trace_file::confirmation_of(&manifest)
-        && !confirmation::are_tolerated(promised, &faults, manifest.times.end.unwrap_or(u64::MAX))
-    {
-        manifest.outside_model.push("promises.confirmations".to_owned());
-    }
-    let mut caveats = outside_files::judge(&manifest, &mut checks);
-    caveats.extend(manifest.caveats.clone());
-    caveats.extend(manifest.internal.commands.iter().flat_map(|it| it.notes.clone()));
-    mark_outside_model(&manifest, &mut checks);
+    /// The verdict on the findings, with its caveats and explanations.
+    fn conclude(&self, Findings { mut checks, failures, stats, .. }: Findings) -> RunVerdict {
+        let RunJudge { run, manifest, faults, .. } = *self;
+        let mut caveats = outside_files::judge(manifest, &mut checks);
+        caveats.extend(manifest.caveats.clone());
+        caveats.extend(manifest.internal.commands.iter().flat_map(|it| it.notes.clone()));
+        mark_outside_model(manifest, &mut checks);
 
-    let mut verdict = RunVerdict::new(run.id(), checks, failures);
-    verdict.stats = stats;
-    if !caveats.is_empty() {
-        verdict.stats.insert(RunVerdict::CAVEATS.to_owned(), caveats.into());
-    }
-    if let Some(names) = unchecked {
-        verdict.stats.insert(traces::UNCHECKED.to_owned(), names.into());
-    }
-    if let exceptions @ [_, ..] = &alarms::exceptions(run, &manifest)[..] {
-        verdict.stats.insert(EXCEPTIONS.to_owned(), exceptions.into());
-    }
-    if let Some(seen) = Disruption::measure(run, &manifest, &faults) {
-        verdict.stats.insert(disruption::STAT.to_owned(), serde_json::json!(seen));
-    }
+        let mut verdict = RunVerdict::new(run.id(), checks, failures);
+        verdict.stats = stats;
+        if !caveats.is_empty() {
+            verdict.stats.insert(RunVerdict::CAVEATS.to_owned(), caveats.into());
+        }
+        if let exceptions @ [_, ..] = &alarms::exceptions(run, manifest)[..] {
+            verdict.stats.insert(EXCEPTIONS.to_owned(), exceptions.into());
+        }
+        if let Some(seen) = Disruption::measure(run, manifest, faults) {
+            verdict.stats.insert(disruption::STAT.to_owned(), serde_json::json!(seen));
+        }
 
-    power_loss::explain(run, &faults, &mut verdict);
-    context::explain(run, &manifest, &faults, &mut verdict);
-    if damage.of_file(&run.history()).is_none() {
-        verdict.stats.extend(gst::stats(run, &faults));
-    }
-    verdict.stats.insert(coverage::STAT.to_owned(), serde_json::json!(scanned.coverage.report()));
-    if !timing.is_null() {
-        timing["between_faults_ms"] = run_checks::between_faults_ms(&manifest, &faults).into();
-        verdict.stats.insert("timing".to_owned(), timing);
-    }
-    if let Some(nodes) = Some(&manifest.byzantine).filter(|it| !it.is_empty()) {
-        let labels: Vec<String> = nodes.iter().map(|node| manifest.label(node)).collect();
-        verdict.stats.insert("faulty".to_owned(), labels.join(", ").into());
+        power_loss::explain(run, faults, &mut verdict);
+        context::explain(run, manifest, faults, &mut verdict);
+        verdict
     }
 
-    verdict.stats.insert("seed".to_owned(), manifest.seed.into());
-    if let Some(digest) = manifest.digest.get("run") {
-        verdict.stats.insert("digest".to_owned(), digest.clone().into());
-    }
-    verdict
-        .stats
-        .extend(manifest.internal.repeats_with.clone().map(|it| ("repeat".into(), it.into())));
-    verdict.stats.insert("directory".to_owned(), run.path().display().to_string().into());
+    fn add_stats(&self, scanned: &Scanned, mut timing: Json, verdict: &mut RunVerdict) {
+        let RunJudge { run, manifest, faults, damage, .. } = *self;
+        let stats = &mut verdict.stats;
+        if damage.of_file(&run.history()).is_none() {
+            stats.extend(gst::stats(run, faults));
+        }
+        stats.insert(coverage::STAT.to_owned(), serde_json::json!(scanned.coverage.report()));
+        if !timing.is_null() {
+            timing["between_faults_ms"] = run_checks::between_faults_ms(manifest, faults).into();
+            stats.insert("timing".to_owned(), timing);
+        }
+        if let Some(nodes) = Some(&manifest.byzantine).filter(|it| !it.is_empty()) {
+            let labels: Vec<String> = nodes.iter().map(|node| manifest.label(node)).collect();
+            stats.insert("faulty".to_owned(), labels.join(", ").into());
+        }
 
-    verdict.faults = results::vacuity::count_faults(&faults);
-    let signatures = Vec::from_iter(causes(&verdict).into_iter().map(|it| it.signature));
-    if !signatures.is_empty() {
-        verdict.stats.insert("signatures".to_owned(), serde_json::json!(signatures));
+        stats.insert("seed".to_owned(), manifest.seed.into());
+        if let Some(digest) = manifest.digest.get("run") {
+            stats.insert("digest".to_owned(), digest.clone().into());
+        }
+        stats.extend(manifest.internal.repeats_with.clone().map(|it| ("repeat".into(), it.into())));
+        stats.insert("directory".to_owned(), run.path().display().to_string().into());
+
+        verdict.faults = results::vacuity::count_faults(faults);
+        let signatures = Vec::from_iter(causes(verdict).into_iter().map(|it| it.signature));
+        if !signatures.is_empty() {
+            verdict.stats.insert("signatures".to_owned(), serde_json::json!(signatures));
+        }
     }
-    add_duration(&mut verdict, began.elapsed());
-    Ok(verdict)
 }
 
 /// Judges the history of each workload separately.

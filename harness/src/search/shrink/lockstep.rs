@@ -109,29 +109,99 @@ fn size_key(scenario: &Settings) -> (bool, usize, u32, u64, usize, Duration) {
 /// # Errors
 /// The reason why the failure could not be reproduced.
 pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
-    let Some(Start { scenario, check, mut small_runs }) = start(job)? else { return Ok(None) };
-    let recovery_limit = job.target.scenario.recovery_limit;
+    let Some(start) = start(job)? else { return Ok(None) };
+    let clock = Clock::of(job);
+    let mut reduced = minimise(job, &clock, start);
 
-    // A real-time failure that was reproduced in protocol lockstep does not need the longer default
-    // budget of real time.
-    let limit = match job.budget {
-        Some(budget) => budget,
-        None if job.prepared.backend().is_traced() => job.budget(),
-        None => BUDGET.max(job.began.elapsed() + BUDGET / 2),
-    };
-    let is_past = |time| (job.is_interrupted)() || job.began.elapsed() >= time;
-    let is_over = || is_past(limit.saturating_sub(limit / RESERVE_DIVISOR));
+    job.frontend.step("confirming the result");
+    let first = confirm_or_fall_back(job, &clock, &mut reduced);
+    let Reduced { smallest, check, runs, is_minimal, .. } = reduced;
 
+    // An interrupted run takes a moment to end.
+    let should_stop = || clock.is_past(clock.limit.mul_f64(0.98));
+    let is_traced = job.prepared.backend().is_traced();
+    let question = is_traced.then_some(Question { failure: &check, is_cancelled: &|| false });
+    let rest = Launcher { should_stop: &should_stop, question, ..job.launcher };
+    let more = (1..CONFIRMATIONS).take_while(|_| !should_stop());
+    let confirm = |_| confirm_once(&rest, &smallest, &check, detail(job));
+    let confirmation = more.map(confirm).fold(first, Confirmation::and);
+    if confirmation.rate.failed == 0 {
+        let _ = std::fs::remove_file(job.out);
+        return Err(format!(
+            "the shrunk scenario violated {check} in none of {} confirmation runs: nothing is \
+             written",
+            confirmation.rate.runs
+        ));
+    }
+
+    job.frontend.step("trying the result with other seeds, and in real time");
+    let trials = Trials::of(&rest, &smallest, &check, job.workers(), job.began + clock.limit);
+
+    Ok(Some(Shrunk {
+        path: job.out.to_owned(),
+        scenario: job.marked(&smallest),
+        original: job.target.scripted(),
+        check,
+        runs,
+        elapsed: job.began.elapsed(),
+        is_minimal,
+        confirmation,
+        is_deterministic: true,
+        trials,
+    }))
+}
+
+/// The time limit of a job.
+struct Clock<'a> {
+    began: Instant,
+    limit: Duration,
+    is_interrupted: &'a (dyn Fn() -> bool + Sync),
+}
+
+impl<'a> Clock<'a> {
+    fn of(job: &Job<'a>) -> Self {
+        // A real-time failure that was reproduced in protocol lockstep does not need the longer
+        // default budget of real time.
+        let limit = match job.budget {
+            Some(budget) => budget,
+            None if job.prepared.backend().is_traced() => job.budget(),
+            None => BUDGET.max(job.began.elapsed() + BUDGET / 2),
+        };
+        Clock { began: job.began, limit, is_interrupted: job.is_interrupted }
+    }
+
+    fn is_past(&self, time: Duration) -> bool {
+        (self.is_interrupted)() || self.began.elapsed() >= time
+    }
+
+    fn is_over(&self) -> bool {
+        self.is_past(self.limit.saturating_sub(self.limit / RESERVE_DIVISOR))
+    }
+}
+
+struct Reduced {
+    smallest: Settings,
+    /// The failing scenarios to fall back to, the smallest last.
+    larger: Vec<Settings>,
+    check: Signature,
+    runs: u64,
+    is_minimal: bool,
+}
+
+/// Searches for the smallest failing scenario, and saves each improvement.
+fn minimise(job: &Job<'_>, clock: &Clock<'_>, start: Start) -> Reduced {
+    let Start { scenario, check, mut small_runs } = start;
     // The end of the current phase, in milliseconds since the job began.
     let deadline_ms = AtomicU64::new(u64::MAX);
     let begin_phase = |time: Duration| {
         deadline_ms.store((job.began.elapsed() + time).as_millis() as u64, Ordering::Relaxed);
     };
     let is_phase_over = || {
-        is_over() || job.began.elapsed().as_millis() as u64 >= deadline_ms.load(Ordering::Relaxed)
+        clock.is_over()
+            || job.began.elapsed().as_millis() as u64 >= deadline_ms.load(Ordering::Relaxed)
     };
 
-    let display = (job.display)(check.check(), job.began, limit);
+    let display = (job.display)(check.check(), job.began, clock.limit);
     let launcher = Launcher { should_stop: &is_phase_over, ..job.launcher };
     let best = Best::default();
     let save = |one: &Settings, rate: Rate| {
@@ -166,9 +236,9 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
     let mut smallest = scenario.clone();
     if is_traced && !is_explicit(&smallest) {
         // A generated workload stays expensive, so it gets only part of the budget at first.
-        begin_phase(limit / SEARCH_DIVISOR);
+        begin_phase(clock.limit / SEARCH_DIVISOR);
         smallest = reduce(&shrinker, smallest);
-        begin_phase(limit);
+        begin_phase(clock.limit);
         smallest = script_again(&smallest).unwrap_or(smallest);
     }
 
@@ -177,15 +247,17 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
         script_again(&reduced).map_or(reduced, |scripted| reduce(shrinker, scripted))
     };
     // Under the tracer, a restart costs as much as the first reduction.
-    begin_phase(if is_traced { limit } else { limit / FIRST_REDUCTION_DIVISOR });
+    begin_phase(if is_traced { clock.limit } else { clock.limit / FIRST_REDUCTION_DIVISOR });
     smallest = reduce(&shrinker, smallest);
 
     for round in 0..RESTARTS_MAX {
-        if best.is_small(if is_traced { TRACED_OPERATIONS } else { SMALL_OPERATIONS }) || is_over()
+        if best.is_small(if is_traced { TRACED_OPERATIONS } else { SMALL_OPERATIONS })
+            || clock.is_over()
         {
             break;
         }
-        begin_phase(limit / SEARCH_DIVISOR);
+
+        begin_phase(clock.limit / SEARCH_DIVISOR);
         smallest = best.get().unwrap_or(smallest);
         let next = match &mut small_runs {
             Some(search) if round % 2 == 1 || is_traced => {
@@ -197,79 +269,56 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
         };
         if let Some(next) = next {
             save(&next, Rate { runs: 1, failed: 1 });
-            begin_phase(limit / RESTART_DIVISOR);
+            begin_phase(clock.limit / RESTART_DIVISOR);
             reduce(&shrinker, next);
         }
     }
 
-    begin_phase(limit);
+    begin_phase(clock.limit);
     // Of equal scenarios, prefer the later one, which may have simpler settings.
     let other = best.get().filter(|it| size_key(it) < size_key(&smallest));
     smallest = reduce(&shrinker, other.unwrap_or(smallest));
-    if !is_over() {
-        smallest = seed_search::unpin(&shrinker, smallest, recovery_limit);
+    if !clock.is_over() {
+        smallest = seed_search::unpin(&shrinker, smallest, job.target.scenario.recovery_limit);
     }
 
-    let mut is_minimal = !is_over();
+    let is_minimal = !clock.is_over();
     let runs = shrinker.runs();
     let mut larger =
         Vec::from_iter(shrinker.into_accepted().into_iter().map(|it| it.0).chain([scenario]));
     larger.sort_by_cached_key(|it| Reverse(size_key(it)));
-    drop(display);
+    Reduced { smallest, larger, check, runs, is_minimal }
+}
 
-    // A product's trace events would bury the requests that a reader can repeat.
-    let detail = if is_traced { Detail::Outline } else { Detail::Everything };
-    let confirm = |launcher, it: &Settings| confirm_once(launcher, it, &check, detail);
-    job.frontend.step("confirming the result");
+fn confirm_or_fall_back(job: &Job<'_>, clock: &Clock<'_>, reduced: &mut Reduced) -> Confirmation {
+    let Reduced { smallest, larger, check, is_minimal, .. } = reduced;
+    let detail = detail(job);
+    let confirm = |launcher, it: &Settings| confirm_once(launcher, it, check, detail);
+
     // A broken cluster can make the rest of a run very slow, so the run may be cut short. Only if it
     // has not failed by then is it repeated without a limit, because there is no result without it.
-    let is_late = || is_past(limit.mul_f64(0.9));
+    let is_late = || clock.is_past(clock.limit.mul_f64(0.9));
     let limited = Launcher { should_stop: &is_late, ..job.launcher };
-    let mut first = if is_late() { Confirmation::default() } else { confirm(&limited, &smallest) };
+    let mut first = if is_late() { Confirmation::default() } else { confirm(&limited, smallest) };
     if first.rate.runs == 0 {
-        let question = Some(Question { failure: &check, is_cancelled: &|| false });
-        first = confirm_once(&Launcher { question, ..job.launcher }, &smallest, &check, detail);
+        let question = Some(Question { failure: check, is_cancelled: &|| false });
+        first = confirm_once(&Launcher { question, ..job.launcher }, smallest, check, detail);
     }
 
     // Candidate runs stop at the failure. In a complete run, the check may report a different
     // failure instead. If so, fall back to a larger scenario.
     while first.rate == (Rate { runs: 1, failed: 0 })
-        && !is_past(limit * 2)
+        && !clock.is_past(clock.limit * 2)
         && let Some(next) = larger.pop()
     {
-        (first, smallest, is_minimal) = (confirm(&job.launcher, &next), next, false);
+        (first, *smallest, *is_minimal) = (confirm(&job.launcher, &next), next, false);
     }
+    first
+}
 
-    // An interrupted run takes a moment to end.
-    let should_stop = || is_past(limit.mul_f64(0.98));
-    let question = is_traced.then_some(Question { failure: &check, is_cancelled: &|| false });
-    let rest = Launcher { should_stop: &should_stop, question, ..job.launcher };
-    let more = (1..CONFIRMATIONS).take_while(|_| !should_stop());
-    let confirmation = more.map(|_| confirm(&rest, &smallest)).fold(first, Confirmation::and);
-
-    if confirmation.rate.failed == 0 {
-        let _ = std::fs::remove_file(job.out);
-        return Err(format!(
-            "the shrunk scenario violated {check} in none of {} confirmation runs: nothing is \
-             written",
-            confirmation.rate.runs
-        ));
-    }
-
-    job.frontend.step("trying the result with other seeds, and in real time");
-    let trials = Trials::of(&rest, &smallest, &check, job.workers(), job.began + limit);
-    Ok(Some(Shrunk {
-        path: job.out.to_owned(),
-        scenario: job.marked(&smallest),
-        original: job.target.scripted(),
-        check,
-        runs,
-        elapsed: job.began.elapsed(),
-        is_minimal,
-        confirmation,
-        is_deterministic: true,
-        trials,
-    }))
+fn detail(job: &Job<'_>) -> Detail {
+    // A product's trace events would bury the requests that a reader can repeat.
+    if job.prepared.backend().is_traced() { Detail::Outline } else { Detail::Everything }
 }
 
 /// Whether a scenario scripts its operations, so that the passes can remove them.
