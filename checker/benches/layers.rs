@@ -183,6 +183,7 @@ fn answers() {
             }
         })
     };
+
     for (name, values) in [("violation-unique", 0), ("violation-search", 5)] {
         let (history, violation) = wrong(values).expect("most changes break a history");
         measure(
@@ -196,6 +197,7 @@ fn answers() {
             |history| verify_violation(history, &spec, &violation),
         );
     }
+
     let history = build(&events(PLAIN));
     let mut orders = Vec::new();
     let mut sink = |order| orders.push(order);

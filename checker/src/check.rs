@@ -211,6 +211,7 @@ impl Job<'_> {
                 Some(prefilter) => prefilter(operations, indexes),
                 None => indexes,
             };
+
             let mut verdict = encode(operations, &indexes, &mut model).map(|calls| {
                 let mut meter = Meter::new(self.budget, &account);
                 if let Err(exhausted) = meter.keep(bytes_of(&calls)) {
@@ -223,11 +224,13 @@ impl Job<'_> {
                 let key = Key { operations, model, calls, with_order, has_full_history: true };
                 judge(key, self.methods, &mut meter).unwrap_or_else(KeyVerdict::Unknown)
             });
+
             if let (Some(sink), Ok(KeyVerdict::Valid(_, order))) = (self.sink, &mut verdict)
                 && let Some(order) = order.take()
             {
                 sink(Linearization { key: key.clone(), order });
             }
+
             let is_unknown =
                 |index: &&u32| operations[**index as usize].outcome == Outcome::Unknown;
             let unknown = match verdict {
@@ -236,6 +239,7 @@ impl Job<'_> {
             };
             (Undecided { key, operations: count, unknown }, verdict)
         };
+
         // A single key does not justify starting the thread pool.
         let judged: Vec<Judged> = if keys.len() == 1 {
             keys.into_iter().map(judge_one).collect()
@@ -442,6 +446,7 @@ fn search_key<M: Model>(
     if !methods.contains(&Method::Search) {
         return Err(Exhausted::Methods);
     }
+
     let Key { operations, model: unrefined, calls: all, with_order, has_full_history } = key;
     let (mut model, mut calls) = (unrefined.clone(), all.clone());
     model.refine(&mut calls);
@@ -453,6 +458,7 @@ fn search_key<M: Model>(
         }
         SearchResult::Stuck(stuck) => stuck,
     };
+
     if stuck.used_lookahead {
         stuck = match search(&model, &calls, Options::explain(EXPLAIN_STEPS_MAX), meter) {
             Ok(SearchResult::Stuck(stuck)) => stuck,
@@ -463,6 +469,7 @@ fn search_key<M: Model>(
             }
         };
     }
+
     Ok(KeyVerdict::Violation(explain(
         operations,
         &unrefined,
@@ -495,6 +502,7 @@ fn combine(history: &History, judged: Vec<Judged>) -> Result<Verdict, ModelError
     let mut decided_keys = Vec::new();
     let (mut undecided_keys, mut undecided_operations) = (0, 0);
     let mut error: Option<ModelError> = None;
+
     for (about, verdict) in judged {
         match verdict {
             Ok(KeyVerdict::Valid(method, _)) => {
@@ -526,6 +534,7 @@ fn combine(history: &History, judged: Vec<Judged>) -> Result<Verdict, ModelError
             }
         }
     }
+
     if let Some(error) = error {
         return Err(error);
     }
@@ -533,6 +542,7 @@ fn combine(history: &History, judged: Vec<Judged>) -> Result<Verdict, ModelError
         violation.stats = stats;
         return Ok(Verdict::Violation(violation));
     }
+
     Ok(match exhausted {
         Some(exhausted) => {
             stats.keys -= undecided_keys;

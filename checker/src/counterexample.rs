@@ -25,6 +25,7 @@ pub(crate) fn of_stuck<Op>(
     let culprit = operation(stuck.call);
     let cut = culprit.completed.unwrap_or(culprit.invoked);
     let since = since.map(operation);
+
     let begins = since.map_or(String::new(), |since| {
         format!(
             "{} determines the state, so operations that completed before it are irrelevant, and \
@@ -32,6 +33,7 @@ pub(crate) fn of_stuck<Op>(
             brief(since)
         )
     });
+
     // If minimisation dropped elements of a set, the printed states lack those elements, and the
     // message must mention the omission.
     let apart = match *values_left_out && stuck.states.iter().any(|state| state.starts_with('{')) {
@@ -39,6 +41,7 @@ pub(crate) fn of_stuck<Op>(
         false => "",
     };
     let values = if *values_left_out { format!(", or {left_out}") } else { String::new() };
+
     Violation {
         key: None,
         operations: select(operations, calls, kept),
@@ -185,6 +188,7 @@ pub(crate) fn of_evidence(
     let values: Vec<String> =
         evidence.values.iter().map(|&value| describe(register.value_text(value))).collect();
     let value = values.join(" and ");
+
     let named = |some: &[u32]| -> String {
         let some =
             some.iter().map(|&call| brief(&operations[calls[call as usize].source as usize]));
@@ -193,6 +197,7 @@ pub(crate) fn of_evidence(
     let ended_before = |pair: &[u32]| {
         format!("{} had ended before {} began", named(&pair[..1]), named(&pair[1..]))
     };
+
     let number_left_by = |call: u32| match calls[call as usize].op {
         RegisterOp::Read(value)
         | RegisterOp::NotEqual(value)
@@ -201,6 +206,7 @@ pub(crate) fn of_evidence(
     };
     let text = |value: u32| describe(register.value_text(value));
     let left_by = |call: u32| text(number_left_by(call));
+
     let why = match evidence.anomaly {
         Anomaly::NeverWritten => {
             let initial = describe(register.value_text(register.initial_number()));
@@ -219,6 +225,7 @@ pub(crate) fn of_evidence(
                     let both = put(operation).zip(seen.as_ref());
                     both.is_some_and(|(put, seen)| put.differs_only_in_type(seen))
                 });
+
             match (refused, alike) {
                 (Some(refused), _) => format!(
                     "the value {value} was observed but never written: {} was reported as a \
@@ -236,6 +243,7 @@ pub(crate) fn of_evidence(
                 ),
             }
         }
+
         Anomaly::Fork => format!(
             "{} both replaced the value {value}, which the register held only once",
             named(&evidence.cited)
@@ -243,6 +251,7 @@ pub(crate) fn of_evidence(
         Anomaly::Cycle => format!(
             "cas cycle: each of the values {value} is written only by a cas from another of them"
         ),
+
         Anomaly::OutOfOrder => {
             let order = ended_before(&evidence.cited);
             match &values[..] {
@@ -252,6 +261,7 @@ pub(crate) fn of_evidence(
                 _ => format!("{order}, which is the only write of the value {value}"),
             }
         }
+
         Anomaly::Interleaved => {
             let pairs: Vec<String> = evidence
                 .cited
@@ -273,6 +283,7 @@ pub(crate) fn of_evidence(
                 }
                 _ => String::new(),
             };
+
             // Each cited pair orders one block (a chain of values linked by cas) before the other.
             // If the pairs cite different values of one block, also name the cas operations that
             // link those values.
@@ -284,6 +295,7 @@ pub(crate) fn of_evidence(
                 [_, last] => vec![[register.initial_number(), last]],
                 _ => Vec::new(),
             };
+
             let link = |[one, two]: [u32; 2]| {
                 let (from, to, chain) =
                     [(one, two), (two, one)].into_iter().find_map(|(from, to)| {
@@ -295,9 +307,11 @@ pub(crate) fn of_evidence(
                 };
                 Some(format!("; yet {by} led from {from} to {to} with no other write in between"))
             };
+
             let links: String = blocks.into_iter().filter_map(link).collect();
             format!("{initial}{}{links}; no value was written twice", pairs.join("; but "))
         }
+
         Anomaly::SpuriousCasFailure => format!(
             "{} failed its precondition, but the register held {value} throughout: {}",
             named(&evidence.cited[..1]),
@@ -313,6 +327,7 @@ pub(crate) fn of_evidence(
             }
         ),
     };
+
     let implies = "every value is written at most once, and these include all writes of their \
         values; a linearization of the whole history would remain valid without the other values, \
         reads and failed cas";

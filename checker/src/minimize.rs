@@ -324,6 +324,7 @@ impl<M: Model> Minimizer<'_, M> {
         // later completion only because the calls invoked after the cut were dropped.
         let cut = self.stuck.position;
         let since = self.since.map(|since| self.call(since).clone());
+
         let mut chosen: Vec<Call<M::Op>> = Vec::with_capacity(rest.len());
         // Calls concurrent with the anchor may have been placed before it.
         let mut hidden = Vec::new();
@@ -334,6 +335,7 @@ impl<M: Model> Minimizer<'_, M> {
             if (late || early) && self.observes(index) || self.since == Some(index) {
                 continue;
             }
+
             let (until, required) =
                 if late { (u32::MAX, false) } else { (call.until, call.required) };
             if early && required {
@@ -343,6 +345,7 @@ impl<M: Model> Minimizer<'_, M> {
             let invoked = if early { 0 } else { call.invoked };
             chosen.push(Call { source: place, invoked, until, required, ..call.clone() });
         }
+
         let mut clearing = Vec::new();
         if left_out {
             let kept: FxHashSet<u32> = rest.iter().copied().collect();
@@ -358,6 +361,7 @@ impl<M: Model> Minimizer<'_, M> {
             let gone: Vec<&M::Op> = gone.map(|(_, call)| &call.op).collect();
             clearing = (self.reduction.mask)(&mut chosen, &gone);
         }
+
         let mut tried = if left_out { (self.reduction.stand_ins)(&chosen) } else { Vec::new() };
         tried.extend(chosen);
         let mut model = self.model.clone();
@@ -365,6 +369,7 @@ impl<M: Model> Minimizer<'_, M> {
         let options = Options::explain(STEPS_MAX);
         self.calls_left =
             self.calls_left.checked_sub(tried.len() as u64).ok_or(Exhausted::Stopped)?;
+
         let state = since.as_ref().and_then(|since| self.model.state_after(&since.op));
         let state = state.unwrap_or_else(|| model.initial());
         let cleared = clearing.iter().try_fold(state.clone(), |state, op| model.step(&state, op));
@@ -372,10 +377,12 @@ impl<M: Model> Minimizer<'_, M> {
             Configuration { state: cleared.unwrap_or(state), done: Vec::new(), hidden };
         let start =
             Start { at: since.map_or(0, |since| since.until), configurations: vec![configuration] };
+
         let SearchResult::Stuck(stuck) = search_from(&model, &start, &tried, options, meter)?
         else {
             return Ok(false);
         };
+
         let culprit = rest[tried[stuck.call as usize].source as usize];
         self.kept =
             rest.into_iter().filter(|&call| self.call(call).invoked <= stuck.position).collect();

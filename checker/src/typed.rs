@@ -185,6 +185,7 @@ fn to_history<'a, I, O, T: Ord, K: Eq + Hash>(
         }
     }
     events.sort_unstable();
+
     let name = Name::from("operation");
     let mut key_numbers: FxHashMap<K, i64> = FxHashMap::default();
     let mut untyped: Vec<history::Operation> = Vec::with_capacity(operations.len());
@@ -196,6 +197,7 @@ fn to_history<'a, I, O, T: Ord, K: Eq + Hash>(
             (operation.outcome, operation.completed) = (Outcome::Ok(Value::Null), Some(point));
             continue;
         }
+
         let next_number = key_numbers.len() as i64;
         let number = *key_numbers.entry(key(&operations[index].input)).or_insert(next_number);
         call_ranks[index] = untyped.len();
@@ -209,6 +211,7 @@ fn to_history<'a, I, O, T: Ord, K: Eq + Hash>(
             completed: None,
         });
     }
+
     Ok(History::from_operations(untyped))
 }
 

@@ -48,6 +48,7 @@ impl JudgedBy for UnorderedQueue {
                 expected: "it is a list of the values in it",
             })?,
         };
+
         let operations = job.history().operations();
         let mut places: FxHashMap<&Option<Value>, usize> = FxHashMap::default();
         let mut keys: Vec<(&Option<Value>, Vec<&Operation>)> = Vec::new();
@@ -58,6 +59,7 @@ impl JudgedBy for UnorderedQueue {
             });
             keys[place].1.push(operation);
         }
+
         let mut stats =
             Stats { operations: operations.len() as u64, keys: 0, methods: BTreeMap::new() };
         let (mut first, mut undecided) = (None::<Violation>, Vec::new());
@@ -77,6 +79,7 @@ impl JudgedBy for UnorderedQueue {
                     Verdict::Unknown(unknown) => exhausted = unknown.exhausted,
                 }
             }
+
             if found == KeyResult::Undecided {
                 let unknown = of_key.iter().filter(|op| op.outcome == Outcome::Unknown).count();
                 let operations = of_key.len() as u64;
@@ -84,6 +87,7 @@ impl JudgedBy for UnorderedQueue {
                 undecided.push(Undecided { key, operations, unknown });
                 continue;
             }
+
             stats.keys += 1;
             *stats.methods.entry(method).or_default() += 1;
             if let KeyResult::Violation(mut violation) = found
@@ -93,6 +97,7 @@ impl JudgedBy for UnorderedQueue {
                 first = Some(*violation);
             }
         }
+
         Ok(match first {
             Some(violation) => Verdict::Violation(Box::new(Violation { stats, ..violation })),
             None if undecided.is_empty() => Verdict::Valid(stats),
@@ -207,6 +212,7 @@ fn judge(operations: &[&Operation], initial: &[Value]) -> Result<KeyResult, Mode
         of_value.spare += 1;
         of_value.since = Some(Point { position: 0, line: 0 });
     }
+
     // Invocations and completions. Indeterminate operations never complete.
     let mut events: Vec<(Point, bool, usize)> = Vec::with_capacity(2 * operations.len());
     for (place, operation) in operations.iter().enumerate() {
@@ -224,6 +230,7 @@ fn judge(operations: &[&Operation], initial: &[Value]) -> Result<KeyResult, Mode
         }
     }
     events.sort_unstable();
+
     let has_unknown_dequeue = operations.iter().any(|operation| is_unknown_dequeue(operation));
     let mut present: i64 = counts.values().map(|of_value| of_value.present()).sum();
     let mut pinned = counts.values().filter(|of_value| of_value.is_pinned()).count() as i64;
@@ -231,6 +238,7 @@ fn judge(operations: &[&Operation], initial: &[Value]) -> Result<KeyResult, Mode
     // The last event after which the queue may have been empty.
     let mut last_empty = None;
     let (mut duplicate_periods, mut empty) = (Vec::new(), Vec::new());
+
     for &(at, completes, place) in &events {
         let operation = operations[place];
         let Some(kind) = role(operation)? else { continue };
@@ -249,6 +257,7 @@ fn judge(operations: &[&Operation], initial: &[Value]) -> Result<KeyResult, Mode
                     operations, operation, value, at,
                 ))));
             }
+
             present += of_value.present() - before.present();
             pinned += i64::from(of_value.is_pinned()) - i64::from(before.is_pinned());
             if of_value.is_quiescent() && !has_unknown_dequeue {
@@ -258,6 +267,7 @@ fn judge(operations: &[&Operation], initial: &[Value]) -> Result<KeyResult, Mode
                 (of_value.since, of_value.enqueues_before) = (None, of_value.enqueues_invoked);
             }
         }
+
         unknown_dequeues += i64::from(matches!(kind, Role::UnknownDequeue));
         if let (Role::EmptyDequeue, true) = (kind, completes) {
             if last_empty.is_none_or(|clear| clear < operation.invoked) {
@@ -266,10 +276,12 @@ fn judge(operations: &[&Operation], initial: &[Value]) -> Result<KeyResult, Mode
             }
             empty.push((operation.invoked, at));
         }
+
         if pinned == 0 && present <= unknown_dequeues {
             last_empty = Some(at);
         }
     }
+
     let end = events.last().map(|(at, ..)| *at);
     let left = counts.values().filter(|of_value| of_value.has_duplicates());
     // The initial contents precede every event.

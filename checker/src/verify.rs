@@ -69,6 +69,7 @@ pub fn verify_linearization(
     let operations = history.operations();
     let mut placed = vec![false; operations.len()];
     let mut keys = HashSet::new();
+
     for Linearization { key, order } in orders.iter().filter(|one| !one.order.is_empty()) {
         let mut replay = Replay::new(spec);
         let mut last_invocation = 0;
@@ -76,15 +77,18 @@ pub fn verify_linearization(
             let fresh = placed.get_mut(index as usize).filter(|placed| !**placed);
             *fresh.ok_or(VerifyError::NotOnce(index))? = true;
             let operation = &operations[index as usize];
+
             let done = operation.completed.filter(|_| operation.outcome != Outcome::Unknown);
             if done.is_some_and(|point| point.position < last_invocation) {
                 return Err(VerifyError::TooLate(operation.to_string()));
             }
             last_invocation = last_invocation.max(operation.invoked.position);
+
             replay
                 .apply(operation)
                 .ok_or_else(|| VerifyError::DoesNotFit(operation.to_string()))?;
         }
+
         // A second order for one key would restart from the initial state.
         let split = spec.kind != ModelKind::MultiRegister;
         let foreign = |&index: &u32| split && operations[index as usize].key != *key;
@@ -92,6 +96,7 @@ pub fn verify_linearization(
             return Err(VerifyError::NotOnce(order[0]));
         }
     }
+
     match operations
         .iter()
         .zip(placed)
@@ -121,6 +126,7 @@ pub fn verify_violation(
             return Err(VerifyError::Foreign(operation.to_string()));
         }
     }
+
     // Operations that completed before the anchor began are irrelevant.
     let since = match violation.since {
         None => None,
@@ -138,6 +144,7 @@ pub fn verify_violation(
         let done = operation.completed.filter(|_| operation.outcome != Outcome::Unknown);
         since.as_ref().is_some_and(|(begun, ..)| done.is_some_and(|done| done < *begun))
     };
+
     // An omitted operation must be invoked after the cut, be read-only, or concern a value that the
     // counterexample does not mention. In a register, unmentioned values are replaced by an
     // anonymous value that may be written at any time. In a queue, they do not affect the order of
@@ -150,6 +157,7 @@ pub fn verify_violation(
     let elements: HashSet<&Value> =
         violation.operations.iter().filter(|op| &*op.f != "read").map(|op| &op.input).collect();
     let mentioned: HashSet<&Value> = violation.operations.iter().flat_map(values_of).collect();
+
     for operation in history.operations() {
         let of_key = spec.kind == ModelKind::MultiRegister || operation.key == violation.key;
         let early = operation.invoked.position < violation.cut.position;
@@ -157,6 +165,7 @@ pub fn verify_violation(
         if !of_key || !early || is_shown || precedes_anchor(operation) {
             continue;
         }
+
         let Some(put) = changes(operation, spec.kind) else { continue };
         if queue && on_other_value(operation, violation, &initial(spec)) {
             others.push(queued(operation));
@@ -171,6 +180,7 @@ pub fn verify_violation(
         }
         left_out = true;
     }
+
     let is_relevant = |op: &&Operation| {
         let is_anchor = since.as_ref().is_some_and(|(begun, ..)| op.invoked == *begun);
         may_take_part(op) && !is_anchor && !precedes_anchor(op)
@@ -186,6 +196,7 @@ pub fn verify_violation(
         steps_left: STEPS_MAX,
     };
     let left = vec![true; search.operations.len()];
+
     let mut state = initial(spec);
     // Drop the initial values of a queue that an omitted operation may have dequeued.
     state.retain(|value| {
@@ -196,6 +207,7 @@ pub fn verify_violation(
         state = anchor_state;
     }
     state.retain(|value| !search.ignored.contains(value));
+
     if spec.kind == ModelKind::Counter && counter::is_out_of_bounds(&search, &state[0]) {
         return Ok(Verification::Confirmed);
     }
@@ -265,10 +277,12 @@ impl Search<'_> {
                 continue;
             }
             self.steps_left = self.steps_left.checked_sub(1)?;
+
             let waiting = || self.operations.iter().zip(&left).filter(|(_, left)| **left);
             if !waiting().any(|(operation, _)| self.must_place(operation)) {
                 return Some(true);
             }
+
             let first_done = waiting()
                 .filter(|(operation, _)| self.must_place(operation))
                 .filter_map(|(operation, _)| operation.completed)
@@ -282,6 +296,7 @@ impl Search<'_> {
                     let text = after.first().and_then(Value::as_text).map_or(0, str::len);
                     bytes_left =
                         bytes_left.checked_sub(left.len() + size_of_val(&after[..]) + text)?;
+
                     let mut left = left.clone();
                     left[place] = false;
                     // Optional operations that precede this one in real time can no longer be
@@ -293,10 +308,12 @@ impl Search<'_> {
                     stack.push((left, after));
                 }
             }
+
             if self.anonymous {
                 stack.push((left, vec![anonymous()]));
             }
         }
+
         Some(false)
     }
 }
@@ -458,6 +475,7 @@ fn apply(state: &[Value], operation: &Operation, kind: ModelKind) -> Option<Vec<
         Outcome::Failed(Some(Failure::KeyDoesNotExist)) => return same(state[0] == Value::Null),
         Outcome::Failed(None) => return None,
     };
+
     let fits = |value: &Value| answer.is_none_or(|answer| answer == value);
     let place = state.iter().position(|item| item == input);
     match (kind, &*operation.f) {

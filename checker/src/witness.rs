@@ -31,15 +31,18 @@ pub(crate) fn order_from<M: Model>(
     let observes = |index: u32| model.effect(&call(index).op) == Effect::Observe;
     let mut is_placed = vec![false; calls.len()];
     let changing: Vec<u32> = claimed.iter().copied().filter(|&index| !observes(index)).collect();
+
     // For each gap, the earliest completion among the claimed calls after it.
     let mut later_deadline = vec![u32::MAX; changing.len() + 1];
     for (gap, &index) in changing.iter().enumerate().rev() {
         later_deadline[gap] = later_deadline[gap + 1].min(deadline(call(index)));
     }
+
     let mut waiting: Vec<u32> =
         (0..calls.len() as u32).filter(|&index| observes(index) && call(index).required).collect();
     // Reversed, so that `pop` yields the earliest invocation.
     waiting.reverse();
+
     let mut ready: Vec<u32> = Vec::new();
     let mut last_invocation = 0;
     let mut order = Vec::with_capacity(calls.len());
@@ -51,6 +54,7 @@ pub(crate) fn order_from<M: Model>(
             ready.push(index);
             waiting.pop();
         }
+
         // `ready` is sorted by invocation, so one pass suffices. An observer that must wait blocks
         // all observers that were invoked after it completed.
         let mut blocked_after = u32::MAX;
@@ -66,6 +70,7 @@ pub(crate) fn order_from<M: Model>(
             }
             !fits
         });
+
         let Some(&index) = changing.get(gap) else { break };
         let next = call(index);
         last_invocation = last_invocation.max(next.invoked);
@@ -75,9 +80,11 @@ pub(crate) fn order_from<M: Model>(
         if late {
             return None;
         }
+
         state = model.step(&state, &next.op)?;
         order.push(index);
     }
+
     let all = calls.iter().zip(is_placed).all(|(call, placed)| placed || !call.required);
     all.then_some(order)
 }

@@ -119,11 +119,13 @@ fn objects() {
             &|events, budget| linearizable(&ModelSpec::natural(kind), events, budget),
         );
     }
+
     compare(
         "object/unordered-queue",
         &|length, is_valid| object(ModelKind::Queue, 0, length, is_valid),
         &|events, budget| linearizable(&UnorderedQueue::default(), events, budget),
     );
+
     for (name, load, read_every) in CROWDS {
         let crowd = |operations: usize| Crowd {
             load,
@@ -140,6 +142,7 @@ fn objects() {
             }
             events
         };
+
         let spec = ModelSpec::natural(crowd(0).kind());
         compare(&format!("object/{name}"), &generate, &|events, budget| {
             linearizable(&spec, events, budget)

@@ -65,6 +65,7 @@ impl Service {
             let numbered = (first as i64..).zip(&self.log[from..]);
             Value::list(numbered.map(|(number, id)| list(&[number, id + error])))
         };
+
         match self.kind {
             Kind::Bank | Kind::Ledger => {
                 let opening = if self.kind == Kind::Bank { 5 * self.length as i64 } else { 0 };
@@ -125,6 +126,7 @@ fn stream(length: usize, is_valid: bool) -> Vec<Event> {
     let (mut log, mut fetched, mut acknowledged) = (Vec::new(), 0, 0);
     let mut events = Vec::new();
     append(&mut events, [("subscribe", object(&json!({"consumer": "c"})), Value::Null)]);
+
     events.extend(concurrent(length, |turn, random| {
         let (f, input, output) = match random.below(6) {
             0 => {
@@ -155,6 +157,7 @@ fn stream(length: usize, is_valid: bool) -> Vec<Event> {
         };
         (f, object(&input), object(&output))
     }));
+
     let last = log.len();
     if !is_valid {
         log.drain(last - CLIENTS..last - 1);

@@ -37,21 +37,25 @@ pub fn judge(
         overlap: 100,
         crash: 0,
     };
+
     let mut random = Random::new(seed);
     let mut events = linearizable(&spec, shape, &mut random);
     for _ in 0..changes {
         mutate(&mut events, &mut random);
     }
+
     let mut builder = HistoryBuilder::new();
     for event in events {
         builder.push(event)?;
     }
     let history = builder.finish();
+
     let stopwatch = Stopwatch::start();
     let stop = || stopwatch.elapsed() > TIME_MAX;
     let budget = Budget { should_stop: &stop, bytes_max: 4 << 30 };
     let verdict = checker::check(&history, &spec, &budget)?;
     let seconds = stopwatch.elapsed().as_secs_f64();
+
     let told = match &verdict {
         Verdict::Valid(stats) => format!("valid\t{:?}", stats.methods),
         Verdict::Violation(violation) => {

@@ -66,6 +66,7 @@ pub(super) fn order(
             KvOp::Append(_) | KvOp::Get(_) => {}
         }
     }
+
     let mut clusters: Vec<usize> = (0..origin).collect();
     let mut successors = vec![None; origin + 1];
     for (get, call) in calls.iter().enumerate() {
@@ -75,6 +76,7 @@ pub(super) fn order(
             |at: usize| at == text.len() || appends.starting(&text[at..]).next().is_some();
         let (root, mut at) = only(puts.starting(&text).filter(|put| continues(put.1)))?;
         clusters[get] = root;
+
         let mut last = root;
         while at < text.len() {
             let (append, length) = only(appends.starting(&text[at..]))?;
@@ -86,6 +88,7 @@ pub(super) fn order(
             (last, at) = (append, at + length);
         }
     }
+
     // The first completion and the last invocation of each cluster.
     let mut zones = vec![(u32::MAX, 0); origin + 1];
     for (call, &cluster) in calls.iter().zip(&clusters) {
@@ -93,6 +96,7 @@ pub(super) fn order(
     }
     let mut roots: Vec<usize> = (0..origin).filter(|&root| zones[root].0 != u32::MAX).collect();
     roots.sort_by_key(|&root| u64::from(zones[root].0) + u64::from(zones[root].1));
+
     let heads = successors[origin].into_iter().chain(roots);
     let writes = heads.flat_map(|head| std::iter::successors(Some(head), |&last| successors[last]));
     let writes: Vec<u32> = writes.map(|write| write as u32).collect();

@@ -49,9 +49,11 @@ fn appends(start: usize, calls: &[Call<LogOp>]) -> Option<Vec<u32>> {
         };
         deadlines[count] = call.until.min(*deadlines.get(count)?);
     }
+
     for count in (1..deadlines.len()).rev() {
         deadlines[count - 1] = deadlines[count - 1].min(deadlines[count]);
     }
+
     let mut unindexed = unindexed.into_iter().peekable();
     let (mut open, mut by_value) = (BTreeSet::<(u32, u32, u32)>::new(), BTreeSet::new());
     let mut order = Vec::new();
@@ -60,6 +62,7 @@ fn appends(start: usize, calls: &[Call<LogOp>]) -> Option<Vec<u32>> {
             order.push(owner);
             continue;
         }
+
         let mut deadline = open.first().map_or(u32::MAX, |first| first.0).min(deadlines[slot + 1]);
         while let Some((index, value, call)) = unindexed.next_if(|next| next.2.invoked < deadline) {
             open.insert((call.until, value, index));
@@ -69,6 +72,7 @@ fn appends(start: usize, calls: &[Call<LogOp>]) -> Option<Vec<u32>> {
         if deadline == u32::MAX {
             break;
         }
+
         let wanted = longest.get(start + slot).copied().unwrap_or(open.first()?.1);
         let &(value, until, index) =
             by_value.range((wanted, 0, 0)..).next().filter(|next| next.0 == wanted)?;
@@ -76,5 +80,6 @@ fn appends(start: usize, calls: &[Call<LogOp>]) -> Option<Vec<u32>> {
         by_value.remove(&(value, until, index));
         order.push(index);
     }
+
     Some(order)
 }

@@ -90,7 +90,7 @@ impl Event {
     /// # Errors
     /// The field is absent, or has another type.
     pub fn text(&self, field: &str) -> Result<&str, Malformed> {
-        self.field(field, "a non-empty string", |it| it.as_str().filter(|it| !it.is_empty()))
+        self.field(field, "a non-empty string", |it| it.as_str().filter(|text| !text.is_empty()))
     }
 
     /// A required list of node ids, with duplicates preserved.

@@ -43,11 +43,12 @@ impl Property {
         if let Some(event) = self.needs.iter().find(|event| !supply.has(event)) {
             return Outcome::Skipped { why: format!("the traces do not supply `{event}`") };
         }
+
         let mut gaps = traces.gaps().to_vec();
         let missing = self.needs.iter().find(|event| !traces.has(event));
         // If no node traces a required event, such as a vote, an apparent violation may be due to
         // missing instrumentation, and is reported as unknown.
-        let lacks_votes = self.needs.iter().any(|it| *it != "decide" && !traces.has(it));
+        let lacks_votes = self.needs.iter().any(|event| *event != "decide" && !traces.has(event));
         match (self.find)(traces) {
             Ok(Some(Violation { why, .. })) if lacks_votes => {
                 gaps.insert(0, format!("no node traces `{}`, but {why}", missing.unwrap_or(&"")));
@@ -63,6 +64,7 @@ impl Property {
             Ok(None) => {}
             Err(Malformed(problem)) => gaps.insert(0, problem),
         }
+
         match missing {
             _ if !gaps.is_empty() => Outcome::Unknown { gaps },
             None => match self.needs.iter().find(|event| is_only_byzantine(traces, event)) {

@@ -185,6 +185,7 @@ fn gather(
         dequeue_invoked: NEVER,
         dequeue_completed: NEVER,
     };
+
     for (place, &value) in (0_u64..).zip(initial) {
         let item =
             Item { enqueue_invoked: 2 * place, enqueue_completed: 2 * place + 1, ..fresh(value) };
@@ -192,6 +193,7 @@ fn gather(
             return Err(None);
         }
     }
+
     for (index, call) in (0_u32..).zip(calls) {
         let QueueOp::Enqueue(value) = call.op else { continue };
         let item = Item {
@@ -204,6 +206,7 @@ fn gather(
             return Err(None);
         }
     }
+
     for (index, call) in (0_u32..).zip(calls) {
         match call.op {
             QueueOp::Enqueue(_) => {}
@@ -225,6 +228,7 @@ fn gather(
             }
         }
     }
+
     let mut items: Vec<Item> = items.into_iter().flatten().collect();
     items.retain(|item| item.enqueue_completed != NEVER || item.dequeue != NONE);
     Ok((items, empties, unknown))

@@ -300,6 +300,7 @@ impl Row {
             segment.sort_by_key(|(time, _)| *time);
             order.extend(segment.drain(..).map(|(_, call)| call).filter(|&call| call != NONE));
         };
+
         let (mut enqueued, mut dequeued) = (0, 0);
         let mut unknown = self.unknown.iter();
         for &(step, _) in &self.steps {
@@ -316,6 +317,7 @@ impl Row {
                     continue;
                 }
             };
+
             let enqueue = self.enqueues.entry(enqueue);
             enqueued = enqueued.max(enqueue.invoked_at);
             segment.push((enqueued, enqueue.call));
@@ -324,6 +326,7 @@ impl Row {
                 segment.push((dequeued, dequeue.call));
             }
         }
+
         for left in self.enqueues.iter().map(|left| self.enqueues.entry(left)) {
             if left.completed_at != NEVER {
                 enqueued = enqueued.max(left.invoked_at);

@@ -112,6 +112,7 @@ impl DurableBeforeSent {
         {
             self.messages.synced(Place::new(node, &event.head), idx);
         }
+
         match &event.kind {
             TraceKind::Vote(_) if cluster.supply.is_early("vote") => {}
             TraceKind::Vote(vote) if vote.granted && !vote.pre => {
@@ -127,6 +128,7 @@ impl DurableBeforeSent {
                 if is_delayed || hard.term == term && hard.vote.as_ref() == Some(&vote.cand) {
                     return;
                 }
+
                 let place = Place::new(node, &event.head);
                 let durable = hard.vote.as_ref().filter(|_| hard.term == term);
                 if let Some(unknown) = cluster.unknown_name(durable.into_iter().chain([&vote.cand]))
@@ -138,6 +140,7 @@ impl DurableBeforeSent {
                     ));
                     return;
                 }
+
                 // A mismatched candidate may be a tracing fault; `finish` decides.
                 let votes = match durable {
                     Some(_) => {
@@ -158,6 +161,7 @@ impl DurableBeforeSent {
                     Outcome::Violation { why, events, focus: Focus::term(term) }
                 });
             }
+
             TraceKind::Commit(commit) if commit.src == event.head.node => {
                 let term = event.head.term;
                 if state.leading.is_some_and(|leading| leading.term == term)
@@ -169,6 +173,7 @@ impl DurableBeforeSent {
                     self.claim(node, commit, log, event, cluster);
                 }
             }
+
             // The node rejoined with an empty disk, and the leader may have counted an
             // acknowledgement that the node sent before it lost its disk.
             TraceKind::Commit(_) if cluster.replaced.get(&node) >= Some(&event.head.term) => {}
@@ -270,6 +275,7 @@ impl DurableBeforeSent {
             if durable >= matched {
                 continue;
             }
+
             let violations = self.too_early.entry((term, leader)).or_default();
             let violations = violations.entry(learned).or_default();
             violations.offer(matched, place, || {
@@ -290,6 +296,7 @@ impl DurableBeforeSent {
                 Outcome::Violation { why, events, focus }
             });
         }
+
         for queue_is_long in [pair.claims.len() > WAITING_MAX, pair.learned.len() > WAITING_MAX] {
             self.is_full |= queue_is_long;
         }
@@ -365,6 +372,7 @@ impl DurableBeforeSent {
         for (key, pair) in std::mem::take(&mut self.pairs) {
             self.never_durable(key, &pair, cluster, streams);
         }
+
         let lost = completeness.lost_and_committed(&cluster.table);
         // The set of committed entries can be derived only if each term has one leader.
         for (node, incarnation, entry, info) in lost.filter(|_| !cluster.has_several_leaders) {
@@ -383,6 +391,7 @@ impl DurableBeforeSent {
                 Outcome::Violation { why, events, focus: Focus::idx(entry.idx) }
             });
         }
+
         let mut gaps = gaps.clone();
         gaps.extend(&self.gaps);
         for (key, too_early) in &self.too_early {
@@ -399,12 +408,14 @@ impl DurableBeforeSent {
                 }
             }
         }
+
         match self.mismatched_count {
             0 => {}
             // One event may be a tracing fault. `election-safety` detects a real double vote.
             1 => gaps.add_fault("one vote's candidate differs from the durable vote of its term"),
             _ => self.votes.extend(&self.mismatched_votes),
         }
+
         // If the observer declares that it supplies a kind of event, then the absence of such
         // events proves that none occurred.
         let is_declared = |event| cluster.supply.is_observed() && cluster.supply.has(event);
@@ -416,6 +427,7 @@ impl DurableBeforeSent {
         if let Some(violation) = violations.filter_map(|list| list.first(&mut gaps)).next() {
             return violation;
         }
+
         if self.is_full {
             gaps.add("too many acknowledgements to keep in memory".to_string());
         }

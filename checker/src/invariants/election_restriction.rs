@@ -66,12 +66,14 @@ impl ElectionRestriction {
         if self.least.len() <= node {
             self.least.resize(node + 1, (0, None));
         }
+
         let (known_term, least) = &mut self.least[node];
         let changes_nothing =
             matches!(event.kind, TraceKind::Apply(_) | TraceKind::Commit(_) | TraceKind::Read(_));
         if term < *known_term || term == *known_term && changes_nothing {
             return;
         }
+
         let held = cluster.log(node).and_then(|log| log.durable_end(&cluster.table));
         // A snapshot of a later term than the node's is a tracing fault, and proves nothing.
         let held = held.filter(|(last_term, _)| *last_term <= term);
@@ -83,6 +85,7 @@ impl ElectionRestriction {
         if held.is_none_or(|(last_term, _)| last_term < term) {
             *least = (*least).min(held);
         }
+
         let (TraceKind::Vote(vote), Some(least)) = (&event.kind, *least) else { return };
         if vote.cand == event.head.node {
             return;
@@ -91,6 +94,7 @@ impl ElectionRestriction {
         if end != (0, 0) {
             self.reports_ends |= 1 << node;
         }
+
         if !vote.granted || vote.pre || end >= least {
             return;
         }

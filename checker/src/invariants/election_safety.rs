@@ -339,6 +339,7 @@ impl ElectionSafety {
         if !cluster.emitted.vote || !cluster.supply.has_in_order("vote") || self.is_full {
             return None;
         }
+
         let names = &cluster.names;
         for (&term, rivals) in &self.leaders {
             for (&node, election) in rivals {
@@ -346,6 +347,7 @@ impl ElectionSafety {
                 if gaps.is_distrusted(leader, election.place.incarnation, election.place.seq) {
                     continue;
                 }
+
                 for voter in election.granted_by.iter().filter(|voter| *voter != leader) {
                     let Some(index) = names.find(voter) else { continue };
                     let given = self.votes.get(&(term, index));
@@ -360,6 +362,7 @@ impl ElectionSafety {
                     {
                         continue;
                     }
+
                     if self.durable.get(&(term, index)) == Some(leader) {
                         gaps.add_fault(&format!(
                             "the durable vote of {voter} in term {term} is for {leader}, but its \
@@ -367,6 +370,7 @@ impl ElectionSafety {
                         ));
                         continue;
                     }
+
                     let why = format!(
                         "{leader} leads term {term} by a vote of {voter}, which {voter} never gave"
                     );
@@ -377,6 +381,7 @@ impl ElectionSafety {
                 }
             }
         }
+
         None
     }
 

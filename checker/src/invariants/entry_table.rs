@@ -214,6 +214,7 @@ impl EntryTable {
         if idx < self.floor {
             return Err(InternError::Evicted);
         }
+
         let holder = logged.map_or(0, |place| 1 << place.node());
         let row = self.row_mut(idx);
         let mut mismatch = None;
@@ -223,6 +224,7 @@ impl EntryTable {
             if info.term != term {
                 continue;
             }
+
             let entry = EntryRef { idx, slot };
             if info.ch != ch {
                 if logged.is_some() && info.logged.is_some() {
@@ -230,6 +232,7 @@ impl EntryTable {
                 }
                 continue;
             }
+
             let is_new = info.logged.is_none();
             if logged.is_some() {
                 info.logged = info.logged.or(logged);
@@ -242,6 +245,7 @@ impl EntryTable {
             }
             return Ok(Interned { entry, is_new, mismatch });
         }
+
         let info = EntryInfo {
             term,
             ch,
@@ -256,6 +260,7 @@ impl EntryTable {
             parent,
             config,
         };
+
         let slot = match (&row.first, &mut row.more) {
             (None, _) => {
                 row.first = Some(info);

@@ -53,6 +53,7 @@ impl Rule for ExactlyOnce {
         if !cluster.promises_exactly_once {
             return;
         }
+
         let TraceKind::Apply(apply) = &event.kind else { return };
         let Some(req) = &apply.req else { return };
         let is_faulty = apply.ch == ChainHash::UNSAID
@@ -60,10 +61,12 @@ impl Rule for ExactlyOnce {
         if is_faulty {
             return;
         }
+
         let is_known = cluster.table.at(apply.idx).any(|(_, entry)| entry.applied.is_some());
         if is_known || apply.idx < cluster.table.floor() || apply.result == DUPLICATE {
             return;
         }
+
         let client = match self.clients.get(&req.client) {
             Some(&client) => client,
             None if self.clients.len() >= RECORDS_MAX => {
@@ -76,6 +79,7 @@ impl Rule for ExactlyOnce {
                 client
             }
         };
+
         let is_full = self.applied.len() >= RECORDS_MAX;
         let bits = match self.applied.get_mut(&(client, req.msg_id / 64)) {
             Some(bits) => bits,
@@ -85,6 +89,7 @@ impl Rule for ExactlyOnce {
             }
             None => self.applied.entry((client, req.msg_id / 64)).or_default(),
         };
+
         let bit = 1 << (req.msg_id % 64);
         let place = Place::new(node, &event.head);
         if *bits & bit != 0 {
@@ -93,6 +98,7 @@ impl Rule for ExactlyOnce {
             if before.is_some_and(|before| before.2 == apply.idx) {
                 return;
             }
+
             self.violations.offer(apply.idx, place, || {
                 let where_before =
                     before.map_or("an earlier index".to_string(), |it| format!("index {}", it.2));
@@ -109,6 +115,7 @@ impl Rule for ExactlyOnce {
                 Outcome::Violation { why, events, focus: Focus::idx(apply.idx) }
             });
         }
+
         *bits |= bit;
         if self.recent.len() >= RECENT_MAX {
             self.recent.pop_front();

@@ -40,11 +40,13 @@ impl Rule for LeaderAppendOnly {
             TraceKind::Trunc(trunc) => Some(trunc.from_idx),
             _ => return,
         };
+
         let (Some(from_idx), Some(state)) = (from_idx, cluster.nodes.get(node)) else { return };
         let term = event.head.term;
         if state.leading.is_none_or(|leading| leading.term != term) {
             return;
         }
+
         let place = Place::new(node, &event.head);
         let Some(log) = cluster.log(node) else {
             self.gaps.add(format!(
@@ -53,11 +55,13 @@ impl Rule for LeaderAppendOnly {
             ));
             return;
         };
+
         let changed = match &event.kind {
             TraceKind::Append(append) => first_changed(append, log, cluster),
             _ => (from_idx <= log.last()).then_some(from_idx),
         };
         let Some(idx) = changed else { return };
+
         self.violations.offer(term, place, || {
             let (leader, last) = (&event.head.node, log.last());
             let (to_entry, to_log) = match &event.kind {

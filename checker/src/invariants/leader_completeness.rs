@@ -280,6 +280,7 @@ impl LeaderCompleteness {
         let Some(entry) = cluster.table.get(head).copied() else {
             return Outcome::Unknown { gaps: Vec::new() };
         };
+
         let (idx, term) = (head.idx, entry.term);
         let mut events = vec![self.leader_witness(leader, idx, term, cluster)];
         let mut holders = Vec::new();
@@ -288,6 +289,7 @@ impl LeaderCompleteness {
                 continue;
             }
             holders.push(names.name(node));
+
             let covers = |range: &&DurableRange| {
                 range.term == term && (range.from_idx..=range.to_idx).contains(&idx)
             };
@@ -301,12 +303,14 @@ impl LeaderCompleteness {
             let lost = lost.map_or(String::new(), |lost| {
                 format!("; the entry is missing in incarnation {}", lost.incarnation)
             });
+
             let what = format!(
                 "persists index {idx} of term {term} (chain hash {}) in that term{lost}",
                 entry.ch
             );
             events.push(Witness::new(names, range.place, Some(term), what));
         }
+
         events[1..].sort();
         holders.sort();
         let why = format!(
@@ -332,9 +336,11 @@ fn holds(leader: &Elected, head: EntryRef, table: &EntryTable) -> Holds {
             return if ends_before || is_other { Holds::No } else { Holds::Unknown };
         }
     };
+
     if view.last < head.idx {
         return Holds::No;
     }
+
     // If the entry at this log's base is unknown, use the parent of the next entry, which another
     // node's log may have revealed.
     let base = view.base.entry.at(view.base.idx);
@@ -348,12 +354,14 @@ fn holds(leader: &Elected, head: EntryRef, table: &EntryTable) -> Holds {
     if head.idx > view.base.idx {
         return Holds::Unknown;
     }
+
     // The leader has compacted the entry. Another trace may since have shown the entry at the base
     // of the leader's log. By Log Matching, the base's index and term identify that entry.
     let traced_base = view.base.term.and_then(|term| table.only_of_term(view.base.idx, term));
     if traced_base.and_then(|traced_base| table.ancestor(traced_base, head.idx)) == Some(head) {
         return Holds::Yes;
     }
+
     match view.base.term {
         Some(term) if term < entry.term => Holds::No,
         Some(term) if head.idx == view.base.idx && term == entry.term => Holds::Yes,

@@ -142,6 +142,7 @@ fn violation(
             format!("index {} of term {} with chain hash {}", entry.idx, known.term, known.ch)
         })
     };
+
     let own = format!("its log holds {}", describe(entry));
     let mut events = vec![Witness::new(names, place, Some(node_term), own)];
     let mut holder = |entry: EntryRef| {
@@ -150,6 +151,7 @@ fn violation(
         events.push(Witness::new(names, logged, None, what));
         Some(names.name(logged.node()))
     };
+
     let term = cluster.table.get(entry).map_or(0, |entry| entry.term);
     let why = match mismatch {
         Mismatch::Differs(other) => {
@@ -170,6 +172,7 @@ fn violation(
             )
         }
     };
+
     Outcome::Violation { why, events, focus: Focus::idx(idx).and_term(term) }
 }
 

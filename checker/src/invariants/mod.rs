@@ -350,6 +350,7 @@ impl Invariants {
             let unseen = u32::from(self.streams.are_prefixes);
             self.cluster.facts.note_incarnation(node, incarnation.saturating_add(unseen));
         }
+
         if accepted.invalidates {
             self.durable_before_sent.invalidate(node, incarnation);
             self.cluster.invalidate(node);
@@ -358,6 +359,7 @@ impl Invariants {
         if accepted.is_end {
             self.cluster.node(node).has_ended = true;
         }
+
         let Some(event) = accepted.event else { return };
         let event = &event;
         let (place, name) = (Place::new(node, &event.head), event.kind.name());
@@ -373,17 +375,20 @@ impl Invariants {
             self.monotonicity.forget(node);
             self.election_restriction.forget(node);
         }
+
         if name == "assert" || !self.cluster.supply.has(name) {
             return;
         }
         if is_partial || name == "ack" {
             return self.push_fact(place, event, fact);
         }
+
         let (cluster, applied) = (&mut self.cluster, &mut self.state_machine_safety);
         if self.unreadable.push(node, event, cluster, applied) {
             self.streams.note_unreadable(node);
         }
         self.cluster.note_kind(node, &event.kind);
+
         // These checks read the cluster's state from before the event.
         let cluster = &self.cluster;
         self.rules.before(Traced { node, event, cluster });
@@ -391,11 +396,13 @@ impl Invariants {
         self.monotonicity.push(node, event, cluster, &mut self.gaps);
         self.durable_before_sent.push(node, event, cluster);
         self.state_machine_safety.push(node, event, &mut self.cluster);
+
         // Apply the event, and run the checks that need its effect.
         let update = self.cluster.observe(node, event);
         let cluster = &self.cluster;
         self.rules.after(Traced { node, event, cluster }, &update);
         self.leader_completeness.push(node, event, &update, cluster);
+
         self.events += 1;
         if self.events.is_multiple_of(1024) {
             self.forget();
@@ -495,10 +502,12 @@ impl Invariants {
         self.cluster.facts.finish(self.cluster.supply.is_early("commit"));
         self.streams.finish(&self.cluster.names, &mut self.gaps);
         self.cluster.finish();
+
         let monotonicity = self.monotonicity.finish(&self.cluster, &mut self.gaps, &mut coverage);
         let mut gaps = self.gaps.clone();
         self.election_restriction.distrust_votes(&self.cluster, &mut gaps);
         let restriction = self.election_restriction.first(&mut gaps);
+
         let mut completeness = match is_partial {
             true => self.leader_completeness.finish_facts(&self.cluster, &gaps, &mut coverage),
             false => self.leader_completeness.finish(&mut self.cluster, &gaps),
@@ -506,12 +515,14 @@ impl Invariants {
         if !matches!(completeness, Outcome::Violation { .. }) {
             completeness = restriction.unwrap_or(completeness);
         }
+
         // A failed replay makes only the log-based invariants unknown.
         let mut log_gaps = self.gaps.clone();
         log_gaps.extend(&self.cluster.contradictions);
         let (cluster, streams) = (&self.cluster, &self.streams);
         let (gaps, log_gaps) = (&self.gaps, &log_gaps);
         let all = AllTraces { cluster, streams, gaps };
+
         let outcome = |invariant: Invariant| {
             let of_rule = self.rules.finish(invariant, all, log_gaps, &mut coverage);
             let outcome = of_rule.unwrap_or_else(|| match invariant {
@@ -535,6 +546,7 @@ impl Invariants {
                 ),
                 _ => unreachable!("every other invariant is a rule"),
             });
+
             let outcome = self.unreadable.downgrade(invariant, outcome);
             let outcome = match is_partial {
                 true => coverage.qualify(invariant, outcome, &cluster.supply),
@@ -542,6 +554,7 @@ impl Invariants {
             };
             Finding { invariant, outcome }
         };
+
         (Invariant::ALL.into_iter().map(outcome).collect(), coverage)
     }
 

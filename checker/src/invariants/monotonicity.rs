@@ -183,6 +183,7 @@ impl Monotonicity {
             self.distrust((decrease.place, decrease.to), (place, term), cluster, gaps);
         }
         self.end_incarnation(node, cluster, gaps);
+
         let hard = self.nodes[node].hard.take();
         let hard = hard.filter(|hard| hard.is_confirmed || hard.term <= term);
         let regression = hard.and_then(|hard| {
@@ -210,6 +211,7 @@ impl Monotonicity {
             };
             Some(Regression { why, before: hard.place, to: term, focus: Focus::term(term) })
         });
+
         let hard = DurableVote { term, vote: start.vote.clone(), place, is_confirmed: false };
         // A commit index beyond the log and the snapshot cannot be right.
         let has_log = start.commit <= start.last.max(start.snap_idx);
@@ -247,6 +249,7 @@ impl Monotonicity {
         if let Some(hard) = &mut marks.hard {
             hard.is_confirmed |= hard.term == term && hard.place != place;
         }
+
         let is_delayed = may_be_delayed(&event.kind);
         let lowers_hard_term = matches!(event.kind, TraceKind::HardState(_))
             && marks.hard.as_ref().is_some_and(|hard| hard.term > term);
@@ -261,11 +264,13 @@ impl Monotonicity {
                 self.violations.offer(decrease.to, decrease.place, || decrease.outcome);
             }
         }
+
         let marks = &mut self.nodes[place.node()];
         let Some(highest) = &mut marks.term else {
             marks.term = Some(TermMark { term, place, is_confirmed: false });
             return;
         };
+
         let highest_term = highest.term;
         highest.is_confirmed |= term == highest_term;
         if term > highest_term {
@@ -273,10 +278,12 @@ impl Monotonicity {
             marks.lower_since = None;
             return;
         }
+
         marks.lower_since = marks.lower_since.or((term < highest_term).then_some((place, term)));
         if term == highest_term {
             return;
         }
+
         if !is_delayed || lowers_hard_term {
             if !highest.is_confirmed {
                 let suspect = *highest;
@@ -319,6 +326,7 @@ impl Monotonicity {
         let marks = &mut self.nodes[place.node()];
         let log = cluster.log(place.node());
         let is_beyond_log = |idx: u64| log.is_some_and(|log| idx > log.last());
+
         match &event.kind {
             TraceKind::HardState(HardState { vote }) => match &marks.hard {
                 Some(before) if before.term > term => {
@@ -349,6 +357,7 @@ impl Monotonicity {
                     None
                 }
             },
+
             TraceKind::Commit(commit) => match marks.commit {
                 Some((before, at)) if before > commit.idx => {
                     let why =
@@ -363,6 +372,7 @@ impl Monotonicity {
                     None
                 }
             },
+
             TraceKind::Apply(apply) => {
                 let idx = cluster.applied_index(place.node(), apply)?;
                 match marks.applied {
@@ -376,6 +386,7 @@ impl Monotonicity {
                     }
                 }
             }
+
             TraceKind::Trunc(trunc) => {
                 let (commit, at) = marks.commit?;
                 let removes = log.is_some_and(|log| trunc.from_idx <= log.last());

@@ -132,6 +132,7 @@ impl NodeLog {
         let Some(base_idx) = first.checked_sub(1) else {
             return contradiction("`start` gives 0 as its first index; indexes begin at 1");
         };
+
         let is_valid_empty =
             tail.is_empty() && (*last == 0 || *last == base_idx || last <= snap_idx);
         let is_valid_tail = tail.last().is_some_and(|entry| {
@@ -150,6 +151,7 @@ impl NodeLog {
                 ))
             ));
         }
+
         // An empty log continues after the snapshot.
         let base_idx = if tail.is_empty() { base_idx.max(*snap_idx) } else { base_idx };
         let term = (base_idx > 0 && base_idx == *snap_idx).then_some(*snap_term);
@@ -168,6 +170,7 @@ impl NodeLog {
             }
         };
         let mut log = NodeLog { base, slots: VecDeque::new(), durable_to: base_idx, may_end: None };
+
         // Entries below the table's floor were checked before their eviction.
         let settled = context.table.floor().min(start.snap_idx);
         let skipped = usize::try_from(settled.saturating_sub(base_idx).saturating_sub(1));
@@ -186,6 +189,7 @@ impl NodeLog {
                 config: ConfigId::UNKNOWN,
             };
         }
+
         log.extend(&tail[skipped..], place, context)?;
         log.durable_to = log.last();
         Ok(log)
@@ -316,6 +320,7 @@ impl NodeLog {
         context: &mut LogContext<'_>,
     ) -> Result<(), ReplayError> {
         without_hash(&append.ents)?;
+
         // Some nodes still accept entries that their snapshot covers. These are ignored, unless one
         // conflicts with the snapshot's last entry.
         let base = self.base;
@@ -332,12 +337,14 @@ impl NodeLog {
         if after_base.is_empty() && !below.is_empty() {
             return Ok(());
         }
+
         let known = self.count_known(after_base, context.table);
         let Some(&Entry(first, ..)) = after_base.get(known) else {
             // Some nodes trace every entry that they receive, including duplicates.
             self.may_end = append.ents.last().map(|entry| entry.0).filter(|at| *at < self.last());
             return Ok(());
         };
+
         let last = self.last();
         if first <= self.base.idx || Some(first) > last.checked_add(1) {
             return contradiction(format!(
@@ -345,6 +352,7 @@ impl NodeLog {
                 self.base.idx.saturating_add(1)
             ));
         }
+
         // An overwrite truncates the rest of the log.
         self.remove_from(first);
         self.extend(&after_base[known..], place, context)
@@ -427,6 +435,7 @@ impl NodeLog {
         if idx > self.last() {
             return Ok(Configured::Unknown);
         }
+
         if idx <= base.idx {
             // The change was compacted away.
             let known = context.configs.get(base.config).idx;
@@ -436,11 +445,13 @@ impl NodeLog {
                     false => Configured::Stale(known),
                 });
             }
+
             let config = context.configs.add(idx, base.term.unwrap_or_default());
             self.base.config = config;
             self.replace_config(base.idx.saturating_add(1), base.config, config, context.table);
             return Ok(Configured::From(config));
         }
+
         let Some((entry, info)) =
             self.at(idx).and_then(|entry| Some((entry, *context.table.get(entry)?)))
         else {
@@ -451,6 +462,7 @@ impl NodeLog {
             self.replace_config(entry.idx, info.config, config, context.table);
             return Ok(Configured::From(config));
         }
+
         if context.configs.get(info.config).idx != idx {
             context.configs.mark_inconsistent();
             return contradiction(format!(
@@ -509,11 +521,13 @@ impl NodeLog {
             None => self.base.entry,
         };
         let mut config = self.config(context.table);
+
         for Entry(idx, term, kind, ch) in entries {
             let last = self.last();
             if last.checked_add(1) != Some(*idx) {
                 return contradiction(format!("index {idx} directly follows index {last}"));
             }
+
             let interned = context.table.intern(*idx, (*term, *ch), parent, Some(place), config);
             let Interned { entry, is_new, mismatch } = interned.map_err(|error| {
                 ReplayError::OverCapacity(match error {
@@ -524,6 +538,7 @@ impl NodeLog {
                     InternError::TooMany => format!("too many different entries at index {idx}"),
                 })
             })?;
+
             if let Some(info) = context.table.get_mut(entry) {
                 // An entry counts as a command only if all logs agree.
                 info.is_command = kind == "cmd" && (is_new || info.is_command);
@@ -534,6 +549,7 @@ impl NodeLog {
             {
                 info.config = context.configs.add(*idx, *term);
             }
+
             if let Some(Mismatch::After(slot)) = mismatch
                 && context.table.has_duplicate_hash(EntryRef { idx: idx - 1, slot })
             {
@@ -543,11 +559,13 @@ impl NodeLog {
                     idx - 1
                 ));
             }
+
             context.mismatches.extend(mismatch.map(|mismatch| (entry, mismatch)));
             config = context.table.get(entry).map_or(ConfigId::UNKNOWN, |info| info.config);
             parent = Parent::Slot(entry.slot);
             self.slots.push_back(entry.slot);
         }
+
         Ok(())
     }
 }

@@ -72,11 +72,13 @@ impl Rule for SnapshotMatching {
                     self.gaps.add_fault(&format!("{at} {fault}"));
                     return;
                 }
+
                 if let Some(why) = differs_from_own(node, snap, cluster) {
                     let why = format!("{}: {why}", event.head.node);
                     self.violations
                         .offer(snap.idx, place, || violation(why, snap.idx, place, names));
                 }
+
                 if let Some(applied) = cluster.lags_behind(node, snap.idx)
                     && snap.op == "take"
                 {
@@ -88,8 +90,10 @@ impl Rule for SnapshotMatching {
                     let idx = snap.idx;
                     self.unapplied.offer(idx, place, || violation(why, idx, place, names));
                 }
+
                 self.remember(snap, place, cluster);
             }
+
             TraceKind::Start(start) => {
                 self.has_started_from_snapshot |= start.snap_idx > 0;
                 if let Some(why) = discontinuity(start) {
@@ -142,6 +146,7 @@ impl SnapshotMatching {
         let taken = Snapshot { term: snap.snap_term, ch: snap.ch, state, voters, place };
         let count = self.taken.len();
         let known = self.taken.entry(snap.idx).or_default();
+
         for other in known.iter() {
             let both = (&other.state, &taken.state);
             if other.ch == taken.ch && other.term != taken.term {
@@ -156,6 +161,7 @@ impl SnapshotMatching {
                 ));
                 continue;
             }
+
             let what = if (other.term, other.ch) != (taken.term, taken.ch) {
                 "end with different entries"
             } else if matches!(both, (Some(a), Some(b)) if a != b) {
@@ -163,6 +169,7 @@ impl SnapshotMatching {
             } else {
                 continue;
             };
+
             let names = &cluster.names;
             let nodes = [names.name(other.place.node()), names.name(place.node())];
             let why =
@@ -174,6 +181,7 @@ impl SnapshotMatching {
                 focus: Focus::idx(snap.idx),
             });
         }
+
         let is_new = known.iter().all(|other| {
             (other.term, other.ch, &other.state, other.voters)
                 != (taken.term, taken.ch, &taken.state, taken.voters)
@@ -220,9 +228,11 @@ fn compare(violations: &mut Violations, idx: u64, taken: &Snapshot, cluster: &Cl
                 focus: Focus::idx(idx),
             });
         }
+
         if (entry.term, entry.ch) != (taken.term, taken.ch) || taken.voters == 0 {
             continue;
         }
+
         let entry = EntryRef { idx, slot };
         let config = cluster.table.get(entry).map(|entry| entry.config);
         let in_force = config.and_then(|config| cluster.configs.in_force(config));

@@ -160,6 +160,7 @@ impl Selection {
         let covers =
             |ents: &[Entry]| focus.idx.is_some_and(|idx| ents.iter().any(|entry| entry.0 == idx));
         let reaches = |at: u64| focus.idx.is_some_and(|idx| at >= idx);
+
         match &event.kind {
             TraceKind::Start(start) => {
                 self.has_entry = covers(&start.tail);
@@ -310,6 +311,7 @@ fn describe(event: &TraceEvent, focus: Focus) -> Witness {
         };
         list(ents.iter().map(entry))
     };
+
     let what = match &event.kind {
         TraceKind::Start(start) => {
             let vote = start.vote.as_ref().map_or("nobody".to_string(), ToString::to_string);
@@ -388,6 +390,7 @@ fn describe(event: &TraceEvent, focus: Focus) -> Witness {
         }
         TraceKind::Other(ev) => format!("traces `{ev}`"),
     };
+
     Witness {
         node: event.head.node.clone(),
         incarnation: event.head.inc,

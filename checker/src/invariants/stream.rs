@@ -96,6 +96,7 @@ impl Streams {
             gaps.add(format!("{node}: not checked, because more than {NODES_MAX} nodes trace"));
             return Accepted::default();
         };
+
         let stream = self.stream(index);
         let gaps_before = gaps.count();
         let mut accepted = Accepted { node: Some(index), ..Accepted::default() };
@@ -103,6 +104,7 @@ impl Streams {
             accepted.is_end = true;
             return accepted;
         }
+
         stream.is_expected = true;
         stream.has_items = true;
         match item {
@@ -130,6 +132,7 @@ impl Streams {
             }
             TraceItem::End { .. } => {}
         }
+
         stream.has_gap |= gaps.count() > gaps_before;
         accepted
     }

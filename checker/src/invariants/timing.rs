@@ -91,6 +91,7 @@ impl TimingMeter {
             Some(node) => node,
             None => self.nodes.entry(head.node.clone()).or_default(),
         };
+
         let is_over = |(term, _): &(u64, i64)| {
             *term != head.term
                 || node.incarnation != head.inc
@@ -103,6 +104,7 @@ impl TimingMeter {
             self.led += between(since, until).unwrap_or_default();
             node.appended.clear();
         }
+
         (node.incarnation, node.last_ns) = (head.inc, head.t_ns);
         match &event.kind {
             TraceKind::Leader(_) => node.leads = Some((head.term, head.t_ns)),

@@ -162,6 +162,7 @@ fn request(f: &str, mut fields: Object) -> Result<Request, String> {
         let is_mirror = it.text("via")?.is_some_and(|via| via == "mirror");
         Ok::<_, String>(if is_mirror { Source::Mirror } else { Source::Origin })
     };
+
     let request = match f {
         "create" => Request::Create(Config {
             policy: match it.text("retention")?.as_deref() {
@@ -201,7 +202,7 @@ fn request(f: &str, mut fields: Object) -> Result<Request, String> {
         },
         "subscribe" => Request::Subscribe {
             consumer: consumer(it)?,
-            subjects: it.list("subjects", "strings", |it| it.as_name().map(str::to_owned))?,
+            subjects: it.list("subjects", "strings", |item| item.as_name().map(str::to_owned))?,
         },
         "unsubscribe" => Request::Unsubscribe { consumer: consumer(it)? },
         "fetch" => Request::Fetch { consumer: consumer(it)? },
@@ -212,6 +213,7 @@ fn request(f: &str, mut fields: Object) -> Result<Request, String> {
         "nak" | "drop" => return Ok(Request::Other),
         _ => return Err(format!("{f} is not one of {}", super::OPERATIONS.join(", "))),
     };
+
     // These fields affect only the client, and can be ignored. Any other unknown field is an error,
     // because it might allow the server to remove messages.
     let hints = ["limit", "drain", "mirror", "bucket", "max_pending", "variant"];

@@ -153,10 +153,12 @@ impl<'a> Consumers<'a> {
                     confirmed.entry((consumer, *sequence)).or_insert((end, call));
                 }
             }
+
             let Request::Fetch { consumer: name } = &call.request else { continue };
             let Some(consumer) = self.0.get(&**name).filter(|it| it.exists_until(end)) else {
                 continue;
             };
+
             for seen in &call.reply.messages {
                 let sequence = seen.sequence;
                 if let Some((_, ack)) =
@@ -166,6 +168,7 @@ impl<'a> Consumers<'a> {
                         format!("{name} delivers sequence {sequence} after confirming its ack");
                     found.add("redelivery-after-ack", why, &[ack, call]);
                 }
+
                 if !consumer
                     .filters
                     .iter()
@@ -176,15 +179,17 @@ impl<'a> Consumers<'a> {
                     found.add("wrong-selection", why, &[call]);
                 }
             }
+
             if call.reply.is_drained() {
                 // Keep only each consumer's first and last drained fetch, because checking a fetch
                 // takes a pass over the log.
                 drained.insert((name, drained.contains_key(&(name, false))), (consumer, call, end));
             }
         }
+
         for ((name, _), (consumer, fetch, end)) in drained {
             let earlier = log.messages.values().filter(|it| it.known < fetch.start);
-            for it in earlier.filter(|it| consumer.awaits(it, end) && !may_remove(it, end)) {
+            for it in earlier.filter(|msg| consumer.awaits(msg, end) && !may_remove(msg, end)) {
                 let sequence = it.sequence;
                 let why = format!(
                     "{name} has nothing pending, but sequence {sequence} is unacknowledged"

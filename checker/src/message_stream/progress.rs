@@ -38,12 +38,14 @@ pub(super) fn check(calls: &[Call<'_>], has_settled: &dyn Fn(&Operation) -> bool
             }
             _ => continue,
         };
+
         match (&call.request, call.end) {
             (_, Some(_)) if is_done => drop(open.remove(&target)),
             (Request::Ack { .. }, Some(_)) => open.entry(target).or_default().clear(),
             _ => open.entry(target).or_default().push(call),
         }
     }
+
     let Some((target, attempts)) = open.iter().max_by_key(|it| it.1.len()) else { return Ok(()) };
     let Some(recent) = attempts
         .last_chunk::<ATTEMPTS_MIN>()
@@ -54,9 +56,11 @@ pub(super) fn check(calls: &[Call<'_>], has_settled: &dyn Fn(&Operation) -> bool
         );
         return Err(Problem::Doubt(why));
     };
+
     let explains = |it: &&&Call| it.reply.behind.or(it.reply.pending).is_some();
     let call = recent.iter().rfind(explains).or(recent.iter().rfind(|it| it.end.is_none()));
     let Some(call) = call else { return Err(Problem::Doubt(format!("{target} was not drained"))) };
+
     let unserved = format!("{target} does not serve a final {}", call.operation.f);
     let (anomaly, why) = match (&call.request, call.reply.behind, call.reply.pending) {
         (Request::Scan { source, .. }, Some(last), _) => (

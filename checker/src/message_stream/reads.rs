@@ -30,6 +30,7 @@ pub(super) fn check<'a>(
             Request::Scan { source, .. } => (None, Some(1), *source),
             _ => continue,
         };
+
         let (seen, last) = (&call.reply.messages, call.reply.last);
         if !seen.is_sorted_by(|one, next| one.sequence < next.sequence)
             || seen.first().is_some_and(|it| Some(it.sequence) < from)
@@ -39,16 +40,19 @@ pub(super) fn check<'a>(
             found.add("wrong-selection", why, &[call]);
             continue;
         }
+
         let to = last.max(seen.last().map(|it| it.sequence));
         let Some((from, to)) = from.zip(to).filter(|(from, to)| from <= to) else { continue };
         let last = last.filter(|_| source == Source::Origin);
         // Apply the stricter rules only if the scan reaches the tip, because a lagging replica may
         // apply a removal before it receives the messages that were published before that removal.
         let tip = last.filter(|last| log.between(None, *last, i64::MAX).is_empty());
+
         let oldest: FxHashMap<&str, i64> =
             seen.iter().rev().map(|it| (&*it.subject, it.sequence)).collect();
         let all = || log.between(scope, 0, i64::MAX).iter().copied().collect();
         let is_skipped = |it: &i64| seen.binary_search_by_key(it, |seen| seen.sequence).is_err();
+
         for sequence in retained
             .entry((scope, tip.is_some()))
             .or_insert_with(all)
@@ -60,6 +64,7 @@ pub(super) fn check<'a>(
                 Some(_) if has_older => retention.may_remove_alone(it, end),
                 _ => retention.may_remove(it, end, tip),
             };
+
             if !is_explained && !lost.contains(&sequence) {
                 lost.extend((source != Source::Mirror).then_some(sequence));
                 let anomaly = match (source, retention.config.policy) {
@@ -79,10 +84,12 @@ pub(super) fn check<'a>(
                 found.add_with(anomaly, why, &[it.sent, it.witness, call], circumstance);
             }
         }
+
         if let Some(last) = last {
             check_removals(call, last, log, retention, found);
         }
     }
+
     lost
 }
 

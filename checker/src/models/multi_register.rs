@@ -121,6 +121,7 @@ impl Model for MultiRegister {
         if &*operation.f != "txn" {
             return Err(unknown_operation(operation, ModelKind::MultiRegister));
         }
+
         let given = operation.input.as_list().ok_or_else(|| wrong_input(operation, TXN_SHAPE))?;
         let answer = match &operation.outcome {
             Outcome::Failed(_) => return Ok(None),
@@ -130,6 +131,7 @@ impl Model for MultiRegister {
                 _ => return Err(wrong_answer(operation, value, ANSWER_SHAPE)),
             },
         };
+
         let mut steps = Vec::with_capacity(given.len());
         for (place, step) in given.iter().enumerate() {
             let (writes, register, given) =
@@ -151,12 +153,14 @@ impl Model for MultiRegister {
                     }
                 }
             };
+
             let (register, value) = (register_number, self.values.number(value));
             steps.push(match writes {
                 true => Step::Write { register, value },
                 false => Step::Read { register, value },
             });
         }
+
         Ok((!steps.is_empty()).then(|| steps.into()))
     }
 

@@ -213,10 +213,12 @@ fn expire_indeterminate(calls: &mut Vec<Call<RegisterOp>>, interferers: Interfer
     if calls.iter().all(|call| call.required) {
         return;
     }
+
     let failed = match interferers {
         Interferers::Unobserved | Interferers::All => FailedCas::gather(calls),
         Interferers::Omitted => FailedCas::default(),
     };
+
     // The last completion of an observation of each value. An observation can take effect at any
     // time up to its completion.
     let mut seen_until: FxHashMap<u32, u32> = FxHashMap::default();
@@ -226,6 +228,7 @@ fn expire_indeterminate(calls: &mut Vec<Call<RegisterOp>>, interferers: Interfer
             *until = call.until.max(*until);
         }
     }
+
     let last_need = |seen_until: &FxHashMap<u32, u32>, op: RegisterOp| {
         let (value, failed) = match op {
             RegisterOp::Write(value) => (value, failed.last_on_other_than(value)),
@@ -238,6 +241,7 @@ fn expire_indeterminate(calls: &mut Vec<Call<RegisterOp>>, interferers: Interfer
             None => failed,
         }
     };
+
     // An indeterminate cas is itself an observer of its expected value until it expires, so iterate
     // to a fixed point.
     loop {
@@ -256,6 +260,7 @@ fn expire_indeterminate(calls: &mut Vec<Call<RegisterOp>>, interferers: Interfer
             break;
         }
     }
+
     calls.retain_mut(|call| {
         if !call.required {
             call.until = last_need(&seen_until, call.op);

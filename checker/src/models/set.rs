@@ -271,6 +271,7 @@ impl Model for Set {
     ) -> bool {
         /// With more differences than this, assume that the call can still obtain its result.
         const WRONG_MAX: usize = 8;
+
         let mut wrong = [(0, false); WRONG_MAX];
         let mut count = 0;
         match &call.op {
@@ -296,6 +297,7 @@ impl Model for Set {
             }
             SetOp::Add(_) | SetOp::RemoveUnknown(_) | SetOp::Read(None) => return false,
         }
+
         let mut is_fixable = [false; WRONG_MAX];
         if count > 0 {
             for change in left.filter_map(SetOp::change) {
@@ -304,6 +306,7 @@ impl Model for Set {
                 }
             }
         }
+
         wrong[..count]
             .iter()
             .zip(is_fixable)

@@ -57,6 +57,7 @@ impl Decoder<'_> {
         if let Some(omitted) = input.as_mut().ok().and_then(|input| input.raw(OMITTED)) {
             self.note(omitted.trim_matches('"'));
         }
+
         let output = match &operation.outcome {
             Outcome::Failed(_) => return Ok(()),
             _ if f == "defragment" => return Ok(()),
@@ -64,16 +65,19 @@ impl Decoder<'_> {
             Outcome::Unknown => None,
             Outcome::Ok(output) => Some(output),
         };
+
         let mut input = input?;
         let mut output = output.map(Object::of).transpose()?;
         input.text("node")?;
         let invoked = operation.invoked.position;
         let call = |request, response| Call { operation: index, invoked, request, response };
+
         if let Some(output) = &mut output
             && let Some(revision) = output.positive("external_compaction")?
         {
             self.requests.calls.push(call(Request::Compact(revision), None));
         }
+
         let mut expiry = None;
         let request = match f {
             "watch" => return self.watch(index, operation, input, output),
@@ -95,6 +99,7 @@ impl Decoder<'_> {
             _ => Request::Txn(txn(f, &mut input)?),
         };
         deny_rest(&input)?;
+
         let response = output.map(|it| self.response(operation, &request, it)).transpose()?;
         self.requests.calls.push(call(request, response));
         self.requests.calls.extend(expiry.map(|revoke| call(revoke, None)));
@@ -116,10 +121,12 @@ impl Decoder<'_> {
             (Some("future-revision"), Some(_)) => Some(Refusal::FutureRevision),
             _ => return Err("unexpected `error`".to_owned()),
         };
+
         let revision = output.positive("revision")?;
         if revision.is_none() && refusal.is_none() && request.may_write() {
             return Err("the response has no revision".to_owned());
         }
+
         let (mut succeeded, mut results) = (true, Vec::new());
         match request.txn() {
             _ if refusal.is_some() => {}
@@ -137,6 +144,7 @@ impl Decoder<'_> {
             }
             None => {}
         }
+
         self.note_rest(&output);
         let completed = operation.completed.map_or(u64::MAX, |point| point.position);
         Ok(Response { completed, revision, refusal, succeeded, results })
@@ -183,6 +191,7 @@ impl Decoder<'_> {
             self.note("watches that did not complete with `ok`");
             return Ok(());
         };
+
         let mut watch = Watch {
             operation: index,
             polls: Vec::new(),
@@ -195,6 +204,7 @@ impl Decoder<'_> {
             events: Vec::new(),
             deliveries: Vec::new(),
         };
+
         // These fields only configure the client, so they are accepted and ignored.
         input.flag("prev_kv")?;
         input.int("stream")?;
@@ -205,6 +215,7 @@ impl Decoder<'_> {
         output.flag("pending")?;
         output.flag("closed")?;
         deny_rest(&input)?;
+
         require(&output, "responses")?;
         for mut response in output.objects("responses")? {
             let first = watch.events.len();
@@ -217,6 +228,7 @@ impl Decoder<'_> {
             watch.deliveries.extend(response.positive("progress")?.map(Delivery::Progress));
             self.note_rest(&response);
         }
+
         let is_compacted = output.positive("compacted")?.is_some();
         let watch = self.add_poll(watch, output.int("connection")?, output.positive("poll")?);
         let next = watch.events.last().map(|event| event.revision.saturating_add(1)).or(watch.from);
@@ -236,6 +248,7 @@ impl Decoder<'_> {
                 }),
             });
         }
+
         self.note_rest(&output);
         Ok(())
     }

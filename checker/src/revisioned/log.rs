@@ -92,6 +92,7 @@ impl<'a> Log<'a> {
                     None
                 }
             };
+
             let Some(revision) = revision.filter(|revision| *revision >= start) else { continue };
             let slot = slots.entry(revision).or_default();
             if !call.wrote() {
@@ -102,6 +103,7 @@ impl<'a> Log<'a> {
                 return Err(Guarantee::RevisionOrder.broken(revision, why).by(both).into());
             }
         }
+
         if is_complete {
             let reached = calls.iter().filter_map(Call::reached);
             let last = reached.chain(watches.iter().map(Watch::last)).fold(start, i64::max);
@@ -113,6 +115,7 @@ impl<'a> Log<'a> {
                 slots.entry(revision).or_default();
             }
         }
+
         for watch in watches.iter().filter(|watch| watch.first() <= watch.last()) {
             for (_, slot) in slots.range_mut(watch.first()..=watch.last()) {
                 meter.step()?;
@@ -120,15 +123,18 @@ impl<'a> Log<'a> {
                 slot.watches.push(watch);
             }
         }
+
         for (revision, gap) in slots.iter_mut().filter(|(_, slot)| slot.writer.is_none()) {
             gap.watches.sort_by_cached_key(|watch| watch.events_of(*revision).is_empty());
         }
+
         for (key, kv, operation) in observations(calls, watches) {
             let slot = kv.modified.and_then(|revision| slots.get_mut(&revision));
             if let Some(gap) = slot.filter(|slot| slot.writer.is_none()) {
                 gap.puts.entry((key, kv.value.as_ref())).or_insert(operation);
             }
         }
+
         let slots = slots.into_iter().map(|(revision, slot)| Slot { revision, ..slot }).collect();
         Ok(Log { calls, watches, deadlines, slots, is_complete, grants })
     }

@@ -58,6 +58,7 @@ impl<'a> Lookahead<'a> {
         if all.gaps.is_empty() {
             return Ok(all);
         }
+
         for (key, kv, _) in log::observations(log.calls, log.watches) {
             all.named.extend(kv.created.map(|created| (key, created)));
             if let Some(modified) = kv.modified {
@@ -66,12 +67,14 @@ impl<'a> Lookahead<'a> {
                 all.record(key, modified, kv.version.map_or(Fact::Exists, Fact::Version));
             }
         }
+
         for compare in log.calls.iter().flat_map(|call| call.request.compares()) {
             if let Target::Modified(revision) | Target::Created(revision) = compare.target {
                 all.named.insert((&compare.key, revision));
                 all.has_inequalities |= compare.ordering != Ordering::Equal;
             }
         }
+
         let pending = log.calls.iter().filter(|call| call.may_fill_gap());
         let mut read: BTreeSet<Key> =
             pending.flat_map(|it| it.request.steps()).map(|it| it.key().clone()).collect();
@@ -88,6 +91,7 @@ impl<'a> Lookahead<'a> {
                 all.record_call(call, slot.revision, &mut unread, &mut read);
             }
         }
+
         for facts in all.facts.values_mut() {
             facts.sort_unstable();
             facts.dedup();
@@ -118,6 +122,7 @@ impl<'a> Lookahead<'a> {
             };
             self.record(&compare.key, before, fact);
         }
+
         // A step observes the previous revision only for keys that no earlier step wrote.
         let mut written = FxHashSet::default();
         let mut deleted_range = false;
@@ -150,6 +155,7 @@ impl<'a> Lookahead<'a> {
                             self.record(key, before, Fact::Version(0));
                         }
                     }
+
                     for (key, kv) in &result.kvs {
                         let spans_gap = |modified: &i64| self.gaps_in(*modified, before) > 0;
                         if let Some(modified) = kv.modified.filter(spans_gap) {

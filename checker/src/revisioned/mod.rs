@@ -284,12 +284,14 @@ fn check_requests(
 ) -> Result<(), Stop> {
     let atomicity = past::check_atomicity(&calls, watches);
     let mut calls = past::split(calls);
+
     judgement.keys =
         calls.iter().flat_map(|it| it.request.keys_put()).collect::<BTreeSet<_>>().len();
     judgement.watches = watches.len();
     judgement.watch_events = watches.iter().map(|watch| watch.events.len()).sum();
     let reached = calls.iter().filter_map(request::Call::reached);
     judgement.revision = reached.chain(watches.iter().map(|it| it.last())).max().unwrap_or(1);
+
     if calls.is_empty() && judgement.revision > 1 {
         judgement.doubt.get_or_insert("there are watches but no requests to compare with".into());
     }
@@ -298,6 +300,7 @@ fn check_requests(
         let line = operations[operation].invoked.line;
         judgement.doubt.get_or_insert(format!("line {line}: the response has no revision"));
     }
+
     let deadlines = Deadlines::new(&calls);
     let start = log::start(&calls, &deadlines);
     if start > 1 {
@@ -305,6 +308,7 @@ fn check_requests(
             "revisions up to {start}, which precede the history (the store was not empty)"
         ));
     }
+
     let polls = watches.iter().filter(|watch| !watch.is_untimed).flat_map(|watch| &watch.polls);
     let watched = polls.filter_map(|poll| {
         Some((operations[poll.operation].completed?.position, poll.reached, poll.operation))
@@ -316,6 +320,7 @@ fn check_requests(
         .or_else(|| order::revisions(&calls, watched.collect()).err());
     let has_diverged = divergence.is_some();
     found.extend(divergence.or_else(|| order::compactions(&calls, is_whole).err()));
+
     let mut faulty = BTreeSet::new();
     for watch in watches.iter() {
         if let Err(violation) = watch::check_stream(watch) {
@@ -326,6 +331,7 @@ fn check_requests(
     if has_diverged {
         return Ok(());
     }
+
     watches = without(watches, |it| faulty.contains(&it.operation));
     for round in 0..REPLAYS_MAX {
         let log = Log::new(&calls, watches, &deadlines, start, is_complete, meter)?;
@@ -336,6 +342,7 @@ fn check_requests(
             false => replay.screen(window, meter).map(drop),
         };
         let Err(Stop::Violation(violation)) = result else { return result };
+
         if round == 0 && !watches.is_empty() {
             // A lost write also contradicts the watches. Replay without the watches, so that the
             // lost write is reported rather than its symptom.
@@ -345,6 +352,7 @@ fn check_requests(
                 return Err(cause);
             }
         }
+
         let is_faulty = |watch: &Watch| violation.observers.contains(&watch.operation);
         if !watches.iter().any(is_faulty) {
             return Err(violation.into());
@@ -352,6 +360,7 @@ fn check_requests(
         watches = without(watches, is_faulty);
         found.push(violation);
     }
+
     Ok(())
 }
 

@@ -57,11 +57,13 @@ pub(super) fn split(calls: Vec<Call>) -> Vec<Call> {
                 }
                 None => {}
             }
+
             txn.success.retain(|step| revision_of(step).is_none());
             txn.failure.retain(|step| revision_of(step).is_none());
         }
         parts.push(call);
     }
+
     parts
 }
 

@@ -136,6 +136,7 @@ impl<'a> Replay<'a> {
         self.rollback((0, 0));
         let log = self.log;
         self.read(&log.slots[0])?;
+
         let keys = if log.is_complete { BTreeSet::new() } else { log.keys() };
         let mut pending = log.calls.iter().filter(|call| call.may_fill_gap());
         let mut is_ambiguous = false;
@@ -145,21 +146,25 @@ impl<'a> Replay<'a> {
             if !log.is_complete && before > previous.revision {
                 self.store = Store::unknown(keys.iter().copied(), before);
             }
+
             if slot.writer.is_some() || !log.is_complete {
                 self.acknowledged(slot)?;
                 continue;
             }
+
             let widening = widening.as_mut().filter(|_| slot.observed_put().is_none());
             let fits = if widening.is_some() {
                 Vec::new()
             } else {
                 self.fits(slot, self.classes(slot, None, &[]), meter)?
             };
+
             // Each gap needs a request of its own. Under any assignment, at least n candidate
             // requests must therefore have been invoked by the deadline of the n-th gap.
             if pending.next().is_none_or(|call| call.invoked > log.deadlines.of(slot.revision).0) {
                 return Err(self.unexplained(slot).into());
             }
+
             if let [(only, _)] = fits[..] {
                 self.fill(slot, only)?;
             } else {
@@ -171,6 +176,7 @@ impl<'a> Replay<'a> {
                 self.read(slot)?;
             }
         }
+
         Ok(is_ambiguous)
     }
 
@@ -195,6 +201,7 @@ impl<'a> Replay<'a> {
         self.rollback((0, 0));
         let slots = &self.log.slots;
         self.read(&slots[0])?;
+
         let mut stack: Vec<Frame> = Vec::new();
         let mut visited = FxHashSet::default();
         let mut deepest: Option<Violation> = None;
@@ -203,6 +210,7 @@ impl<'a> Replay<'a> {
         while let Some(slot) = slots.get(at) {
             meter.step()?;
             steps = steps.checked_sub(1).ok_or(Exhausted::Methods)?;
+
             let fingerprint =
                 if slot.writer.is_none() { self.fingerprint(stack.last()) } else { 0 };
             let choices = if slot.writer.is_some() {
@@ -218,6 +226,7 @@ impl<'a> Replay<'a> {
             } else {
                 Ok(Vec::new())
             };
+
             match choices {
                 Ok(choices) => stack.push(Frame {
                     slot: at,
@@ -231,6 +240,7 @@ impl<'a> Replay<'a> {
                 }
                 Err(exhausted) => return Err(exhausted),
             }
+
             at = loop {
                 let Some(frame) = stack.last_mut() else {
                     let mut violation = deepest.unwrap_or_else(|| self.unexplained(slot));
@@ -246,6 +256,7 @@ impl<'a> Replay<'a> {
                 stack.pop();
             };
         }
+
         Ok(())
     }
 
@@ -282,6 +293,7 @@ impl<'a> Replay<'a> {
                     uncovered = Some((key, deficit.due));
                     continue 'fits;
                 }
+
                 let [old, new] =
                     [before, after].map(|deficit| deficit.map_or(0, |deficit| deficit.writes));
                 added += (new - old).max(0);
@@ -289,6 +301,7 @@ impl<'a> Replay<'a> {
                     (reduced, urgency) = (reduced + 1, urgency.min(deficit.due));
                 }
             }
+
             let members = &self.candidates.classes[choice.class];
             let latest = members[members.partition_point(|call| call.invoked < deadline) - 1];
             // Prefer a request that fits nowhere else to one that a later gap may need.
@@ -301,6 +314,7 @@ impl<'a> Replay<'a> {
             let rank = (Reverse(added), is_named, Reverse(urgency), reduced, is_specific);
             ranked.push(((rank, latest.invoked), *choice));
         }
+
         if let Some((key, due)) = uncovered.filter(|_| ranked.is_empty()) {
             let why = "the writes to the key cannot produce its observed version";
             return Err(Guarantee::Linearizable.broken(due, why).on(key).by(self
@@ -309,6 +323,7 @@ impl<'a> Replay<'a> {
                 .of(due)
                 .1));
         }
+
         ranked.sort_by_key(|(rank, _)| *rank);
         Ok(ranked.into_iter().map(|(_, choice)| choice).collect())
     }
@@ -339,6 +354,7 @@ impl<'a> Replay<'a> {
         let (deadline, _) = self.log.deadlines.of(gap.revision);
         let savepoint = self.savepoint();
         let (mut fits, mut conflict, mut conflicts) = (Vec::new(), None, 0);
+
         for class in classes {
             let next = self.candidates.classes[class].get(self.used[class]).copied();
             let Some(call) = next.filter(|call| call.invoked < deadline) else { continue };
@@ -364,10 +380,12 @@ impl<'a> Replay<'a> {
                 self.rollback(savepoint);
             }
         }
+
         if !fits.is_empty() {
             return Ok(fits);
         }
-        let mut violation = conflict.map_or_else(|| self.unexplained(gap), |(_, it)| it);
+
+        let mut violation = conflict.map_or_else(|| self.unexplained(gap), |(_, found)| found);
         if conflicts > 1 {
             violation.why +=
                 &format!(" (none of {conflicts} possible writers of the revision fits)");
@@ -403,13 +421,14 @@ impl<'a> Replay<'a> {
         let Ok(changes) = self.execute(call, choice.succeeded, gap.revision) else {
             return Ok(false);
         };
+
         let is_range_delete =
-            |step: &Step| matches!(step, Step::Delete(it) if it.end != End::Single);
+            |step: &Step| matches!(step, Step::Delete(span) if span.end != End::Single);
         let may_delete_unnamed = self.store.has_unnamed_keys
             && call
                 .request
                 .txn()
-                .is_none_or(|it| it.branch(choice.succeeded).iter().any(is_range_delete));
+                .is_none_or(|txn| txn.branch(choice.succeeded).iter().any(is_range_delete));
         let has_puts = gap.puts.keys().all(|(key, value)| {
             self.store.cells.get(*key).is_some_and(|Cell { kv, .. }| {
                 kv.modified == Some(gap.revision)
@@ -419,10 +438,12 @@ impl<'a> Replay<'a> {
         if !has_puts || changes.is_empty() && !may_delete_unnamed {
             return Ok(false);
         }
+
         // A watch without an event says the least about the writer, so it is checked last.
         let (delivering, silent) = gap.watches.split_at(gap.delivering());
         self.check_watches(delivering, gap, &changes)?;
         self.read(gap)?;
+
         for Change { key, .. } in changes.iter().filter(|change| change.is_certain) {
             if let Some((observer, modified)) = self.lookahead.unchanged(key, gap.revision) {
                 let why =
@@ -433,6 +454,7 @@ impl<'a> Replay<'a> {
                     .by([observer]));
             }
         }
+
         self.check_watches(silent, gap, &changes)?;
         Ok(true)
     }

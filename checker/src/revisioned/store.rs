@@ -158,6 +158,7 @@ impl Store {
     ) -> Result<Vec<Change>, Violation> {
         let guarantee = txn.at.map_or(Guarantee::Linearizable, |_| Guarantee::ReadAtRevision);
         let broken = |why: &str| guarantee.broken(revision, why);
+
         if succeeded {
             if let Some(wrong) = txn.compare.iter().find(|it| self.holds(it) == Some(false)) {
                 let why = "the transaction succeeded although its comparison is false";
@@ -168,10 +169,12 @@ impl Store {
             let why = "the transaction took its failure branch although all comparisons are true";
             return Err(Violation { key, ..broken(why) });
         }
+
         let steps = txn.branch(succeeded);
         if let Some(count) = results.map(<[_]>::len).filter(|count| *count != steps.len()) {
             return Err(broken(&format!("observed {count} results, expected {}", steps.len())));
         }
+
         let mut changes = Vec::new();
         for (at, step) in steps.iter().enumerate() {
             match (step, results.map(|results| &results[at])) {
@@ -190,6 +193,7 @@ impl Store {
                 (Step::Range { .. }, None) => {}
             }
         }
+
         Ok(changes)
     }
 

@@ -27,6 +27,7 @@ pub(super) fn check_stream(watch: &Watch) -> Result<(), Violation> {
                 continue;
             }
         };
+
         for (at, event) in events.iter().enumerate() {
             let revision = event.revision;
             let (guarantee, why) = if !watch.selects(&event.key, event.kv.is_some()) {
@@ -51,6 +52,7 @@ pub(super) fn check_stream(watch: &Watch) -> Result<(), Violation> {
             return Err(guarantee.broken(revision, why).on(&event.key).by([watch.operation]));
         }
     }
+
     Ok(())
 }
 

@@ -37,6 +37,7 @@ pub(super) fn run<M: Model, B: Bits>(
             snapshots.retain(|(copied, _)| is_kept(*copied, at));
             snapshots.push((at, window.clone()));
         }
+
         if at > stuck_at {
             stage = 0;
         }
@@ -52,6 +53,7 @@ pub(super) fn run<M: Model, B: Bits>(
                 if back == 0 {
                     return Ok(PassResult::Inconclusive);
                 }
+
                 (stage, stuck_at) = (stage + 1, stuck_at.max(at));
                 while snapshots.len() > 1
                     && snapshots.last().is_some_and(|(copy, _)| copy + back > at)
@@ -64,6 +66,7 @@ pub(super) fn run<M: Model, B: Bits>(
             }
         }
     }
+
     Ok(PassResult::Finished(window.valid()))
 }
 

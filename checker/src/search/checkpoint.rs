@@ -140,6 +140,7 @@ fn run<M: Model, B: Bits>(
             Err(_) if last.is_some() => break,
             Err(exhausted) => return Err(exhausted),
         }
+
         let is_next = last.as_ref().is_none_or(|(at, ..)| at + CHECKPOINT_INTERVAL <= place);
         let until = window.task.calls[event.call as usize].until;
         if !event.opens
@@ -157,9 +158,11 @@ fn run<M: Model, B: Bits>(
             }
         }
     }
+
     let Some((place, (configurations, unplaced))) = last else {
         return Ok(PassResult::Finished(CheckpointResult::NotFound));
     };
+
     let mut is_settled = vec![false; window.task.calls.len()];
     events[..=place].iter().for_each(|event| is_settled[event.call as usize] = true);
     unplaced.into_iter().for_each(|call| is_settled[call as usize] = false);

@@ -124,12 +124,14 @@ impl<S: Clone + Eq + Hash, B: Bits> Antichain<S, B> {
                     }
                 }
             }
+
             let peers = self.by_state.entry(config.state.clone()).or_default();
             let configs = &mut self.configs;
             let known = |place: &u32| configs[*place as usize].as_ref();
             if peers.iter().filter_map(known).any(|known| known.covers(&config, observers)) {
                 return;
             }
+
             let live = &mut self.live;
             peers.retain(|&peer| {
                 let hole = &mut configs[peer as usize];
@@ -142,6 +144,7 @@ impl<S: Clone + Eq + Hash, B: Bits> Antichain<S, B> {
             });
             peers.push(place as u32);
         }
+
         self.configs.push(Some(config));
         self.live += 1;
     }

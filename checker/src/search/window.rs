@@ -271,6 +271,7 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
             self.for_equals(call, |window, slot| window.has_deferred.insert(slot));
             return true;
         }
+
         let Some(slot) = self.vacant.pop() else { return false };
         let slot = slot as usize;
         self.slots[slot] = index;
@@ -282,9 +283,11 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
             self.constraining.insert(slot);
         }
         self.before[slot] = B::empty(self.words);
+
         if is_from_start {
             return self.open_from_start(index, slot, effect);
         }
+
         if effect == Effect::Observe {
             self.observers.insert(slot);
             let Task { model, options, .. } = self.task;
@@ -299,6 +302,7 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
             }
             return true;
         }
+
         if effect == Effect::Overwrite {
             self.overwriters.insert(slot);
         }
@@ -314,12 +318,14 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
                 }
             }
         }
+
         if !call.required {
             self.optional.insert(slot);
             for config in self.frontier.iter_mut() {
                 config.free.insert(slot);
             }
         }
+
         self.rank_among_equals(index, slot);
         true
     }
@@ -359,6 +365,7 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
         let mut goals = mem::replace(&mut self.goals, Antichain::new());
         let mut visited = mem::replace(&mut self.visited, Antichain::new());
         let required = self.call(index).required;
+
         for config in frontier.drain() {
             // A free call can be left hidden, or be placed now with a visible effect. Explore both.
             if config.free.has(slot) && required {
@@ -370,6 +377,7 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
                 visited.insert(config, &self.observers);
             }
         }
+
         let none = B::empty(self.words);
         let relevant = if visited.live() > 0 { self.relevant_to(slot) } else { none.clone() };
         let mut expansion = Expansion { relevant, visited, goals };
@@ -384,12 +392,14 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
                 self.is_truncated = true;
             }
         }
+
         let Expansion { mut visited, goals, .. } = expansion;
         if goals.live() == 0 {
             // Keep the preceding states for the explanation.
             self.frontier = visited;
             return Ok(false);
         }
+
         visited.clear();
         self.visited = visited;
         self.frontier = goals;
@@ -417,6 +427,7 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
                 self.is_truncated = true;
                 break;
             }
+
             if let Some(config) = visited.at(place).cloned() {
                 for word in 0..self.words {
                     let candidates = relevant.words()[word]
@@ -427,12 +438,14 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
                         if self.has_to_wait(&config, candidate) {
                             continue;
                         }
+
                         meter.step()?;
                         self.steps_left =
                             self.steps_left.checked_sub(1).ok_or(Exhausted::Stopped)?;
                         if self.optional.has(candidate) && !self.is_needed(&config, candidate) {
                             continue;
                         }
+
                         let Some(next) = self.place(&config, candidate, index) else { continue };
                         if next.done.has(slot) {
                             self.add_goal(next, index, slot, goals);
@@ -448,6 +461,7 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
             }
             place += 1;
         }
+
         Ok(())
     }
 

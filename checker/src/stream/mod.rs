@@ -310,6 +310,7 @@ impl<'a> StreamChecker<'a> {
             let open_line = self.live[*place as usize].buffer.running(*handle).invoked.line;
             return Err(HistoryError::TwoAtOnce { line, open_line, process, f }.into());
         }
+
         let key = named.clone().filter(|_| self.spec.kind != ModelKind::MultiRegister);
         let place = match self.places.get(&key) {
             Some(&place) => place,
@@ -321,11 +322,13 @@ impl<'a> StreamChecker<'a> {
                 self.add_key(key.clone(), line)
             }
         };
+
         let live = &mut self.live[place as usize];
         if live.retiring {
             let (f, key) = (f.to_string(), key.unwrap_or(Value::Null));
             return Err(StreamError::Retired { line, process, f, key });
         }
+
         live.operations += 1;
         live.open += 1;
         let handle = live.buffer.invoke(Operation {
@@ -337,6 +340,7 @@ impl<'a> StreamChecker<'a> {
             invoked,
             completed: None,
         });
+
         if self.processes.len() >= self.processes_max {
             self.processes.retain(|_, last| matches!(last, ProcessState::Open { .. }));
             self.processes_max = DONE_MAX + 2 * self.processes.len();

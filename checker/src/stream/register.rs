@@ -72,12 +72,14 @@ impl RegisterStream {
         if self.frontier.is_some() {
             return self.settle_by_search(buffer, meter);
         }
+
         let mut model = self.model();
         let calls = buffer.calls(&mut model)?;
         let horizon = buffer.relative_horizon();
         if !self.replace_observed(buffer, &calls, &model) {
             return Ok(Some(KeyVerdict::Unknown(Exhausted::Forgotten)));
         }
+
         let operation = |call: u32| &buffer.operations()[calls[call as usize].source as usize];
         let is_barred =
             |call: u32| operation(call).completed.is_none() || self.is_spent(operation(call));
@@ -99,6 +101,7 @@ impl RegisterStream {
                         self.initial = Initial::Value(value.expect("a cas wrote the value"));
                     }
                 }
+
                 if cut.start_state != InitialValue::Unchanged || cut.forget.contains(&true) {
                     self.forgot_at = buffer.last();
                 }
@@ -107,6 +110,7 @@ impl RegisterStream {
                     deadline: operation(last).invoked.position,
                 }));
                 self.spent.sort_unstable_by_key(|spent| spent.invoked);
+
                 // Completed operations that encode to no call are discarded.
                 let mut keep = vec![false; buffer.operations().len()];
                 for (call, forget) in calls.iter().zip(&cut.forget) {
@@ -220,9 +224,11 @@ impl RegisterStream {
         if self.spent.is_empty() {
             return true;
         }
+
         // With repeated values, an observation does not identify its write.
         let happened = happened(calls, model.values(), model.initial_number());
         let Some(happened) = happened else { return true };
+
         let failed_values = failed_values(calls);
         let mut observed = Vec::new();
         let mut free = Vec::new();
@@ -241,6 +247,7 @@ impl RegisterStream {
                 }
             }
         }
+
         // Earliest deadline first: replace each observed write by the latest unused write that was
         // invoked by its deadline.
         observed.sort_unstable_by_key(|spent| spent.deadline);
@@ -251,6 +258,7 @@ impl RegisterStream {
             self.spent.retain(|spent| spent.invoked != old.invoked);
             self.spent.push(fresh);
         }
+
         self.spent.sort_unstable_by_key(|spent| spent.invoked);
         true
     }

@@ -56,6 +56,7 @@ impl SearchStream {
         if !buffer.positions_fit() {
             return Ok(None);
         }
+
         let by_values = match self.spec.kind {
             ModelKind::Queue => queue::settle(&self.spec, buffer)?,
             kind if direct::covers(kind) && meter.is_below(WIDE_BYTES_MAX) => with_model(
@@ -74,6 +75,7 @@ impl SearchStream {
                 )??
             }
         };
+
         match settled {
             Settled::KeepAll => Ok(None),
             Settled::Contradiction => self.finish(buffer, meter).map(Some),
@@ -248,6 +250,7 @@ fn decide_from<M: Direct>(
         calls.retain(|call| !configuration.done.contains(&call.source));
         let mut answer =
             model.decide(&configuration.state, Problem { calls: &calls, ..problem }, meter);
+
         if matches!(answer, Ok(Decision::Violation(_))) && !configuration.hidden.is_empty() {
             // The hidden calls may have taken effect already, so retry with them as indeterminate.
             // That over-approximates the legal orders, so only a violation is conclusive.
@@ -264,6 +267,7 @@ fn decide_from<M: Direct>(
                 other => other,
             };
         }
+
         match answer {
             Ok(Decision::Valid(method, _)) => return Some(KeyVerdict::Valid(method, None)),
             Ok(Decision::Violation(found)) => {
@@ -273,6 +277,7 @@ fn decide_from<M: Direct>(
             Err(exhausted) => return Some(KeyVerdict::Unknown(exhausted)),
         }
     }
+
     last.filter(|_| !is_open).map(KeyVerdict::Violation)
 }
 

@@ -135,6 +135,7 @@ impl Clusters<'_> {
                     if call == NONE {
                         continue;
                     }
+
                     let found = if of_done { &mut found_done } else { &mut found_begun };
                     let hit = if of_done {
                         completed_at(self.call(call)) == block.first_completion
@@ -149,10 +150,12 @@ impl Clusters<'_> {
                     }
                 }
             }
+
             self.include_writers(furthest, &mut calls);
             self.include_proof(furthest, &mut calls);
             values.push(furthest);
         }
+
         let pairs = [[first[0], last[1]], [first[1], last[0]]];
         let cited = pairs.into_iter().filter(|pair| !pair.contains(&NONE)).flatten().collect();
         Evidence::new(calls, Anomaly::Interleaved, values).cited(cited)
@@ -167,6 +170,7 @@ impl Clusters<'_> {
             if !cluster.occurred && value != self.initial {
                 return None;
             }
+
             let candidates = [cluster.writer, cluster.first_read, cluster.consumer];
             let first = candidates
                 .into_iter()
@@ -177,6 +181,7 @@ impl Clusters<'_> {
                 .into_iter()
                 .filter(|&call| call != NONE)
                 .max_by_key(|&call| invoked_at(self.call(call)))?;
+
             let there_before = if value == self.initial {
                 true
             } else {
@@ -185,6 +190,7 @@ impl Clusters<'_> {
             if !there_before || invoked_at(self.call(last)) < completed_at(call) {
                 return None;
             }
+
             let mut calls = vec![index as u32, last];
             if value != self.initial {
                 calls.extend(first);
@@ -195,6 +201,7 @@ impl Clusters<'_> {
                     self.include_proof(new, &mut calls);
                 }
             }
+
             let before = if value == self.initial { None } else { first };
             let cited = std::iter::once(index as u32).chain(before).chain([last]).collect();
             Some(Evidence::new(calls, Anomaly::SpuriousCasFailure, vec![value]).cited(cited))

@@ -56,6 +56,7 @@ fn find_suspects(
     // The initial value precedes every event.
     values[initial as usize] =
         ValueZone { zone: Zone { first_completion: 0, last_invocation: 0 }, written: true };
+
     let mut read_too_early = None;
     // Internal iteration, as in `encode`, halves the time.
     calls_of(operations, indexes, register).try_for_each(|call| {
@@ -65,11 +66,13 @@ fn find_suspects(
             RegisterOp::Write(value) => (value, true),
             RegisterOp::NotEqual(_) | RegisterOp::Cas(..) => return None,
         };
+
         if value as usize >= values.len() {
             // Numbers can be skipped: an indeterminate no-op cas interns its value but yields no
             // call.
             values.resize(value as usize + 1, UNUSED);
         }
+
         let entry = &mut values[value as usize];
         if writes {
             if entry.written {
@@ -82,17 +85,20 @@ fn find_suspects(
                 read_too_early = Some(value);
             }
         }
+
         entry.zone.first_completion = entry.zone.first_completion.min(completed_at(&call));
         // Calls are sorted by invocation.
         entry.zone.last_invocation = invoked_at(&call);
         Some(())
     })?;
+
     let never_written = |entry: &ValueZone| !entry.written && entry.zone.last_invocation > 0;
     let unwritten =
         || (0..).zip(&values).find_map(|(at, entry)| never_written(entry).then_some(at));
     if let Some(value) = read_too_early.or_else(unwritten) {
         return Some(vec![value]);
     }
+
     let pair = contradiction(values.len(), |value| values[value as usize].zone);
     Some(pair.map_or(Vec::new(), |pair| pair.to_vec()))
 }

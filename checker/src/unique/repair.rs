@@ -102,6 +102,7 @@ fn plan(
     for (place, block) in blocks.iter().enumerate() {
         place_of[block.head as usize] = place;
     }
+
     // `latest[i]` is the last invocation in blocks `0..=i`. A block ordered after block `i` must
     // have no completion before that time.
     let mut latest = Vec::with_capacity(blocks.len());
@@ -110,6 +111,7 @@ fn plan(
         clock = clock.max(block.last_invocation);
         latest.push(clock);
     }
+
     let mut taken = vec![false; blocks.len()];
     let mut moves = Vec::new();
     for &unplaced in unplaced_cas {
@@ -119,11 +121,13 @@ fn plan(
         if clusters.next_of(value).is_some() || head_of[value as usize] == NONE {
             continue;
         }
+
         let after_index = place_of[head_of[value as usize] as usize];
         let end = completed_at(call);
         if latest[after_index] >= end {
             continue;
         }
+
         let first = after_index.saturating_sub(NEIGHBOURS);
         let last = (after_index + NEIGHBOURS).min(blocks.len() - 1);
         let candidate = (first..after_index)
@@ -143,6 +147,7 @@ fn plan(
                 let head = clusters.cluster(blocks[place].head);
                 (head.consumer != NONE, head.first_read != NONE)
             });
+
         if taken[after_index] {
             continue;
         }
@@ -163,9 +168,11 @@ fn plan(
                 None => continue,
             },
         };
+
         taken[after_index] = true;
         moves.push(Move { block, after_index });
     }
+
     moves
 }
 

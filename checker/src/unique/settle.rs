@@ -178,11 +178,13 @@ impl Clusters<'_> {
         // If some failed cas expected a value, use the write of that value only as a last resort.
         let barred = self.barred.clone();
         self.bar_expected_values();
+
         loop {
             let mut timeline = timeline::Timeline::new(self, blocks);
             if repair::repair(self, blocks, &mut timeline) {
                 return Ok(unobserved);
             }
+
             // The assumed cas operations may never have taken effect, so a violation that depends
             // on them must not be reported.
             if unobserved.is_empty()
@@ -190,6 +192,7 @@ impl Clusters<'_> {
             {
                 return Err(evidence);
             }
+
             let timeline = timeline.delayed(self, blocks);
             let unplaced_cas: Vec<u32> = timeline.unplaced_cas(self).collect();
             let found =
@@ -203,6 +206,7 @@ impl Clusters<'_> {
                 self.barred.clone_from(&barred);
                 continue;
             };
+
             self.clusters[expected as usize].consumer = cas;
             self.clusters[new as usize].occurred = true;
             let with_it = self.blocks().and_then(|mut blocks| {
@@ -301,6 +305,7 @@ impl Clusters<'_> {
         let pinned =
             |block: &Block| self.chain(block.head).any(|value| failed_cas.pinned[value as usize]);
         let end = blocks[..obsolete.len()].iter().position(pinned).unwrap_or(obsolete.len());
+
         // Prefix maxima over the blocks: of the time at which each block becomes obsolete, and of
         // each block's first completion.
         let (mut obsolete_up_to, mut done_up_to) =
@@ -314,6 +319,7 @@ impl Clusters<'_> {
             obsolete_up_to.push(latest_obsolete);
             done_up_to.push(latest_done);
         }
+
         // For each block whose values some failed cas expected: the block's index, the earliest
         // invocation of such a cas, and the block's last invocation.
         let with_failed_cas: Vec<(usize, Time, Time)> = blocks
@@ -326,6 +332,7 @@ impl Clusters<'_> {
                 Some((place, invoked_at, block.last_invocation))
             })
             .collect();
+
         let mut past = end;
         while past > 0 {
             let before = past;
@@ -338,6 +345,7 @@ impl Clusters<'_> {
                     past = past.min(obsolete_before.max(all_precede));
                 }
             }
+
             // A failed cas on the last discarded value is linearized after the next block
             // overwrites that value. Shorten the prefix until such a cas completes only after the
             // next block has certainly started.
@@ -351,10 +359,12 @@ impl Clusters<'_> {
                 }
                 past = last;
             }
+
             if past == before {
                 break;
             }
         }
+
         past
     }
 
@@ -399,12 +409,14 @@ impl Clusters<'_> {
         if others.any(|other| other.last_invocation <= first.first_completion) {
             return None;
         }
+
         let values: Vec<u32> = self.chain(first.head).collect();
         if failed_cas
             .is_some_and(|failed_cas| values.iter().any(|&value| failed_cas.pinned[value as usize]))
         {
             return None;
         }
+
         let mut later_completion = NEVER;
         for place in (1..values.len()).rev() {
             // The retained calls would start from this value, so a failed cas on it must be
@@ -416,12 +428,14 @@ impl Clusters<'_> {
                 })
             };
             let served_later = served(values[place], later_completion);
+
             let cluster = self.cluster(values[place]);
             for call in [cluster.writer, cluster.first_read] {
                 if call != NONE {
                     later_completion = later_completion.min(completed_at(self.call(call)));
                 }
             }
+
             if served_later
                 && served(values[place - 1], later_completion)
                 && later_completion < horizon
@@ -429,6 +443,7 @@ impl Clusters<'_> {
                 return Some((first.head, values[place]));
             }
         }
+
         None
     }
 

@@ -155,6 +155,7 @@ impl Timeline {
                 reads[value as usize].push(index as u32);
             }
         }
+
         // Each entry is a time, a rank within that time, and a call. Odd ranks are reserved for
         // failed cas operations.
         let mut placed: Vec<(Time, u64, u32)> = Vec::new();
@@ -175,11 +176,13 @@ impl Timeline {
                 }
             }
         }
+
         for (index, call) in clusters.calls.iter().enumerate() {
             let RegisterOp::NotEqual(value) = call.op else { continue };
             let (invoked_at, completed_at) = (invoked_at(call), completed_at(call));
             let (written, overwritten) =
                 (self.written[value as usize], self.overwritten[value as usize]);
+
             let at = if written != NEVER
                 && value != clusters.initial
                 && invoked_at <= written
@@ -201,6 +204,7 @@ impl Timeline {
             };
             placed.push((at.0, at.1, index as u32));
         }
+
         placed.sort_unstable();
         placed.into_iter().map(|(_, _, index)| index).collect()
     }

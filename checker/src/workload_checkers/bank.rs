@@ -199,12 +199,14 @@ impl Checker for Bank {
         if &*operation.f == "transfer" {
             return self.observe_transfer(&operation);
         }
+
         let Some(value) = ok_value(&operation) else { return };
         let Some(balances) = balances(value) else {
             self.malformed
                 .get_or_insert_with(|| format!("{value} is not a collection of balances"));
             return;
         };
+
         if self.totals.is_empty() && matches!(self.start, Start::Unknown) {
             // The accounts may not have been created yet.
             if balances.is_empty() {
@@ -213,6 +215,7 @@ impl Checker for Bank {
             }
             self.expected.extend(balances.iter().map(|(account, _)| account.clone()));
         }
+
         self.reads += 1;
         let mut sum = 0;
         for (account, balance) in balances {
@@ -224,6 +227,7 @@ impl Checker for Bank {
                     return;
                 }
             };
+
             if let Some(held) =
                 problem.filter(|_| !self.allows_overdrafts && self.bad_balance.is_none())
             {
@@ -231,12 +235,14 @@ impl Checker for Bank {
                 let operations = vec![operation.clone()];
                 self.bad_balance = Some(Anomaly { name: "wrong-balance", why, operations });
             }
+
             sum += amount;
             let first = self.read.entry(account).or_default();
             if amount != 0 {
                 first.get_or_insert_with(|| operation.clone());
             }
         }
+
         if self.totals.len() < 2 && self.totals.iter().all(|(total, _)| *total != sum) {
             self.totals.push((sum, operation));
         }

@@ -50,12 +50,14 @@ impl Checker for CausalReverse {
                 "the history lacks writes or successful reads".to_owned(),
             );
         }
+
         let ended = |write: &Operation| match ok_value(write) {
             Some(_) => write.completed.map_or(u64::MAX, |end| end.position),
             None => u64::MAX,
         };
         let mut done: Vec<usize> = (0..writes.len()).collect();
         done.sort_by_key(|at| ended(&writes[*at]));
+
         for read in &reads {
             let items = elements(read).unwrap_or_default();
             if let Some(value) = items.iter().find(|item| !indices.contains_key(item)) {
@@ -63,6 +65,7 @@ impl Checker for CausalReverse {
                     format!("unexpected element: a read returned {value}, which was never written");
                 return CheckOutcome::Violated { why, operations: vec![read.clone()] };
             }
+
             let seen = || items.iter().filter_map(|item| indices.get(item).copied());
             let Some(last) = seen().max_by_key(|at| writes[*at].invoked) else { continue };
             // Counts the writes that completed before the latest observed write was invoked.
@@ -74,6 +77,7 @@ impl Checker for CausalReverse {
             if known.len() == before {
                 continue;
             }
+
             let is_missing = |at: &&usize| known.binary_search(at).is_err();
             let Some(missing) = done[..before].iter().find(is_missing) else { continue };
             let why = format!(
@@ -83,6 +87,7 @@ impl Checker for CausalReverse {
             let operations = vec![writes[*missing].clone(), writes[last].clone(), read.clone()];
             return CheckOutcome::Violated { why, operations };
         }
+
         if let Some(malformed) = reads.iter().find_map(|read| elements(read).err()) {
             return CheckOutcome::Unknown(malformed);
         }

@@ -64,12 +64,14 @@ impl Checker for GSet {
         if let Some(malformed) = self.malformed {
             return CheckOutcome::Unknown(malformed);
         }
+
         let last = self.reads.finals();
         if last.is_empty() {
             return CheckOutcome::Unknown(
                 "there is no read after the last element was added".to_owned(),
             );
         }
+
         let mut inconclusive = None;
         for read in &last {
             let present: FxHashSet<&Value> = elements(read).unwrap_or_default().iter().collect();
@@ -84,6 +86,7 @@ impl Checker for GSet {
             };
             let mut lost: Vec<&Operation> = self.added.values().filter(is_lost).collect();
             lost.sort_by_key(|add| add.invoked);
+
             if let Some(first) = lost.first() {
                 let why = format!(
                     "lost elements: a replica's final read lacks {} of {} elements, such as {}",
@@ -99,6 +102,7 @@ impl Checker for GSet {
                 inconclusive.get_or_insert(why);
             }
         }
+
         match inconclusive {
             Some(why) => CheckOutcome::Unknown(format!("{why}{NOT_CONVERGED}")),
             None => CheckOutcome::Holds(format!(

@@ -68,6 +68,7 @@ impl Checker for Lock {
             }
             operation.input = self.tokens.remove(&operation.process).unwrap_or(Value::Null);
         }
+
         match (f, &operation.outcome) {
             ("acquire", Outcome::Ok(token @ Value::Int(_))) => {
                 self.tokens.insert(operation.process, token.clone());
@@ -109,6 +110,7 @@ impl Checker for Lock {
         if let Some(malformed) = malformed {
             return CheckOutcome::Unknown(malformed);
         }
+
         let token = |operation: &Operation| match &operation.outcome {
             Outcome::Ok(Value::Int(token)) => *token,
             _ => unreachable!("`acquired` has only integer tokens"),
@@ -117,6 +119,7 @@ impl Checker for Lock {
             |operation: &Operation| operation.completed.map_or(u64::MAX, |end| end.position);
         acquired.sort_by_key(ended);
         let count = acquired.len();
+
         // The holder whose release is invoked last, and the holder of the greatest token.
         let mut longest: Option<(u64, Operation)> = None;
         let mut greatest: Option<Operation> = None;
@@ -138,6 +141,7 @@ impl Checker for Lock {
                 // Concurrent holders have no order that their tokens could contradict.
                 continue;
             }
+
             if let Some(before) = &greatest
                 && token(before) >= token(&operation)
                 && !std::mem::replace(&mut has_disorder, true)
@@ -150,6 +154,7 @@ impl Checker for Lock {
                 let operations = vec![before.clone(), operation.clone()];
                 found.push(Anomaly { name: "token-order", why, operations });
             }
+
             let until = released.get(&Value::Int(token(&operation))).copied().unwrap_or(u64::MAX);
             if longest.as_ref().is_none_or(|(longest, _)| *longest < until) {
                 longest = Some((until, operation.clone()));
@@ -158,12 +163,14 @@ impl Checker for Lock {
                 greatest = Some(operation);
             }
         }
+
         // The intervals in which the lock was possibly held are looked up by token, which requires
         // distinct tokens. So report a spurious refusal only if there is no other anomaly.
         if let Some(refused) = spurious_refusal.filter(|_| !has_overlap && !has_disorder) {
             let why = "an acquire was refused although no client can have held the lock".to_owned();
             found.push(Anomaly { name: "refusal", why, operations: vec![refused] });
         }
+
         match count {
             0 => CheckOutcome::Holds("the lock was never acquired".to_owned()),
             _ => CheckOutcome::Holds(format!("{count} holders, none concurrent")),

@@ -52,6 +52,7 @@ impl Checker for LongFork {
             Outcome::Unknown => &operation.input,
             Outcome::Failed(_) => return,
         };
+
         let Some(mut steps) = steps(value) else {
             if ok_value(&operation).is_some() {
                 let line = operation.invoked.line;
@@ -64,6 +65,7 @@ impl Checker for LongFork {
             self.malformed.get_or_insert_with(|| format!("line {}: {how}", operation.invoked.line));
             return;
         }
+
         for &(_, key, value) in steps.iter().filter(|(.., value)| **value != Value::Null) {
             let entry = self.values.entry(key.clone());
             let (known, first) = entry.or_insert_with(|| (value.clone(), operation.clone()));
@@ -73,20 +75,24 @@ impl Checker for LongFork {
                 self.two_values = Some(CheckOutcome::Violated { why, operations });
             }
         }
+
         for (_, key, _) in steps.iter().filter(|(is_write, ..)| *is_write) {
             if !self.written.insert((*key).clone()) {
                 self.duplicate.get_or_insert((*key).clone());
             }
         }
+
         let is_read = steps.iter().all(|(is_write, ..)| !is_write);
         self.has_mixed |= !is_read && steps.iter().any(|(is_write, ..)| !is_write);
         if steps.is_empty() || !is_read || ok_value(&operation).is_none() || self.fork.is_some() {
             return;
         }
+
         self.reads += 1;
         steps.sort_by_key(|(_, key, _)| *key);
         let keys = steps.iter().map(|(_, key, _)| (*key).clone()).collect();
         let shows: Vec<bool> = steps.iter().map(|(.., value)| **value != Value::Null).collect();
+
         let known = self.groups.entry(keys).or_default();
         let lacks = |one: &[bool], other: &[bool]| one.iter().zip(other).any(|(a, b)| !a && *b);
         let other = known.iter().find(|(other, _)| lacks(&shows, other) && lacks(other, &shows));

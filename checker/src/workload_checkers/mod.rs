@@ -305,6 +305,7 @@ impl WorkloadChecker {
         let point = Point { position: self.next, line: event.line };
         self.next += 1;
         let (line, process) = (event.line, event.process);
+
         if event.kind == EventKind::Invoke {
             let Event { f, key, value, .. } = event;
             if self.foreign.is_none() && !self.kind.knows(&f) {
@@ -328,6 +329,7 @@ impl WorkloadChecker {
                 }
             };
         }
+
         let is_open = self.open.get(&process).is_some_and(|open| open.f == event.f);
         if event.kind == EventKind::Info && !is_open {
             // An `info` without an invocation is a client's log message.
@@ -337,9 +339,11 @@ impl WorkloadChecker {
             let Event { kind, f, .. } = event;
             return Err(HistoryError::NotInvoked { line, process, f, kind, last_line: None });
         };
+
         let recorded = (event.kind != EventKind::Ok).then(|| event.value.clone());
         operation.outcome = operation.outcome_by(event)?;
         operation.completed = Some(point);
+
         let checker = self.checker(&operation);
         match recorded {
             Some(recorded) => checker.observe_unsuccessful(operation, recorded),
@@ -390,9 +394,11 @@ impl WorkloadChecker {
                 self.kind
             ));
         }
+
         let count = self.keys.len();
         let mut keys: Vec<_> = self.keys.into_iter().collect();
         keys.sort_by(|(one, _), (other, _)| one.cmp(other));
+
         let mut unknown = None;
         let mut holds = None;
         for (key, checker) in keys {
@@ -410,6 +416,7 @@ impl WorkloadChecker {
                 CheckOutcome::Holds(summary) => _ = holds.get_or_insert(summary),
             }
         }
+
         match (unknown, holds) {
             (Some(why), _) => CheckOutcome::Unknown(why),
             (None, Some(_)) if count > 1 => CheckOutcome::Holds(format!("{count} keys")),

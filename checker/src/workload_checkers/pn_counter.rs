@@ -133,11 +133,13 @@ impl Checker for PnCounter {
         if let Some(violation) = self.out_of_bounds() {
             return violation;
         }
+
         let sums = Sums::new(self.acknowledged, &self.indeterminate);
         let last = self.reads.finals();
         if last.is_empty() {
             return CheckOutcome::Unknown("there is no read after the last addition".to_owned());
         }
+
         let count = last.len();
         let mut inconclusive = None;
         for read in last {
@@ -163,6 +165,7 @@ impl Checker for PnCounter {
                 inconclusive.get_or_insert(why);
             }
         }
+
         match inconclusive.map(|why| why + NOT_CONVERGED).or(self.malformed_read) {
             Some(why) => CheckOutcome::Unknown(why),
             None => {

@@ -124,15 +124,18 @@ impl Checker for TotalQueue {
     fn finish(mut self: Box<Self>, _: HasSettled<'_>, found: &mut Vec<Anomaly>) -> CheckOutcome {
         let mut elements: Vec<(Value, Element)> = self.elements.into_iter().collect();
         elements.sort_by(|(one, _), (other, _)| one.cmp(other));
+
         // A keyword such as `:empty` is an element only if it was enqueued.
         let is_word =
             |(value, it): &mut (Value, Element)| it.attempts == 0 && value.may_be_nothing();
         for (_, word) in elements.extract_if(.., is_word) {
             self.emptied = self.emptied.max(word.taken.map(|dequeue| dequeue.invoked.position));
         }
+
         let taken =
             elements.iter().filter_map(|(value, it)| Some((value, it.first_taken.as_ref()?)));
         found.extend(self.attempts.unexplained(taken));
+
         let lost: Vec<&(Value, Element)> =
             elements.iter().filter(|(_, it)| it.enqueued > it.dequeued).collect();
         let summary = match elements.iter().map(|(_, it)| it.dequeued).sum::<u64>() {
@@ -140,6 +143,7 @@ impl Checker for TotalQueue {
             count => CheckOutcome::Holds(format!("{count} elements were dequeued")),
         };
         let Some((value, _)) = lost.first() else { return summary };
+
         // An element enqueued after the queue was last empty may still be in it.
         let is_emptied = |(_, element): &&&(Value, Element)| {
             let end = element.put.as_ref().and_then(|put| put.completed);
@@ -148,6 +152,7 @@ impl Checker for TotalQueue {
         let count = |elements: &[&(Value, Element)]| -> u64 {
             elements.iter().map(|(_, it)| it.enqueued - it.dequeued).sum()
         };
+
         let gone: Vec<&(Value, Element)> = lost.iter().filter(is_emptied).copied().collect();
         let Some((first, put)) = gone.first().map(|(value, element)| (value, &element.put)) else {
             return CheckOutcome::Unknown(format!(
@@ -156,6 +161,7 @@ impl Checker for TotalQueue {
                 count(&lost)
             ));
         };
+
         let missing = count(&gone);
         if let Some(line) = self.unknown_drain {
             return CheckOutcome::Unknown(format!(
@@ -170,6 +176,7 @@ impl Checker for TotalQueue {
                 self.unknown
             ));
         }
+
         let names = listed(gone.iter().map(|(value, _)| value));
         let why = format!("lost elements: {names} were enqueued but never dequeued");
         let operations = put.iter().cloned().collect();

@@ -38,6 +38,7 @@ impl Watch {
             });
             return;
         };
+
         for (due, (number, value)) in (after.saturating_add(1)..).zip(changes) {
             if number != due {
                 let why = format!(
@@ -46,6 +47,7 @@ impl Watch {
                 );
                 return self.report("gap", why, vec![operation.clone()]);
             }
+
             if let Some((other, first)) = self.seen.get(&number)
                 && *other != value
             {
@@ -54,6 +56,7 @@ impl Watch {
                 let first = first.clone();
                 return self.report("divergence", why, vec![first, operation.clone()]);
             }
+
             if let Some(other) = self.numbers.get(&value).copied().filter(|other| *other != number)
             {
                 let first = self.seen.get(&other).map(|(_, first)| first.clone());
@@ -63,6 +66,7 @@ impl Watch {
                 let operations = first.into_iter().chain([operation.clone()]).collect();
                 return self.report("duplicate", why, operations);
             }
+
             self.numbers.insert(value.clone(), number);
             self.seen.entry(number).or_insert_with(|| (value, operation.clone()));
         }
@@ -86,6 +90,7 @@ impl Watch {
                 let why = format!("{value} was seen, but its append had failed");
                 return Some(unexpected(why, vec![append.clone(), seen.clone()]));
             }
+
             let began = append.invoked.position;
             if seen.completed.is_some_and(|end| end.position < began) {
                 let why = format!("{value} was seen before it was appended");
@@ -99,6 +104,7 @@ impl Watch {
                 let operations = vec![later, append.clone()];
                 return Some(Anomaly { name: "reordering", why, operations });
             }
+
             let ended = append.completed.filter(|_| matches!(append.outcome, Outcome::Ok(_)));
             if let Some(ended) = ended.map(|end| end.position)
                 && earliest.is_none_or(|(earliest, _)| ended < earliest)
@@ -106,6 +112,7 @@ impl Watch {
                 earliest = Some((ended, value));
             }
         }
+
         // A change is provably lost only if the observed sequence has no holes.
         let is_contiguous = self.seen.keys().zip(1..).all(|(number, due)| *number == due);
         let latest = self
@@ -113,6 +120,7 @@ impl Watch {
             .values()
             .filter_map(|(value, _)| Some((self.appended.get(value)?.invoked.position, value)));
         let (began, latest) = latest.max()?;
+
         let is_lost = |append: &&Operation| {
             matches!(append.outcome, Outcome::Ok(_))
                 && append.completed.is_some_and(|end| end.position < began)

@@ -109,6 +109,7 @@ fn run(mut search: Search<'_>, meter: &mut Meter<'_>) -> Result<Option<Vec<u32>>
         if let Some(complete) = beam.iter().find(|prefix| prefix.deadline() == u32::MAX) {
             return Ok(Some(search.replay(complete)));
         }
+
         if checkpoints.back().is_none_or(|last| last.level + CHECKPOINT_LEVELS <= level) {
             if checkpoints.len() == CHECKPOINTS_MAX {
                 checkpoints.pop_front();
@@ -119,10 +120,12 @@ fn run(mut search: Search<'_>, meter: &mut Meter<'_>) -> Result<Option<Vec<u32>>
             let prefixes = (saved + 2 * beam.len()) * beam[0].bytes();
             meter.hold((prefixes + size_of_val(&search.trail[..])) as u64)?;
         }
+
         let reached = beam[0].admitted;
         if search.tried > CANDIDATES_MIN + CANDIDATES_PER_CALL * reached {
             return Ok(None);
         }
+
         if reached > dead_end + CHECKPOINT_LEVELS {
             attempt = 0;
         }
@@ -135,10 +138,12 @@ fn run(mut search: Search<'_>, meter: &mut Meter<'_>) -> Result<Option<Vec<u32>>
             (beam, level) = (next, level + 1);
             continue;
         }
+
         (attempt, dead_end) = (attempt + 1, dead_end.max(reached));
         if attempt > ATTEMPTS_MAX {
             return Ok(None);
         }
+
         let blocking = search.blame(&beam[0]);
         let margin = (CHECKPOINT_LEVELS * attempt) << ((attempt - 1) % ATTEMPTS_PER_WIDTH) >> 2;
         let is_earlier = |saved: &Checkpoint| saved.beam[0].admitted + margin <= blocking;
@@ -247,6 +252,7 @@ impl<'a> Search<'a> {
         let amounts = || calls.iter().filter(|call| !is_read(call)).map(value);
         let total: i128 = amounts().map(|amount| i128::from(amount).abs()).sum();
         i64::try_from(initial.abs() + total).ok()?;
+
         let direction =
             i64::from(amounts().any(i64::is_positive)) - i64::from(amounts().any(i64::is_negative));
         let mut ceilings = vec![i64::MAX; calls.len() + 1];
@@ -254,10 +260,12 @@ impl<'a> Search<'a> {
             let own = if is_read(call) { value(call).saturating_mul(direction) } else { i64::MAX };
             ceilings[index] = own.min(ceilings[index + 1]);
         }
+
         let mut pools: BTreeMap<i64, Vec<u32>> = BTreeMap::new();
         for (index, call) in (0..).zip(calls).filter(|(_, call)| !call.required) {
             pools.entry(value(call)).or_default().push(index);
         }
+
         let required = calls.iter().filter(|call| call.required);
         let mean_amount = mean(amounts().map(|amount| amount.unsigned_abs() as f64));
         let reward = |call| match is_read(call) {
@@ -265,6 +273,7 @@ impl<'a> Search<'a> {
             true => 0.0,
             false => AMOUNT_REWARD * (value(call) * direction) as f64 / mean_amount,
         };
+
         Some(Search {
             calls,
             initial: initial as i64,
@@ -436,6 +445,7 @@ impl<'a> Search<'a> {
     ) -> Result<Vec<Prefix>, Exhausted> {
         self.now = f64::from(beam[0].deadline());
         self.target = self.surplus.around(self.now, SURPLUS_WINDOW * self.mean_duration);
+
         let (mut candidates, mut moves) = (Vec::with_capacity(16 * beam.len()), Vec::new());
         for (parent, prefix) in (0..).zip(beam) {
             meter.step()?;
@@ -447,6 +457,7 @@ impl<'a> Search<'a> {
         }
         self.tried += candidates.len();
         candidates.sort_unstable_by(|one, two| one.rank.total_cmp(&two.rank));
+
         let (mut next, mut seen) = (Vec::new(), FxHashSet::default());
         for Candidate { parent, add, .. } in candidates {
             let parent = &beam[parent as usize];
@@ -457,18 +468,21 @@ impl<'a> Search<'a> {
             drawn.clone_from(&parent.drawn);
             let last = Some(self.trail.len() as u32);
             let mut child = Prefix { adds, reads, drawn, last, ..*parent };
+
             self.place(&mut child, add);
             self.observe(&mut child, |_| {});
             if !seen.insert(child.hash) {
                 self.spare.push(child);
                 continue;
             }
+
             self.trail.push((parent.last, add));
             next.push(child);
             if next.len() == width {
                 break;
             }
         }
+
         Ok(next)
     }
 

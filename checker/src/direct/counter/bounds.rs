@@ -84,6 +84,7 @@ pub(super) fn first_violation(
     let (mut invoked, mut acknowledged, mut divisor) = ([0; 2], [0; 2], 0);
     let mut open = FxHashMap::default();
     let mut reads: Vec<Read> = Vec::new();
+
     for Event { call: index, completes, .. } in events(problem.calls) {
         meter.step()?;
         let call = problem.call(index);
@@ -105,6 +106,7 @@ pub(super) fn first_violation(
                 let (acknowledged, best, earlier) = open.remove(&index).expect("it was invoked");
                 let read = Read { call: index, until: call.until, value, acknowledged, invoked };
                 let (earlier, concurrent) = reads.split_at(earlier);
+
                 let is_below =
                     |&side: &usize| SIGNS[side] * value < best[side].0 - invoked[1 - side];
                 if let Some(side) = (0..2).find(is_below) {
@@ -117,6 +119,7 @@ pub(super) fn first_violation(
                 if let Some(other) = concurrent.iter().find(is_far) {
                     return Ok(Some(too_far_apart(problem, &read, other, earlier)));
                 }
+
                 for (side, floor) in floors.iter_mut().enumerate() {
                     floor.push(&read, SIGNS[side] * value + acknowledged[1 - side]);
                 }
@@ -124,6 +127,7 @@ pub(super) fn first_violation(
             }
         }
     }
+
     Ok(None)
 }
 
@@ -182,9 +186,11 @@ fn out_of_bounds(
         }
         (!(low..=high).contains(&read.value)).then_some((since, low, high))
     };
+
     let recent = earlier.iter().rev().take(ANCHORS_TRIED).map(|read| Some(read.call));
     let (since, low, high) =
         recent.chain([anchor]).find_map(violated).expect("the anchor implies a violated bound");
+
     let start = match since {
         Some(since) => brief(problem.operation(since)),
         None if problem.has_full_history => format!("the initial value {initial}"),
@@ -200,6 +206,7 @@ fn out_of_bounds(
     {
         why += &format!("; all acknowledged and attempted adds alone give [{least}, {most}]");
     }
+
     finding(problem, read, since, None, &why)
 }
 

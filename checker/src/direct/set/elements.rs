@@ -37,6 +37,7 @@ pub(super) fn decide(
     if own.len().saturating_mul(reads.len()) > PROJECTIONS_MAX {
         return Ok(Decision::Undecided);
     }
+
     let elements = Elements { initial, problem, own, reads, states: [[0].into(), [1].into()] };
     let mut merge = Merge::new(problem.calls);
     // The earliest completion at which an element is stuck, and all elements that are stuck there.
@@ -48,6 +49,7 @@ pub(super) fn decide(
         if matches!(found, SearchResult::Stuck(Stuck { used_lookahead: true, .. })) {
             found = search(&model, &calls, Options::explain(u64::MAX), meter)?;
         }
+
         match (found, &mut first) {
             (SearchResult::Valid(order), _) => {
                 let edges = merge.edges.len();
@@ -62,6 +64,7 @@ pub(super) fn decide(
             (SearchResult::Stuck(stuck), _) => first = Some((stuck, vec![element])),
         }
     }
+
     Ok(match first {
         Some((stuck, all)) => {
             problem.violation(elements.finding(set, stuck, &all, meter), Method::Search, OMITTED)

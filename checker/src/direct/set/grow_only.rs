@@ -77,6 +77,7 @@ impl GrowOnly<'_> {
         certain.resize(self.windows.len().div_ceil(64), 0);
         let mut possible = certain.clone();
         let mut missing: FxHashMap<u32, Vec<u32>> = FxHashMap::default();
+
         for Event { call, completes, .. } in events(self.problem.calls) {
             meter.step()?;
             let op = &self.problem.call(call).op;
@@ -88,12 +89,14 @@ impl GrowOnly<'_> {
                 if !unexpected.is_empty() {
                     return Ok(Some(self.unexpected(call, &unexpected)));
                 }
+
                 for element in present_beyond(op, &certain) {
                     insert(&mut certain, element);
                     self.windows[element as usize].before = Some(call);
                 }
                 continue;
             }
+
             match *op {
                 SetOp::Add(element) if !has(&possible, element) => {
                     insert(&mut possible, element);
@@ -110,6 +113,7 @@ impl GrowOnly<'_> {
                 _ => {}
             }
         }
+
         Ok(None)
     }
 
@@ -122,11 +126,13 @@ impl GrowOnly<'_> {
                 reads.push((index, seen));
             }
         }
+
         reads
             .sort_by_cached_key(|(_, seen)| seen.iter().map(|word| word.count_ones()).sum::<u32>());
         if let Some(fork) = reads.windows(2).find_map(|pair| self.fork(pair[0], pair[1])) {
             return Err(fork);
         }
+
         let mut all = vec![0; self.windows.len().div_ceil(64)];
         (0..self.windows.len() as u32).for_each(|element| insert(&mut all, element));
         let mut slots = vec![(0, 0); calls.len()];
@@ -136,6 +142,7 @@ impl GrowOnly<'_> {
         // time, element, first read that contains it).
         let mut latest: Option<(u32, u32, u32)> = None;
         let links = reads.iter().map(|&(read, seen)| (Some(read), seen));
+
         for (rank, (read, seen)) in (1_u64..).step_by(3).zip(links.chain([(None, &all[..])])) {
             let (start, earlier) = (now, latest);
             for element in difference(seen, state) {
@@ -150,12 +157,14 @@ impl GrowOnly<'_> {
                 now = now.max(opens);
                 latest = latest.max(read.map(|read| (opens, element, read)));
             }
+
             if let Some(read) = read {
                 now = now.max(self.problem.call(read).invoked);
                 slots[read as usize] = (now, rank + 2);
             }
             state = seen;
         }
+
         for (slot, call) in slots.iter_mut().zip(calls) {
             let Some(element) = call.op.value() else { continue };
             let (time, rank) = entered[element as usize];
@@ -165,6 +174,7 @@ impl GrowOnly<'_> {
                 _ => (call.invoked, 0),
             };
         }
+
         let mut order: Vec<u32> = (0..calls.len() as u32).collect();
         order.sort_by_key(|&call| slots[call as usize]);
         Ok(order)

@@ -35,6 +35,7 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
                 "promise" | "recover" | "accept" => Some(event.number("slot")?),
                 _ => continue,
             };
+
             let ballot = event.head.term;
             if event.name() == "accept" {
                 let proposal = (ballot, event.text("value")?);
@@ -42,6 +43,7 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
                     continue;
                 }
             }
+
             let mut binding = [None, slot].into_iter().filter_map(|it| highest.get(&it).copied());
             if event.name() != "promise"
                 && let Some(earlier) = binding.find(|it| it.head.term > ballot)
@@ -55,11 +57,13 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
                 let why = format!("{node} {did} ballot {high}, and {later} ballot {ballot}");
                 return Ok(Some(Violation::new(why, [earlier, event])));
             }
+
             let known = highest.entry(slot).or_insert(event);
             if known.head.term < ballot {
                 *known = event;
             }
         }
     }
+
     Ok(None)
 }

@@ -39,6 +39,7 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
         };
         cast.insert((&event.head.node, (event.name(), event.head.term, subject)));
     }
+
     let setting = traces.setting();
     for event in traces.correct().flatten() {
         let (view, quorum) = (event.head.term, traces.quorum());
@@ -49,12 +50,14 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
             "stable" => None,
             _ => continue,
         };
+
         let signers = traces.signers(event, "signers")?;
         let checkable = vote.filter(|vote| traces.is_complete() && setting.supply.has(vote.0));
         let is_misquoted = |signer: &&NodeId| {
             !setting.byzantine.contains(*signer)
                 && checkable.is_some_and(|vote| !cast.contains(&(*signer, vote)))
         };
+
         let mut witnesses = vec![event];
         let flaw = if signers.len() < quorum {
             let (count, names) = (signers.len(), list(&signers));
@@ -65,9 +68,11 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
         } else {
             continue;
         };
+
         let why = format!("{}'s {} has {flaw}", event.head.node, certificate(event)?);
         return Ok(Some(Violation::new(why, witnesses)));
     }
+
     Ok(None)
 }
 

@@ -89,6 +89,7 @@ impl Cluster {
             TraceKind::Apply(apply) => self.applied_index(node, apply),
             _ => None,
         };
+
         let state = &mut self.nodes[node];
         let is_delayed = state.advance(event);
         match &event.kind {
@@ -126,6 +127,7 @@ impl Cluster {
             | TraceKind::Snap(_)
             | TraceKind::Other(_) => {}
         }
+
         Ok(())
     }
 
@@ -142,6 +144,7 @@ impl Cluster {
         if let Some(before) = &before {
             mark_dropped(before, start.snap_idx, &mut self.table);
         }
+
         *state = NodeState {
             has_started: true,
             incarnation: place.incarnation,
@@ -157,6 +160,7 @@ impl Cluster {
             bootstrapped_to: state.bootstrapped_to,
             ..NodeState::default()
         };
+
         // The event's `cfg` field is the initial configuration, unless the log or a snapshot may
         // contain a change. A snapshot at the first start is taken to be the bootstrap snapshot,
         // which has no change.
@@ -168,12 +172,14 @@ impl Cluster {
         if is_initial && let Some(voters) = Voters::new(&mut self.names, &start.cfg) {
             self.configs.report(ConfigId::ROOT, Configuration { voters, old: None });
         }
+
         let initial = (is_initial && has_snapshot).then_some(ConfigId::ROOT);
         let mut context =
             LogContext::new(&mut self.table, &mut self.configs, &mut update.mismatches);
         let log = NodeLog::from_start(start, place, (before.as_ref(), initial), &mut context)?;
         update.lost = before.and_then(|before| lost(&before, &log));
         mark_stored(&log, node, &mut self.table);
+
         let config = log.config(&self.table);
         let voters = Voters::new(&mut self.names, &start.cfg);
         let known = self.configs.in_force(config).map(|known| known.voters);
@@ -242,6 +248,7 @@ impl Cluster {
         if old.is_none() && !cfg.voters_old.is_empty() {
             return Ok(());
         }
+
         let configuration = Configuration { voters, old };
         let latest = log.config(&self.table);
         let mut context =
@@ -254,6 +261,7 @@ impl Cluster {
             }
             Configured::Unknown => return Ok(()),
         };
+
         // After a restart, some systems apply all changes in their log again.
         let is_reapplied = cfg.idx <= state.start_last && self.configs.get(latest).idx > cfg.idx;
         if let Some(is_committed) = state.was_committed_first(cfg.idx) {
@@ -263,6 +271,7 @@ impl Cluster {
         if cfg.idx <= state.snapshot {
             self.configs.commit(config, term);
         }
+
         self.configs.report(config, configuration);
         state.traced_configs.insert(config);
         if !is_reapplied {
@@ -277,6 +286,7 @@ impl Cluster {
             state.traced_configs.remove(&latest);
             state.active_config = Some(configuration);
         }
+
         update.configured = Some(configuration);
         Ok(())
     }

@@ -52,9 +52,10 @@ impl LogEnds {
         {
             coverage.add(Clause::LeaderHolds);
         }
+
         let mut violations = Violations::default();
         let mut report = |leader: Option<NodeIndex>, term, place, what: String, commit: Commit| {
-            let leader = leader.map_or("the".to_owned(), |it| format!("{},", names.name(it)));
+            let leader = leader.map_or("the".to_owned(), |node| format!("{},", names.name(node)));
             let why = format!(
                 "the entry at index {} was committed by term {}, but {leader} leader of term {term}, \
                  does not hold it: {what}",
@@ -64,6 +65,7 @@ impl LogEnds {
             let focus = Focus::idx(commit.idx).and_term(term);
             violations.offer(term, place, || Outcome::Violation { why, events, focus });
         };
+
         for (&term, leaders) in &self.leaders {
             let Some(committed) = facts.committed_before(term) else { continue };
             for (&(node, end), &place) in leaders {
@@ -77,6 +79,7 @@ impl LogEnds {
                 }
             }
         }
+
         for (&term, &(idx, place, verb)) in &self.first_entries {
             let commit = facts.committed_before(term).map(|it| it.highest);
             if let Some(commit) = commit.filter(|commit| commit.idx >= idx)
@@ -88,6 +91,7 @@ impl LogEnds {
                 report(leader, term, place, what, commit);
             }
         }
+
         violations
     }
 }

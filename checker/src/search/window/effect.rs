@@ -22,6 +22,7 @@ impl<M: Model, B: Bits> Window<'_, M, B> {
             self.used_lookahead = true;
             return None;
         }
+
         let mut next = PackedConfig {
             state,
             done: config.done.clone(),
@@ -30,12 +31,14 @@ impl<M: Model, B: Bits> Window<'_, M, B> {
         };
         next.done.insert(slot);
         next.free.remove(slot);
+
         let model = self.task.model;
         self.set_free(&mut next, |op| model.hides(&self.call(index).op, op));
         let overwrites = self.overwriters.has(slot);
         if self.task.options.with_order {
             next.trail = next.trail.then(Entry::Placed { call: index, overwrites });
         }
+
         for word in 0..self.words {
             if overwrites {
                 next.free.words_mut()[word] |=
@@ -53,10 +56,12 @@ impl<M: Model, B: Bits> Window<'_, M, B> {
                 }
             }
         }
+
         if self.task.options.lookahead && self.is_dead_end(&next, self.call(closing).until) {
             self.used_lookahead = true;
             return None;
         }
+
         let state = next.state.clone();
         self.set_free(&mut next, |op| model.is_idle(op, &state));
         if self.has_deferred.has(slot) {

@@ -20,7 +20,7 @@ type Finding = Result<CheckOutcome, Anomaly>;
 pub(super) fn lost_write(logs: &Logs<'_>, timed_out: &FxHashSet<&str>) -> Option<Finding> {
     let mut highest: FxHashMap<&str, (i64, &Request)> = FxHashMap::default();
     let mut consumed = FxHashSet::default();
-    for poll in logs.requests.iter().filter(|it| it.batches.iter().all(|it| it.from.is_none())) {
+    for poll in logs.requests.iter().filter(|req| req.batches.iter().all(|it| it.from.is_none())) {
         for (key, offset, _) in poll.polled() {
             if !poll.is_ok() {
                 consumed.extend((!poll.has_failed()).then_some((key, offset)));
@@ -55,6 +55,7 @@ pub(super) fn unseen<'a>(
     for (send, sender) in logs.unseen() {
         unseen.entry(&*send.key).or_insert((&send.message, sender));
     }
+
     // Only an empty poll proves a loss: a non-empty poll may have hit its size limit before it
     // reached the key.
     let is_empty = |poll: &&&Request| poll.has_recorded_poll && poll.polled().next().is_none();
@@ -81,11 +82,13 @@ pub(super) fn unseen<'a>(
                 Anomaly::of("unseen", key, &why, [sender, poll])
             }
         };
+
         Some(match has_settled(&poll.operation) {
             true => Err(anomaly),
             false => Ok(CheckOutcome::Unknown(format!("{}{NOT_CONVERGED}", anomaly.why))),
         })
     }));
+
     // Jepsen's workload ends by polling everything. Some versions of Maelstrom do not record the
     // results of those polls; the conclusion then names the messages as not covered.
     let is_unrecorded = final_polls.iter().any(|poll| poll.has_unrecorded_poll);

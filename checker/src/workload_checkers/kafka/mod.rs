@@ -96,18 +96,21 @@ impl Kafka {
             }
             Ok(())
         });
+
         let is_followed = followed.is_ok();
         let anomalies = [followed.err(), logs.check_origins().err(), self.commits.beyond_commits()];
         found.extend(anomalies.into_iter().flatten());
         if !is_followed {
             return Ok(CheckOutcome::Unknown("the consumers' positions are unknown".to_owned()));
         }
+
         let last: FxHashSet<_> = self.last_polls.finals().iter().map(|it| it.invoked).collect();
         let is_final = |request: &&Request| last.contains(&request.operation.invoked);
         let final_polls: Vec<&Request> = self.requests.iter().filter(is_final).collect();
         if logs.records.is_empty() && self.requests.iter().any(|it| it.assigns.is_some()) {
             return Ok(CheckOutcome::Unknown("no message was sent or polled".to_owned()));
         }
+
         let rewound = clients.values().filter_map(|client| client.rewound).min().map(|line| {
             let unless = format!("unless the assign on line {line} was a seek to the beginning");
             Ok(CheckOutcome::Unknown(format!("nonmonotonic-poll, {unless}")))
@@ -117,6 +120,7 @@ impl Kafka {
             delivery::unseen(&logs, &clients, &final_polls, has_settled),
             rewound,
         ];
+
         let holds = || {
             CheckOutcome::Holds(format!("{} messages, and none was skipped", logs.records.len()))
         };

@@ -82,6 +82,7 @@ impl Request {
             has_recorded_poll: false,
             has_unrecorded_poll: false,
         };
+
         match (&*f, micro_operations(&input)) {
             ("assign" | "subscribe", _) if !request.has_failed() => {
                 let keys = if input == Value::Null { &[] } else { input.items()? };
@@ -111,6 +112,7 @@ impl Request {
             ("txn", None) => return None,
             _ => {}
         }
+
         Some(request)
     }
 
