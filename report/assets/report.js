@@ -126,6 +126,7 @@ function showSteps(sequence) {
   const controls = /** @type {HTMLElement} */ (sequence.querySelector(".controls"));
   const list = /** @type {HTMLElement} */ (sequence.querySelector("ol"));
   controls.hidden = false;
+
   let current = lines.length - 1;
   /** @param {number} at @param {boolean} scrolls */
   const go = (at, scrolls) => {
@@ -149,12 +150,14 @@ function showSteps(sequence) {
       }
     }
   };
+
   /** @param {number} by */
   const step = (by) => {
     let at = current + by;
     while (at >= 0 && at < lines.length && lines[at].offsetParent === null) at += by;
     if (at >= 0 && at < lines.length) go(at, true);
   };
+
   controls.addEventListener("click", (event) => {
     const by = event.target instanceof HTMLElement ? event.target.dataset.step : undefined;
     if (by !== undefined) step(Number(by));
@@ -168,10 +171,12 @@ function showSteps(sequence) {
     step(event.key === "ArrowDown" ? 1 : -1);
     event.preventDefault();
   });
+
   const hide = /** @type {HTMLInputElement} */ (controls.querySelector("input"));
   const apply = () => sequence.classList.toggle("hide-quiet", hide.checked);
   hide.addEventListener("change", apply);
   apply();
+
   while (current > 0 && lines[current].offsetParent === null) current -= 1;
   go(current, true);
 }

@@ -205,6 +205,7 @@ function showWhole(place, data, cells, operations) {
       }
       return;
     }
+
     // There are too many operations to draw individually. Each bucket shows how busy the client
     // was, and the outcome of highest rank.
     const BUCKET = 2;
@@ -218,6 +219,7 @@ function showWhole(place, data, cells, operations) {
         ranks[at] = Math.max(ranks[at], rank);
       }
     };
+
     if (isExact) {
       for (let at = low; at < high; at += 1) {
         const next = at + 1 < row.length ? all.began[row[at + 1]] : last;
@@ -230,6 +232,7 @@ function showWhole(place, data, cells, operations) {
         if (cells.outcomes[at] > 0) add(began, began + step, cells.outcomes[at], cells.busy[at] / 255);
       }
     }
+
     stretched(buckets, 1, [GUTTER, top, buckets * BUCKET, thick], (paint) => {
       ranks.forEach((rank, at) => {
         if (rank > 0) paint(at, 0, RANKED[rank], rank === 3 ? 1 : Math.max(0.25, Math.min(1, busy[at])));
@@ -245,6 +248,7 @@ function showWhole(place, data, cells, operations) {
     for (let bin = lowest; bin <= highest; bin += Math.ceil(bins / 4)) {
       context.fillText(data.hasTimes ? duration(2 ** (bin / BINS_PER_OCTAVE)) : "", GUTTER - 52, level(bin) + h / bins / 2);
     }
+
     const [low, high] = [begunBefore(from), begunBefore(to)];
     const hasDots = isExact && high - low < 8000;
     const BUCKET = hasDots ? 16 : 3;
@@ -252,6 +256,7 @@ function showWhole(place, data, cells, operations) {
     const quantiles = [];
     const sum = new Uint32Array(BINS);
     const buckets = Math.ceil((width - GUTTER) / BUCKET);
+
     /** Records the p50 and p99 of the histogram in `sum`. @param {number} at @param {number} total */
     const note = (at, total) => {
       let [seen, half] = [0, -1];
@@ -264,6 +269,7 @@ function showWhole(place, data, cells, operations) {
         }
       }
     };
+
     /** Fills `sum` with a bucket's latency histogram. @param {number} at @returns {number} its total */
     const count = (at) => {
       sum.fill(0);
@@ -282,6 +288,7 @@ function showWhole(place, data, cells, operations) {
       }
       return sum.reduce((total, count) => total + count, 0);
     };
+
     if (hasDots) {
       context.fillStyle = colour.ok;
       for (let at = 0; at < buckets; at += 1) note(at, count(at));
@@ -296,6 +303,7 @@ function showWhole(place, data, cells, operations) {
         }
       });
     }
+
     for (const [which, dash] of /** @type {[1 | 2, number[]][]} */ ([[1, []], [2, [5, 3]]])) {
       context.beginPath();
       context.setLineDash(dash);
@@ -336,6 +344,7 @@ function showWhole(place, data, cells, operations) {
       parts.push({ y: y + gap, height: h, draw, hit, label });
       y += h + gap;
     };
+
     if (faults.length > 0) {
       const shown = (/** @type {{to: number, from: number}} */ one) => one.to >= from && one.from <= to;
       add(
@@ -359,6 +368,7 @@ function showWhole(place, data, cells, operations) {
         },
       );
     }
+
     data.activity.nodes.forEach((node, at) => {
       const draw = (/** @type {number} */ top) => {
         for (const span of node.leads) bar(span.from, span.to, top + 1, 15, colour.leader, span.what);
@@ -371,6 +381,7 @@ function showWhole(place, data, cells, operations) {
       };
       add(18, node.name, draw, hit, at === 0 ? 6 : 0);
     });
+
     // Browsers limit the height of a canvas.
     const least = Math.max(1, Math.min(4, Math.floor(8192 / rows.length)));
     const room = Math.max(least, Math.min(18, Math.floor(520 / rows.length)));
@@ -383,6 +394,7 @@ function showWhole(place, data, cells, operations) {
       };
       add(room, room >= 10 || at % Math.ceil(10 / room) === 0 ? client : "", draw, hit, at === 0 ? 6 : 0);
     });
+
     if (data.hasTimes) add(90, "latency", drawLatency, undefined, 10);
     add(50, data.hasTimes ? "per second" : "invoked", drawRate, undefined, 10);
     height = y + 6;
@@ -466,6 +478,7 @@ function showWhole(place, data, cells, operations) {
     about.textContent = `${data.clients[all.row[at]]}: ${describe(at)} at ${clock(all.began[at])}, ${ended}; ${says} (${lines} of the history).`;
     const record = document.getElementById(`line-${line}`);
     if (record) about.append(" ", element("a", "Its record", { href: `#line-${line}` }));
+
     // The neighbouring operations on the same key.
     /** @type {number[]} */
     const near = [];
@@ -477,6 +490,7 @@ function showWhole(place, data, cells, operations) {
         near.push(other);
       }
     }
+
     if (near.length > 0) {
       const list = element("ol");
       for (const other of near.sort((a, b) => a - b)) {
@@ -490,6 +504,7 @@ function showWhole(place, data, cells, operations) {
     }
     scheduleDraw();
   };
+
   /** Selects an operation and moves to it. @param {number} at */
   const reveal = (at) => {
     if (all.began.length === 0) return;
@@ -497,6 +512,7 @@ function showWhole(place, data, cells, operations) {
     if (time < from || time > to) view(time - (to - from) / 2, time + (to - from) / 2);
     select(at);
   };
+
   const toFinding = () => {
     const marked = data.finding;
     if (data.found !== null) view(data.found - 5e5, data.found + 1e5);
@@ -544,6 +560,7 @@ function showWhole(place, data, cells, operations) {
       view(from + by, to + by);
     }
   });
+
   for (const name of ["pointerup", "pointercancel"]) {
     canvas.addEventListener(name, (event) => {
       const pointer = /** @type {PointerEvent} */ (event);
@@ -554,6 +571,7 @@ function showWhole(place, data, cells, operations) {
       }
     });
   }
+
   canvas.addEventListener(
     "wheel",
     (event) => {
@@ -566,6 +584,7 @@ function showWhole(place, data, cells, operations) {
     },
     { passive: false },
   );
+
   canvas.addEventListener("keydown", (event) => {
     const part = (to - from) / 10;
     /** @type {Record<string, () => void>} */

@@ -84,10 +84,12 @@ fn main() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("history.jsonl");
     std::fs::write(&path, history(operations)).unwrap();
+
     let began = Instant::now();
     let events = read(&path);
     let reading = began.elapsed().as_secs_f64();
     println!("reading {events} events     {reading:7.2} s");
+
     let mut verdict = RunVerdict::new("history", Vec::new(), Vec::new());
     verdict.stats.insert("operations".to_owned(), operations.into());
     let began = Instant::now();
@@ -100,10 +102,12 @@ fn main() {
         writing / reading,
         page.len() as f64 / 1e6
     );
+
     let Some(mut browser) = Browser::start(1400, 1000) else { return };
     browser.call("Page.addScriptToEvaluateOnNewDocument", json!({ "source": NOTE_TIMES }));
     browser.open(&file);
     browser.wait_for("window.times.complete");
+
     let paint = "performance.getEntriesByName('first-contentful-paint')[0].startTime";
     for (what, time) in [
         ("first paint", paint),
@@ -112,6 +116,7 @@ fn main() {
     ] {
         println!("{what:23} {:7.0} ms", browser.eval(time).as_f64().unwrap());
     }
+
     // Scrolls back and forth at several zoom levels.
     for zoom in [0, 2, 6, 12] {
         let frames = browser.eval(&format!(
@@ -132,5 +137,6 @@ fn main() {
         ));
         println!("moving, zoomed {:5} times {:5.0} frames/s", 1 << zoom, frames.as_f64().unwrap());
     }
+
     assert_eq!(browser.errors, [""; 0]);
 }

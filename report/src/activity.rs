@@ -139,6 +139,7 @@ fn leaderships(
         .iter()
         .flat_map(|id| (0..incarnations(id)).map(move |at| (id, at)))
         .collect();
+
     let bytes: u64 = traces
         .iter()
         .filter_map(|(id, at)| compressed::length(&run.node_trace(id, *at)).ok())
@@ -146,6 +147,7 @@ fn leaderships(
     if bytes == 0 || bytes > TRACES_BYTES_MAX {
         return sampled_leaderships(run, end);
     }
+
     let mut leads: BTreeMap<String, Vec<Span>> = BTreeMap::new();
     for (id, at) in traces {
         let spans = leads.entry(id.as_str().to_owned()).or_default();
@@ -155,6 +157,7 @@ fn leaderships(
             false => traced_leaderships(lines, spans),
         }
     }
+
     // Traces derived from logs show when a leadership began, and `status` samples show how long it
     // lasted. Samples do not distinguish Raft groups, so they are used only in runs without groups.
     if manifest.observed && manifest.nodes.iter().all(|id| run.trace_dir(id) == run.node_dir(id)) {

@@ -52,10 +52,12 @@ fn columns(
         (part * count as f64).min(count as f64)
     };
     let cell = |offset: f64| (offset as usize).min(count - 1);
+
     let mut begun = vec![0_u64; count];
     let mut latencies = vec![0_u64; count * BINS];
     let mut outcomes = vec![0_u64; clients * count];
     let mut busy = vec![0_f32; clients * count];
+
     // Iterate backwards, because an operation without a completion lasts until its client's next
     // invocation.
     let mut next = vec![span[1]; clients];
@@ -67,6 +69,7 @@ fn columns(
             let bin = ((took_us + 1.0).log2() * BINS_PER_OCTAVE) as usize;
             latencies[cell(began) * BINS + bin.min(BINS - 1)] += 1;
         }
+
         let until = operation.ended.unwrap_or(span[1]).min(next[row]);
         next[row] = operation.began;
         let until = offset(until).max(began);
@@ -77,6 +80,7 @@ fn columns(
             outcomes[of_client] = outcomes[of_client].max(rank(operation.outcome));
         }
     }
+
     let busy: Vec<u64> =
         busy.into_iter().map(|part| (part * 255.0).round().min(255.0) as u64).collect();
     [begun, latencies, outcomes, busy]

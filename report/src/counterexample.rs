@@ -32,6 +32,7 @@ pub fn picture(operations: &[&CitedOp], marked: Option<&CitedOp>, has_records: b
     let omitted = operations.len().saturating_sub(BARS_MAX);
     let operations = &operations[omitted..];
     let marked = marked_index(operations, marked);
+
     let positions: BTreeSet<u64> =
         operations.iter().flat_map(|op| op.positions).flatten().collect();
     let positions: Vec<u64> = positions.into_iter().collect();
@@ -40,12 +41,14 @@ pub fn picture(operations: &[&CitedOp], marked: Option<&CitedOp>, has_records: b
         let begin = op.positions[0].map_or(0, rank);
         (begin, op.positions[1].map_or(positions.len(), rank).max(begin + 1))
     };
+
     let mut clients: Vec<&str> = Vec::new();
     for op in operations {
         if !clients.contains(&op.client.as_str()) {
             clients.push(&op.client);
         }
     }
+
     let bars = operations.iter().map(|op| {
         let (begin, end) = span(op);
         (begin, end, label(op).chars().count() * CHAR + PADDING)
@@ -53,6 +56,7 @@ pub fn picture(operations: &[&CitedOp], marked: Option<&CitedOp>, has_records: b
     let at = layout::offsets(positions.len(), &bars.collect::<Vec<_>>(), GAP);
     let width = CLIENT + at.last().copied().unwrap_or(0) + GAP;
     let height = TOP * 2 + clients.len() * ROW;
+
     html! {
         @if omitted > 0 {
             p { "The last " (BARS_MAX) " of " (omitted + BARS_MAX) " operations:" }

@@ -23,10 +23,12 @@ pub fn lines(check: &Check) -> Option<Vec<String>> {
     if calls.len() != lines.len() || !OPERATIONS.contains(&lines.len()) {
         return None;
     }
+
     let mut events: Vec<u64> = lines.iter().flatten().copied().collect();
     events.sort_unstable();
     events.dedup();
     let rank = |line: u64| events.binary_search(&line).unwrap_or_default();
+
     let operations = (0..).zip(calls.iter().zip(&lines)).map(|(at, (call, lines))| {
         let begin = rank(*lines.first()?);
         let end = lines.get(1).map_or(events.len(), |line| rank(*line)).max(begin + 1);
@@ -34,6 +36,7 @@ pub fn lines(check: &Check) -> Option<Vec<String>> {
         Some((call.process?, label(call), begin, end, is_marked))
     });
     let operations: Vec<_> = operations.collect::<Option<_>>()?;
+
     let mut clients: Vec<i64> = Vec::new();
     for (process, ..) in &operations {
         if !clients.contains(process) {
@@ -41,6 +44,7 @@ pub fn lines(check: &Check) -> Option<Vec<String>> {
         }
     }
     let left = clients.iter().map(|client| format!("process {client}").len()).max()? + 2;
+
     CHARS.into_iter().find_map(|chars| {
         let labels: Vec<_> =
             operations.iter().map(|(_, label, ..)| truncate(label, chars)).collect();
@@ -53,6 +57,7 @@ pub fn lines(check: &Check) -> Option<Vec<String>> {
         if left + at.last()? > COLUMNS {
             return None;
         }
+
         let row = |client: &i64| {
             let mut row = format!("{:left$}", format!("process {client}"));
             for ((process, _, begin, end, is_marked), label) in operations.iter().zip(&labels) {

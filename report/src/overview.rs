@@ -229,6 +229,7 @@ impl Builder {
         self.seen += 1;
         let is_kept = number >= self.first && (self.operations.len() as u64) < OPERATIONS_MAX;
         let at = is_kept.then_some(self.operations.len());
+
         let id = if self.by_position { position } else { event.line };
         if self.cited_ids.contains(&id) {
             let name_and_key = match &event.key {
@@ -253,6 +254,7 @@ impl Builder {
                 self.ambiguous.insert(id);
             }
         }
+
         if is_kept {
             let name = self.names.of(&event.f);
             if self.is_read.len() <= name as usize {
@@ -273,6 +275,7 @@ impl Builder {
                 lines,
             });
         }
+
         self.pending.insert(event.process, Pending { at, id, input: event.value });
     }
 
@@ -346,36 +349,40 @@ impl Builder {
         let first = self.operations.first().map_or(0, |operation| operation.began);
         // Operations of a short history may take only nanoseconds.
         let unit_ns = if self.has_times && self.last - first < SHORT_NS { 1 } else { 1_000 };
+
         let mut packer = Packer::default();
         let mut column = |number: &mut dyn FnMut(&Operation) -> u64| {
             packer.column(&self.operations.iter().map(number).collect::<Vec<u64>>());
         };
+
         let (mut time, mut line) = (0, 0);
         // Operations are sorted by invocation, so the deltas are not negative.
-        column(&mut |it| {
-            let before = std::mem::replace(&mut time, it.began / unit_ns);
+        column(&mut |op| {
+            let before = std::mem::replace(&mut time, op.began / unit_ns);
             time - before
         });
-        column(&mut |it| {
-            it.ended.map_or(0, |end| (end / unit_ns).saturating_sub(it.began / unit_ns) + 1)
+        column(&mut |op| {
+            op.ended.map_or(0, |end| (end / unit_ns).saturating_sub(op.began / unit_ns) + 1)
         });
-        column(&mut |it| it.row.into());
-        column(&mut |it| u64::from(it.name) << 2 | it.outcome as u64);
-        column(&mut |it| it.key.into());
-        column(&mut |it| it.value);
-        column(&mut |it| {
-            let before = std::mem::replace(&mut line, it.lines[0]);
+        column(&mut |op| op.row.into());
+        column(&mut |op| u64::from(op.name) << 2 | op.outcome as u64);
+        column(&mut |op| op.key.into());
+        column(&mut |op| op.value);
+        column(&mut |op| {
+            let before = std::mem::replace(&mut line, op.lines[0]);
             zigzag(line as i64 - before as i64)
         });
-        column(&mut |it| it.lines[1].saturating_sub(it.lines[0]));
+        column(&mut |op| op.lines[1].saturating_sub(op.lines[0]));
         packer.column(&self.text_lengths);
         packer.bytes(&self.texts);
+
         let count = self.operations.len() as u64;
         let span = [first / 1_000, self.last.div_ceil(1_000)];
         let clients = self.rows.owners.len();
         let cells = cells::of(&self.operations, clients, span.map(|micros| micros * 1_000));
         let mut cited = self.cited;
         cited.retain(|id, _| !self.ambiguous.contains(id));
+
         Overview {
             count,
             omitted: [self.first.min(self.seen), self.seen.saturating_sub(self.first) - count],

@@ -83,8 +83,10 @@ pub fn of_run(
     let source = HistorySource::path(&run.history());
     let source = source.with_late_replies().unwrap_or(source);
     let overview = overview::read(&source, &selection, should_stop);
+
     let end = manifest.times.end.map(|end| end / 1_000);
     let end = end.or(overview.as_ref().ok().map(|it| it.span[1])).unwrap_or(0);
+
     let findings =
         if should_stop() { violations(verdict).collect() } else { sorted_by_time(run, verdict) };
     let (run, group) = &results::trace_file::shown_group(run, findings.iter().copied());
@@ -92,6 +94,7 @@ pub fn of_run(
         if should_stop() { Activity::default() } else { activity::of_run(run, manifest, end) };
     let records = if should_stop() { Vec::new() } else { records(run, &lines) };
     let is_partial = should_stop();
+
     let mut page = Page {
         title: format!("{} · {}", verdict.verdict.as_str(), run.id()),
         verdict,
@@ -110,6 +113,7 @@ pub fn of_run(
         is_partial,
         by_position: false,
     };
+
     if !is_partial {
         page.finding_time =
             page.findings.first().and_then(|check| Evidence::of(check).last_time(run));
@@ -130,6 +134,7 @@ pub fn of_history(
     let operations = operations(verdict);
     let selection = Selection { clients: None, operations, events: &events, by_position };
     let overview = overview::read(source, &selection, should_stop)?;
+
     // Detect a file that changed after it was checked, by comparing operation counts. The verdict's
     // count is complete only if every check was decided.
     let was_read = !overview.is_partial
@@ -140,6 +145,7 @@ pub fn of_history(
             (source.name().to_path_buf(), "the file has changed since it was judged");
         return Err(Error::Line { path, line: 1, problem: problem.to_owned() });
     }
+
     let name = source.name().file_name().unwrap_or(source.name().as_os_str());
     let page = Page {
         title: format!("{} · {}", verdict.verdict.as_str(), name.to_string_lossy()),
@@ -199,6 +205,7 @@ impl Page<'_> {
         let data = script_json(&self.data());
         let packed = self.overview.as_ref().map_or("", |overview| &overview.packed);
         let cells = self.overview.as_ref().map_or("", |overview| &overview.cells.packed);
+
         // The CSP nonce is a hash of the page's data. An attacker who injects text into that data
         // cannot predict the nonce, and so cannot run a script.
         let nonce = blake3::hash(format!("{}{packed}", data.0).as_bytes()).to_hex();
@@ -211,6 +218,7 @@ impl Page<'_> {
         let policy = format!(
             "default-src 'none'; img-src data:; style-src 'unsafe-inline'; script-src 'nonce-{nonce}'{inner}; base-uri 'none'; form-action 'none'"
         );
+
         html! {
             (DOCTYPE)
             html lang="en" {
@@ -423,6 +431,7 @@ impl Page<'_> {
             let events = events_of(check, self.by_position);
             self.overview.as_ref()?.cited.get(events.get(at)?.first()?)
         });
+
         let run = self.run.map(|(run, _)| evidence.traces_in(run));
         // The page's leaderships apply only to the Raft group that it shows.
         let none = Activity::default();
@@ -432,9 +441,11 @@ impl Page<'_> {
             story::list(run, &evidence, lead_up.unwrap_or_default(), &cited, activity)
         });
         let around = run.map(|run| story::around(&run, &evidence));
+
         let summary = headline(check);
         // The headline of the first finding is already the page's title.
         let summary = summary.filter(|summary| *summary != self.headline());
+
         html! {
             section {
                 h2 { "Violation: " code { (Shown(&check.name)) } }

@@ -51,11 +51,13 @@ pub fn diagram(
     let nodes: Vec<&str> = manifest.nodes.iter().map(|id| id.as_str()).collect();
     let clients = nodes.len();
     let column = |name: &str| nodes.iter().position(|node| *node == name).unwrap_or(clients);
+
     let last = message_log::last_until(&run.messages(), until, MESSAGES_MAX);
     let (messages, is_truncated) =
         last.map(|last| (last.messages, last.is_cut)).unwrap_or_default();
     let first = messages.first().map(|message| message.time);
     let from = first.unwrap_or_else(|| until.saturating_sub(DEFAULT_LENGTH_NS));
+
     let clock = RunTimes::read(run);
     let line = |message: &MessageRecord| {
         let mut line = of_message(message, &column, clients);
@@ -66,6 +68,7 @@ pub fn diagram(
         line
     };
     let mut lines: Vec<Line> = messages.iter().map(line).collect();
+
     lines.extend(timeline::between(run, &(from..=until)).into_iter().map(|step| {
         let columns = (!step.at.is_empty()).then(|| (column(&step.at), column(&step.at)));
         let class = match columns {
@@ -75,6 +78,7 @@ pub fn diagram(
         };
         Line { time: step.time, columns, text: step.text, class }
     }));
+
     // Faults and routine lines alone make no diagram.
     if lines.iter().all(|it| it.columns.is_none() || it.class == "quiet")
         && messages
@@ -83,10 +87,12 @@ pub fn diagram(
     {
         return Diagram { markup: None, is_truncated };
     }
+
     lines.sort_by_key(|line| line.time);
     let lines = &lines[lines.len().saturating_sub(LINES_MAX)..];
     let states = states(run, &clock, &nodes, from, until);
     let width = (clients + 1) * COLUMN;
+
     let markup = html! {
         div #sequence .sequence data-columns=(clients + 1) {
             div .head {
@@ -184,6 +190,7 @@ fn states(
     let mut known: BTreeMap<usize, NodeState> = BTreeMap::new();
     let mut states = Vec::new();
     let column = |name: &str| nodes.iter().position(|node| *node == name);
+
     let before = from.saturating_sub(DEFAULT_LENGTH_NS)..=from;
     let samples = window::lines(&run.statuses(), "time", &before);
     for sample in
@@ -197,6 +204,7 @@ fn states(
     for (at, state) in &known {
         states.push((from, *at, state.text()));
     }
+
     let mut events = timeline::traces_between(run, &(from..=until));
     let time = |event: &Json| event["t_ns"].as_u64().unwrap_or(0);
     events.sort_by_key(time);
@@ -207,6 +215,7 @@ fn states(
         let before = std::mem::replace(&mut state.term, event["term"].as_u64());
         // A partial trace may not show that a leader steps down, so infer it from a higher term.
         state.role.take_if(|role| role == "leader" && state.term > before);
+
         match event["ev"].as_str() {
             Some("start") => {
                 (state.role, state.last_index) =
@@ -226,11 +235,13 @@ fn states(
             Some("commit") => state.commit = event["idx"].as_u64().or(state.commit),
             _ => {}
         }
+
         let new = state.text();
         if new != old {
             states.push((time(event), at, new));
         }
     }
+
     for (at, &node) in nodes.iter().enumerate() {
         let node = node.into();
         if clock.is_down(&node, from) {
@@ -246,6 +257,7 @@ fn states(
             }
         }
     }
+
     states.sort_by_key(|(time, ..)| *time);
     states
 }

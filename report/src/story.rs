@@ -41,6 +41,7 @@ pub fn list(
     let times = steps.iter().map(|step| step.time).chain(evidence.first_record_time());
     let (begin, last) = (times.clone().min()?, times.max()?);
     let times = begin.saturating_sub(BEFORE_NS)..=last;
+
     let carried = EntryOps::of_run(run, &times);
     for step in &mut steps {
         // Annotate each mention of a log entry with the client operation that the entry carries. A
@@ -51,18 +52,21 @@ pub fn list(
             false => carried.named_again(&step.text),
         };
     }
+
     let nodes = evidence.places.iter().map(|place| &place.node).chain(&evidence.nodes);
     let nodes: Vec<_> = nodes.cloned().collect();
     let mut causes = timeline::faults_before(run, last, &nodes);
     causes.extend(lead_up.iter().cloned());
     let mut outline = timeline::faults_before(run, *times.start(), &nodes);
     outline.extend(timeline::outline_between(run, &times));
+
     let context = |step: timeline::Step| Step {
         time: step.time,
         text: step.text,
         is_evidence: false,
         is_event: false,
     };
+
     // Among simultaneous steps, a restart precedes the evidence and a kill follows it.
     let mut earlier = Vec::new();
     for tied in outline.chunk_by(|a, b| a.time == b.time) {
@@ -71,6 +75,7 @@ pub fn list(
         steps.extend(tied[split..].iter().cloned().map(context));
     }
     steps.splice(..0, earlier);
+
     steps.extend(lead_up.into_iter().map(context));
     steps.extend(two_leaders(activity, &times));
     steps.sort_by_key(|step| step.time);
@@ -79,6 +84,7 @@ pub fn list(
         kept.is_evidence |= is_same && next.is_evidence;
         is_same
     });
+
     // Keep the evidence, the faults that may have caused it, and the latest other steps.
     let mut surplus = steps.len().saturating_sub(STEPS_MAX);
     let omitted = surplus;
@@ -88,6 +94,7 @@ pub fn list(
         surplus -= usize::from(!stays);
         stays
     });
+
     Some(html! {
         ol .story {
             @if omitted > surplus { li .gap { "… " (omitted - surplus) " earlier steps are omitted" } }

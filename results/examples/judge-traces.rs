@@ -126,6 +126,7 @@ fn generate(nodes: &[NodeId], count: usize) -> Vec<TraceEvent> {
         };
         trace.add(nodes, at, 0, start);
     }
+
     for (at, _) in nodes.iter().enumerate() {
         trace.add(nodes, at, 1, HardState { vote: Some(leader.clone()) });
         let cand = leader.clone();
@@ -133,6 +134,7 @@ fn generate(nodes: &[NodeId], count: usize) -> Vec<TraceEvent> {
         trace.add(nodes, at, 1, vote);
     }
     trace.add(nodes, 0, 1, Leader { last: 0, last_term: 0, granted_by: nodes.to_vec() });
+
     let (mut last, mut snapshot) = (0, 0);
     while trace.events.len() < count {
         let ents: Vec<Entry> =
@@ -142,6 +144,7 @@ fn generate(nodes: &[NodeId], count: usize) -> Vec<TraceEvent> {
             trace.add(nodes, at, 1, Synced { idx: last + BATCH });
         }
         last += BATCH;
+
         for (at, _) in nodes.iter().enumerate() {
             let matched = match at {
                 0 => nodes.iter().map(|node| (node.clone(), last)).collect(),
@@ -160,6 +163,7 @@ fn generate(nodes: &[NodeId], count: usize) -> Vec<TraceEvent> {
                 trace.add(nodes, at, 1, Snap { op, idx: last, snap_term: 1, ch, sm_hash, cfg });
             }
         }
+
         if last >= snapshot + SNAPSHOT_EVERY {
             snapshot = last;
         }

@@ -64,11 +64,13 @@ impl EntryOps {
                 *first = (*first).min(number(event, "t_ns"));
             }
         }
+
         let mut applied = BTreeMap::new();
         for event in traces.iter().filter(|event| event["ev"] == "apply") {
             let position = (number(event, "idx"), number(event, "entry_term"));
             applied.entry((position, event["ch"].to_string())).or_insert(&event["req"]);
         }
+
         let mut entry_ops = EntryOps::default();
         // The log index and message id of each operation's first entry.
         let mut first: HashMap<(&str, u64), (u64, u64)> = HashMap::new();
@@ -79,6 +81,7 @@ impl EntryOps {
             else {
                 continue;
             };
+
             let (index, first_id) = *first.entry((client, *began)).or_insert((position.0, id));
             let is_late = operation
                 .ended
@@ -94,6 +97,7 @@ impl EntryOps {
                     None => "a second copy of ",
                 },
             };
+
             let entry = Entry {
                 name: format!("{prefix}{}", operation.name),
                 is_duplicate: !prefix.is_empty(),

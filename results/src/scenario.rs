@@ -348,6 +348,7 @@ impl Settings {
                 Err(Error::setting(&format!("{key} = {value}"), format!("from 1 to {max}")))
             }
         };
+
         self.check_branches()?;
         self.check_episodes()?;
         within("nodes", self.nodes, NODES_MAX)?;
@@ -355,6 +356,7 @@ impl Settings {
         within("keys", self.keys, u32::MAX)?;
         within("ops_per_key", self.ops_per_key, u32::MAX)?;
         within("unknowns_per_key", self.unknowns_per_key, u32::MAX)?;
+
         for (key, span) in [
             ("op_timeout", self.op_timeout),
             ("fault_interval", self.fault_interval),
@@ -368,6 +370,7 @@ impl Settings {
                 return Err(Error::setting(&format!("{key} = \"{span}\""), "a positive duration"));
             }
         }
+
         if let Some(rate) = self.rate
             && !(rate.is_finite() && rate > 0.0)
         {
@@ -377,6 +380,7 @@ impl Settings {
         if let Some(fraction) = self.min_ok_fraction.filter(|it| !(0.0..=1.0).contains(it)) {
             return Err(Error::setting(&format!("min_ok_fraction = {fraction}"), "from 0 to 1"));
         }
+
         let Timing { election_timeout_ms_min: min, election_timeout_ms_max: max, heartbeat_ms } =
             self.timing;
         if heartbeat_ms == 0 || heartbeat_ms >= min || min >= max {
@@ -387,6 +391,7 @@ impl Settings {
             let wanted = "a usable timing: 0 < heartbeat < shortest < longest election timeout";
             return Err(Error::setting(&given, wanted));
         }
+
         self.fault.iter().try_for_each(ScriptedFault::validate)?;
         self.op.iter().flat_map(|op| &op.when).try_for_each(EventTrigger::validate)?;
         match self.op.iter().find(|op| op.client >= self.clients) {

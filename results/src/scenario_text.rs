@@ -46,11 +46,13 @@ fn with_keys(scenario: &Settings, comments: &[String], keys: &[&str]) -> String 
         out += format!("# {}", escape_controls(comment)).trim_end();
         out.push('\n');
     }
+
     let all = object(scenario);
     let mut defaults = object(&Settings::of_mode(scenario.mode));
     // Compare `mode` with the global default. The defaults above were derived from the scenario's
     // own mode, so they would always match it.
     defaults["mode"] = object(&Settings::default())["mode"].clone();
+
     for key in KEYS.iter().filter(|key| **key != "timing") {
         // `availability = true` raises the defaults of these keys, so always write the keys in that
         // case.
@@ -66,6 +68,7 @@ fn with_keys(scenario: &Settings, comments: &[String], keys: &[&str]) -> String 
             (key, value) => line(&mut out, key, value),
         }
     }
+
     for (key, value) in [
         ("init", json!(scenario.init)),
         ("availability", json!(scenario.availability)),
@@ -87,6 +90,7 @@ fn with_keys(scenario: &Settings, comments: &[String], keys: &[&str]) -> String 
     ] {
         line(&mut out, key, &value);
     }
+
     if all.get("timing") != defaults.get("timing") || keys.contains(&"timing") {
         table(&mut out, "[timing]", &all["timing"]);
     }
@@ -96,6 +100,7 @@ fn with_keys(scenario: &Settings, comments: &[String], keys: &[&str]) -> String 
     if !scenario.options.is_empty() {
         table(&mut out, "[options]", &json!(scenario.options));
     }
+
     for branch in &scenario.branch {
         table(&mut out, "[[branch]]", &json!(branch));
     }
@@ -104,6 +109,7 @@ fn with_keys(scenario: &Settings, comments: &[String], keys: &[&str]) -> String 
             table(&mut out, header, item);
         }
     }
+
     if let Some(expect) = &scenario.expect {
         out += "\n[expect]\n";
         line(&mut out, "violation", &json!(expect.violation));

@@ -296,6 +296,7 @@ pub fn scripted_faults(events: &[FaultEvent], ready_ns: u64) -> Vec<ScriptedFaul
         .map(|event| (event.id, event.time))
         .collect();
     let span = |ns: u64| Span(std::time::Duration::from_nanos(ns));
+
     events
         .iter()
         .filter(|event| event.op == FaultOp::Inject)
@@ -307,6 +308,7 @@ pub fn scripted_faults(events: &[FaultEvent], ready_ns: u64) -> Vec<ScriptedFaul
                 .and_then(|when| serde_json::from_value(when.clone()).ok());
             let mut armed_ns =
                 when.as_ref().and(event.trigger.get("armed_ns")).and_then(Json::as_u64);
+
             let injected_ns = event.time.saturating_sub(ready_ns);
             if let (Some(when), Some(armed)) = (&mut when, &mut armed_ns)
                 && *armed > injected_ns
@@ -318,10 +320,12 @@ pub fn scripted_faults(events: &[FaultEvent], ready_ns: u64) -> Vec<ScriptedFaul
                 *armed = injected_ns.saturating_sub(after + ARMED_BEFORE_NS);
                 when.count = None;
             }
+
             // Sites exist only in deterministic runs, whose triggers need no timeout.
             let is_site = when.as_ref().is_some_and(|it| it.site.is_some());
             let waited = armed_ns.map(|armed| event.time.saturating_sub(ready_ns + armed));
             let waited = waited.filter(|_| !is_site);
+
             // Use the measured duration only if no planned duration was recorded, because an
             // aborted run heals its faults early.
             let lasted = healed.get(&event.id).map(|end| end.saturating_sub(event.time));
@@ -329,6 +333,7 @@ pub fn scripted_faults(events: &[FaultEvent], ready_ns: u64) -> Vec<ScriptedFaul
             // trigger in a replay, so that data loss stays confined to the same minority of nodes.
             let loses_data = matches!(event.fault.as_str(), "restart-empty" | "restart-stale");
             let node = actor(&event.trigger).filter(|_| !loses_data);
+
             ScriptedFault {
                 id: u32::try_from(event.id).ok(),
                 kind: event.fault.clone(),

@@ -261,6 +261,7 @@ fn push_operations(history: &[Json], steps: &mut Vec<Step>) {
                 open.insert(process, (text(event, "client").to_owned(), operation_label(event)));
                 continue;
             }
+
             "invoke" => {
                 let (client, name) = (text(event, "client").to_owned(), operation_label(event));
                 let description = match node {
@@ -272,6 +273,7 @@ fn push_operations(history: &[Json], steps: &mut Vec<Step>) {
                 open.insert(process, (client.clone(), name));
                 (client, description)
             }
+
             kind => {
                 let Some((client, name)) = open.remove(&process) else { continue };
                 let error = event.get("error").map(|error| match error {
@@ -305,6 +307,7 @@ fn push_operations(history: &[Json], steps: &mut Vec<Step>) {
                 (client, description)
             }
         };
+
         steps.push(Step::new(number(event, "time"), &client, text));
     }
 }
@@ -320,6 +323,7 @@ fn push_trace_events(events: &[Json], entry_ops: &EntryOps, steps: &mut Vec<Step
     let mut committed: HashSet<(u64, u64)> = HashSet::new();
     let mut led = HashSet::new();
     let previous = Predecessors::of(events);
+
     for event in events {
         let (node, term) = (text(event, "node"), number(event, "term"));
         let time = event.get("t_ns").and_then(Json::as_i64).unwrap_or(0).max(0) as u64;
@@ -339,6 +343,7 @@ fn push_trace_events(events: &[Json], entry_ops: &EntryOps, steps: &mut Vec<Step
                 let Ok(fact) = Fact::deserialize(event) else { continue };
                 format!("{node} {fact}")
             }
+
             "start" if number(event, "inc") > 0 => {
                 let vote = event.get("vote").and_then(Json::as_str).unwrap_or("none");
                 let last = number(event, "last");
@@ -348,6 +353,7 @@ fn push_trace_events(events: &[Json], entry_ops: &EntryOps, steps: &mut Vec<Step
                 };
                 format!("{node} restarts: term {term}, vote {vote}, log up to index {last}{from}")
             }
+
             // A pre-vote is not binding.
             "vote" if event.get("pre") == Some(&Json::Bool(true)) => continue,
             "vote"
@@ -364,6 +370,7 @@ fn push_trace_events(events: &[Json], entry_ops: &EntryOps, steps: &mut Vec<Step
                 let votes = listed(votes.into_iter().flatten().filter_map(Json::as_str));
                 format!("{node} leads term {term}, with the votes of {votes}")
             }
+
             "append" => {
                 let entries = event.get("ents").and_then(Json::as_array);
                 let names: Vec<String> = entries
@@ -384,6 +391,7 @@ fn push_trace_events(events: &[Json], entry_ops: &EntryOps, steps: &mut Vec<Step
             "trunc" => {
                 format!("{node} truncates its log from index {}", number(event, "from_idx"))
             }
+
             "synced" => {
                 // A sync with the same timestamp as its append is merged into the append's step.
                 let at = written.remove(node);
@@ -399,6 +407,7 @@ fn push_trace_events(events: &[Json], entry_ops: &EntryOps, steps: &mut Vec<Step
                     }
                 }
             }
+
             "commit" if text(event, "src") == node => {
                 let idx = number(event, "idx");
                 if !committed.insert((term, idx)) {
@@ -406,6 +415,7 @@ fn push_trace_events(events: &[Json], entry_ops: &EntryOps, steps: &mut Vec<Step
                 }
                 format!("{node}, leader of term {term}, commits up to index {idx}")
             }
+
             "apply" => {
                 // Shows only the first node that applies an entry, and any node that applies a
                 // different entry at the same index.
@@ -423,6 +433,7 @@ fn push_trace_events(events: &[Json], entry_ops: &EntryOps, steps: &mut Vec<Step
             }
             _ => continue,
         };
+
         if text(event, "ev") == "append" {
             written.insert(node.to_owned(), (steps.len(), number(event, "inc"), time));
         }

@@ -150,6 +150,7 @@ fn read(
         traces.push(NodeTrace::open(run, node, known, ends, is_partial)?);
         next.push(Reverse((i64::MIN, at)));
     }
+
     while let Some(Reverse((_, at))) = next.pop() {
         let trace = &mut traces[at];
         is_stopped = is_stopped || items.is_multiple_of(STOP_POLL_ITEMS) && should_stop();
@@ -163,6 +164,7 @@ fn read(
             push(TraceItem::End { node: nodes[at].clone() }, None);
             continue;
         }
+
         match trace.next()? {
             None => push(TraceItem::End { node: nodes[at].clone() }, None),
             Some(item) => {

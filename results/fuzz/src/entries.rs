@@ -246,6 +246,7 @@ pub fn generate_history(bytes: &[u8]) -> (ModelSpec, Vec<Event>) {
     };
     let kind = ModelKind::ALL[usize::from(first) % ModelKind::ALL.len()];
     let is_unique = first & 0x80 != 0;
+
     let mut events: Vec<Event> = Vec::new();
     let mut open: [Option<Event>; 8] = Default::default();
     let mut names: [i64; 8] = [0, 1, 2, 3, 4, 5, 6, 7];
@@ -279,6 +280,7 @@ pub fn generate_history(bytes: &[u8]) -> (ModelSpec, Vec<Event>) {
         };
         events.push(event);
     }
+
     (ModelSpec::natural(kind), events)
 }
 
@@ -331,6 +333,7 @@ fn completion(
         }
         _ => {}
     }
+
     // Picks the `which`-th most recent argument.
     let arguments: Vec<&Value> = events
         .iter()
@@ -345,6 +348,7 @@ fn completion(
         seen => seen.cloned(),
     };
     let seen = seen.unwrap_or(Value::Null);
+
     let collection =
         || Value::list(arguments.iter().rev().take(usize::from(which & 7)).copied().cloned());
     let value = match (kind, &*invoked.f) {

@@ -53,11 +53,13 @@ pub fn scan(run: &RunDir, manifest: &impl AsRunManifest) -> Scanned {
             for (at, name) in observed.groups.iter().enumerate() {
                 scanned.read_group(&run.of_group(at), manifest, Some(name));
             }
+
             // In an observed run, every `assert` event comes from a log pattern or the decoder.
             for failure in &mut scanned.assertions.failures {
-                let is_source = |it: &&PatternMatches| {
-                    let name = it.fields.get("name");
-                    it.event == "assert" && name.is_none_or(|it| *it == failure.assertion.message)
+                let is_source = |pattern: &&PatternMatches| {
+                    let name = pattern.fields.get("name");
+                    pattern.event == "assert"
+                        && name.is_none_or(|it| *it == failure.assertion.message)
                 };
                 let pattern = observed.patterns.iter().find(is_source);
                 failure.observer = Some(pattern.map_or("decoder", |_| "log pattern"));
@@ -66,8 +68,9 @@ pub fn scan(run: &RunDir, manifest: &impl AsRunManifest) -> Scanned {
         Ok(None) if manifest.traces => {
             if scanned.read_group(run, manifest, None) {
                 let events = manifest.trace_events.clone();
-                let is_traced =
-                    |event: &str| events.as_ref().is_none_or(|it| it.iter().any(|it| it == event));
+                let is_traced = |event: &str| {
+                    events.as_ref().is_none_or(|all| all.iter().any(|it| it == event))
+                };
                 let kinds = KINDS.into_iter().filter(|kind| is_traced(kind.1));
                 scanned.coverage.add_counts(&kinds.map(|kind| (kind.0.to_owned(), 0)).collect());
             }
@@ -75,6 +78,7 @@ pub fn scan(run: &RunDir, manifest: &impl AsRunManifest) -> Scanned {
         Ok(None) => {}
         Err(error) => scanned.gap = Some(error.to_string()),
     }
+
     if let Some(family) = family_of(manifest).filter(|it| manifest.traces && **it != raft::FAMILY) {
         scanned.count_family(run, manifest, family);
     }
@@ -83,6 +87,7 @@ pub fn scan(run: &RunDir, manifest: &impl AsRunManifest) -> Scanned {
         // Such gaps affect only the invariant checks.
         (scanned.gap, scanned.files) = (None, Vec::new());
     }
+
     if manifest.antithesis {
         scanned.has_assertions = true;
         manifest.correct_nodes().iter().for_each(|node| scanned.read_sdk(run, manifest, node));
@@ -91,6 +96,7 @@ pub fn scan(run: &RunDir, manifest: &impl AsRunManifest) -> Scanned {
         scanned.has_assertions = true;
         scanned.read_sdk_file(run, path, (&CLIENT_PROGRAM.into(), 0), usize::MAX);
     }
+
     scanned.coverage.sometimes.clone_from(&scanned.assertions.sometimes);
     scanned.coverage.always.clone_from(&scanned.assertions.always);
     scanned

@@ -142,6 +142,7 @@ impl Unpacker<'_> {
                         may be truncated",
             ),
         })?;
+
         self.check_count(archive.len())?;
         for index in 0..archive.len() {
             let damaged = |error: ZipError| unpack_error(path, format!("it is damaged: {error}"));
@@ -149,12 +150,14 @@ impl Unpacker<'_> {
             if entry.is_dir() || entry.is_symlink() {
                 continue;
             }
+
             // Some Windows tools write backslashes as separators.
             let name = self.name(entry.name().replace('\\', "/").as_bytes())?;
             if !(self.is_wanted)(&name) {
                 self.files.insert(name, None);
                 continue;
             }
+
             let inner = path.join(&name);
             if entry.encrypted() {
                 return Err(unpack_error(
@@ -164,6 +167,7 @@ impl Unpacker<'_> {
             }
             self.check_bytes(entry.size())?;
             drop(entry);
+
             let mut entry = archive.by_index(index).map_err(|error| match error {
                 ZipError::CompressionMethodNotSupported(_) | ZipError::UnsupportedArchive(_) => {
                     unpack_error(&inner, "unsupported compression method: unpack it first")
@@ -183,11 +187,13 @@ impl Unpacker<'_> {
         let zeros = Rc::new(Cell::new(0));
         let source = LimitedReader { source, left: Rc::clone(&left), zeros: Rc::clone(&zeros) };
         let mut archive = tar::Archive::new(source);
+
         let truncated = || unpack_error(path, "the archive is truncated");
         let damaged = |error: io::Error| match cut.load(Ordering::Relaxed) {
             true => truncated(),
             false => unpack_error(path, format!("the archive is truncated or corrupt: {error}")),
         };
+
         let mut entries = archive.entries().map_err(damaged)?;
         loop {
             left.set(TAR_HEADER_BYTES_MAX);
@@ -195,6 +201,7 @@ impl Unpacker<'_> {
             let Some(entry) = entries.next() else { break };
             let mut entry = entry.map_err(damaged)?;
             left.set(u64::MAX);
+
             let kind = entry.header().entry_type();
             let name = self.name(&entry.path_bytes())?;
             self.check_bytes(entry.size())?;
@@ -223,11 +230,13 @@ impl Unpacker<'_> {
             }
             self.check_count(self.files.len())?;
         }
+
         // Requires a full block of zeros as the end marker. The padding of an entry is shorter than
         // a block, so it cannot be mistaken for the marker.
         if zeros.get() < TAR_BLOCK_BYTES {
             return Err(truncated());
         }
+
         // Reads to the end of the stream, because the decompressor verifies its checksum only
         // there.
         left.set(ARCHIVE_BYTES_MAX);

@@ -121,6 +121,7 @@ fn plain(bytes: &[u8], plain: &mut PlainEvents) -> Option<u64> {
 pub(super) fn parse(chunk: Chunk, buffers: EventBuffers, purpose: Purpose) -> Batch {
     let Chunk { bytes, is_last } = chunk;
     let mut batch = Batch { events: buffers.events, plain: buffers.plain, ..Batch::default() };
+
     // Without a final newline, the last line may be torn.
     if matches!(purpose, Purpose::Transactions) && bytes.ends_with(b"\n") {
         if let Some(lines) = plain(&bytes, &mut batch.plain) {
@@ -128,6 +129,7 @@ pub(super) fn parse(chunk: Chunk, buffers: EventBuffers, purpose: Purpose) -> Ba
         }
         batch.plain.clear();
     }
+
     if purpose.keys().is_some() {
         batch.events.reserve(bytes.len() / TYPICAL_LINE_BYTES);
     }
@@ -143,6 +145,7 @@ pub(super) fn parse(chunk: Chunk, buffers: EventBuffers, purpose: Purpose) -> Ba
             }
             None => (std::mem::take(&mut rest), !is_last),
         };
+
         if line.len() > LINE_BYTES_MAX {
             let problem = format!("a line of more than {LINE_BYTES_MAX} bytes");
             batch.end = End::Malformed { line: batch.lines, problem };
@@ -152,6 +155,7 @@ pub(super) fn parse(chunk: Chunk, buffers: EventBuffers, purpose: Purpose) -> Ba
         if !line.starts_with(b"{") && line.iter().all(u8::is_ascii_whitespace) {
             continue;
         }
+
         match jsonl::event(line, &mut intern) {
             Ok(ParsedEvent::Client(fields)) => {
                 add_event(&mut batch, fields, purpose, &mut intern);
@@ -170,6 +174,7 @@ pub(super) fn parse(chunk: Chunk, buffers: EventBuffers, purpose: Purpose) -> Ba
             }
         }
     }
+
     batch.buffer = bytes;
     batch
 }

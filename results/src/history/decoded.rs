@@ -160,6 +160,7 @@ impl<R: Read> Read for WithoutPadding<R> {
                     self.held_zeros -= length as u64;
                     return Ok(length);
                 }
+
                 let length = buffer.len().min(self.pending.len() - self.consumed);
                 buffer[..length]
                     .copy_from_slice(&self.pending[self.consumed..self.consumed + length]);
@@ -169,12 +170,14 @@ impl<R: Read> Read for WithoutPadding<R> {
                 }
                 return Ok(length);
             }
+
             let length = self.inner.read(buffer)?;
             let kept = buffer[..length].iter().rposition(|byte| *byte != 0).map_or(0, |at| at + 1);
             let zeros = (length - kept) as u64;
             if length == 0 || buffer.is_empty() {
                 return Ok(0);
             }
+
             if self.held_zeros == 0 {
                 self.held_zeros = zeros;
                 if kept > 0 {

@@ -130,12 +130,14 @@ impl EventForm {
         if self.kind.is_none() && self.process.is_none() && self.f.is_none() {
             return Err(format!("a map without any field of an event; {HINT}"));
         }
+
         let word = self.kind.as_ref().and_then(Form::as_name);
         let kind = match word {
             Some(word) => kind_of(word.as_bytes())
                 .ok_or_else(|| format!("`type` is {word}, not one of invoke, ok, fail, info"))?,
             None => return Err("`type` is missing: invoke, ok, fail or info".to_owned()),
         };
+
         let value_or_null = || {
             let value = self.value.clone().and_then(|value| value.into_value().ok());
             value.unwrap_or(Value::Null)
@@ -157,14 +159,17 @@ impl EventForm {
                 }
             },
         };
+
         let f = match self.f.as_ref().and_then(Form::as_name) {
             Some(f) => f.to_owned(),
             None if may_be_unnamed(kind, &value_or_null()) => TXN.to_owned(),
             None => return Err("`f` is missing: the operation's name, such as :read".to_owned()),
         };
+
         let key = self.key.map(Form::into_value).transpose();
         let key = key.map_err(|problem| format!("`key` is {problem}"))?;
         let key = key.filter(|key| *key != Value::Null);
+
         let value = self.value.unwrap_or(null);
         let named = match &value {
             Form::Map(entries) if key.is_none() => {
@@ -173,6 +178,7 @@ impl EventForm {
             }
             _ => None,
         };
+
         let value = value.into_value();
         let value = match kind {
             EventKind::Invoke | EventKind::Ok => {
@@ -181,6 +187,7 @@ impl EventForm {
             // The value of a `fail` or `info` often holds an error, and no checker reads it.
             EventKind::Fail | EventKind::Info => value.unwrap_or(Value::Null),
         };
+
         let time_ns = match self.time {
             Some(Form::Atom(Value::Int(time))) => u64::try_from(time).ok(),
             _ => None,

@@ -155,6 +155,7 @@ impl<R: BufRead> JsonRecords<R> {
                     Position::TopLevel | Position::AfterArray => Ok(None),
                 };
             };
+
             match (byte, self.position) {
                 (_, Position::AfterArray) => return Ok(None),
                 (b',' | b' ' | b'\t' | b'\r' | b'\n', _) => self.bump(byte),
@@ -196,6 +197,7 @@ impl<R: BufRead> JsonRecords<R> {
             if self.peek()?.is_none() {
                 return Ok(false);
             }
+
             let buffer = self.source.fill_buf().map_err(ReadError::Io)?;
             let mut length = 0;
             let mut is_over = false;
@@ -215,9 +217,11 @@ impl<R: BufRead> JsonRecords<R> {
                     break;
                 }
             }
+
             self.record.extend_from_slice(&buffer[..length]);
             self.last_byte = buffer[length - 1];
             self.source.consume(length);
+
             if depth > NESTING_MAX {
                 let problem = format!("a value nested more than {NESTING_MAX} deep");
                 return Err(ReadError::Malformed(began, problem));
@@ -331,6 +335,7 @@ fn find_record_array(object: &[u8]) -> Option<usize> {
         let blank = object[at..].iter().take_while(|b| b.is_ascii_whitespace() || **b == b',');
         at + blank.count()
     };
+
     loop {
         at = next_at(at);
         if object.get(at) != Some(&b'"') {
@@ -342,11 +347,13 @@ fn find_record_array(object: &[u8]) -> Option<usize> {
         {
             return None;
         }
+
         at = next_at(name_end);
         if object.get(at) != Some(&b':') {
             return None;
         }
         at = next_at(at + 1);
+
         match object.get(at)? {
             b'[' => {
                 let content = next_at(at + 1);

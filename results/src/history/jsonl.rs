@@ -157,11 +157,13 @@ impl<'a> JsonFields<'a> {
                 }
             },
         };
+
         let Some(word) = self.r#type.as_deref() else {
             return Err("`type` is missing: invoke, ok, fail or info".to_string());
         };
         let kind =
             kind.ok_or_else(|| format!("`type` is {word:?}, not one of invoke, ok, fail, info"))?;
+
         let value = json_to_value(&self.value);
         let f = match self.f {
             Some(f) => f,
@@ -170,6 +172,7 @@ impl<'a> JsonFields<'a> {
                 return Err("`f` is missing: the operation's name, such as read".to_string());
             }
         };
+
         let key = json_to_value(&self.key);
         let named = match &self.value {
             Json::Object(fields) if key == Value::Null => {
@@ -178,6 +181,7 @@ impl<'a> JsonFields<'a> {
             }
             _ => None,
         };
+
         Ok(ParsedEvent::Client(Fields {
             process,
             kind,

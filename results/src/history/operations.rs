@@ -225,6 +225,7 @@ impl Operations {
         // Open calls in Porcupine's event format, by id.
         let mut open: HashMap<String, Call> = HashMap::new();
         let mut count = 0;
+
         while let Some((line, found)) = records.next_record()? {
             let RawRecord::Object(text) = found else {
                 self.torn = Some(line);
@@ -234,6 +235,7 @@ impl Operations {
             let wrong = |problem: String| ReadError::Malformed(line, problem);
             let record: Json = serde_json::from_slice(&numbers::marked(text))
                 .map_err(|error| wrong(format!("not JSON: {error}")))?;
+
             if let Some((client, returns, value, id)) = porcupine_event(&record) {
                 let id = id.to_string();
                 match (returns, open.remove(&id)) {
@@ -275,6 +277,7 @@ impl Operations {
                 all.add(operation)?;
             }
         }
+
         if let Some(wrong) = census.missing() {
             return Err(wrong);
         }

@@ -141,6 +141,7 @@ enum FailureSign {
 pub(super) fn outcome(record: &Json, output: &Json, f: &str) -> Outcome {
     let reads = matches!(f, "get" | "read");
     let returns_value = reads || matches!(f, "dequeue" | "contains" | "remove" | "txn");
+
     // Some tools nest the result and its status in a further object.
     let inner = field(output, Role::Output).filter(|inner| is_envelope(inner));
     for fields in [Some(record), Some(output), inner].into_iter().flatten() {
@@ -160,6 +161,7 @@ pub(super) fn outcome(record: &Json, output: &Json, f: &str) -> Outcome {
             }
         }
     }
+
     if !returns_value {
         return match output {
             Json::Bool(false) if is_refusable(f) => Outcome::Ok(Value::Bool(false)),
@@ -170,6 +172,7 @@ pub(super) fn outcome(record: &Json, output: &Json, f: &str) -> Outcome {
     if !output.is_object() {
         return Outcome::Ok(json_to_value(output));
     }
+
     let places = [inner, Some(output)];
     let is_absent = |place: &Json| {
         let is_false = |name: &&str| place.get(*name) == Some(&Json::Bool(false));
@@ -178,6 +181,7 @@ pub(super) fn outcome(record: &Json, output: &Json, f: &str) -> Outcome {
     if places.iter().flatten().any(|place| is_absent(place)) {
         return Outcome::Ok(Value::Null);
     }
+
     let is_word =
         |value: &&Json| value.as_str().is_some_and(|it| SUCCESS_WORDS.contains(&&*normalised(it)));
     let mut results = places.iter().flatten().filter_map(|place| {
@@ -212,6 +216,7 @@ fn failure_sign(name: &str, value: &Json, returns_value: bool) -> Option<Failure
     };
     let error =
         || Some(FailureSign::Error(observed::in_json(value).and_then(observed::Observed::failure)));
+
     if ERRORS.contains(&name) {
         let is_none = match value {
             Json::Null | Json::Bool(false) => true,
@@ -223,6 +228,7 @@ fn failure_sign(name: &str, value: &Json, returns_value: bool) -> Option<Failure
         };
         return if is_none { None } else { error() };
     }
+
     if STATUS.contains(&name) {
         let number = value.as_i64().or_else(|| word.parse().ok());
         let succeeded = match number {
@@ -232,6 +238,7 @@ fn failure_sign(name: &str, value: &Json, returns_value: bool) -> Option<Failure
         };
         return if succeeded { None } else { error() };
     }
+
     if FAILURE_FLAGS.contains(&name) {
         return if *value == Json::Bool(true) { error() } else { None };
     }
@@ -242,10 +249,12 @@ fn failure_sign(name: &str, value: &Json, returns_value: bool) -> Option<Failure
     if matches!(name, "swapped" | "exchanged") && *value == Json::Bool(false) {
         return Some(FailureSign::Refused);
     }
+
     let mentions_error = || ERROR_SUBSTRINGS.iter().any(|part| word.contains(part));
     if REASONS.contains(&name) {
         return if mentions_error() { error() } else { None };
     }
+
     if !MAYBE_STATUS.contains(&name) {
         return None;
     }

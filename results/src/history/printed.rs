@@ -105,6 +105,7 @@ impl<R: BufRead + Send> EventReader for Printed<R> {
                 }
                 return Ok(Parsed::End);
             };
+
             if self.is_json && line.text.starts_with(b"{") {
                 line.text = match json_log::message(&line.text) {
                     Some(message) => message,
@@ -115,6 +116,7 @@ impl<R: BufRead + Send> EventReader for Printed<R> {
                     }
                 };
             }
+
             // In a JSON log, the message is the operation, without a prefix.
             let Some(start) = start_of(&line.text, self.is_log && !self.is_json) else {
                 let is_blank = line.text.iter().all(u8::is_ascii_whitespace);
@@ -128,6 +130,7 @@ impl<R: BufRead + Send> EventReader for Printed<R> {
                                function and a value, separated by tabs";
                 return Err(ReadError::Malformed(line.number, problem.to_owned()));
             };
+
             let number = line.number;
             loop {
                 match event(&line.text[start..]) {

@@ -28,6 +28,7 @@ pub fn for_each_record(
     let failed = |error| Error::io("read", source.name())(error);
     let (start, mut bytes) = probe::peek(source.open(should_stop)?.source).map_err(failed)?;
     let is_json_log = json_log::is_log(&start);
+
     if !is_json_log && json_records::is_json(&start) {
         let mut records =
             JsonRecords::new(bytes, json_records::layout(&start).0).map_err(failed)?;
@@ -41,6 +42,7 @@ pub fn for_each_record(
             }
         }
     }
+
     if !is_json_log && edn_event::recognise(&start).is_some() {
         let mut forms = EdnReader::new(BufReader::new(bytes), LINE_BYTES_MAX);
         loop {
@@ -51,6 +53,7 @@ pub fn for_each_record(
             }
         }
     }
+
     for line in 1.. {
         let mut text = Vec::new();
         let mut limited = bytes.by_ref().take(LINE_BYTES_MAX as u64);
@@ -60,6 +63,7 @@ pub fn for_each_record(
         if is_json_log {
             text = json_log::message(&text).unwrap_or_default();
         }
+
         let Some(start) = printed::start_of(&text, !is_json_log) else { continue };
         let (mut record, mut rest) = (json!({}), &text[start..]);
         for field in ["process", "type", "f", "value"] {

@@ -126,12 +126,14 @@ pub fn assess(
     if !manifest.traces {
         return skipped("the nodes do not trace");
     }
+
     let observed = match Observed::read(run, manifest) {
         Ok(observed) => observed,
         Err(error) => {
             return Ok(Assessment::uniform(&Outcome::Unknown { gaps: vec![error.to_string()] }));
         }
     };
+
     let supply = supply(observed.as_ref(), manifest);
     // A system without observers or a `describe` command is not expected to have traces.
     if supply.events.is_none()
@@ -140,17 +142,20 @@ pub fn assess(
     {
         return skipped("the nodes left no traces");
     }
+
     let groups = observed.as_ref().map_or(&[][..], |it| &it.groups);
     // An unreadable fault log is ignored here, because the harness reports it.
     let faults =
         crate::fault_log::read_fault_log(&run.faults()).map(|log| log.records).unwrap_or_default();
     let (mut assessment, mut coverage) = (Assessment::default(), Coverage::default());
+
     for group in [None].into_iter().chain(groups.iter().enumerate().map(Some)) {
         let mut invariants = Invariants::expecting(manifest.members())
             .promising_exactly_once(manifest.system_model.retry_safe)
             .with_several_leaders_a_term(manifest.several_leaders_a_term)
             .with_replaced_data(faults.iter().filter_map(crate::FaultEvent::replaced_data))
             .supplied(supply.clone());
+
         let mut meter = TimingMeter::default();
         let mut counts = group.is_some() || groups.is_empty();
         let traces = traces_of(run, group.map(|it| it.0));
@@ -177,6 +182,7 @@ pub fn assess(
                 invariants.push_with(item, fact);
             },
         )?;
+
         if counts {
             let (findings, covered) = invariants.finish_with_coverage();
             findings
@@ -186,6 +192,7 @@ pub fn assess(
             coverage.extend(&covered);
         }
     }
+
     if supply.events.is_some() {
         if supply.has("leader") && manifest.nodes.len() > 1 {
             require_election(&mut assessment);

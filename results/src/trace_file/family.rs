@@ -36,6 +36,7 @@ pub fn read_family(
 ) -> Result<Traces, Error> {
     let manifest = &*manifest.as_run_manifest();
     let observed = Observed::read(run, manifest)?;
+
     let mut setting = Setting::default();
     setting.nodes.clone_from(&manifest.nodes);
     let twins = manifest.twins.clone();
@@ -46,6 +47,7 @@ pub fn read_family(
     let has_waited = |it: Confirmation| it.time() <= manifest.scenario.recovery_limit.0;
     setting.has_settled =
         manifest.outcome == RunOutcome::Completed && setting.confirmation.is_some_and(has_waited);
+
     let is_partial = setting.supply.is_partial();
     let mut traces = Traces::new(family, setting);
     if let (Some([group, ..]), Some(node)) =
@@ -53,12 +55,14 @@ pub fn read_family(
     {
         traces.gap(node, 0, &format!("only Raft's invariants judge groups, such as {group:?}"));
     }
+
     let ends = TraceEnds::of(run, manifest);
     for node in &manifest.nodes {
         let known = manifest.incarnations.get(node).map_or(&[][..], Vec::as_slice);
         let mut trace = NodeTrace::open(run, node, known, &ends, is_partial)?
             .untyped()
             .twin_of(twins.get(node));
+
         for items in 0_u64.. {
             if let Some(incarnation) = trace.unread()
                 && items.is_multiple_of(STOP_POLL_ITEMS)
@@ -67,6 +71,7 @@ pub fn read_family(
                 traces.gap(node, incarnation, "the budget ran out before it was read");
                 break;
             }
+
             match trace.next()? {
                 None => break,
                 Some(TraceItem::Event(event)) => {

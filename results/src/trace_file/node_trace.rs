@@ -120,6 +120,7 @@ impl<'a> NodeTrace<'a> {
                 self.file = Some(self.open_file(incarnation)?);
             }
             let Some(file) = &mut self.file else { return Ok(None) };
+
             let found = file.next(self.node, self.original, &mut self.parser, self.mode)?;
             let (node, incarnation) = (self.node.clone(), file.incarnation);
             match found {
@@ -132,11 +133,13 @@ impl<'a> NodeTrace<'a> {
                 }
                 None => {}
             }
+
             let (has_items, facts) = (file.has_items, file.facts);
             let is_cut = file.cut.load(Ordering::Relaxed);
             let lost = || is_cut.then(|| "it is compressed and truncated".to_owned());
             let missing = file.missing.take().or_else(lost);
             self.file = None;
+
             if has_items {
                 match missing {
                     Some(what) => return Ok(Some(TraceItem::Gap { node, incarnation, what })),
@@ -149,6 +152,7 @@ impl<'a> NodeTrace<'a> {
                     None => TraceItem::Silent { node, incarnation },
                 }));
             }
+
             let gap = |what: &str| TraceItem::Gap {
                 node: node.clone(),
                 incarnation,
@@ -212,6 +216,7 @@ impl TraceFile {
             }
             Err(error) => return Err(error),
         };
+
         let number = line.number;
         let (mut fact, mut object) = (None, None);
         let parsed = match mode {
@@ -227,6 +232,7 @@ impl TraceFile {
                 .parse(line.bytes)
                 .inspect(|event| fact = Fact::supplementing(event, line.bytes).map(Box::new)),
         };
+
         // If only an event-specific field is invalid, the gap affects only the checks that need
         // this event.
         let mut parsed = parsed.or_else(|error| {
@@ -239,6 +245,7 @@ impl TraceFile {
         {
             event.head.node.clone_from(node);
         }
+
         let found = match parsed {
             Ok(event) if event.head.node != *node => {
                 ParsedLine::Gap(format!("line {number} is from another node, {}", event.head.node))
