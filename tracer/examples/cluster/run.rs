@@ -31,6 +31,7 @@ pub fn main() -> ExitCode {
 fn run(seed: &str, seconds: &str, programs: &[String]) -> Result<(), Box<dyn std::error::Error>> {
     let began = Instant::now();
     let programs: Vec<&[String]> = programs.split(|argument| argument == "::").collect();
+
     let host = |number: usize| Host {
         name: format!("n{number}"),
         address: Ipv4Addr::new(10, 77, 0, number as u8).into(),
@@ -38,6 +39,7 @@ fn run(seed: &str, seconds: &str, programs: &[String]) -> Result<(), Box<dyn std
     let folder = tempfile::tempdir()?;
     let hosts = (1..=programs.len()).map(host).collect();
     let mut machine = Machine::new(seed.parse()?, hosts, folder.path())?;
+
     let mut started = Vec::new();
     for (number, command) in programs.into_iter().enumerate() {
         let log = File::create(format!("n{}.log", number + 1))?;
@@ -45,10 +47,12 @@ fn run(seed: &str, seconds: &str, programs: &[String]) -> Result<(), Box<dyn std
         let program = program.stdout(log.try_clone()?).stderr(log).build();
         started.push(machine.start(number, program)?);
     }
+
     let mut kill = std::env::var("KILL").ok().and_then(|kill| {
         let (which, at_ms) = kill.split_once('@')?;
         Some((which.parse::<usize>().ok()?, at_ms.parse::<u64>().ok()? * 1_000_000))
     });
+
     let end = seconds.parse::<Nanos>()? * SECOND;
     let mut courier = Courier::new(LATENCY_NS);
     let mut running = started.len();
@@ -65,6 +69,7 @@ fn run(seed: &str, seconds: &str, programs: &[String]) -> Result<(), Box<dyn std
             machine.kill(started[which - 1])?;
         }
     }
+
     machine.caveats().iter().for_each(|caveat| println!("{caveat}"));
     println!(
         "digest {:016x}, {} calls, {} packets, {:.1} s in {:.2} s",

@@ -267,6 +267,7 @@ impl Table {
             hold.thread = thread;
             return if hold.stalls.is_empty() { Verdict::StepOver } else { Verdict::Stall };
         }
+
         let (mut watches, mut is_needed) = (Vec::new(), false);
         let Loaded { image: file, sites_at, marks } = &mut self.images[image];
         for &at in &sites_at[&offset] {
@@ -282,6 +283,7 @@ impl Table {
             let is_new = marks[at].new_on & bit(host) != 0;
             marks[at].new_on &= !bit(host);
             self.counted.extend(is_first.then_some((host, (image, at))));
+
             for (watch, sites) in &self.watches {
                 let is_watched = sites.contains(&(image, at));
                 let selects = match *watch {
@@ -295,11 +297,13 @@ impl Table {
                 is_needed |= is_watched;
             }
         }
+
         is_needed |=
             self.holds.iter().any(|it| (it.visit.image, it.visit.offset) == (image, offset));
         if watches.is_empty() && !is_needed {
             return Verdict::Remove;
         }
+
         self.holds.push(Hold { visit, stalls: Vec::new(), thread, polls: 0 });
         if watches.is_empty() {
             return Verdict::StepOver;

@@ -215,16 +215,19 @@ impl TrackedFile {
             loss.not_covered.push((path, why));
             return Ok(());
         }
+
         let rollback = self.unsynced.crash(size_before, journal_end, is_posix, random);
         let size_after = rollback.size;
         if size_after != size_before {
             self.file.set_len(size_after)?;
         }
+
         let mut ranges: Vec<Range<u64>> = Vec::new();
         let mut report = |bytes: Range<u64>, gap_max: u64| match ranges.last_mut() {
             Some(last) if bytes.start - last.end <= gap_max => last.end = bytes.end,
             _ => ranges.push(bytes),
         };
+
         for (sector, old) in rollback.sectors.range(..size_after.div_ceil(SECTOR)) {
             let start = sector * SECTOR;
             let length = SECTOR.min(size_after - start);
@@ -241,6 +244,7 @@ impl TrackedFile {
         if size_after < size_before {
             report(size_after..size_before, 0);
         }
+
         if size_after != size_before || !ranges.is_empty() {
             loss.needs_posix |= rollback.needs_posix;
             loss.files.push(FileLoss { path, ranges, size_before, size_after });

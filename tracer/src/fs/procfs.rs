@@ -63,6 +63,7 @@ pub(crate) fn normalize(
         let is_usage = [".stat", ".current", ".peak", ".pressure", "usage", "usage_in_bytes"];
         return is_usage.iter().any(|it| name.ends_with(it)).then(|| Some(zeroed(&read()?, 0)))?;
     }
+
     let name = path.strip_prefix("/proc/")?;
     let seconds = now as f64 / 1e9 + 10.0;
     match name.rsplit('/').next()? {
@@ -81,6 +82,7 @@ pub(crate) fn normalize(
         })),
         "uptime" => Some(format!("{seconds:.2} {seconds:.2}\n")),
         "loadavg" => Some("0.00 0.00 0.00 1/1 1\n".to_owned()),
+
         "meminfo" => {
             let figures = [
                 ("MemTotal", MEMORY_KIB),
@@ -94,6 +96,7 @@ pub(crate) fn normalize(
             ];
             Some(figures.map(|(name, kib)| format!("{name}: {kib} kB\n")).concat())
         }
+
         "stat" => {
             // `comm` may contain spaces.
             let text = read()?;
@@ -111,6 +114,7 @@ pub(crate) fn normalize(
             }
             Some(normalize + "\n")
         }
+
         "statm" => {
             let pages = PROGRAM_KIB / PAGE_KIB;
             Some(format!("{pages} {pages} 0 0 0 {pages} 0\n"))

@@ -13,6 +13,7 @@ pub(crate) fn write(root: &Path, processors: u32) -> io::Result<()> {
         std::fs::create_dir_all(path.parent().unwrap_or(root))?;
         std::fs::write(path, format!("{content}\n"))
     };
+
     for (path, content) in [
         ("devices/system/cpu/possible", &*list),
         ("devices/system/cpu/present", &list),
@@ -36,6 +37,7 @@ pub(crate) fn write(root: &Path, processors: u32) -> io::Result<()> {
     ] {
         file(path, content)?;
     }
+
     for cpu in 0..processors {
         for (name, content) in [
             ("core_id", cpu.to_string()),

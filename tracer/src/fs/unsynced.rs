@@ -146,6 +146,7 @@ impl Unsynced {
         let lost_from = self.journaled().find(|seq| *seq >= journal_end).unwrap_or(Seq::MAX);
         let (allocated, new_size) = self.draw_size(size, lost_from, persists, random);
         let mut rollback = Rollback { size: new_size, sectors: self.dropped, needs_posix: false };
+
         let exposes_garbage = is_posix && random.below(2) == 0;
         let mut written_back = (0..0, 0);
         for (&sector, undos) in self.sectors.range(..new_size.div_ceil(SECTOR)) {
@@ -169,6 +170,7 @@ impl Unsynced {
                     written_back.1
                 }
             };
+
             let discarded = undos.iter().rposition(|it| it.is_discard && it.seq < lost_from);
             let kept = undos.partition_point(|it| it.seq < cut.min(lost_from));
             let Some(undo) = undos.get(kept.max(discarded.map_or(0, |at| at + 1))) else {
@@ -181,6 +183,7 @@ impl Unsynced {
             }
             rollback.sectors.insert(sector, before);
         }
+
         if is_posix && allocated < new_size && random.below(4) == 0 {
             rollback.size = allocated + random.below((new_size - allocated) as usize) as u64;
             rollback.needs_posix |= rollback.size > allocated;

@@ -157,6 +157,7 @@ impl Journal {
         let mut caveats =
             caveats.filter(|(at, it)| *at <= steps && it.may_diverge && is_suspect(&it.host));
         let caveat = caveats.next().map(|(_, it)| it);
+
         let pairs =
             self.inputs.iter().zip(&other.inputs).take_while(|(it, _)| it.position <= steps);
         let differing = pairs.filter(|(one, again)| one.hash != again.hash).map(|(one, _)| one);
@@ -168,6 +169,7 @@ impl Journal {
                 named.push(input);
             }
         }
+
         let source = |input: &Input| {
             let found = self.sources.iter().find(|(_, number)| **number == input.source);
             found.expect("every input has a source").0
@@ -181,6 +183,7 @@ impl Journal {
                     .to_owned(),
             };
         };
+
         let (Actor { program, host_name, .. }, (aspect, path)) =
             (&self.actors[first.actor as usize], source(first));
         let mut text = format!(

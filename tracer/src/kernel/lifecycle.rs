@@ -115,6 +115,7 @@ impl Kernel {
         self.scheduler.wake_contenders();
         // Injecting syscalls discards the watchdog's signal.
         self.scheduler[thread].has_interrupt = false;
+
         let mut cursor = tracee::registers(process)?.sp();
         let word = |cursor: u64| tracee::read_u64(process, cursor).unwrap_or(0);
         // Skip argv and envp.
@@ -123,9 +124,11 @@ impl Kernel {
             cursor += 8;
         }
         cursor += 8;
+
         // Run to the syscall-exit stop of execve.
         tracee::resume(process, Until::SyscallExit, 0)?;
         while tracee::wait(process)?.is_none() {}
+
         while word(cursor) != 0 {
             match word(cursor) {
                 libc::AT_SYSINFO_EHDR
@@ -143,6 +146,7 @@ impl Kernel {
             }
             cursor += 16;
         }
+
         if self.aligns_stacks {
             align_stack(process, cursor + 16)?;
         }
@@ -151,6 +155,7 @@ impl Kernel {
         {
             crate::users::switch(process, PAGE + call, ids)?;
         }
+
         self.patch_executable(thread);
         self.breakpoints.on_exec(&self.scheduler[thread]);
         Ok(())

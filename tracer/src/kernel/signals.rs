@@ -129,6 +129,7 @@ impl Kernel {
         let (clock, now) = (self.host(at).clock, self.scheduler.now());
         let thread = &mut self.scheduler[at];
         let transferred = thread.end_syscall();
+
         let [from, to] = [now, deadline.unwrap_or(now)].map(|it| it.min(Nanos::MAX / 4));
         let [from, to] = [from, to].map(|it| clock.read(ClockKind::Monotonic, it));
         let left = to.saturating_sub(from);
@@ -138,6 +139,7 @@ impl Kernel {
             }
             EINTR
         };
+
         let operation = r.arg(1) as i32 & libc::FUTEX_CMD_MASK;
         match r.number() {
             _ if transferred > 0 => transferred.cast_signed(),

@@ -96,6 +96,7 @@ impl Kernel {
         let state =
             |Host { name, address }: Host| HostState { address, name, clock: HostClock::default() };
         let page = SharedPage::new(folder)?;
+
         Ok(Kernel {
             scheduler: Scheduler::new(seed, hosts.len()),
             processes: ProcessTable::default(),
@@ -237,6 +238,7 @@ impl Kernel {
         let Thread { id, process, .. } = self.scheduler[at];
         self.watchdog.slice(Some((id, self.processes[process].id)));
         let is_leader = id == self.processes[process].id;
+
         let mut stop = loop {
             if let Some(stop) = self.pending_stops.remove(&id) {
                 break stop;
@@ -254,12 +256,14 @@ impl Kernel {
                 None => {}
             }
         };
+
         self.stops += 1;
         let thread = &mut self.scheduler[at];
         thread.has_interrupt |= self.watchdog.slice(None);
         if stop == Stop::Signal(INTERRUPT) && std::mem::take(&mut thread.has_interrupt) {
             stop = Stop::Interrupt;
         }
+
         let is_step = thread.is_stepping && stop == Stop::Signal(libc::SIGTRAP);
         self.account_patched_calls(at);
         if stop == Stop::Seccomp && self.record_mapping(at)? {
@@ -272,6 +276,7 @@ impl Kernel {
                 return Ok(Stop::Breakpoint(visit, original));
             }
         }
+
         match stop {
             Stop::Exited(_) if let Some(state) = self.watchdog.killed_in() => {
                 return Err(self.stuck(at, state));

@@ -79,6 +79,7 @@ pub(crate) fn launch(
     if std::env::args_os().nth(1).is_some_and(|first| first == SUBCOMMAND) {
         return Err(failed("the tracer's executable does not call run_if_asked".to_owned()));
     }
+
     let [input, output, errors] = program.descriptors.map(Stdio::from);
     let mut helper = Command::new("/proc/self/exe");
     helper.arg(SUBCOMMAND).arg(std::process::id().to_string());
@@ -91,6 +92,7 @@ pub(crate) fn launch(
         helper.arg(from).arg(to);
     }
     helper.arg(COMMAND).args(&program.command).env_clear().envs(&program.environment);
+
     // Shield tracees from signals to the process group, such as Ctrl-C.
     helper.process_group(0);
     helper
@@ -98,6 +100,7 @@ pub(crate) fn launch(
         .stdin(input)
         .stdout(output)
         .stderr(errors);
+
     let exclusive = lock_for_spawn();
     let helper = helper.spawn().map_err(|error| failed(error.to_string()))?;
     let outer = Pid::from_raw(helper.id().cast_signed());
@@ -110,6 +113,7 @@ pub(crate) fn launch(
     };
     drop(exclusive);
     stopped.map_err(|errno| failed(errno.desc().to_owned()))?;
+
     let launched = trace_until_exec(outer).and_then(|launched| {
         let why = "the process exited before execve";
         launched.ok_or_else(|| failed(why.to_owned()))
@@ -236,12 +240,14 @@ fn exec_in_namespaces(
         let what = what.to_owned();
         move |errno: Errno| format!("cannot {what}: {}", errno.desc())
     };
+
     // PTRACE_O_EXITKILL applies only once the tracer has attached.
     set_pdeathsig(Signal::SIGKILL).map_err(failed("set the parent-death signal"))?;
     if getppid().to_string().as_bytes() != args.tracer.as_bytes() {
         return Err("its tracer has ended".to_owned());
     }
     raise(Signal::SIGSTOP).map_err(failed("wait to be traced"))?;
+
     let fixed = personality::get().map(|now| now | Persona::ADDR_NO_RANDOMIZE);
     fixed.and_then(personality::set).map_err(failed("disable ASLR"))?;
     if args.open_files.as_bytes() == ISOLATED.as_bytes() {
@@ -251,6 +257,7 @@ fn exec_in_namespaces(
         let limit = limit.map_err(|_| "invalid RLIMIT_NOFILE")?;
         open_files::set(limit).map_err(failed("set RLIMIT_NOFILE"))?;
     }
+
     let spaces = CloneFlags::CLONE_NEWPID
         | CloneFlags::CLONE_NEWNS
         | CloneFlags::CLONE_NEWNET
@@ -261,8 +268,10 @@ fn exec_in_namespaces(
     if let ForkResult::Parent { .. } = unsafe { fork() }.map_err(failed("fork"))? {
         std::process::exit(0);
     }
+
     let routes_udp = args.datagrams.as_bytes() == DATAGRAMS.as_bytes();
     let _peer_namespace = set_up_namespaces(args, command, routes_udp)?;
+
     // With SIGCHLD ignored, the kernel reaps orphans at once. If PID 1 reaped them, the timing
     // would be nondeterministic.
     let on_child_exit = |action| {
@@ -275,6 +284,7 @@ fn exec_in_namespaces(
         while waitpid(None, None) != Err(Errno::ECHILD) {}
         std::process::exit(0);
     }
+
     on_child_exit(SigHandler::SigDfl)?;
     // Rust's runtime ignores SIGPIPE, and execve would pass that on.
     // SAFETY: the action is not a handler.
@@ -282,10 +292,12 @@ fn exec_in_namespaces(
     // SAFETY: the call only makes rdtsc raise SIGSEGV in this thread.
     let done = unsafe { libc::prctl(libc::PR_SET_TSC, libc::PR_TSC_SIGSEGV) };
     Errno::result(done).map_err(failed("trap rdtsc"))?;
+
     install_filter()?;
     if routes_udp {
         udp::open().map_err(failed("open raw sockets for UDP injection"))?;
     }
+
     let program = command.first().ok_or("the command is empty")?;
     execvp(program, command).map_err(failed(&format!("start {}", program.to_string_lossy())))
 }

@@ -149,29 +149,34 @@ impl Machine {
                 .map(|it| (it.1.clone(), it.2.clone()));
             program.folders = stored.chain([(image.layer.clone(), "/".into())]).collect();
         }
+
         let printed = program.printed.take();
         if let Some(printed) = &printed {
             let set = fcntl(printed, FcntlArg::F_SETFL(OFlag::O_NONBLOCK));
             set.map_err(|errno| TraceError::Own { what: "make a pipe non-blocking", errno })?;
         }
+
         let mut folders: Vec<PathBuf> = match program.forgets {
             true => program.folders.iter().map(|(_, seen)| seen.clone()).collect(),
             false => Vec::new(),
         };
         folders.retain(|folder| !self.exempt.contains(folder));
         let forgets = program.forgets;
+
         let own: Vec<PathBuf> = program.folders.iter().map(|(_, seen)| seen.clone()).collect();
         let hides_computer = self.kernel.hides_computer && image.is_none();
         if hides_computer && Path::new("/sys").is_dir() {
             program.folders.push((self.fixed_sys()?, "/sys".into()));
         }
         let mount_points = hides_computer.then(|| own.clone());
+
         let HostState { name: hostname, address, .. } = &self.kernel.hosts[host];
         let streams = program.descriptors.iter().filter_map(|it| inode_of(it).ok()).collect();
         let root = self.roots.join(host.to_string());
         let is_isolated = self.kernel.hides_computer;
         let launched =
             launch(hostname, *address, &self.folder, &root, image, is_isolated, program)?;
+
         let storage = image.map(|_| open_folders(launched.program, &own)).transpose()?;
         let inherited = mounted_devices("self");
         for device in mounted_devices(&launched.program.to_string()) {
@@ -179,8 +184,10 @@ impl Machine {
                 self.kernel.inodes.mount(device);
             }
         }
+
         let disk = forgets.then(|| open_folders(launched.program, &folders)).transpose()?;
         let disk = disk.map(|folders| Disk::new(&folders, self.exempt.clone(), self.is_posix));
+
         let id = self.kernel.programs.len();
         if own.iter().any(|folder| !self.kernel.outside.allowed.contains(folder)) {
             let mount =
@@ -189,6 +196,7 @@ impl Machine {
             let layout = Layout { host, folders: own, streams, root, shm };
             self.kernel.outside.layouts.insert(id, layout);
         }
+
         // Seeded by host and process count, independently of other hosts.
         let starts = self.kernel.processes.on_host(host).count() as u64;
         let random =
@@ -205,6 +213,7 @@ impl Machine {
             storage.map(|it| it.iter().filter_map(mount_of).collect());
         self.kernel.programs[id].mount_points = mount_points;
         self.kernel.programs[id].traces_mappings = forgets || self.kernel.watch.is_some();
+
         let process = self.kernel.processes.add(Process::new(launched.program, host, id, None));
         let at = self.kernel.add_thread(launched.program, process);
         self.kernel.on_exec(at)?;
@@ -517,10 +526,12 @@ impl Machine {
             if self.is_frozen() {
                 return Ok(Vec::new());
             }
+
             aio::complete_due(&mut self.kernel)?;
             timers::fire_due(&mut self.kernel)?;
             self.kernel.network.advance_to(self.now());
             self.notify_sockets();
+
             let since = self.now();
             let mut is_busy = false;
             while let Some(at) = self.kernel.scheduler.next_thread() {
@@ -538,11 +549,13 @@ impl Machine {
                     break;
                 }
             }
+
             if is_busy {
                 self.kernel.scheduler.wake_by_time();
                 self.kernel.scheduler.wake_by_descriptors();
             }
             self.kernel.scheduler.remove_exited();
+
             let packets = self.kernel.network.drain();
             if let Some(journal) = self.kernel.digest.journal() {
                 for Packet { kind, from_host, .. } in &packets {
@@ -552,12 +565,14 @@ impl Machine {
                 }
             }
             self.kernel.outputs.extend(packets.into_iter().map(Output::Packet));
+
             // Only a thread that ran can have written output.
             if has_run.contains(&true) {
                 ran(since, self.now(), &has_run);
                 self.read_stdout(&has_run);
                 has_run.fill(false);
             }
+
             let has_file_events =
                 self.kernel.watch.as_ref().is_some_and(|it| !it.events.is_empty());
             if has_file_events
@@ -570,6 +585,7 @@ impl Machine {
             if is_busy || self.kernel.scheduler.wake_by_descriptors() {
                 continue;
             }
+
             let deadlines = [
                 self.kernel.scheduler.next_deadline(),
                 self.kernel.in_flight.next_completion(),

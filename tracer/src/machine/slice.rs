@@ -74,6 +74,7 @@ fn handle_stop(kernel: &mut Kernel, at: usize, stop: Stop) -> Result<bool, Trace
                     return Ok(false);
                 }
             }
+
             kernel.log(at, SyscallLog::on_syscall);
             if kernel.is_frozen() {
                 return Ok(false);
@@ -85,6 +86,7 @@ fn handle_stop(kernel: &mut Kernel, at: usize, stop: Stop) -> Result<bool, Trace
                 && kernel.scheduler.exempts_call(r.number() == libc::SYS_close);
             Ok((is_exempt || !kernel.scheduler.preempts(at)) && handle_syscall(kernel, at)?)
         }
+
         Stop::Clone(child, kind) => {
             kernel.on_clone(at, child, kind)?;
             if kind == CloneKind::Vfork {
@@ -93,12 +95,14 @@ fn handle_stop(kernel: &mut Kernel, at: usize, stop: Stop) -> Result<bool, Trace
             }
             Ok(kind != CloneKind::Vfork)
         }
+
         Stop::Exec => {
             kernel.scheduler.keep_exec_thread(at, kernel.process(at).id);
             kernel.on_exec(at)?;
             kernel.end_vfork(kernel.scheduler[at].process)?;
             Ok(true)
         }
+
         Stop::Interrupt => check_spinning(kernel, at),
         Stop::Breakpoint(visit, original) => match pass_breakpoint(kernel, at, visit, original)? {
             Some(Err(stop)) => handle_stop(kernel, at, stop),
@@ -107,6 +111,7 @@ fn handle_stop(kernel: &mut Kernel, at: usize, stop: Stop) -> Result<bool, Trace
             None => Ok(true),
         },
         Stop::Held => Ok(false),
+
         Stop::Signal(signal) if emulate(kernel, at, signal)? => {
             Ok(!kernel.scheduler.yields_at_trap(at))
         }
@@ -159,11 +164,13 @@ fn pass_breakpoint(
     let r = kernel.scheduler[at].registers()?;
     let r = Registers { rip: r.ip() - 1, ..r };
     kernel.scheduler[at].set_registers(r)?;
+
     match kernel.breakpoints.table.visit(visit, host, number) {
         Verdict::Remove => {
             remove_from_others(kernel, visit, original);
             return tracee::poke(id, r.ip(), original).map(|()| None);
         }
+
         Verdict::StepOver => {
             tracee::poke(id, r.ip(), original)?;
             let step = match single_step(kernel, at)? {
@@ -183,6 +190,7 @@ fn pass_breakpoint(
             }
             return Ok(Some(step));
         }
+
         Verdict::Report => kernel.account_clock_reads(at),
         Verdict::Stall => {
             let table = &kernel.breakpoints.table;
@@ -259,12 +267,14 @@ fn check_spinning(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
             StepOutcome::Work => {}
         }
     }
+
     if interrupts < limits::WORK_INTERRUPTS_MAX {
         return Ok(true);
     }
     if kernel.scheduler[at].spin_state().preempt() > limits::PREEMPTED_MAX {
         return Err(kernel.stuck(at, "computing".to_owned()));
     }
+
     // A spin loop with a counter never repeats its registers, so look for a cycle of instruction
     // addresses. If the thread is preempted at the head of that loop, only the counter differs
     // between runs, which is often harmless.
@@ -273,12 +283,14 @@ fn check_spinning(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
         StepOutcome::Stopped(stop) => return handle_stop(kernel, at, stop),
         StepOutcome::Work => {}
     }
+
     // Leave the trampoline first: it is not reentrant for signal handlers.
     while trampoline::contains(kernel.scheduler[at].registers()?.ip()) {
         if let Err(stop) = single_step(kernel, at)? {
             return handle_stop(kernel, at, stop);
         }
     }
+
     let seconds = (limits::SPIN_TIME * limits::WORK_INTERRUPTS_MAX).as_secs();
     let what =
         format!("was preempted by real time, after {seconds} s of CPU time without a syscall");

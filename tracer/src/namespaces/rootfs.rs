@@ -82,6 +82,7 @@ impl Rootfs {
     pub fn enter(&self) -> Result<(), String> {
         umask(Mode::from_bits_truncate(0o022));
         make_private().map_err(failed("make mounts private"))?;
+
         let devices = DEVICES.iter().map(|it| Path::new("/dev").join(it)).filter(|it| it.exists());
         let memory = ["/dev", "/dev/shm"].map(|it| (Access::Memory, PathBuf::new(), it.into()));
         let devices = devices.map(|it| (Access::Records, it.clone(), it));
@@ -92,6 +93,7 @@ impl Rootfs {
             .map(|it| Path::new("/proc/sys").join(it))
             .filter(|it| it.exists());
         let devices = devices.chain(global.map(|it| (Access::ReadOnly, it.clone(), it)));
+
         let mut mounts = Vec::new();
         for (access, source, target) in memory.into_iter().chain(devices).chain(self.mounts.clone())
         {
@@ -102,10 +104,12 @@ impl Rootfs {
                 target,
             ));
         }
+
         self.change_root().map_err(failed(format!(
             "mount an overlayfs in {}, which needs Linux 5.11 and a file system such as ext4, XFS or tmpfs",
             self.layer.display()
         )))?;
+
         // From here on, symbolic links resolve inside the image.
         for (_, source, target) in &mounts {
             attach(source.as_ref(), target)
@@ -118,6 +122,7 @@ impl Rootfs {
             symlink(format!("/proc/self/fd{fd}"), format!("/dev/{name}"))
                 .map_err(failed("fill /dev"))?;
         }
+
         // Most containers work without the following, so failures are ignored.
         let _ = mount_terminals();
         let _ = mount_output();

@@ -245,6 +245,7 @@ impl Network {
         if end.fin_sent || !connection.is_open {
             return;
         }
+
         let aborts = end.timer.options.linger_s == Some(0) && !end.is_shut_down;
         let Some(stream) = &mut end.stream else { return };
         let mut bytes = Vec::new();
@@ -261,6 +262,7 @@ impl Network {
                 break None;
             }
         };
+
         end.in_flight += bytes.len();
         end.timer.sent(self.now, bytes.len());
         if last.is_some() {
@@ -271,6 +273,7 @@ impl Network {
         if last == Some(PacketKind::Reset) {
             end.stream = None;
         }
+
         if !bytes.is_empty() {
             self.reply(id, side.other(), PacketKind::Data(bytes));
             self.arm(id, side);

@@ -53,6 +53,7 @@ fn instructions(has_clocks: bool) -> Vec<sock_filter> {
     const fn number(number: i64, others: u8) -> sock_filter {
         skip_unless(number as u32, others)
     }
+
     let mut instructions = vec![
         load(ARCHITECTURE),
         instruction(libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K, 1, 0, AUDIT_ARCH_X86_64),
@@ -66,6 +67,7 @@ fn instructions(has_clocks: bool) -> Vec<sock_filter> {
         instructions.push(ALLOW);
         return instructions;
     }
+
     instructions.extend(call_with(libc::SYS_clock_nanosleep, 1, libc::TIMER_ABSTIME as u32));
     instructions.extend([
         number(libc::SYS_gettimeofday, 1),
@@ -73,6 +75,7 @@ fn instructions(has_clocks: bool) -> Vec<sock_filter> {
         number(libc::SYS_time, 1),
         NOTIFY,
     ]);
+
     instructions.extend([
         number(libc::SYS_clock_gettime, 6),
         load(ARGUMENTS),
@@ -93,6 +96,7 @@ fn instructions(has_clocks: bool) -> Vec<sock_filter> {
         NOTIFY,
         ALLOW,
     ]);
+
     instructions.extend([
         number(libc::SYS_futex, 7),
         load(ARGUMENTS + 8),

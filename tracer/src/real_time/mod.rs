@@ -176,6 +176,7 @@ impl Clocks {
                 Response::Continue
             }
             number if crate::users::CALLS.contains(&number) => self.switches.set_id(call),
+
             libc::SYS_clock_nanosleep => {
                 self.translate(call, third, first as c_int);
                 Response::Continue
@@ -188,6 +189,7 @@ impl Clocks {
                 self.translate(call, fourth, clock);
                 Response::Continue
             }
+
             _ if self.adjustments.changes == 0 => Response::Continue,
             // The vDSO's syscall fallback must not be skewed twice.
             _ if Vdso::of(thread as i32)
@@ -195,6 +197,7 @@ impl Clocks {
             {
                 Response::Continue
             }
+
             libc::SYS_clock_gettime => {
                 self.write_result(call, second, &timespec(self.reading(first as c_int)))
             }

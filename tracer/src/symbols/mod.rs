@@ -227,10 +227,12 @@ fn merge(mut candidates: Vec<Candidate>) -> Vec<Site> {
             (_, line) => (it.kind, &it.function, line, 0),
         }
     }
+
     // The largest out-of-line copy describes the site, or else the first inlined one.
     let rank =
         |it: &Candidate| (it.is_inlined, (!it.is_inlined).then_some((Reverse(it.bytes), it.point)));
     candidates.sort_by(|a, b| key(a).cmp(&key(b)).then_with(|| rank(a).cmp(&rank(b))));
+
     let mut sites = Vec::new();
     let (mut previous, mut number) = (None, 0);
     for copies in candidates.chunk_by(|a, b| key(a) == key(b)) {
@@ -245,6 +247,7 @@ fn merge(mut candidates: Vec<Candidate>) -> Vec<Site> {
             Kind::Channel => format!("{function}+chan.{number}"),
             Kind::Select => format!("{function}+select.{number}"),
         };
+
         let mut points: Vec<Point> = copies.iter().map(|it| it.point).collect();
         points.sort_unstable();
         points.dedup_by_key(|it| it.offset);
@@ -261,6 +264,7 @@ fn merge(mut candidates: Vec<Candidate>) -> Vec<Site> {
             points,
         });
     }
+
     sites.sort_by(|a, b| a.name.cmp(&b.name));
     // An ELF symbol can have any name, even that of another site.
     sites.dedup_by(|a, b| a.name == b.name);

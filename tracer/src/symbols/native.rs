@@ -106,6 +106,7 @@ impl Reader<'_> {
         let operation = |kind, frames: &[Frame<'_>], address| {
             frames.iter().find(|it| self.is_wanted(it)).map(|it| new(kind, it, address))
         };
+
         let mut found = Vec::new();
         let outer = source.declaration(function);
         let is_wanted = self.is_wanted(&outer);
@@ -113,6 +114,7 @@ impl Reader<'_> {
             let bytes = u32::try_from(function.end - start).ok()?;
             found.push(Candidate { bytes, ..new(Kind::Entry, &outer, start) });
         }
+
         for (entry, bytes, frames) in source.inlined_in(function) {
             if self.is_wanted(&frames[0]) {
                 found.push(Candidate {
@@ -125,11 +127,13 @@ impl Reader<'_> {
                 found.extend(operation(Kind::Channel, &frames[1..], entry));
             }
         }
+
         let lines = source.statements(function, &self.filter.lines);
         found.extend(lines.map(|(address, frame)| new(Kind::Line, &frame, address)));
         if !is_wanted && found.is_empty() {
             return None;
         }
+
         let code = self.text.decode(function)?;
         for (index, instruction) in code.0.iter().enumerate() {
             let kind = self.text.sync_at(start, &code, index);
@@ -144,6 +148,7 @@ impl Reader<'_> {
                 found.extend(operation(kind, &frames, start + u64::from(pc)));
             }
         }
+
         found.retain(|it| {
             code.index_of((it.point.offset - function.offset).cast_signed()).is_some()
         });

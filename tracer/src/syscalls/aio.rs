@@ -176,6 +176,7 @@ pub(super) fn sys_submit(
     let (Some(ring), count @ 0..) = (ring, r.arg(1).cast_signed()) else {
         return Ok(Action::error(Errno::EINVAL));
     };
+
     let requests = kernel.in_flight.requests.values();
     let pending = requests.filter(|it| (it.process, it.context) == (process, context)).count();
     let free = (ring.slots - 1).saturating_sub(ring.ready() + pending as u64);
@@ -189,6 +190,7 @@ pub(super) fn sys_submit(
             Err(errno) if index == 0 => return Ok(Action::error(errno)),
             Err(_) => return Ok(Action::Return(index.cast_signed())),
         };
+
         // A thread that is held repeats the syscall, so only the first request is a site.
         let find = |_: &mut Kernel| Some(("write", crate::fs::file::link_of(&iocb.file.fd).ok()?));
         if index == 0
@@ -200,6 +202,7 @@ pub(super) fn sys_submit(
         if !iocb.is_read() && kernel.crash_if_due(at, "write", kernel.crash_path(&iocb.file.fd))? {
             return Ok(Action::Exited);
         }
+
         let (result, flush) = perform(kernel, at, &iocb)?;
         let result = result.map_or_else(|errno| -(errno as i64), |bytes| bytes as i64);
         let latency = flush.as_ref().and_then(|_| sync::latency(kernel, at));
@@ -227,10 +230,12 @@ fn perform(
         // A disk stall delays the completion.
         Outcome::Proceed | Outcome::Stall => iocb.length(),
     };
+
     if matches!(iocb.opcode, IOCB_CMD_FSYNC | IOCB_CMD_FDSYNC) {
         let flush = sync::begin(kernel, at, fd, WHOLE, iocb.opcode == IOCB_CMD_FDSYNC)?;
         return Ok((Ok(0), Some(flush)));
     }
+
     // O_DIRECT needs an aligned buffer.
     let mut buffer = vec![0_u8; (iocb.length() + PAGE) as usize];
     let padding = buffer.as_ptr().align_offset(PAGE as usize);
@@ -243,6 +248,7 @@ fn perform(
         });
         return Ok((result, None));
     }
+
     let offset = iocb.file.write_offset(Some(iocb.offset), iocb.rw_flags).unwrap_or(iocb.offset);
     record(kernel, at, fd, Edit::Write(offset..offset + length))?;
     let gathered = iocb.each_buffer(bytes, |from, part| tracee::read_into(id, from, part));
@@ -252,6 +258,7 @@ fn perform(
             .map_err(|it| Errno::from_raw(it.raw_os_error()))
     });
     let Ok(written @ 1..) = result else { return Ok((result, None)) };
+
     if let Some(path) = watched_path(kernel, fd) {
         kernel.report_file(at, path, FileOp::Write(offset, bytes[..written].to_vec()));
     }

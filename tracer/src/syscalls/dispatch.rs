@@ -103,6 +103,7 @@ fn dispatch(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, Trac
         libc::SYS_sched_yield => {
             Action::Block(Some(kernel.scheduler.now() + limits::YIELD_NS), Condition::Time)
         }
+
         libc::SYS_epoll_wait
         | libc::SYS_epoll_pwait
         | libc::SYS_epoll_pwait2
@@ -124,6 +125,7 @@ fn dispatch(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, Trac
         libc::SYS_write | libc::SYS_writev | libc::SYS_sendmmsg => {
             return sys_write(kernel, at, &r);
         }
+
         libc::SYS_pwrite64
         | libc::SYS_pwritev
         | libc::SYS_pwritev2
@@ -159,6 +161,7 @@ fn dispatch(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, Trac
         libc::SYS_utime | libc::SYS_utimes | libc::SYS_futimesat | libc::SYS_utimensat => {
             return stat::sys_utimes(kernel, at, &r);
         }
+
         libc::SYS_fcntl if takes_lock(&r) => return ipc::sys_ipc(kernel, at, &r),
         libc::SYS_flock
         | libc::SYS_semop
@@ -168,6 +171,7 @@ fn dispatch(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, Trac
         | libc::SYS_msgrcv
         | libc::SYS_msgctl => return ipc::sys_ipc(kernel, at, &r),
         libc::SYS_mq_timedsend | libc::SYS_mq_timedreceive => ipc::sys_mq(kernel, at, &r),
+
         libc::SYS_truncate => return sys_truncate(kernel, at, &r),
         libc::SYS_copy_file_range | libc::SYS_sendfile => return sys_copy(kernel, at, &r),
         libc::SYS_splice | libc::SYS_tee | libc::SYS_vmsplice => return sys_splice(kernel, at, &r),
@@ -178,6 +182,7 @@ fn dispatch(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, Trac
         libc::SYS_io_getevents | IO_PGETEVENTS => return aio::sys_getevents(kernel, at, &r),
         libc::SYS_io_destroy => return aio::sys_destroy(kernel, at, &r),
         libc::SYS_statfs | libc::SYS_fstatfs => return sys_statfs(kernel, at, r),
+
         libc::SYS_socket => return sys_socket(kernel, at, r),
         libc::SYS_bind => return sys_bind(kernel, at, r),
         libc::SYS_listen => return sys_listen(kernel, at, &r),
@@ -187,6 +192,7 @@ fn dispatch(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, Trac
         libc::SYS_getsockname | libc::SYS_getpeername => sys_getname(kernel, at, &r),
         libc::SYS_getsockopt => sys_getsockopt(kernel, at, &r),
         libc::SYS_setsockopt => sys_setsockopt(kernel, at, &r),
+
         libc::SYS_wait4 | libc::SYS_waitid => return sys_wait(kernel, at, r),
         libc::SYS_kill
         | libc::SYS_tkill
@@ -201,6 +207,7 @@ fn dispatch(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, Trac
             kernel.processes[kernel.scheduler[at].process].measure_cpu_time();
             Action::Passthrough
         }
+
         libc::SYS_close
         | libc::SYS_close_range
         | libc::SYS_dup2
@@ -224,6 +231,7 @@ fn dispatch(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, Trac
             }
             Action::Passthrough
         }
+
         call if crate::users::CALLS.contains(&call) => return users::sys_set_id(kernel, at, &r),
         _ => system_info(kernel, at, &r),
     };

@@ -26,6 +26,7 @@ fn operate(kernel: &mut Kernel, at: usize, r: &Registers) -> Result<Action, Errn
     if bits == 0 || address % 4 != 0 {
         return Err(Errno::EINVAL);
     }
+
     let result = match operation {
         libc::FUTEX_WAIT | libc::FUTEX_WAIT_BITSET => {
             let (deadline, expected) = (deadline(kernel, at, r)?, value()?);
@@ -35,6 +36,7 @@ fn operate(kernel: &mut Kernel, at: usize, r: &Registers) -> Result<Action, Errn
             let key = key(kernel, at, r, address);
             return Ok(Action::Block(deadline, Condition::Futex { key, address, expected, bits }));
         }
+
         libc::FUTEX_WAKE | libc::FUTEX_WAKE_BITSET => {
             let woken = kernel.scheduler.futex_wake(at, key(kernel, at, r, address), count, bits);
             if kernel.scheduler[at].starvation.must_yield() {
@@ -44,6 +46,7 @@ fn operate(kernel: &mut Kernel, at: usize, r: &Registers) -> Result<Action, Errn
             }
             woken
         }
+
         libc::FUTEX_REQUEUE | libc::FUTEX_CMP_REQUEUE => {
             let is_compared = operation == libc::FUTEX_CMP_REQUEUE;
             if is_compared && value()? != r.arg(5) as u32 {
@@ -54,12 +57,14 @@ fn operate(kernel: &mut Kernel, at: usize, r: &Registers) -> Result<Action, Errn
             let moved = kernel.scheduler.requeue(from, to, r.arg(3) as u32);
             woken + if is_compared { moved } else { 0 }
         }
+
         libc::FUTEX_WAKE_OP => {
             let [first, second] = [address, r.arg(4)].map(|it| key(kernel, at, r, it));
             let is_met = change(id, r.arg(4), r.arg(5) as u32).ok_or(Errno::EFAULT)?;
             let woken = kernel.scheduler.wake(first, count, bits);
             woken + if is_met { kernel.scheduler.wake(second, r.arg(3) as u32, bits) } else { 0 }
         }
+
         libc::FUTEX_LOCK_PI | libc::FUTEX_LOCK_PI2 | libc::FUTEX_TRYLOCK_PI => {
             return lock_pi(kernel, at, r, value()?);
         }

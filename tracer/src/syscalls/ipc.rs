@@ -106,7 +106,7 @@ pub(super) fn sys_mq(kernel: &mut Kernel, at: usize, r: &Registers) -> Action {
         return Action::Passthrough;
     }
     let timeout = (r.arg(4) != 0).then(|| read_duration(kernel.scheduler[at].id, r.arg(4), 1));
-    match timeout.transpose().map(|it| it.map(|it| absolute_deadline(kernel, at, true, it))) {
+    match timeout.transpose().map(|it| it.map(|time| absolute_deadline(kernel, at, true, time))) {
         Err(errno) => Action::error(errno),
         Ok(Some(deadline)) if deadline <= kernel.scheduler.now() => Action::error(Errno::ETIMEDOUT),
         Ok(deadline) => Action::Block(deadline, Condition::Descriptors(polled)),

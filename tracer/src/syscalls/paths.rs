@@ -175,6 +175,7 @@ fn change_entry(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, 
         Some(Planned::Entry(change)) => change.dirs().all(|dir| disk.contains(dir)),
         planned => planned.is_some(),
     });
+
     let is_removal = REMOVALS.contains(&r.number());
     if is_undoable.unwrap_or(is_removal || kernel.watch.is_some()) {
         let (op, change) = match &planned {
@@ -187,6 +188,7 @@ fn change_entry(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, 
             return Ok(Action::Exited);
         }
     }
+
     let change = match planned {
         None => return Ok(Action::Passthrough),
         Some(Planned::Truncation) => return open_and_truncate(kernel, at, r),
@@ -196,6 +198,7 @@ fn change_entry(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, 
     if done < 0 {
         return Ok(Action::Done);
     }
+
     let now = kernel.file_time(at);
     for dir in change.dirs().filter_map(|dir| inode_of(dir).ok()) {
         kernel.inodes.modify(dir, now);
@@ -210,6 +213,7 @@ fn change_entry(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, 
         change.targets().for_each(|file| kernel.inodes.times(file, None, now).change = now);
         kernel.outside.relink(kernel.actor(at), &change);
     }
+
     kernel.has_fifos |= matches!(r.number(), libc::SYS_mknod | libc::SYS_mknodat);
     if let Some(disk) = kernel.disk_of(at).filter(|_| is_undoable == Some(true)) {
         disk.record_entry_change(change);

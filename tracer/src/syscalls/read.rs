@@ -66,6 +66,7 @@ pub(super) fn sys_read(kernel: &mut Kernel, at: usize, r: Registers) -> Result<A
         Ok(found) => found,
         Err(end) => return Ok(end),
     };
+
     let kind = SFlag::from_bits_truncate(file.st_mode) & SFlag::S_IFMT;
     match kind {
         SFlag::S_IFREG => {
@@ -75,6 +76,7 @@ pub(super) fn sys_read(kernel: &mut Kernel, at: usize, r: Registers) -> Result<A
             emulated.flatten().map_or_else(|| read_file(kernel, at, &r), Ok)
         }
         SFlag::S_IFDIR => Ok(Action::Passthrough),
+
         SFlag::S_IFCHR if RANDOM_DEVICES.contains(&file.st_rdev) => {
             let id = kernel.scheduler[at].id;
             let Some(length) = length(id, &r) else { return Ok(Action::Passthrough) };
@@ -82,6 +84,7 @@ pub(super) fn sys_read(kernel: &mut Kernel, at: usize, r: Registers) -> Result<A
             kernel.random_of(at).fill(&mut bytes);
             Ok(copied(scatter(id, &r, &bytes)))
         }
+
         // A positional read either fails with ESPIPE, or reads from a device that does not block.
         _ if offset(&r).is_some() => Ok(Action::Passthrough),
         _ => {
@@ -133,10 +136,12 @@ fn read_proc(kernel: &mut Kernel, at: usize, r: &Registers, file: &OwnedFd) -> O
     if !path.starts_with("/proc") && !path.starts_with("/sys") {
         return None;
     }
+
     let Thread { number, host, .. } = kernel.scheduler[at];
     let from = offset(r).or_else(|| Some(lseek(file, 0, Whence::SeekCur).ok()?.cast_unsigned()))?;
     // Offsets refer to the normalized text, so successive partial reads must see the same text.
     let begun = kernel.proc_text.take_if(|it| from > 0 && (it.0, &it.1) == (number, &path));
+
     let read = || std::fs::read_to_string(proc_path(file)).ok();
     let (hides, program) = (kernel.hides_computer, kernel.process(at).program);
     let text = match (begun, path.to_str()?) {
@@ -170,6 +175,7 @@ fn read_proc(kernel: &mut Kernel, at: usize, r: &Registers, file: &OwnedFd) -> O
             text?
         }
     };
+
     let rest = text.as_bytes().get(from as usize..).unwrap_or_default();
     let count = scatter(id, r, rest);
     if offset(r).is_none() {

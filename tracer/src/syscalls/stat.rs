@@ -92,6 +92,7 @@ fn virtualize(
         false => word(bytes, 0),
     };
     let inode = (device, word(bytes, layout.inode));
+
     let [access, modify, change, birth] =
         layout.times.map(|at| (word(bytes, at).cast_signed(), word(bytes, at + 8) as u32));
     let is_stored = word(bytes, layout.mode) as u32 & libc::S_IFMT == libc::S_IFREG
@@ -102,6 +103,7 @@ fn virtualize(
     // For a file in a container image, these times only record when the image was unpacked.
     let is_unpacked = is_in_image(kernel, at) && real.is_some_and(|it| it.change == change);
     let (change, birth) = if is_unpacked { (modify, modify) } else { (change, birth) };
+
     // `struct stat` has no birth time, and its layout uses the ctime offset for both. Write in
     // reverse order, so that the ctime wins.
     for (at, (seconds, nanos)) in
@@ -110,6 +112,7 @@ fn virtualize(
         put(bytes, at, seconds.cast_unsigned());
         put(bytes, at + 8, nanos.into());
     }
+
     let (device, number) = kernel.inodes.identify(inode);
     put(bytes, layout.inode, number);
     if is_statx {
@@ -154,6 +157,7 @@ pub(super) fn sys_getdents(
 fn virtualize_entries(kernel: &mut Kernel, at: usize, r: &Registers, mut rest: &[u8]) -> Vec<u8> {
     let path = tracee::path_of_fd(kernel.scheduler[at].id, r.arg(0));
     let dir = kernel.process(at).dup_fd(r.arg(0)).and_then(|it| inode_of(&it).ok());
+
     // A record has `d_ino`, `d_off` and `d_reclen`. In `getdents64`, `d_type` follows them.
     let name_at = if r.number() == libc::SYS_getdents64 { 19 } else { 18 };
     let (mut visible, mut names, mut records) = (Vec::new(), Vec::new(), Vec::new());
@@ -165,6 +169,7 @@ fn virtualize_entries(kernel: &mut Kernel, at: usize, r: &Registers, mut rest: &
         let name = record[name_at..].split(|byte| *byte == 0).next().unwrap_or_default();
         records.push((name, record));
     }
+
     // Keep the `d_off` values in their original order when sorting, so that a seek to the last
     // `d_off` still continues the listing.
     let offsets = Vec::from_iter(records.iter().map(|(_, record)| &record[8..16]));
@@ -172,6 +177,7 @@ fn virtualize_entries(kernel: &mut Kernel, at: usize, r: &Registers, mut rest: &
         // The order of a directory depends on the file system that holds the image.
         records.sort_unstable();
     }
+
     for ((name, record), offset) in records.into_iter().zip(offsets) {
         let hides =
             |(dir, prefix): &(PathBuf, String)| *dir == path && name.starts_with(prefix.as_bytes());
@@ -186,6 +192,7 @@ fn virtualize_entries(kernel: &mut Kernel, at: usize, r: &Registers, mut rest: &
                 .see(kernel.actor(at), inode, || Some(path.join(OsStr::from_bytes(name))));
         }
     }
+
     if kernel.hides_computer && !is_in_image(kernel, at) && path.as_os_str() == "/tmp" {
         kernel.caveat(at, "listed /tmp, which shows the files of other programs".to_owned(), true);
     }

@@ -22,6 +22,7 @@ const MEMORY_BYTES: u64 = 8 << 30;
 pub(super) fn system_info(kernel: &mut Kernel, thread: usize, r: &Registers) -> Action {
     let id = kernel.scheduler[thread].id;
     let write = |address: u64, bytes: &[u8]| address == 0 || tracee::write(id, address, bytes);
+
     let (written, result) = match r.number() {
         libc::SYS_getrandom => {
             let length = r.arg(1).min(GETRANDOM_BYTES_MAX) as usize;
@@ -45,6 +46,7 @@ pub(super) fn system_info(kernel: &mut Kernel, thread: usize, r: &Registers) -> 
         libc::SYS_times => {
             (write(r.arg(0), &[0; 32]), (kernel.scheduler.now() / 10_000_000) as i64)
         }
+
         libc::SYS_sysinfo => {
             let mut bytes = [0; SYSINFO_BYTES];
             let mut put = |offset: usize, value: u64| {
@@ -62,6 +64,7 @@ pub(super) fn system_info(kernel: &mut Kernel, thread: usize, r: &Registers) -> 
         libc::SYS_rseq => return Action::error(Errno::ENOSYS),
         call => unreachable!("the table lists syscall {call} as emulated, but it has no handler"),
     };
+
     if written { Action::Return(result) } else { Action::error(Errno::EFAULT) }
 }
 

@@ -200,6 +200,7 @@ pub(super) fn sys_accept(
     let Some(binding) = listening.binding.filter(|it| kernel.network.is_listening(*it)) else {
         return Ok(Action::error(Errno::EINVAL));
     };
+
     let process = kernel.process(at);
     let descriptor =
         process.dup_fd(r.arg(0)).map(|socket| (socket.into(), PollFlags::POLLIN | ERR_OR_HUP));
@@ -211,6 +212,7 @@ pub(super) fn sys_accept(
         });
     }
     drop(descriptor);
+
     // The address is written below.
     let nameless = r.with_arg(1, 0).with_arg(2, 0);
     let Some(accepted) = kernel.execute(at, &r, nameless)? else { return Ok(Action::Exited) };

@@ -44,11 +44,13 @@ pub(super) fn send_datagrams(
     if !is_udp(socket) {
         return None;
     }
+
     let host = kernel.scheduler[at].host;
     autobind(kernel, host, socket);
     if !routes_udp(kernel, at) {
         return None;
     }
+
     let id = kernel.scheduler[at].id;
     let messages = messages(id, r)?;
     let connected = || SocketAddr::try_from(getpeername(socket).ok()??).ok();
@@ -64,6 +66,7 @@ pub(super) fn send_datagrams(
         let to = SocketAddrV4::new(ip, to.port());
         sent.push(Datagram { from_host: host, to_host, from, to, bytes });
     }
+
     let result = match r.number() {
         libc::SYS_sendmmsg => {
             for (number, datagram) in (0..).zip(&sent) {

@@ -47,6 +47,7 @@ pub(super) fn sys_write(
         Err(end) => return Ok(end),
     };
     let kind = SFlag::from_bits_truncate(file.st_mode) & SFlag::S_IFMT;
+
     // stdout and stderr are logs, unless a shell has redirected them to a file that power loss
     // affects.
     if kind == SFlag::S_IFREG
@@ -59,6 +60,7 @@ pub(super) fn sys_write(
         kernel.outside.write(kernel.actor(at), &descriptor, inode, None);
         return Ok(Action::Passthrough);
     }
+
     if kernel.keeps_journal() {
         let data = gather(kernel.scheduler[at].id, r, limits::HASHED_BYTES_MAX);
         kernel.digest.note(kernel.scheduler[at].number, Step::Write, hash(&data));
@@ -69,6 +71,7 @@ pub(super) fn sys_write(
         SFlag::S_IFSOCK => {}
         _ => return Ok(Action::Passthrough),
     }
+
     // A partial write returns its byte count, and leaves the error for the next write.
     if kernel.scheduler[at].transferred == 0
         && let Some(next) = pending_error(kernel, at, &descriptor, Timeout::Send)
@@ -78,6 +81,7 @@ pub(super) fn sys_write(
     if let Some(next) = send_datagrams(kernel, at, r, &descriptor) {
         return Ok(next);
     }
+
     if is_nonblocking(&descriptor) && kernel.scheduler[at].transferred == 0 {
         kernel.patcher.mark_nonblocking(&kernel.scheduler[at], r, &descriptor, kind);
         return Ok(Action::Passthrough);
@@ -178,6 +182,7 @@ pub(super) fn sys_splice(
     };
     let Some(output) = kernel.process(at).dup_fd(to) else { return Ok(Action::Passthrough) };
     let input = from.and_then(|from| kernel.process(at).dup_fd(from));
+
     input.iter().for_each(|input| files::record_read(kernel, at, input));
     if let Some(pipe) = input.as_ref().and_then(|it| fstat(it).ok()) {
         kernel.pipes.before_read((pipe.st_dev, pipe.st_ino));
@@ -188,6 +193,7 @@ pub(super) fn sys_splice(
     {
         return Ok(next);
     }
+
     let never_blocks = r.arg(flags) as u32 & libc::SPLICE_F_NONBLOCK != 0;
     // `vmsplice` works in either direction, and an end of a pipe is ready in only one.
     let events = PollFlags::POLLOUT | if from.is_none() { PollFlags::POLLIN } else { ERR_OR_HUP };
@@ -200,6 +206,7 @@ pub(super) fn sys_splice(
             return Ok(block_until_timeout(kernel, at, polled, direction));
         }
     }
+
     if OpenFile::of(kernel, at, to).is_some() {
         return sys_copy(kernel, at, r);
     }

@@ -31,7 +31,7 @@ pub fn main() -> ExitCode {
     let sources = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/linux")).unwrap();
     let sources = sources.map(|entry| entry.unwrap().path());
     let mut trials = Vec::new();
-    for source in sources.filter(|it| it.extension().is_some_and(|it| it == "c")) {
+    for source in sources.filter(|it| it.extension().is_some_and(|ext| ext == "c")) {
         let file = source.file_stem().unwrap().to_str().unwrap().to_owned();
         let program = built.path().join(&file);
         let flags = ["-O1", "-Wall", "-Wextra", "-pthread", "-lrt", "-o"];

@@ -182,9 +182,11 @@ impl Mix {
             view.stage = Stage::Deleting;
             return ("drop", json!({}));
         }
+
         if let Some(request) = self.of_consumer(kind, view, draw) {
             return request;
         }
+
         let subject = subject.map_or_else(|| one_of(&self.subjects, draw), str::to_owned);
         let mut publish = json!({ "subject": subject, "value": fresh });
         match kind {
@@ -215,6 +217,7 @@ impl Mix {
         if !kind.is_of_consumer() {
             return None;
         }
+
         // The consumers of a work queue must not share a subject.
         let is_exclusive = view.config["retention"] == "work-queue";
         let wanted = if is_exclusive { 1 } else { self.consumers };
@@ -230,6 +233,7 @@ impl Mix {
             });
             names = vec![name];
         }
+
         let name = draw.pick(&names)?;
         let consumer = view.consumers.get_mut(name)?;
         let mut config = consumer.config.clone();

@@ -66,6 +66,7 @@ impl StreamView {
     pub fn learn(&mut self, Operation { f, value: request, .. }: &Operation, outcome: &Outcome) {
         let reply = if let Outcome::Ok(reply) = outcome { Some(reply) } else { None };
         self.age += u64::from(matches!(*f, "publish" | "subscribe"));
+
         match (*f, reply) {
             ("create", Some(_)) => self.stage = self.stage.max(Stage::Live),
             ("drop", _) => self.stage = Stage::Deleting,
@@ -82,16 +83,18 @@ impl StreamView {
                     self.is_fenced = true;
                     // The drain acknowledges only what is delivered from now on. An ack of an older
                     // delivery would hide that the consumer no longer redelivers it.
-                    for it in self.consumers.values_mut() {
-                        (it.held, it.is_drained) = Default::default();
+                    for consumer in self.consumers.values_mut() {
+                        (consumer.held, consumer.is_drained) = Default::default();
                     }
                 }
             }
+
             ("publish", None) if request["deduplicate"] == true => {
                 if self.retries.len() < RETRIES_MAX && !self.retries.contains(request) {
                     self.retries.push(request.clone());
                 }
             }
+
             ("scan", Some(reply)) if self.is_fenced => {
                 self.final_scans += usize::from(reply["behind"].is_null());
             }

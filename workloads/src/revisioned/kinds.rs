@@ -36,11 +36,13 @@ impl Revisioned {
         let key =
             [other].into_iter().chain(items(&other["success"])).find_map(|it| it["key"].as_str());
         let keys = self.keys.near(key.unwrap_or_default());
+
         let revision = match other["revision"].as_u64() {
             Some(same) if draw.chance(0.7) => (same + draw.below(3)).saturating_sub(1).max(1),
             _ if draw.chance(0.6) => known.newest(),
             _ => known.any_revision(draw),
         };
+
         let is_granting = near.is_some_and(|it| it.f == "lease-grant");
         let lease = other["lease"].as_u64().filter(|it| is_granting || known.leases.contains(it));
         let lease = lease.or(known.leases.last().copied());
@@ -50,6 +52,7 @@ impl Revisioned {
         if draw.chance(if kind == "keep-alive" { 0.9 } else { 0.7 }) {
             grant["ttl"] = draw.range(1..4).into();
         }
+
         let (f, value) = match kind {
             "put" => ("put", keys.put(fresh, draw)),
             "delete" => ("delete", keys.delete(draw)),
@@ -58,6 +61,7 @@ impl Revisioned {
             "old-range" => ("range", with(keys.range(draw), "revision", revision)),
             "old-txn" => ("txn", keys.old_txn(revision, None, draw)),
             "local-range" => ("range", with(everything(), "serializable", true)),
+
             // Only revisions that a watch has explained may be compacted.
             "compact" if near.is_none() && known.compactable() < known.newest() => {
                 let poll = self.watches.poll_tail(&self.nodes, draw)?;
@@ -73,6 +77,7 @@ impl Revisioned {
                 let request = json!({ "revision": revision.min(known.compactable()) });
                 ("compact", with(request, "physical", draw.chance(0.5)))
             }
+
             "lease-grant" => ("lease-grant", grant),
             "keep-alive" | "lease-revoke"
                 if lease.is_none() || near.is_none() && !is_lease_new && draw.chance(0.8) =>
@@ -82,6 +87,7 @@ impl Revisioned {
             }
             "keep-alive" => ("put", with(keys.leased_put(fresh, lease?, draw), "keep_alive", true)),
             "lease-revoke" => ("lease-revoke", json!({ "lease": lease })),
+
             "new-watch" => ("watch", self.watches.replace(keys, revision, &self.nodes, draw)?),
             "watch" => ("watch", self.watches.next(keys, known, &self.nodes, draw)?),
             _ => return None,

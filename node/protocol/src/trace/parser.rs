@@ -48,6 +48,7 @@ impl TraceParser {
             t_ns: fields.t_ns,
             term: fields.term,
         };
+
         let kind = match &*fields.ev.0 {
             "start" => Start {
                 vote: fields.vote.map(|vote| self.name(&vote)),

@@ -152,6 +152,7 @@ impl Raft {
         {
             return;
         }
+
         let pre = kind == Campaign::PreVote;
         let may_vote = match pre {
             // A pre-vote is for the next term, in which this node has not voted.
@@ -162,6 +163,7 @@ impl Raft {
             }
         };
         let granted = term == self.term && may_vote && self.is_up_to_date(last_index, last_term);
+
         if granted && !pre {
             self.reset_election_timer();
             if self.vote.is_none() {
@@ -169,6 +171,7 @@ impl Raft {
                 self.hard_state_changed();
             }
         }
+
         let ticket = self.persist_hard_state();
         let vote = Vote {
             cand: candidate.clone(),

@@ -238,6 +238,7 @@ impl Raft {
         };
         let has_new_term = restored.learn_term();
         let Restored { term, vote, snapshot, base, entries, commit } = restored;
+
         let first = Arc::new(Configuration::of_voters(setup.voters));
         let (from, first) = match &snapshot {
             Some(snapshot) => (snapshot.configuration_index, snapshot.configuration.clone()),
@@ -274,6 +275,7 @@ impl Raft {
             seeded: Seeded::default(),
             effects: Vec::new(),
         };
+
         raft.durability = Durability::restored(raft.log.last_index());
         if has_new_term {
             raft.hard_state_changed();
@@ -284,12 +286,14 @@ impl Raft {
             raft.adopt_state(snapshot.last.index, state);
         }
         raft.find_configurations(from.next());
+
         raft.reset_election_timer();
         if raft.lease_reads() {
             // This node may have acknowledged a heartbeat round before it crashed, and a leader's
             // lease may still depend on that acknowledgement.
             raft.leader_alive_until = now + raft.timing.election_timeout_min;
         }
+
         raft.trace_start();
         if bugs.has(Bug::CommitAheadOfLog) {
             raft.commit = raft.commit.max(commit);
@@ -419,6 +423,7 @@ impl Raft {
         {
             return;
         }
+
         if term > self.term {
             let is_reply = matches!(body, MessageBody::AppendReply { .. });
             if self.bugs.has(Bug::LateAnswerBumpsTerm) && is_reply && self.is_leader() {
@@ -428,6 +433,7 @@ impl Raft {
                 self.enter_term(term);
             }
         }
+
         match body {
             MessageBody::RequestVote { kind, last_index, last_term } => {
                 self.on_request_vote(from, term, kind, (last_index, last_term));

@@ -81,6 +81,7 @@ impl ObjectChange {
                 Some(json!({ "type": "release_ok" }))
             }),
         };
+
         match reply {
             Ok(reply) => Outcome::Done { reply },
             Err(found) => Outcome::Mismatch { found },

@@ -115,6 +115,7 @@ impl Raft {
             let Role::Leader(leadership) = &mut self.role else { return };
             let Some(progress) = leadership.followers.get_mut(&to) else { return };
             let round = leadership.round;
+
             let is_snapshot = matches!(progress.state, State::Snapshot { .. });
             if !is_snapshot && progress.next < self.log.first_index() {
                 self.begin_snapshot(&to);
@@ -135,6 +136,7 @@ impl Raft {
                 }
                 return;
             }
+
             let prev_index = progress.next.prev();
             let entries = match progress.may_send(WINDOW) {
                 true => self.log.batch(progress.next, BATCH_ENTRIES_MAX, BATCH_BYTES_MAX),
@@ -144,6 +146,7 @@ impl Raft {
             if is_empty && !must_send {
                 return;
             }
+
             if !is_empty {
                 let bytes = entries.iter().map(|entry| entry.payload.text().len()).sum();
                 progress.sent(prev_index.plus(entries.len() as u64), bytes);
@@ -153,6 +156,7 @@ impl Raft {
             let commit = self.commit;
             let body = MessageBody::AppendEntries { prev_index, prev_term, entries, commit, round };
             self.send(to.clone(), body);
+
             if is_empty {
                 return;
             }
@@ -172,8 +176,10 @@ impl Raft {
             // Two leaders in one term violate Election Safety, and there is no recovery from that.
             return;
         }
+
         self.become_follower(Some(from.clone()), "found the leader");
         self.heard_leader();
+
         let (mut prev_index, mut prev_term) = prev;
         let base = self.log.base();
         if prev_index < base.index && !self.bugs.has(Bug::PurgedPrevIsConflict) {
@@ -185,6 +191,7 @@ impl Raft {
             entries.drain(..covered as usize);
             (prev_index, prev_term) = (base.index, base.term);
         }
+
         let matches = match self.bugs.has(Bug::PrevTermUnchecked) {
             true => self.log.term_at(prev_index).is_some(),
             false => self.log.term_at(prev_index) == Some(prev_term),
@@ -194,10 +201,12 @@ impl Raft {
             let result = self.conflict(prev_index);
             return self.send(from, MessageBody::AppendReply { round, result });
         }
+
         let matched = prev_index.plus(entries.len() as u64);
         self.seeded_before_storing(prev_index, matched, leader_commit);
         self.store(&from, prev_index, entries);
         self.seeded_after_storing(matched);
+
         // Figure 2 says "min(leaderCommit, index of last new entry)", because beyond `matched` this
         // node's log may differ from the leader's.
         let verified = match self.bugs.has(Bug::CommitBeyondVerified) {

@@ -225,8 +225,10 @@ impl Raft {
         if self.is_leader() {
             return;
         }
+
         self.become_follower(Some(from.clone()), "found the leader");
         self.heard_leader();
+
         let index = header.last.index;
         if index <= self.commit && !self.bugs.has(Bug::OldSnapshotInstalled) {
             // Our committed log already covers the snapshot.
@@ -237,6 +239,7 @@ impl Raft {
             // Only one snapshot is saved at a time. The leader will retransmit.
             return;
         }
+
         let is_same_snapshot = self.incoming.as_ref().is_some_and(|incoming| {
             incoming.header == **header && incoming.total_bytes == total_bytes
         });
@@ -244,6 +247,7 @@ impl Raft {
             let header = (**header).clone();
             self.incoming = Some(Incoming { header, total_bytes, text: String::new() });
         }
+
         let Some(incoming) = &mut self.incoming else { return };
         if offset == incoming.text.len() && offset + chunk.len() <= total_bytes {
             incoming.text.push_str(chunk);
@@ -252,6 +256,7 @@ impl Raft {
         if received < total_bytes {
             return self.send(from, MessageBody::SnapshotReply { round, index, received });
         }
+
         let Some(Incoming { header, text, .. }) = self.incoming.take() else { return };
         if text_hash(&text) != header.state_hash {
             // Corrupted in transit: restart from offset 0.

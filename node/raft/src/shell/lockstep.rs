@@ -71,11 +71,13 @@ impl Node {
         if step.halt_after == Some(0) {
             pipes::halt();
         }
+
         let [line] = step.deliver[..] else {
             return Err(NodeError::Step("step 0 delivers init, and nothing else".to_owned()));
         };
         let Init { launch, answer } = init::decode(line.get().as_bytes(), None)?;
         let config = &launch.config;
+
         let wrong = |text: String| Err(NodeError::Launch(LaunchError::Value(text)));
         let lockstep_config = match config.lockstep {
             None => return wrong("launch has no lockstep, but the mode is lockstep".to_owned()),
@@ -87,6 +89,7 @@ impl Node {
             }
             Some(lockstep_config) => lockstep_config,
         };
+
         let (wal, restored) =
             Wal::open_on(lockstep_config.disk, &config.data_dir, &config.id, launch.bugs)?;
         let trace = config.trace.is_some();
@@ -108,6 +111,7 @@ impl Node {
                 saved: None,
             },
         };
+
         node.sink.begin(step);
         node.execute_effects()?;
         node.sink.reply((), &answer)?;

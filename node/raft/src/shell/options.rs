@@ -39,6 +39,7 @@ impl Options {
             draw: draw.as_array().cloned().unwrap_or_default(),
             trusts_clocks: false,
         };
+
         let options = [
             (
                 SNAPSHOT_ENTRIES,
@@ -104,6 +105,7 @@ impl Options {
         let mut compaction = Compaction::default();
         let mut lease_drift_permille = None;
         let mut has_steady_timeouts = false;
+
         for (name, value) in given {
             let number = value
                 .as_u64()
@@ -113,6 +115,7 @@ impl Options {
                 true => Ok(()),
                 false => Err(format!("option `{name}` must be {least} or more, not {number}")),
             };
+
             match name.as_str() {
                 SNAPSHOT_ENTRIES => {
                     at_least(1)?;
@@ -138,6 +141,7 @@ impl Options {
                 }
             }
         }
+
         Ok(Options { compaction, lease_drift_permille, has_steady_timeouts })
     }
 }

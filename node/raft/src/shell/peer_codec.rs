@@ -107,6 +107,7 @@ pub fn decode(
 fn decode_body(body: &Body<'_>) -> Result<Message, PeerLineError> {
     let index = |field, value| body.need(field, value).map(Index);
     let term = |field, value| body.need(field, value).map(Term);
+
     let decoded = match &*body.kind {
         "request_vote" => MessageBody::RequestVote {
             kind: match (body.pre, body.transfer) {
@@ -200,6 +201,7 @@ fn encode_to(line: &mut Vec<u8>, src: &NodeId, dest: &NodeId, message: &Message)
     line.extend_from_slice(b",\"dest\":");
     serde_json::to_writer(&mut *line, dest)?;
     write!(line, r#","body":{{"term":{},"type":"#, message.term)?;
+
     match &message.body {
         MessageBody::RequestVote { kind, last_index, last_term } => {
             write!(line, r#""request_vote","last_index":{last_index},"last_term":{last_term}"#)?;
@@ -215,6 +217,7 @@ fn encode_to(line: &mut Vec<u8>, src: &NodeId, dest: &NodeId, message: &Message)
                 line.extend_from_slice(b",\"pre\":true");
             }
         }
+
         MessageBody::AppendEntries { prev_index, prev_term, entries, commit, round } => {
             write!(line, r#""append_entries","prev_index":{prev_index},"prev_term":{prev_term},"#)?;
             write!(line, r#""commit":{commit},"round":{round},"entries":["#)?;
@@ -234,6 +237,7 @@ fn encode_to(line: &mut Vec<u8>, src: &NodeId, dest: &NodeId, message: &Message)
                 write!(line, r#","hint_term":{term}"#)?;
             }
         }
+
         MessageBody::InstallSnapshot { snapshot, total_bytes, offset, chunk, round } => {
             let Base { index, term, hash } = snapshot.last;
             write!(line, r#""install_snapshot","round":{round},"index":{index},"#)?;
@@ -250,6 +254,7 @@ fn encode_to(line: &mut Vec<u8>, src: &NodeId, dest: &NodeId, message: &Message)
         }
         MessageBody::TimeoutNow => line.extend_from_slice(b"\"timeout_now\""),
     }
+
     line.extend_from_slice(b"}}\n");
     Ok(())
 }

@@ -289,6 +289,7 @@ impl<'a> Reader<'a> {
         let short = || "a record ends early".to_owned();
         let kind = self.array::<1>().ok_or_else(short)?[0];
         let number = self.u64().ok_or_else(short)?;
+
         match kind {
             1 => {
                 let has_vote = self.array::<1>().ok_or_else(short)?[0] == 1;

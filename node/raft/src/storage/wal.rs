@@ -70,6 +70,7 @@ impl Wal {
             let path = path.clone();
             move |source| WalError::Io { what, path, source }
         };
+
         let file = files.open_at(intact_bytes as u64)?;
         // Trailing zeros are preallocated space, not a torn write.
         let torn_bytes = bytes[intact_bytes..].iter().rposition(|&byte| byte != 0);
@@ -82,11 +83,13 @@ impl Wal {
             );
             file.set_len(intact_bytes as u64).map_err(fail("truncate"))?;
         }
+
         // An incarnation killed between write and fsync leaves frames that are only in the page
         // cache. Sync them, because the core treats recovered state as durable.
         file.sync_all().map_err(fail("fsync"))?;
         let file = AppendFile::new(file, disk);
         let mut wal = Wal { files, file, disk, sequence, state, has_rotated: false };
+
         let snapshot = snapshot_file::read(dir, owner)?;
         let covered = snapshot.as_ref().map_or(Index(0), |snapshot| snapshot.last.index);
         let begin = wal.state.base.index;
@@ -95,6 +98,7 @@ impl Wal {
             let path = dir.join(snapshot_file::SNAPSHOT_FILE);
             return Err(WalError::Snapshot { path, what });
         }
+
         wal.files.tidy_up()?;
         let restored = Restored { snapshot, ..wal.state.clone() };
         Ok((wal, restored))

@@ -99,8 +99,10 @@ fn layout(code: &[u8]) -> Option<(usize, Option<usize>, usize)> {
         (0x62, _) => (operands_in(byte(1)? & 0x07, byte(4)?), 5),
         (_, operands) => (operands, 1),
     };
+
     let is_wide = code[..start].last().is_some_and(|rex| rex & 0xf8 == 0x48);
     let operand_bytes = if !is_wide && code[..start].contains(&0x66) { 2 } else { 4 };
+
     let (mut address_bytes, mut extension) = (0, 0);
     if b"mMZgG".contains(&operands) {
         let modrm = byte(opcode_bytes)?;
@@ -115,6 +117,7 @@ fn layout(code: &[u8]) -> Option<(usize, Option<usize>, usize)> {
         };
         address_bytes = 1 + usize::from(has_sib) + displacement;
     }
+
     let immediate = match operands {
         b'x' => return None,
         _ if matches!(
@@ -134,6 +137,7 @@ fn layout(code: &[u8]) -> Option<(usize, Option<usize>, usize)> {
         b'z' | b'Z' | b'G' | b'v' => operand_bytes,
         _ => 0,
     };
+
     let modrm = (address_bytes > 0).then_some(start + opcode_bytes);
     let length = start + opcode_bytes + address_bytes + immediate;
     (length <= LENGTH_MAX).then_some((start, modrm, length))

@@ -119,10 +119,12 @@ pub(crate) fn emulate(
     };
     let rex = prefixes.last().filter(|it| *it & 0xf0 == 0x40).unwrap_or(&0);
     let is_rdpid = prefixes.contains(&0xf3);
+
     r.rip += length as u64;
     if !is_rdpid {
         r.eflags = r.eflags & !STATUS_FLAGS | 1;
     }
+
     let Registers {
         rax,
         rcx,

@@ -59,11 +59,13 @@ impl<'a> Body<'a> {
             let (symbol, is_wrapper) = describe(name, id)?;
             Some(Frame { symbol, is_wrapper, first_pc: u32::MAX, ..Frame::default() })
         };
+
         let inlining = table.pcdata(func, PCDATA_INL_TREE_INDEX)?;
         let calls = inlining.0.iter().map(|it| frame_of(it.1)).max().unwrap_or(0);
         // Reject an implausible count: every inlined call has a mark instruction, and few calls
         // share a mark.
         (calls <= 8 * code.0.len()).then_some(())?;
+
         let mut frames = vec![new(func.name, func.id)?];
         for index in 1..=calls {
             let call = table.inlined_call(func, index - 1)?;
@@ -79,6 +81,7 @@ impl<'a> Body<'a> {
             }
             frames.push(frame);
         }
+
         let mut start = 0;
         for &(end, value) in &inlining.0 {
             let frame = &mut frames[frame_of(value)];
@@ -86,6 +89,7 @@ impl<'a> Body<'a> {
             frame.bytes += end - start;
             start = end;
         }
+
         for index in (1..frames.len()).rev() {
             let Frame { parent, first_pc, .. } = frames[index];
             frames[parent].first_pc = frames[parent].first_pc.min(first_pc);

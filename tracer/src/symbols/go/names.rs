@@ -86,7 +86,8 @@ impl Symbol {
         };
         let is_own = project.has(&package);
         let init = local.strip_prefix(".init").or_else(|| local.strip_prefix(".map.init"));
-        let is_number = |it: &str| it.strip_prefix('.').is_some_and(|it| it.parse::<u32>().is_ok());
+        let is_number =
+            |rest: &str| rest.strip_prefix('.').is_some_and(|it| it.parse::<u32>().is_ok());
         Symbol {
             function,
             package,

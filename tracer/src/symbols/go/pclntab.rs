@@ -165,12 +165,14 @@ impl<'a> Table<'a> {
     pub(super) fn parse(elf: &Elf<'a>, (address, data): (u64, &'a [u8])) -> Option<Self> {
         let is_go_1_18 = data[0] == GO_1_18;
         let part = |index| data.get(word(data, index)? as usize..word(data, index + 1)? as usize);
+
         // Since Go 1.26, the header lacks the start of the text.
         let module = module_data(elf, address, address.checked_add(word(data, 4)?)?)?;
         let (min_pc, text) = (word(&module, 20)?, word(&module, 22)?);
         let gofunc =
             gofunc_address(&module, is_go_1_18, address..address.checked_add(data.len() as u64)?)?;
         let (offset, size) = locate(elf, gofunc)?;
+
         let functab = data.get(word(data, 8)? as usize..)?;
         (text.checked_add(u32_at(functab, 0)?.into())? == min_pc).then_some(())?;
         let func = |index: usize| {
@@ -192,6 +194,7 @@ impl<'a> Table<'a> {
                 funcdata: rest.get(..usize::from(funcdata_count) * 4)?,
             })
         };
+
         let table = Table {
             cache: elf.data(),
             is_go_1_18,
@@ -203,6 +206,7 @@ impl<'a> Table<'a> {
             text: locate(elf, text)?,
             funcs: (0..word(data, 1)? as usize).map(func).collect::<Option<_>>()?,
         };
+
         let last = table.funcs.last()?;
         let end = u64::from(last.entry + last.size);
         (end <= table.text.1 && table.text.0 + end <= elf.data().len().ok()?).then_some(table)

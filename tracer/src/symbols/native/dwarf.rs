@@ -92,9 +92,11 @@ impl Source {
         let sections = sections.ok()?;
         let mut dwarf = sections.borrow(|it| EndianSlice::new(it, LittleEndian));
         dwarf.populate_abbreviations_cache(gimli::AbbreviationsCacheStrategy::Duplicates);
+
         let mut headers = dwarf.units();
         let headers = std::iter::from_fn(|| headers.next().ok()?);
         let units: Vec<_> = headers.filter_map(|it| dwarf.unit(it).ok()).collect();
+
         let (source, names, spans) = Default::default();
         let mut parser = Parser { dwarf: &dwarf, units: &units, text, source, names, spans };
         parser.source.files.push(Arc::default());
@@ -109,12 +111,14 @@ impl Source {
                 is_wanted |= is_wanted_file;
                 index
             };
+
             let count = unit.line_program.as_ref().map_or(0, |it| it.header().file_names().len());
             // Before DWARF 5, file indices start at 1, and index 0 is the unit's own name.
             let first = u64::from(unit.header.version() < 5);
             let paths = (first..first + count as u64).map(|it| path_of(&dwarf, unit, it));
             let mut files = vec![0; first as usize];
             files.extend(paths.map(|it| it.map_or(0, &mut intern)));
+
             let Ok(mut ranges) = dwarf.unit_ranges(unit) else { continue };
             while !is_wanted && let Ok(Some(range)) = ranges.next() {
                 let next = wanted.get(wanted.partition_point(|it| *it < range.begin));
@@ -125,6 +129,7 @@ impl Source {
                 parser.add_inlined(unit, &files);
             }
         }
+
         Some(parser.finish())
     }
 
@@ -280,11 +285,13 @@ impl<'a> Parser<'a> {
             let Some(abbreviation) = entries.read_abbreviation().ok()? else { continue };
             entries.skip_attributes(abbreviation.attributes()).ok()?;
             while stack.pop_if(|it| it.0 >= depth).is_some() {}
+
             let is_inlined = abbreviation.tag() == gimli::DW_TAG_inlined_subroutine;
             let is_function = abbreviation.tag() == gimli::DW_TAG_subprogram;
             if !(is_inlined && is_live || is_function && abbreviation.has_children()) {
                 continue;
             }
+
             start.read_entry(&mut entry).ok()?;
             let mut ranges = self.dwarf.die_ranges(unit, &entry).ok();
             let ranges = std::iter::from_fn(|| ranges.as_mut()?.next().ok()?).take(1_024);
@@ -296,17 +303,20 @@ impl<'a> Parser<'a> {
                 is_live &= !stack.is_empty();
                 continue;
             };
+
             is_live = true;
             let (index, caller) = (self.source.inlined.len(), stack.last().and_then(|it| it.1));
             stack.push((depth, is_inlined.then_some(index)));
             if is_function {
                 continue;
             }
+
             let mut bytes = 0_u32;
             for range in ranges {
                 self.spans.push((range.begin, index, range.end));
                 bytes = bytes.saturating_add((range.end - range.begin) as u32);
             }
+
             let number = |name| entry.attr(name).and_then(|it| it.udata_value());
             let file = number(gimli::DW_AT_call_file).and_then(|it| files.get(it as usize));
             let call =

@@ -80,11 +80,13 @@ fn simplify(full: &str) -> (String, &str) {
         }
         text
     }
+
     fn crate_of(path: &str) -> &str {
         // A primitive type has no path.
         let rest = path.trim_start_matches(|it: char| it.is_alphanumeric() || it == '_');
         if rest.starts_with("::") { &path[..path.len() - rest.len()] } else { "core" }
     }
+
     let mut rest = skip_sigils(full);
     let (mut text, mut package, mut depth) = (String::new(), crate_of(rest), 0_usize);
     while let Some(at) = rest.bytes().position(|it| matches!(it, b'<' | b'>' | b' ')) {
@@ -95,6 +97,7 @@ fn simplify(full: &str) -> (String, &str) {
             depth -= usize::from(tail.starts_with('>') && !before.ends_with('-'));
             continue;
         }
+
         text.push_str(before);
         if text.ends_with("::operator") || text.ends_with("::operator-") || text == "operator" {
             rest = tail;
@@ -134,10 +137,12 @@ fn sync_of(name: &str) -> Option<Kind> {
             _ => (name == "mtx_unlock").then_some(Kind::Unlock),
         };
     };
+
     let root = path.split("::").next()?;
     if !matches!(root, "std" | "lock_api" | "tokio" | "crossbeam_channel") {
         return None;
     }
+
     let owner = path.rsplit("::").next()?;
     let is_guard = |it| matches!(it, "lock_guard" | "unique_lock" | "scoped_lock" | "shared_lock");
     let is_lock =

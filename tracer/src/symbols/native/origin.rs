@@ -29,7 +29,7 @@ const C_RUNTIME: &str = "__* _start _init _fini _dl_* _GLOBAL_* _Unwind_* _obsta
     tcmalloc::* malloc calloc realloc free abort";
 
 fn is_listed(list: &str, name: &str) -> bool {
-    list.split(' ').any(|it| it.strip_suffix('*').map_or(it == name, |it| name.starts_with(it)))
+    list.split(' ').any(|it| it.strip_suffix('*').map_or(it == name, |stem| name.starts_with(stem)))
 }
 
 /// Returns the reason to reject a file, if its path shows that it is not part of the product.

@@ -89,17 +89,20 @@ impl<'a> Text<'a> {
             address.checked_add(bytes.len() as u64)?;
             text.segments.push(Segment { address, offset: segment.p_offset(LE), bytes });
         }
+
         let dynamic = elf.elf_dynamic_symbol_table();
         match debug {
             Some(debug) => text.add_functions(debug, debug.elf_symbol_table()),
             None if elf.elf_symbol_table().is_empty() => text.add_functions(elf, dynamic),
             None => text.add_functions(elf, elf.elf_symbol_table()),
         }
+
         if let Some(got) = elf.section_by_name(".got") {
             let values = got.data().unwrap_or_default().as_chunks().0.iter();
             let addresses = (got.address()..u64::MAX).step_by(8);
             text.slots = addresses.zip(values.map(|it| u64::from_le_bytes(*it))).collect();
         }
+
         let name_at = strings_of(elf, dynamic);
         for rela in relocations(elf) {
             let slot = rela.r_offset(LE);
@@ -115,6 +118,7 @@ impl<'a> Text<'a> {
                 _ => {}
             }
         }
+
         for index in 0..text.functions.len() {
             if let Some(kind) = text.dropped_by(&text.functions[index]) {
                 text.functions[index].name.sync = Some(kind);

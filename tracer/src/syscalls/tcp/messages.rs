@@ -31,6 +31,7 @@ pub(in crate::syscalls) fn without_address(
     if name == 0 && !is_special || socket_of(kernel, at, r.arg(0)).is_none() {
         return handler(kernel, at, r);
     }
+
     let receives = matches!(r.number(), libc::SYS_recvfrom | libc::SYS_recvmsg);
     if receives && flags & libc::MSG_ERRQUEUE != 0 {
         return Ok(Action::error(Errno::EAGAIN));
@@ -39,6 +40,7 @@ pub(in crate::syscalls) fn without_address(
     if !receives && flags & libc::MSG_FASTOPEN != 0 {
         return Ok(Action::error(Errno::EOPNOTSUPP));
     }
+
     let set_name = |name: u64| has_header && tracee::write(id, r.arg(1), &name.to_le_bytes());
     let nameless = if has_header { r } else { r.with_arg(4, 0).with_arg(5, 0) };
     set_name(0);
@@ -52,6 +54,7 @@ pub(in crate::syscalls) fn without_address(
     if matches!(next, Action::Exited) {
         return Ok(next);
     }
+
     let after = kernel.scheduler[at].registers()?;
     kernel.scheduler[at].set_registers(after.with_arg(4, r.arg(4)).with_arg(5, r.arg(5)))?;
     let has_succeeded = match next {
