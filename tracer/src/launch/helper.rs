@@ -182,6 +182,9 @@ fn next_child(parent: Pid) -> Result<Option<Pid>, TraceError> {
 }
 
 /// Runs the launch helper if `argv[1]` selects it. Call this before starting any thread.
+///
+/// The helper takes over the process, as `execve` does: it returns only if its arguments are
+/// malformed. After any other failure it exits with status 126, and runs no destructors.
 pub fn run_if_asked() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
     if arguments.next()? != SUBCOMMAND {
@@ -193,9 +196,22 @@ pub fn run_if_asked() -> Option<ExitCode> {
         arguments.iter().position(|argument| argument.as_bytes() == COMMAND.as_bytes());
     let (args, command) = arguments.split_at(command_at.unwrap_or(arguments.len()));
     let Some(args) = HelperArgs::parse(args) else { return Some(ExitCode::from(2)) };
+
+    // The helper closes descriptors that the caller may own, so the caller's code must never run
+    // again: not after a return, not in a panic hook, and not during unwinding.
+    std::panic::set_hook(Box::new(|panic| {
+        eprintln!("whitewater: {panic}");
+        exit_now(101)
+    }));
     let Err(why) = exec_in_namespaces(&args, command.get(1..).unwrap_or_default());
     eprintln!("whitewater: {why}");
-    Some(ExitCode::from(126))
+    exit_now(126)
+}
+
+/// Unlike [`std::process::exit`], runs no destructors of thread-locals.
+fn exit_now(status: i32) -> ! {
+    // SAFETY: `_exit` has no preconditions.
+    unsafe { libc::_exit(status) }
 }
 
 struct HelperArgs<'a> {
@@ -250,7 +266,8 @@ fn exec_in_namespaces(
 
     let fixed = personality::get().map(|now| now | Persona::ADDR_NO_RANDOMIZE);
     fixed.and_then(personality::set).map_err(failed("disable ASLR"))?;
-    if args.open_files.as_bytes() == ISOLATED.as_bytes() {
+    let is_isolated = args.open_files.as_bytes() == ISOLATED.as_bytes();
+    if is_isolated {
         drop_inherited_state(command).map_err(failed("reset the inherited state"))?;
     } else {
         let limit = args.open_files.to_string_lossy().parse();
@@ -264,9 +281,14 @@ fn exec_in_namespaces(
         | CloneFlags::CLONE_NEWUTS
         | CloneFlags::CLONE_NEWIPC;
     unshare_as_allowed(spaces).map_err(|[_, errno]| failed("create namespaces")(errno))?;
-    // SAFETY: this process has a single thread, so the child finds no lock held by another.
+    // SAFETY: `run_if_asked` is called before any thread starts. Otherwise the child, which runs
+    // none of the caller's code, could block on a lock that another thread held.
     if let ForkResult::Parent { .. } = unsafe { fork() }.map_err(failed("fork"))? {
-        std::process::exit(0);
+        exit_now(0);
+    }
+    if is_isolated {
+        // Any threads that prevented this before the fork do not exist in the child.
+        close_inherited(command);
     }
 
     let routes_udp = args.datagrams.as_bytes() == DATAGRAMS.as_bytes();
@@ -279,10 +301,10 @@ fn exec_in_namespaces(
         unsafe { signal(Signal::SIGCHLD, action) }.map_err(failed("set the action of SIGCHLD"))
     };
     on_child_exit(SigHandler::SigIgn)?;
-    // SAFETY: as above.
+    // SAFETY: the child of a fork has a single thread.
     if let ForkResult::Parent { .. } = unsafe { fork() }.map_err(failed("fork"))? {
         while waitpid(None, None) != Err(Errno::ECHILD) {}
-        std::process::exit(0);
+        exit_now(0);
     }
 
     on_child_exit(SigHandler::SigDfl)?;
@@ -303,24 +325,36 @@ fn exec_in_namespaces(
 }
 
 /// Removes what differs between a terminal, a script and a CI job: leaked descriptors, which shift
-/// the numbers of all others, ignored signals, and `RLIMIT_NOFILE`. A descriptor that the command
-/// names as `/dev/fd/N` stays open.
+/// the numbers of all others, ignored signals, and `RLIMIT_NOFILE`.
 fn drop_inherited_state(command: &[CString]) -> nix::Result<()> {
+    for number in Signal::iterator().filter(|it| ![Signal::SIGKILL, Signal::SIGSTOP].contains(it)) {
+        // SAFETY: the action is not a handler.
+        unsafe { signal(number, SigHandler::SigDfl) }?;
+    }
+    close_inherited(command);
+    open_files::fix()
+}
+
+/// Closes the descriptors above stderr, except those that the command names as `/dev/fd/N`. Does
+/// nothing while another thread could use them.
+///
+/// Close-on-exec would not hide them: PID 1 never execs, and `FDSize` in `/proc/PID/status` shows
+/// the highest descriptor that was open at the fork.
+fn close_inherited(command: &[CString]) {
+    if entries("/proc/self/task".as_ref()).len() != 1 {
+        return;
+    }
+
     let named = NamedPaths::new(command.iter().map(|it| OsStr::from_bytes(it.as_bytes())));
     for name in entries("/proc/self/fd".as_ref()) {
         let descriptor = name.to_str().and_then(|it| it.parse::<i32>().ok());
         let is_named = named.reach(&Path::new("/dev/fd").join(&name));
         if let Some(descriptor) = descriptor.filter(|it| *it > libc::STDERR_FILENO && !is_named) {
-            // SAFETY: nothing in this process owns an inherited descriptor. That of the listing is
-            // closed already, so the call fails for it.
+            // SAFETY: no owner runs again: this is the only thread, and `run_if_asked` neither
+            // returns nor unwinds. The listing's descriptor is closed already, so that call fails.
             unsafe { libc::close(descriptor) };
         }
     }
-    for number in Signal::iterator().filter(|it| ![Signal::SIGKILL, Signal::SIGSTOP].contains(it)) {
-        // SAFETY: the action is not a handler.
-        unsafe { signal(number, SigHandler::SigDfl) }?;
-    }
-    open_files::fix()
 }
 
 /// Sets up mounts, hostname and interfaces. Returns a namespace that PID 1 must keep open.

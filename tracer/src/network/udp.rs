@@ -52,7 +52,8 @@ pub(crate) fn open() -> Result<(), Errno> {
             .map_err(|errno| Errno::from_raw(errno.raw_os_error()))
     };
     for (socket, number) in [(raw(ipproto::RAW)?, RAW), (raw(protocol(ECHO_PROTOCOL))?, ECHO)] {
-        // SAFETY: these descriptor numbers are unused, and the process is about to exec.
+        // SAFETY: the helper does not use these numbers. No other owner runs again, because this
+        // process has one thread, which execs or exits.
         Errno::result(unsafe { libc::dup3(socket.as_raw_fd(), number, libc::O_CLOEXEC) })?;
     }
     // SAFETY: the call has no arguments. It causes a seccomp stop.

@@ -190,22 +190,22 @@ std::arch::global_asm!(
 );
 
 unsafe extern "C" {
-    static whitewater_real_time: u8;
-    static whitewater_real_time_gettimeofday: u8;
-    static whitewater_real_time_time: u8;
-    static whitewater_real_time_end: u8;
+    static whitewater_real_time: [u8; 0];
+    static whitewater_real_time_gettimeofday: [u8; 0];
+    static whitewater_real_time_time: [u8; 0];
+    static whitewater_real_time_end: [u8; 0];
 }
 
 fn code() -> &'static [u8] {
     let (from, to) = (&raw const whitewater_real_time, &raw const whitewater_real_time_end);
     // SAFETY: the symbols delimit the read-only code above.
-    unsafe { std::slice::from_raw_parts(from, to.addr() - from.addr()) }
+    unsafe { std::slice::from_raw_parts(from.cast::<u8>(), to.addr() - from.addr()) }
 }
 
 /// The wrapped symbols with their aliases, and the offsets of the wrappers in [`code`].
 fn replaced() -> [([&'static str; 2], u64); 3] {
     let start = (&raw const whitewater_real_time).addr();
-    let at = |function: *const u8| (function.addr() - start) as u64;
+    let at = |function: *const [u8; 0]| (function.addr() - start) as u64;
     [
         (["__vdso_clock_gettime", "clock_gettime"], 0),
         (["__vdso_gettimeofday", "gettimeofday"], at(&raw const whitewater_real_time_gettimeofday)),

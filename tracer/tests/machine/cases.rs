@@ -23,6 +23,7 @@ const OPEN_FILES: u64 = 200;
 
 pub fn main() -> ExitCode {
     if let Some(code) = whitewater_tracer::run_if_asked() {
+        eprintln!("the helper returned");
         return code;
     }
     if let Some(code) = programs::run_if_asked() {

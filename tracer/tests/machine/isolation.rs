@@ -8,12 +8,13 @@ use std::path::Path;
 
 use nix::libc;
 use tempfile::TempDir;
-use whitewater_tracer::{AccessKind, Exit, Host, Machine, Output, Program};
+use whitewater_tracer::{AccessKind, Exit, Host, Machine, Output, Program, TraceError};
 
 use super::programs::SUBCOMMAND;
 use super::run::SECOND;
 
-pub const TESTS: [(&str, fn()); 10] = [
+pub const TESTS: [(&str, fn()); 11] = [
+    ("a_failed_helper_does_not_return", a_failed_helper_does_not_return),
     ("the_computer_can_be_hidden", the_computer_can_be_hidden),
     ("shm_is_per_start_and_tmp_per_host", shm_is_per_start_and_tmp_per_host),
     ("users_files_stay_visible_and_writable", users_files_stay_visible_and_writable),
@@ -40,6 +41,10 @@ impl Hosts {
     }
 
     fn start(&mut self, host: usize, command: &[&str]) -> usize {
+        self.try_start(host, command).unwrap()
+    }
+
+    fn try_start(&mut self, host: usize, command: &[&str]) -> Result<usize, TraceError> {
         let log = File::create(self.folder.path().join("log")).unwrap();
         let descriptors = [File::open("/dev/null").unwrap(), log.try_clone().unwrap(), log];
         let program = Program {
@@ -52,7 +57,7 @@ impl Hosts {
             datagrams: false,
             printed: None,
         };
-        self.machine.start(host, program).unwrap()
+        self.machine.start(host, program)
     }
 
     fn log(&self) -> String {
@@ -71,6 +76,14 @@ impl Hosts {
     }
 }
 
+/// Its caller would find its descriptors closed.
+fn a_failed_helper_does_not_return() {
+    let mut hosts = Hosts::new();
+    hosts.machine.hide_computer();
+    hosts.try_start(0, &["/missing"]).unwrap_err();
+    assert_eq!(hosts.log(), "whitewater: cannot start /missing: No such file or directory\n");
+}
+
 fn the_computer_can_be_hidden() {
     let mut hosts = Hosts::new();
     hosts.machine.hide_computer();
@@ -83,6 +96,7 @@ fn the_computer_can_be_hidden() {
     // `dup` clears close-on-exec, and the tests lower their soft limit.
     let leaked = nix::unistd::dup(File::open("/dev/null").unwrap()).unwrap();
     hosts.sh(0, &format!("test ! -e /proc/self/fd/{}", leaked.as_raw_fd()));
+    assert_eq!(hosts.sh(0, "ls -l /proc/1/fd | grep -c /dev/null"), "1\n", "only stdin");
     drop(leaked);
     hosts.sh(0, "test $(ulimit -Sn) = $(ulimit -Hn)");
     hosts.sh(0, "cat /proc/self/maps /proc/meminfo /proc/sys/vm/overcommit_memory; ls /usr");

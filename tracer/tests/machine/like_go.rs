@@ -129,15 +129,15 @@ std::arch::global_asm!(
 );
 
 unsafe extern "C" {
-    static whitewater_like_go: u8;
-    static whitewater_like_go_end: u8;
+    static whitewater_like_go: [u8; 0];
+    static whitewater_like_go_end: [u8; 0];
 }
 
 /// The program as an ELF file.
 fn file() -> Vec<u8> {
     let (from, to) = (&raw const whitewater_like_go, &raw const whitewater_like_go_end);
     // SAFETY: the symbols delimit the read-only code above.
-    let code = unsafe { std::slice::from_raw_parts(from, to.addr() - from.addr()) };
+    let code = unsafe { std::slice::from_raw_parts(from.cast::<u8>(), to.addr() - from.addr()) };
     let size = HEADER_BYTES + code.len() as u64 + 4;
     let mut file = b"\x7fELF\x02\x01\x01\0\0\0\0\0\0\0\0\0".to_vec();
     // ET_EXEC, EM_X86_64, EV_CURRENT.

@@ -97,11 +97,11 @@ std::arch::global_asm!(
 );
 
 unsafe extern "C" {
-    static whitewater_trampoline: u8;
-    static whitewater_trampoline_passed: u8;
-    static whitewater_trampoline_end: u8;
-    static whitewater_wake: u8;
-    static whitewater_wake_end: u8;
+    static whitewater_trampoline: [u8; 0];
+    static whitewater_trampoline_passed: [u8; 0];
+    static whitewater_trampoline_end: [u8; 0];
+    static whitewater_wake: [u8; 0];
+    static whitewater_wake_end: [u8; 0];
 }
 
 /// The template for a site with this syscall number; `call` is `None` if the number is not
@@ -115,7 +115,7 @@ pub(crate) fn template(call: Option<u32>) -> Option<&'static [u8]> {
         Some(_) => return None,
     };
     // SAFETY: the symbols delimit the read-only code above.
-    Some(unsafe { std::slice::from_raw_parts(from, to.addr() - from.addr()) })
+    Some(unsafe { std::slice::from_raw_parts(from.cast::<u8>(), to.addr() - from.addr()) })
 }
 
 /// Whether an address is in a trampoline.

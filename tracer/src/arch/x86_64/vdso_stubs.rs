@@ -118,14 +118,14 @@ std::arch::global_asm!(
 );
 
 unsafe extern "C" {
-    static whitewater_tracer_clocks: u8;
-    static whitewater_tracer_clocks_end: u8;
+    static whitewater_tracer_clocks: [u8; 0];
+    static whitewater_tracer_clocks_end: [u8; 0];
 }
 
 pub(crate) fn code() -> &'static [u8] {
     let (from, to) = (&raw const whitewater_tracer_clocks, &raw const whitewater_tracer_clocks_end);
     // SAFETY: the symbols delimit the read-only code above.
-    unsafe { std::slice::from_raw_parts(from, to.addr() - from.addr()) }
+    unsafe { std::slice::from_raw_parts(from.cast::<u8>(), to.addr() - from.addr()) }
 }
 
 /// The offset of the first `syscall` instruction.
