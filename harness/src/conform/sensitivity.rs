@@ -68,6 +68,7 @@ pub fn check(request: &Request) -> Result<Vec<Row>> {
         Err(SetupError::Describe(why)) => return Err(usage(why).into()),
         Err(SetupError::Usage(error)) => return Err(error.into()),
     };
+
     request.frontend.step("running the workload without faults");
     let (dir, verdict) = run(request, &prepared)?;
     let startup = Manifest::read(&dir.manifest())?.times.ready.unwrap_or(0);
@@ -77,10 +78,12 @@ pub fn check(request: &Request) -> Result<Vec<Row>> {
         Err(why) => (Status::NotReached, why.clone()),
     };
     let mut rows = vec![row("control", "the workload is valid without faults", outcome, Some(dir))];
+
     for damage in &DAMAGES {
         if rows[0].status != Status::Pass || request.interrupts.was_signalled() {
             break;
         }
+
         request.frontend.step(&format!("checking that {}", damage.title));
         let stays_down = damage.fault == "kill-all";
         let damaged = prepared.for_scenario(damage.scenario(
@@ -88,6 +91,7 @@ pub fn check(request: &Request) -> Result<Vec<Row>> {
             &base,
             Duration::from_nanos(startup),
         )?);
+
         let (outcome, dir) = match damaged {
             Ok(damaged) => {
                 let (dir, verdict) =
@@ -105,9 +109,11 @@ pub fn check(request: &Request) -> Result<Vec<Row>> {
             }
             Err(why) => ((Status::NotOffered, why.to_string()), None),
         };
+
         let fix = (outcome.0 == Status::Missed).then(|| damage.advice.to_owned());
         rows.push(Row { fix, ..row(damage.id, damage.title, outcome, dir) });
     }
+
     let _ = std::fs::remove_file(request.out.join(super::FOLDER).join("latest"));
     Ok(rows)
 }

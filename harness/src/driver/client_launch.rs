@@ -59,6 +59,7 @@ impl Launcher {
         let (mut env, mut directories) =
             (self.system.client_env(&places, self.base_env())?, Vec::new());
         let whitewater = fill("{whitewater}", &places)?;
+
         let port = self.system.ports.on_own_host(Ports::CLIENT).to_string();
         let mut argv = match self.system.client.as_ref().map(|it| (&it.command, &it.http)) {
             None => vec![whitewater.clone(), line_client::SUBCOMMAND.to_owned(), port],
@@ -73,6 +74,7 @@ impl Launcher {
                 places.fill_all(command)?
             }
         };
+
         let mut rootfs = None;
         let of_lines = self
             .system
@@ -82,7 +84,7 @@ impl Launcher {
         if let Some(commands) = self.system.commands.as_ref().or(of_lines.as_ref()) {
             let run = self.run_dir.path();
             let container =
-                commands.container.as_ref().and_then(|it| Some((it, it.container.as_ref()?)));
+                commands.container.as_ref().and_then(|role| Some((role, role.container.as_ref()?)));
             let folder = if container.is_some() { RECORDS.as_ref() } else { folder };
             let mut spec = self.runner_spec(commands, argv, folder, places.clone())?;
             let path = Path::new(runner::DIRECTORY).join(runner::SPEC);
@@ -91,20 +93,23 @@ impl Launcher {
                 runner::SUBCOMMAND.into(),
                 folder.join(&path).display().to_string(),
             ];
+
             directories.extend([runner::DIRECTORY, READY]);
             directories.extend(commands.is_project.then_some(NODES));
             let script = run.join(READY).join(STOP_FAULTS_NAME);
             write_file(&script, antithesis::STOP_FAULTS_SCRIPT.as_bytes())?;
             std::fs::set_permissions(&script, Permissions::from_mode(0o755))
                 .map_err(|source| results::Error::Io { doing: "create", path: script, source })?;
+
             if let Some((role, container)) = container {
-                let mounts = directories.drain(..).filter(|it| *it != READY).map(|it| {
+                let mounts = directories.drain(..).filter(|dir| *dir != READY).map(|dir| {
                     self.records_mount(
-                        if it == NODES { Access::ReadOnly } else { Access::Records },
-                        it,
+                        if dir == NODES { Access::ReadOnly } else { Access::Records },
+                        dir,
                     )
                 });
                 let rootfs = rootfs.insert(self.rootfs(None, container, mounts.collect())?);
+
                 env = places.fill_env(&role.env);
                 antithesis::prepare(run, folder, 0, &mut env)?;
                 spec.env.extend(complete_env(&mut env, container, rootfs));
@@ -113,6 +118,7 @@ impl Launcher {
                 spec.entrypoint = places.fill_all(
                     &[role.command.clone().unwrap_or_default(), role.args.clone()].concat(),
                 )?;
+
                 // An entry point of `sleep` or `tail` only keeps a container alive, and would delay
                 // the start.
                 let is_idle = |it: &String| {
@@ -121,6 +127,7 @@ impl Launcher {
                 if !commands.entrypoint && spec.entrypoint.first().is_some_and(is_idle) {
                     spec.entrypoint.clear();
                 }
+
                 let command = own_command(runner::SUBCOMMAND, &folder.join(&path));
                 let supervision = supervisor::Spec {
                     user: Some(container.user),
@@ -144,11 +151,13 @@ impl Launcher {
                     &env,
                 )?;
             }
+
             write_file(
                 &run.join(path),
                 &serde_json::to_vec_pretty(&spec).expect("a spec is JSON"),
             )?;
         }
+
         let has_tests = self.system.commands.as_ref().is_some_and(TestCommands::are_for_antithesis);
         let needs_library = (self.system.antithesis || has_tests) && rootfs.is_none();
         let sdk_library = needs_library.then(sdk_library).transpose()?;
@@ -211,12 +220,14 @@ impl Launcher {
             is_project: commands.is_project,
             ..Default::default()
         };
+
         let serving = self.system.client_nodes(&self.nodes);
         spec.env = places.fill_env(&commands.env);
         spec.env.insert("WHITEWATER_HISTORY".to_owned(), history);
         self.offer_stop_faults(folder, &mut spec.env);
         let names = Vec::from_iter(serving.iter().map(NodeId::as_str));
         spec.env.insert("WHITEWATER_NODES".to_owned(), names.join(" "));
+
         for command in Selection::draw(commands, self.seed).commands {
             let mut argv = places.fill_all(&command.argv)?;
             match &command.role {
@@ -231,6 +242,7 @@ impl Launcher {
             }
             spec.commands.insert(command.name, argv);
         }
+
         spec.lines = self.system.command_lines().map(|lines| {
             let host =
                 |it: &NodeId| (it.to_string(), self.system.distinct_hostname(it, &self.nodes));
@@ -247,6 +259,7 @@ impl Launcher {
                 op_timeout: self.op_timeout,
             }
         });
+
         for node in &self.nodes {
             places.set("node", node.as_str());
             let readiness = match commands.ready.is_empty() || !serving.contains(node) {
@@ -264,8 +277,9 @@ impl Launcher {
             };
             spec.nodes.insert(node.to_string(), readiness);
         }
-        spec.client = commands.client.as_ref().filter(|_| !client.is_empty()).map(|it| {
-            let checks = (!it.offers("after-start")).then_some("after_start");
+
+        spec.client = commands.client.as_ref().filter(|_| !client.is_empty()).map(|program| {
+            let checks = (!program.offers("after-start")).then_some("after_start");
             let own = Request::OWN_TYPES.into_iter().chain(checks).map(str::to_owned);
             (anchored(client), own.collect())
         });

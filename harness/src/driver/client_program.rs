@@ -120,6 +120,7 @@ async fn read(
     let mut buffer = vec![0; 64 << 10];
     while let Ok(read @ 1..) = output.read(&mut buffer).await {
         decoder.push(&buffer[..read]);
+
         let mut odd = None;
         loop {
             match decoder.next_frame() {
@@ -146,6 +147,7 @@ async fn read(
                 }
             }
         }
+
         if let Some(odd) = odd {
             let what = format!("the client program printed a line that is no answer ({odd})");
             let event =
@@ -155,6 +157,7 @@ async fn read(
             }
         }
     }
+
     // Dropping the senders fails all pending requests.
     waiting.lock().unwrap_or_else(PoisonError::into_inner).clear();
 }

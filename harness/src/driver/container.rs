@@ -166,6 +166,7 @@ impl Launcher {
         for (_, path, _) in &mounts {
             fs::create_dir_all(path).map_err(failed("create", path.clone()))?;
         }
+
         let own = crate::system::fill("{whitewater}", &self.places)?;
         mounts.push((Access::ReadOnly, own.into(), in_image("whitewater".as_ref())));
         mounts.extend(LIBRARIES.iter().map(|it| (Access::ReadOnly, it.clone(), in_image(it))));
@@ -177,6 +178,7 @@ impl Launcher {
             mounts.push((Access::ReadOnly, "/sys".into(), "/sys".into()));
             mounts.push((Access::Records, self.run_dir.hosts(), "/etc/hosts".into()));
         }
+
         let has_own_library = |it: &&Volume| it.target == SDK_LIBRARY && self.system.antithesis;
         for volume in container.volumes.iter().filter(|it| !has_own_library(it)) {
             let (path, target) = (self.volume_path(node, volume), PathBuf::from(&volume.target));
@@ -184,6 +186,7 @@ impl Launcher {
                 mounts.push((Access::Memory, path, target));
                 continue;
             }
+
             let source = volume
                 .source
                 .clone()
@@ -199,6 +202,7 @@ impl Launcher {
                 let filled = self.fill_volume(source.as_deref(), &path);
                 filled.map_err(failed("copy a volume from", source.unwrap_or(target.clone())))?;
             }
+
             mounts.push((
                 if volume.read_only { Access::ReadOnly } else { Access::Storage },
                 path,
@@ -206,6 +210,7 @@ impl Launcher {
             ));
         }
         mounts.sort_by(|one, other| one.2.cmp(&other.2));
+
         let of_commands =
             self.scratch.as_ref().filter(|_| node.is_none()).map(|it| it.join("clients"));
         Ok(Rootfs {
@@ -293,6 +298,7 @@ fn copy(
     let file = from.symlink_metadata()?;
     let too_large = || io::Error::other("it has over 1 GiB; put the files into the image");
     *bytes_left = bytes_left.checked_sub(file.len().max(4096)).ok_or_else(too_large)?;
+
     if file.is_symlink() {
         return symlink(fs::read_link(from)?, to);
     } else if file.is_file() {
@@ -307,6 +313,7 @@ fn copy(
         let mut names =
             fs::read_dir(from)?.map(|it| Ok(it?.file_name())).collect::<io::Result<Vec<_>>>()?;
         names.sort();
+
         let holds_runs = |dir: PathBuf| {
             run.parent() == Some(&dir)
                 || dir.join("latest").is_symlink()
@@ -320,6 +327,7 @@ fn copy(
     } else {
         return Ok(());
     }
+
     // The copy's mode must not depend on the umask of a checkout, and must allow the owner to
     // remove the copy.
     let owner = if file.is_dir() { 0o700 } else { 0o600 };

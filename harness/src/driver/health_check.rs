@@ -155,6 +155,7 @@ impl HealthCheck {
             Asked::Hello | Asked::Status => Expected::Known,
         };
         let raft = if self.asked == Asked::Status { raft_status(line) } else { Ok(None) };
+
         match expected.parse(line).and_then(|answer| Ok((answer, raft?))) {
             Ok((answer, raft)) => match self.report(incarnation, &answer.reply) {
                 Some(report @ Report::Status(_)) => {
@@ -175,6 +176,7 @@ impl HealthCheck {
                         }
                         reply => format!("answers `{asked}` with {}", describe_reply(reply)),
                     };
+
                     let mut events = self.events(incarnation, report, problem);
                     if let (Asked::Probe, AnyReply::Known(Reply::Error { code, .. })) =
                         (self.asked, &answer.reply)
@@ -187,6 +189,7 @@ impl HealthCheck {
                 }
                 None => Vec::new(),
             },
+
             // The reply is invalid, but shows that the node is up. Let the run start, so that the
             // breach is reported.
             Err(error) => {
@@ -194,6 +197,7 @@ impl HealthCheck {
                 if std::mem::replace(&mut self.breached, true) {
                     return vec![serves];
                 }
+
                 let what = format!(
                     "{} answered `{}` with a line that is no reply ({error}): {}",
                     self.node,
@@ -273,6 +277,7 @@ impl HealthCheck {
                 None
             }
             (Asked::AfterStart | Asked::Setup, Known(_)) => Some(Report::Silent),
+
             (Asked::Hello, reply) => {
                 self.greeted = Some(incarnation);
                 match reply {
@@ -282,6 +287,7 @@ impl HealthCheck {
                     _ => None,
                 }
             }
+
             (Asked::Status, Known(Reply::StatusOk(status))) => {
                 self.has_status = true;
                 Some(Report::Status(status.clone()))
@@ -295,6 +301,7 @@ impl HealthCheck {
                 self.reads_next = true;
                 None
             }
+
             (
                 Asked::Probe,
                 // The probe was executed, whatever its result.

@@ -252,6 +252,7 @@ impl Launcher {
         let (path, node_dir) = (self.run_dir.node_config(node), self.run_dir.node_dir(node));
         let text = serde_json::to_vec_pretty(config).expect("a node's configuration is JSON");
         results::write_atomically(&path, &text)?;
+
         let seen_as = path.file_name().map_or_else(|| path.clone(), |name| folder.join(name));
         let mut places = self.node_places(node, config, &seen_as, mode);
         places.set("node_dir", folder.display().to_string());
@@ -260,17 +261,20 @@ impl Launcher {
             _ => (self.members(), &Byzantine::default()),
         };
         self.system.set_node_places(&mut places, &config.id, nodes, byzantine)?;
+
         let system = self.upgrade(node).map_or(&self.system, |it| &it.system);
         let mut spec = system.node_spec(node, &self.nodes);
         let is_initialized = initialization::is_initialized(&node_dir);
         if is_initialized {
             spec.init.clear();
         }
+
         let container = self.container(node).zip(self.node_rootfs(node)?);
         let inner_data = container.as_ref().map(|_| self.storage(Some(node)).join("data"));
         let data = inner_data.as_deref().or(traced_data).unwrap_or(&config.data_dir);
         let files = self.write_files(&spec, &places, [&node_dir, data], is_initialized)?;
         let mut texts = Vec::from_iter(files.values().cloned());
+
         let (mut argv, mut env) = (places.fill_all(&spec.command)?, places.fill_env(&spec.env));
         if let Some(restart) = self.restarts.get(node) {
             argv = [places.fill_all(&restart.wrapper)?, argv, places.fill_all(&restart.args)?]
@@ -278,6 +282,7 @@ impl Launcher {
             env.extend(places.fill_env(&restart.env));
         }
         env.extend(self.system.scenario_env.clone());
+
         let (address, command) = (config.client_addr.clone(), argv.clone());
         let init = spec.init.iter().map(|it| places.fill_all(it)).collect::<Result<_, _>>()?;
         let has_empty_data = data.read_dir().is_ok_and(|mut it| it.next().is_none());
@@ -293,17 +298,20 @@ impl Launcher {
         }
         .without_secrets(container.is_some())
         .append_to(&self.run_dir)?;
+
         env = self.base_env().into_iter().chain(env).collect();
         let mut stop_signal = self.system.stop_signal(&places)?;
         if self.system.antithesis {
             crate::host::antithesis::prepare(&node_dir, folder, incarnation, &mut env)?;
         }
+
         let has_image = container.is_some();
         if let Some(((role, container), rootfs)) = container {
             self.offer_stop_faults(RECORDS.as_ref(), &mut env);
             let of_image =
                 container.image.stop_signal.as_ref().filter(|_| system.stop_signal.is_none());
             stop_signal = of_image.and_then(|it| it.parse().ok()).unwrap_or(stop_signal);
+
             let mut supervision = self.supervision(&spec, argv, &places, |argv| argv)?;
             let of_loader = complete_env(&mut env, container, &rootfs);
             supervision.processes.iter_mut().for_each(|it| it.env.extend(of_loader.clone()));
@@ -312,6 +320,7 @@ impl Launcher {
             supervision.container = Some(Lifecycle { agent, ..lifecycle });
             (supervision.user, supervision.is_traced) =
                 (Some(container.user), self.scratch.is_some());
+
             prepare_supervisor(&node_dir, &supervisor::Spec { stop_signal, ..supervision })?;
             argv = self.enter_command(&rootfs, &folder.join(DIRECTORY), &env)?;
         } else {
@@ -323,6 +332,7 @@ impl Launcher {
                     env.entry(variable.to_owned()).or_insert_with(|| name.clone());
                 }
             }
+
             if user.is_some() || !spec.init.is_empty() || !spec.processes.is_empty() {
                 let user = user.map(|user| (user.uid, user.gid));
                 let supervision = self.supervision(&spec, argv, &places, anchored)?;
@@ -330,6 +340,7 @@ impl Launcher {
                     supervision.processes.iter().map(|it| &it.command).chain(&supervision.init);
                 let values = supervision.processes.iter().flat_map(|it| it.env.values());
                 texts.extend(commands.flatten().chain(values).cloned());
+
                 let is_traced = traced_data.is_some();
                 prepare_supervisor(
                     &node_dir,
@@ -340,12 +351,14 @@ impl Launcher {
                     vec![fill("{whitewater}", &places)?, supervisor::SUBCOMMAND.into(), directory];
             }
         }
+
         // A private `/dev/shm` keeps only the entries that the command or environment names.
         let kept = NamedPaths::new(texts).in_shm();
         if !kept.is_empty() {
             let kept: Vec<_> = kept.iter().map(|path| path.to_string_lossy()).collect();
             env.insert("WHITEWATER_KEPT_PATHS".to_owned(), kept.join(":"));
         }
+
         Ok(StartNode {
             node: node.clone(),
             incarnation,

@@ -74,11 +74,13 @@ pub fn all(subject: &Subject) -> Vec<Case> {
     if is_product {
         absent_cas = or(or(absent_cas, json!({ "code": 22 })), json!({ "code": 10 }));
     }
+
     let mut members = json!({ "type": "change_members", "voters": nodes });
     if subject.system.membership.is_some() {
         (members["learners"], members["nodes"], members["stopped"]) =
             (json!([]), json!(nodes), json!([]));
     }
+
     let nested = || json!({ "a": [1, null, true], "b": "é \"\n" });
     let keyed = |form, step| with(step, "key", form);
     let extended = |step| with(step, "x-unknown", "ignored");
@@ -145,6 +147,7 @@ pub fn all(subject: &Subject) -> Vec<Case> {
         (Rule::Malformed, malformed(json!({ "type": "cas", "key": null, "from": 1 }))),
         (Rule::Malformed, malformed(json!({ "type": "read" }))),
     ];
+
     let case = |(rule, steps)| {
         let is_optional = match rule {
             Rule::Hello => !subject.offers("hello"),

@@ -86,9 +86,11 @@ pub fn check(
             ops.push(Op { invoked, ..op });
         }
     }
+
     if subject.applies(Rule::Concurrent) && took_effect(faults, "pause") {
         concurrency(&ops, run.manifest.scenario.op_timeout.0.as_nanos() as u64, found);
     }
+
     let mut by_key: BTreeMap<String, Vec<&Op>> = BTreeMap::new();
     ops.iter().for_each(|op| by_key.entry(op.key.to_string()).or_default().push(op));
     let kill = faults.iter().find(|it| it.fault == "kill-all" && it.op == FaultOp::Inject);
@@ -102,6 +104,7 @@ pub fn check(
         }
     }
     found.add(Rule::Definite, Status::NotReached, "no write failed and was read back");
+
     // The first check of a run is the workload's own.
     if let Some(check) = run.checks.first().filter(|_| !subject.has_registers && kill.is_some()) {
         match check.verdict {

@@ -71,11 +71,13 @@ pub fn check(request: &Request, only: Option<&str>) -> Result<Vec<Row>> {
                 .ok_or_else(|| usage(format!("no rule `{id}`: PROTOCOL.md lists them, such as E5")))
         })
         .transpose()?;
+
     let name = request.scenario.system.as_deref().unwrap_or_default();
     let system = System::load(name).map_err(usage)?;
     let mut modes = vec![Mode::Lockstep, Mode::Stdio, Mode::Tcp];
     modes.retain(|mode| system.modes.contains(&mode.to_string()));
     let modes = request.scenario.mode.map_or(modes, |mode| vec![mode]);
+
     let scenario = update!(PartialSettings {
         mode: modes.first().copied(),
         faults: Some(Vec::new()),
@@ -92,20 +94,23 @@ pub fn check(request: &Request, only: Option<&str>) -> Result<Vec<Row>> {
     };
     let subjects = modes.iter().map(|mode| Subject::new(request, &prepared, *mode));
     let subjects = subjects.collect::<Result<Vec<_>>>()?;
+
     request.frontend.step("checking the node contract");
     let (experiments, has_failed) = (experiments(rule), AtomicBool::new(false));
     let jobs = experiments.iter().flat_map(|run| subjects.iter().map(move |it| (run, it)));
     let jobs =
         jobs.take_while(|_| !request.interrupts.was_signalled() && !has_failed.load(Relaxed));
-    let found = executor::map(jobs, if rule.is_some() { 1 } else { WORKERS }, |(run, it)| {
-        let found = run(it)?;
+    let found = executor::map(jobs, if rule.is_some() { 1 } else { WORKERS }, |(run, subject)| {
+        let found = run(subject)?;
         has_failed.fetch_or(rule.is_some_and(|rule| found.has_failed(rule)), Relaxed);
-        Ok((Some(it.mode), found))
+        Ok((Some(subject.mode), found))
     });
     let mut found = found.into_iter().collect::<Result<Vec<_>>>()?;
     found.extend(subjects.first().map(|it| (None, it.check_description())));
+
     let mut rows = findings::rows(&found, |rule| subjects.iter().map(|it| it.lacks(rule)).min()?);
     rows.retain(|row| only.is_none_or(|id| row.id == id));
+
     for (_, found) in &found {
         let Some(dir) = &found.run_dir else { continue };
         if let Some(violation) = &found.violation {

@@ -87,6 +87,7 @@ impl Script {
         );
         let code = reply["code"].as_u64().filter(|_| reply["type"] == "error").map(|it| it as u32);
         let leader = self.nodes.iter().position(|id| reply["leader"] == id.as_str());
+
         if reply["leader"].as_str().is_some_and(|it| !it.is_empty()) {
             let rule = if code.is_some() { Rule::Hint } else { Rule::Status };
             self.found.require(rule, leader.is_some(), format!("{shown} names no node"));
@@ -94,6 +95,7 @@ impl Script {
         if reply.is_null() && !case.is_optional {
             self.unanswered.get_or_insert((rule, request));
         }
+
         let is_refused = matches!(
             code,
             Some(
@@ -104,6 +106,7 @@ impl Script {
             reply.is_null() || code.is_some_and(|code| !error_code::is_definite(code));
         let is_local =
             matches!(rule, Rule::Hello | Rule::Status | Rule::UnknownType | Rule::Malformed);
+
         let status = if expected.iter().any(|pattern| matches(&reply, pattern)) {
             self.step += 1;
             if rule == Rule::Hint {
@@ -150,10 +153,12 @@ impl Script {
         } else {
             Status::Fail
         };
+
         self.found.add(rule, status, if status == Status::NotOffered { "" } else { &detail });
         self.cases.pop_front();
         self.streak = (0, 0);
         (self.step, self.attempts, self.refusals, self.key) = (0, 0, 0, self.key + 1);
+
         // Skip the remaining cases if writes fail or a node may have exited: those cases need
         // working writes and running nodes.
         let is_broken = matches!(status, Status::Fail | Status::NotReached);

@@ -71,6 +71,7 @@ pub fn under_faults(
         let is_restart = manifest.exits[0].incarnation > 0;
         found.fail(if is_restart { Rule::Restarts } else { Rule::Stays }, exit_text(exit));
     }
+
     let statuses = read_status_log(&run.dir.statuses())?;
     let mut latest = BTreeMap::new();
     for it in statuses.iter().filter(|_| !manifest.status_is_a_hint) {
@@ -84,9 +85,11 @@ pub fn under_faults(
             );
         }
     }
+
     if manifest.outcome != RunOutcome::Completed {
         return Ok(());
     }
+
     let mut held =
         vec![Rule::Stays, Rule::Lines, Rule::InReplyTo, Rule::Idle, Rule::Wakes, Rule::ClientRuns];
     if run.reason_if("liveness", Valid).is_some() {
@@ -99,6 +102,7 @@ pub fn under_faults(
     } else if let Some(why) = run.reason_if("liveness", Unknown) {
         found.add(Rule::Recovers, Status::NotReached, why);
     }
+
     held.extend(subject.backend().capabilities().routes_messages.then_some(Rule::Addressing));
     if took_effect(faults, "partition") {
         held.extend([Rule::PeerAddresses, Rule::Framing]);
@@ -111,6 +115,7 @@ pub fn under_faults(
         found.fail(Rule::PeerAddresses, "followers commit entries, but partitions met no traffic");
     }
     held.into_iter().filter(|rule| subject.applies(*rule)).for_each(|rule| found.pass(rule));
+
     if let Some(observed) =
         Observed::read(&run.dir, manifest)?.filter(|it| it.complete || it.failure.is_some())
     {

@@ -136,9 +136,11 @@ fn script(subject: &Subject, unit: Duration) -> Result<(Vec<ScriptedFault>, Dura
         (fault["kind"], fault["at"], fault["for"]) = (kind.into(), span(at), span(lasts));
         faults.push(fault);
     };
+
     let knows_leader = subject.offers("status");
     let roles = if knows_leader { json!({ "leader": nodes[0] }) } else { json!({}) };
     add("pause-one", 1.0, 1.5, json!({ "targets": [nodes.last()], "roles": roles }));
+
     let mut at = 3.5;
     let suspects = if knows_leader || subject.is_product() { 1 } else { 3 };
     for leader in nodes.iter().take(suspects).filter(|_| nodes.len() > 1) {
@@ -160,6 +162,7 @@ fn script(subject: &Subject, unit: Duration) -> Result<(Vec<ScriptedFault>, Dura
         );
         at += 5.0;
     }
+
     if let [others @ .., follower] = &nodes[..]
         && !others.is_empty()
         && suspects == 1
@@ -170,17 +173,20 @@ fn script(subject: &Subject, unit: Duration) -> Result<(Vec<ScriptedFault>, Dura
         add("partition-one-way", at, 2.0, json!({ "roles": roles, "params": params }));
         at += 3.0;
     }
+
     if subject.is_product() {
         let clients = 0..subject.base.nodes * ledger::CLIENTS_PER_NODE;
         let links: Vec<String> =
-            clients.flat_map(|it| nodes.iter().map(move |node| format!("{node}->c{it}"))).collect();
+            clients.flat_map(|n| nodes.iter().map(move |node| format!("{node}->c{n}"))).collect();
         let params = json!({ "effect": "lose-reply", "probability": 0.5, "links": links });
         add("client-links-lose-reply", at, 2.0, json!({ "params": params }));
         at += 3.0;
     }
+
     if subject.system.model.durable {
         add("kill-all", at, 0.5, json!({}));
         at += 2.0;
     }
+
     Ok((serde_json::from_value(faults.into())?, unit.mul_f64(at)))
 }

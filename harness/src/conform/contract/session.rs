@@ -84,12 +84,14 @@ impl Session {
             subject.prepared.for_scenario(scenario)?.launcher(seed, &dir, machine::unix_ns())?;
         let (node, subnet) = (launcher.nodes[0].clone(), Subnet::claim(machine::entropy())?);
         dir.create_node_dir(&node)?;
+
         let lockstep = (mode == Mode::Lockstep).then_some(protocol::launch::Lockstep {
             version: protocol::lockstep::LOCKSTEP_VERSION,
             disk: protocol::launch::Disk::Real,
         });
         let (mut start, mut config) =
             launcher.prepare_piped(&node, 0, dir.node_data(&node), lockstep)?;
+
         let address = |port: u16| SocketAddr::from((subnet.ip(2), 7101 + port));
         if mode == Mode::Tcp {
             let own = [&mut config.client_addr, &mut config.peer_addr];
@@ -98,14 +100,17 @@ impl Session {
             }
             start = launcher.start(&config, "tcp")?;
         }
+
         let mut config = json!(config);
         edit(&mut config);
         std::fs::write(dir.node_config(&node), config.to_string())?;
         let completes_syncs = config["lockstep"]["disk"] == "late-sync";
+
         let mut init = json!({ "type": "init", "node_id": node, "node_ids": launcher.nodes });
         if !subject.system.maelstrom {
             init["launch"] = config;
         }
+
         let (guardian, events) =
             subject.request.runtime.block_on(Guardian::spawn(Default::default()))?;
         let channel = if mode == Mode::Tcp {
@@ -115,6 +120,7 @@ impl Session {
             let pipes = guardian.start_piped(start)?;
             Some(Channel::new(pipes.input, pipes.output))
         };
+
         Ok(Session {
             node,
             seen: Vec::new(),

@@ -187,14 +187,17 @@ impl Bench<'_> {
         {
             self.found.fail(Rule::Unbuffered, "a write was acknowledged while the trace was empty");
         }
+
         if self.subject.applies(Rule::Deduplicates) {
             self.retries(&mut session);
         }
+
         let mut request = session.envelope(self.write(2));
         for reply in session.exchange(std::slice::from_ref(&request)) {
             let is_swapped = reply["src"] == request["dest"] && reply["dest"] == request["src"];
             self.found.require(Rule::Addressing, is_swapped, format!("{request} got {reply}"));
         }
+
         let _first = (self.subject.mode == Mode::Tcp).then(|| session.reconnect());
         let batch = [1001, 1002, 1003].map(|id| {
             request["body"]["msg_id"] = id.into();
@@ -204,6 +207,7 @@ impl Bench<'_> {
         let detail =
             format!("{} requests that a client sent at once got {replies} replies", batch.len());
         self.found.require(Rule::Pipelining, replies >= batch.len(), detail);
+
         for id in
             [0, u64::MAX].into_iter().filter(|_| replies == batch.len() && !self.subject.is_plain())
         {

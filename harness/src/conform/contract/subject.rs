@@ -125,6 +125,7 @@ impl<'a> Subject<'a> {
         let System { model, observer, .. } = self.system;
         let traces = self.system.writes_traces(self.describe);
         let extensions = self.system.extensions();
+
         Some(match rule {
             InvalidConfig | ConfigFields | PeerAddresses | Stops | Addressing | Pipelining
             | AnyJson | RequestFields | Deduplicates | Malformed | Hint

@@ -66,24 +66,28 @@ pub fn check(subject: &Subject, run: &Run, found: &mut Findings) {
     if TRACE_RULES.iter().any(|rule| found.has_failed(*rule)) {
         return;
     }
+
     // Under faults, a violation is more likely a bug in the consensus code than in its tracing.
     let is_calm = manifest.scenario.faults.is_empty() && manifest.scenario.fault.is_empty();
     let names: Vec<&str> = match subject.system.family() {
         family if *family == raft::FAMILY => Invariant::ALL.map(Invariant::name).into(),
         family => family.properties().map(|property| property.name).collect(),
     };
+
     for check in run.checks.iter().filter(|it| names.contains(&it.name.as_str())) {
         let rule = match check.name.as_str() {
             "log-matching" => Rule::HashEqual,
             "durable-before-sent" => Rule::TraceOrder,
             _ => Rule::Consistent,
         };
+
         let mut gaps = Evidence::of(check).gaps.into_iter().flatten();
         match gaps.find_map(|gap| Some((TracingFault::of(&gap)?, gap))) {
             Some((TracingFault::Unreadable, gap)) => found.fail(Rule::TraceFields, gap),
             Some((_, gap)) => found.fail(Rule::Consistent, gap),
             None => {}
         }
+
         let reason = format!("{}: {}", check.name, check.reason);
         match check.verdict {
             Valid => [rule, Rule::TraceFields].into_iter().for_each(|rule| found.pass(rule)),

@@ -174,11 +174,13 @@ impl<'a> Suite<'a> {
             Backend::ProtocolLockstep => (4, 16),
             _ => (2, 8),
         };
+
         let (mut held, mut undecided, mut missed) = (None, None, None);
         for attempt in 0..most {
             if self.request.interrupts.was_signalled() || (attempt >= least && held.is_some()) {
                 break;
             }
+
             let Attempt { dir, verdict, record } =
                 self.run(self.scenario(case, attempt), attempt)?;
             let row = |status, detail| row(case, status, detail, Some(&dir));
@@ -214,6 +216,7 @@ impl<'a> Suite<'a> {
                 }
             }
         }
+
         let interrupted = || row(case, Status::NotReached, "interrupted".to_owned(), None);
         Ok(held.or(undecided).or(missed).unwrap_or_else(interrupted))
     }

@@ -235,6 +235,7 @@ pub fn disruptive_rejoin(record: &Record) -> Reached {
     let (node, from, until) = last_isolation(record).ok_or("no node was isolated")?;
     let leaders = record.leaders().filter(|it| it.node != *node && record.leads_at(it, until));
     let leader = leaders.max_by_key(|it| it.term).ok_or("the majority had no leader")?;
+
     let before = |time| record.of(node).filter(move |event| event.head.t_ns < time);
     let campaigns = before(until).filter_map(|event| match &event.kind {
         TraceKind::Step(step) if step.role.contains("candidate") => Some(true),
@@ -245,6 +246,7 @@ pub fn disruptive_rejoin(record: &Record) -> Reached {
     if campaigns.last() != Some(true) {
         return Err("the isolated node traced no campaign");
     }
+
     let term_at = |time| before(time).map(|event| event.head.term).max().unwrap_or(0);
     let term = term_at(until);
     let is_deposed = term > leader.term && record.of(&leader.node).any(|it| it.head.term >= term);
@@ -260,10 +262,12 @@ matches!(&event.kind, TraceKind::Append(it) if it.src == leader.node && it.ents.
         );
         return Ok(Situation { evidence, is_violation: true });
     }
+
     // Tolerate one election during the isolation: the node may have won its pre-vote just before.
     let elections: BTreeSet<u64> = before(until).map(|it| it.head.term).collect();
     let is_inflated = elections.range(term_at(from)..).count() > 2;
     let is_violation = is_deposed && is_inflated && record.has_pre_vote();
+
     let effect = match (is_deposed, is_inflated) {
         _ if is_violation => "which it had raised in isolation despite PreVote, and deposed",
         (true, true) => "and, as Raft without PreVote allows, deposed",

@@ -135,6 +135,7 @@ impl ClientTask {
                     return End::Overdue { sender: CLIENT_PROGRAM.into(), expected, line };
                 }
             };
+
             return match answer.map(|line| (expected.parse(&line), line)) {
                 Ok((Ok(answer), _)) => End::Answered(answer.reply),
                 Ok((Err(error), line)) => {
@@ -147,6 +148,7 @@ impl ClientTask {
                 Err(why) => End::HealthTimeout { sent: true, why },
             };
         }
+
         if self.connection.as_ref().is_none_or(|(connected, _)| connected != node) {
             self.connection = None;
             let dialled = tokio::select! {
@@ -163,6 +165,7 @@ impl ClientTask {
         let Some((_, connection)) = &mut self.connection else {
             return End::HealthTimeout { sent: false, why: "no connection".into() };
         };
+
         let expected = Expected::of(&request);
         let line = request_line(&self.name, node, msg_id, request);
         // From here on the request may have been sent, unless the connection proves otherwise.
@@ -175,6 +178,7 @@ impl ClientTask {
         if let Err(error) = sent {
             return End::HealthTimeout { sent: !error.nothing_sent(), why: error.to_string() };
         }
+
         loop {
             let line = tokio::select! {
                 line = connection.receiver.recv() => line,
@@ -193,6 +197,7 @@ impl ClientTask {
                     return End::HealthTimeout { sent: true, why: error.to_string() };
                 }
             };
+
             if line.trim().is_empty() {
                 continue;
             }

@@ -19,6 +19,7 @@ impl RealTime {
             });
             return None;
         };
+
         match event {
             GuardianEvent::Started { node, .. } if is_helper(&node) => None,
             GuardianEvent::StartFailed { node, why, .. } if is_helper(&node) => {
@@ -34,6 +35,7 @@ impl RealTime {
                 };
                 Some(Event::HarnessFailed(format!("the {node} ended: {status}; {said}")))
             }
+
             GuardianEvent::Started { node, incarnation, pid, host_pid } => {
                 let pid = host_pid.or(Some(pid));
                 tracing::info!(%node, incarnation, pid, "node started");
@@ -48,6 +50,7 @@ impl RealTime {
             GuardianEvent::Continued { node, incarnation, .. } => {
                 Some(Event::Continued { node, incarnation })
             }
+
             GuardianEvent::ClockSet { node, clock } => Some(Event::ClockSet { node, clock }),
             GuardianEvent::ClockFailed { node } => {
                 // Without evidence the fault counts as ineffective.
@@ -60,6 +63,7 @@ impl RealTime {
                 tracing::warn!(%node, %signal, why, "signal had no effect");
                 None
             }
+
             GuardianEvent::BadCommand { why } => {
                 Some(Event::HarnessFailed(format!("the guardian refused a command: {why}")))
             }

@@ -135,6 +135,7 @@ impl RealTime {
         let first = self.coordinator.begin(now);
         self.execute(now, first).await;
         self.follow_up().await;
+
         let mut flush = ticks(limits::FLUSH);
         let mut mark = ticks(limits::MARK);
         let mut show = ticks(limits::SHOW);
@@ -147,6 +148,7 @@ impl RealTime {
                 .transport
                 .next_due()
                 .map(|at| Duration::from_nanos(at.saturating_sub(self.now())));
+
             let event = tokio::select! {
                 // Poll rare sources first so that they cannot starve. Every event also runs the
                 // coordinator's expired timers.
@@ -180,6 +182,7 @@ impl RealTime {
                 }
                 () = sleep(until.unwrap_or_default()), if until.is_some() => Some(Event::Wakeup),
             };
+
             if let Some(event) = event {
                 self.dispatch(event).await;
                 // Drain a batch before polling the other sources again.
@@ -189,10 +192,12 @@ impl RealTime {
                     self.dispatch(event).await;
                 }
             }
+
             if let Some(failure) = self.records.take_failure() {
                 self.dispatch(failure).await;
             }
         }
+
         stalls.tick(true);
         if stalls.is_any() {
             self.records.write(|recorder| recorder.update(|manifest| stalls.note(manifest)));
@@ -208,6 +213,7 @@ impl RealTime {
         let mut records = Records::new(recorder);
         let (guardian, guardian_events) = Guardian::spawn(Default::default()).await?;
         let messages = records.recorder.start_messages()?;
+
         let names: Vec<NodeId> = (0..plan.senders()).map(client_name).collect();
         let read = plan.probe();
         let has_program = launcher.system.client.is_some();
@@ -215,6 +221,7 @@ impl RealTime {
             let check = launcher.health_check(node, &read);
             if has_program { check.with_status() } else { check }
         };
+
         let wanted = Wanted::default();
         let has_triggers = plan.has_triggers();
         for node in plan.nodes.iter().filter(|_| has_triggers && launcher.observe.is_none()) {
@@ -227,11 +234,13 @@ impl RealTime {
                 .map_err(DriveError::Scratch)?,
             false => messages,
         };
+
         let observing = launcher.observe.as_ref().map(|settings| {
             let (wanted, events, messages) = (wanted.clone(), events.clone(), messages.clone());
             Observing::start(settings, &launcher, Outlets { wanted, events, messages }, began)
         });
         let observing = observing.transpose()?;
+
         let placement = match &transport {
             RealTransport::OwnNetworks => {
                 let namespaces = own_networks::open(&guardian, &launcher, &plan.nodes).await?;
@@ -251,6 +260,7 @@ impl RealTime {
                     }
                     _ => None,
                 };
+
                 let config = NetworkConfig {
                     nodes: plan.nodes.clone(),
                     clients: names,
@@ -261,6 +271,7 @@ impl RealTime {
                 };
                 let connections =
                     Connections::begin(config, check, began, messages, program, &events, clients)?;
+
                 if let Some(observing) = &observing {
                     connections.network.tap(observing.feed.clone());
                 }
@@ -283,6 +294,7 @@ impl RealTime {
                 Transport::Stdio(Box::new(StdioTransport { router, messages, outputs }))
             }
         };
+
         let this = RealTime {
             coordinator: Coordinator::new(plan),
             launcher,
@@ -384,6 +396,7 @@ impl RealTime {
                     self.records.recorder.marks.clock_set(&node);
                     self.command(GuardianCommand::SetClock { node, clock });
                 }
+
                 Action::PrepareRestart { node, change } => {
                     self.records.recorder.statuses.changed(&change);
                     let data = self.launcher.run_dir.node_data(&node);
@@ -393,6 +406,7 @@ impl RealTime {
                         _ => {}
                     }
                 }
+
                 Action::HealDisks(_) | Action::EndStall(_) => {}
                 Action::Survey(_) | Action::WatchSites(_) | Action::Stall { .. } => {
                     self.fail("sites need traced lockstep".to_owned());
@@ -405,6 +419,7 @@ impl RealTime {
                 | Action::FailDisk { node, .. } => {
                     self.fail(format!("the files of {node} cannot be damaged in real time"));
                 }
+
                 Action::Attempt { client, node, msg_id, request } => {
                     self.send_command(client, Command::Try { node, msg_id, request }, now).await;
                 }
@@ -414,6 +429,7 @@ impl RealTime {
                 Action::Halt { node, .. } => {
                     self.fail(format!("{node} cannot come to a halt within a step in real time"));
                 }
+
                 Action::PublishLinks(table) => {
                     if let Err(error) = self.transport.publish(&table, now) {
                         self.fail(format!("cannot apply link rules: {error}"));
@@ -423,6 +439,7 @@ impl RealTime {
                     let counters = self.transport.counters(fault);
                     self.follow_ups.push_back(Event::Counted { fault, counters });
                 }
+
                 Action::Invoke(invoke) => self.records.write(|r| r.invoke(now, &invoke)),
                 Action::Complete(complete) => self.records.write(|r| r.complete(now, &complete)),
                 Action::CompleteLate(late) => self.records.write(|r| r.complete_late(now, &late)),
@@ -445,6 +462,7 @@ impl RealTime {
         if let Some(observing) = &self.observing {
             observing.feed.started(&node, incarnation);
         }
+
         let prepared = match &mut self.transport {
             Transport::Tcp(connections) => {
                 connections.begin_incarnation(&node, incarnation);
@@ -457,6 +475,7 @@ impl RealTime {
                 prepared.map(|(start, config)| (start, Some(config)))
             }
         };
+
         match prepared {
             Ok((start, None)) => {
                 self.running.insert(node.clone(), incarnation);
@@ -480,6 +499,7 @@ impl RealTime {
                     self.fail(error.to_string());
                 }
             }
+
             Ok((start, Some(config))) => {
                 self.running.insert(node.clone(), incarnation);
                 let begun = match (&mut self.transport, self.guardian.start_piped(start)) {
@@ -494,6 +514,7 @@ impl RealTime {
                     self.fail(format!("cannot communicate with node {node}: {why}"));
                 }
             }
+
             Err(error) => {
                 if matches!(error, PrepareError::Results(_)) {
                     self.fail(format!("cannot prepare node {node}: {error}"));
@@ -572,6 +593,7 @@ impl RealTime {
             }
         }
         self.close_incarnations();
+
         if let Transport::Tcp(connections) = &mut self.transport {
             for (commands, task) in std::mem::take(&mut connections.clients) {
                 drop(commands);
@@ -582,10 +604,12 @@ impl RealTime {
                 }
             }
         }
+
         // Update which incarnations sent data: bytes may have arrived after their sender exited.
         self.records
             .recorder
             .add_senders(|node, incarnation| self.transport.has_sent(node, incarnation));
+
         let now = self.now();
         let mut ending = self.ending.take().expect("the loop ends with an ending");
         let unready = self.records.recorder.manifest().internal.unready.as_ref();
@@ -594,6 +618,7 @@ impl RealTime {
         {
             *why += &self.expectation(node);
         }
+
         for breach in self.transport.breaches() {
             let what = format!(
                 "{} on the link {} (does `peer_framing` in the system file match, and `[ports]` list every port?)",
@@ -606,6 +631,7 @@ impl RealTime {
             }
             self.records.recorder.breach(now, breach.link.from, BreachKind::Framing, what);
         }
+
         let RealTime { transport, mut records, observing, .. } = self;
         match transport {
             Transport::Tcp(connections) => {
@@ -616,6 +642,7 @@ impl RealTime {
             // Closes the message log's channel.
             Transport::Stdio(stdio) => drop(stdio),
         }
+
         match observing.map(Observing::finish) {
             Some(Ok(traces)) => records.recorder.add_traces(traces),
             Some(Err(why)) => records.fail(why),

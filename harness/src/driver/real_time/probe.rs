@@ -30,6 +30,7 @@ pub fn spawn(mut scratch: File, events: mpsc::Sender<Event>, runtime: &Handle) {
                 is_short = now.is_short(supply.1, passed);
                 supply = (Instant::now(), now);
             }
+
             let began = Instant::now();
             let written = scratch
                 .seek(SeekFrom::Start(0))
@@ -41,11 +42,13 @@ pub fn spawn(mut scratch: File, events: mpsc::Sender<Event>, runtime: &Handle) {
             let _ = answer.send(if is_short { Nanos::MAX } else { took });
         }
     });
+
     runtime.spawn(async move {
         loop {
             let began = Instant::now();
             sleep(limits::PROBE).await;
             let late = began.elapsed().saturating_sub(limits::PROBE).as_nanos() as Nanos;
+
             let (answer, answered) = tokio::sync::oneshot::channel();
             let disk = match ask.try_send(answer) {
                 Ok(()) => answered.await.unwrap_or(Nanos::MAX),

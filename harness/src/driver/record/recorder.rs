@@ -242,6 +242,7 @@ impl Recorder {
             Note::Breach { node, kind, what } => self.breach(time, node, kind, what),
             Note::Overloaded(intervals) => manifest.internal.host_overloaded = Some(intervals),
             Note::Commands(results) => manifest.internal.commands = Some(results),
+
             Note::Service(service) => {
                 if let Some(recorded) = &mut manifest.internal.service {
                     let client_log_bytes =
@@ -259,6 +260,7 @@ impl Recorder {
                     };
                 }
             }
+
             Note::Unfired(why) => manifest.unsupported_triggers.push(why),
             Note::PartialEpisodes => manifest.internal.has_partial_episodes = true,
             Note::Untested(f) => {
@@ -267,6 +269,7 @@ impl Recorder {
             Note::Replicas(found) => {
                 manifest.replicas = Some(found);
             }
+
             Note::Recovery(recovery) => {
                 if let Some(leader) = recovery.byzantine_leader {
                     manifest.byzantine_leader = Some(leader);
@@ -286,6 +289,7 @@ impl Recorder {
                 });
             }
         }
+
         self.write_manifest()
     }
 

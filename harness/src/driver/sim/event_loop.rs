@@ -95,12 +95,14 @@ pub(super) trait Driver {
         if let Some((at, request)) = watcher.debugger().map(|it| it.request()) {
             self.inspect(at, request);
         }
+
         let actions = self.sim().coordinator.begin(0);
         let events: Vec<Event> = actions.into_iter().filter_map(|it| self.execute(it)).collect();
         self.sim().wakeup = self.sim().coordinator.next_wakeup(0);
         for event in events {
             self.dispatch(event);
         }
+
         let (mut iterations, mut waited) = (0_u32, Duration::ZERO);
         // An interrupt takes effect at the end of a turn, where a replay can repeat it.
         let mut interrupt: Option<Instant> = None;
@@ -120,6 +122,7 @@ pub(super) trait Driver {
                         self.dispatch(failure);
                     }
                 }
+
                 if now.duration_since(shown) >= limits::SHOW {
                     shown = now;
                     let snapshot = Snapshot {
@@ -128,6 +131,7 @@ pub(super) trait Driver {
                     };
                     watcher.show(Duration::from_nanos(self.sim().now), &snapshot);
                 }
+
                 let sim = self.sim();
                 if interrupts.try_recv().is_ok() && watcher.debugger().is_none() {
                     interrupt = Some(now);
@@ -138,11 +142,13 @@ pub(super) trait Driver {
                     self.dispatch(Event::Interrupted);
                 }
             }
+
             let before = self.sim().turns;
             self.turn();
             if let Some(debugger) = watcher.debugger() {
                 self.offer(debugger);
             }
+
             let sim = self.sim();
             if sim.turns != before
                 && sim.ending.is_none()
@@ -152,6 +158,7 @@ pub(super) trait Driver {
                 self.dispatch(Event::Interrupted);
             }
         }
+
         let Sim { stats, now, .. } = self.sim();
         stats.real = began.elapsed();
         stats.cpu = thread_cpu().saturating_sub(cpu_before);
@@ -228,6 +235,7 @@ pub(super) trait Driver {
                 if let Some(observer) = sim.observer() {
                     observer.read_log(at, u64::MAX);
                 }
+
                 let started = self.start(at, incarnation);
                 if let Some(observer) = self.sim().observer() {
                     observer.started(at, incarnation);
@@ -236,6 +244,7 @@ pub(super) trait Driver {
                 return started
                     .unwrap_or_else(|why| Some(Event::StartFailed { node, incarnation, why }));
             }
+
             Action::Signal { node, incarnation, signal } => self.signal(&node, incarnation, signal),
             Action::Supervise { node, request } => self.request(&node, &request),
             Action::Halt { node, incarnation, point } => self.halt(&node, incarnation, point),
@@ -244,6 +253,7 @@ pub(super) trait Driver {
                 self.set_clock(at, clock);
                 return Some(Event::ClockSet { node, clock });
             }
+
             Action::Damage { node, fault, damage } => return Some(sim.damage(node, fault, damage)),
             Action::FailDisk { node, id, fault } => self.fail_disk(&node, id, fault),
             Action::HealDisks(id) => self.heal_disks(id),
@@ -255,6 +265,7 @@ pub(super) trait Driver {
             }
             Action::EndStall(fault) => self.end_stall(fault),
             Action::Excuse { node, incarnation } => sim.excuse(&node, incarnation),
+
             Action::PrepareRestart { node, change } => {
                 sim.records.recorder.statuses.changed(&change);
                 let data = sim.create_data_dir(&node);
@@ -273,6 +284,7 @@ pub(super) trait Driver {
                 }
                 return done.err().map(Event::HarnessFailed);
             }
+
             Action::Repair(node) => sim.repair(&node),
             Action::Attempt { client, node, msg_id, request } => {
                 self.begin_try(client, &node, msg_id, request);
@@ -285,6 +297,7 @@ pub(super) trait Driver {
             Action::Count(fault) => {
                 return Some(Event::Counted { fault, counters: self.counters(fault) });
             }
+
             Action::Invoke(invoke) => sim.records.invoke(sim.now, &invoke),
             Action::Complete(complete) => sim.records.complete(sim.now, &complete),
             // A late completion is not part of the digest: the messages already determine it, and

@@ -76,6 +76,7 @@ impl Transcript {
             }
             return Ok(());
         };
+
         let Some(entry) = self.entries.get(*compared) else { return Ok(()) };
         *compared += 1;
         let then = (entry.node, entry.incarnation, entry.step, entry.at);
@@ -89,6 +90,7 @@ impl Transcript {
         if *entry.answer == *answer {
             return Ok(());
         }
+
         let lines = |bytes: &[u8]| -> Vec<String> {
             bytes.split(|&byte| byte == b'\n').map(quoted).collect()
         };

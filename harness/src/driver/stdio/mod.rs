@@ -269,12 +269,14 @@ impl StdioRouter {
             events.push(self.breach_event(at, BreachKind::Malformed, breach));
             return;
         };
+
         // Record that this incarnation has sent a message, even if it has exited since.
         self.senders.insert((id.clone(), incarnation));
         if let Some(begun) = self.nodes[at].takes_init(incarnation, &routed, now) {
             events.extend(begun);
             return;
         }
+
         if let Some(to) = self.passed_on(&routed) {
             let kind = Arc::from(&*routed.kind);
             line.push(b'\n');
@@ -284,22 +286,26 @@ impl StdioRouter {
             self.route(now, at as Endpoint, to, parcel, armed, events);
             return;
         }
+
         if *routed.src != *self.nodes[at].identity.as_str() {
             let src = routed.src.into_owned();
             events.push(self.breach(at, &Breach::ForgedSource { node: id, src }));
             return;
         }
+
         if *routed.dest == *self.harness.name.as_str() {
             if let Some(question) = routed.in_reply_to {
                 self.answer(question, &line, now, events);
             }
             return;
         }
+
         let Some(to) = self.router.endpoint(&routed.dest) else {
             let dest = routed.dest.into_owned();
             events.push(self.breach(at, &Breach::UnknownDestination { node: id, dest }));
             return;
         };
+
         let (kind, in_reply_to) = (Arc::from(&*routed.kind), routed.in_reply_to);
         let is_service = to as usize >= self.first_service;
         let client = (to as usize).checked_sub(self.nodes.len()).filter(|_| !is_service);
@@ -311,6 +317,7 @@ impl StdioRouter {
             events.push(self.breach(at, &Breach::AnswersNothing { node: id, client, line }));
             return;
         }
+
         line.push(b'\n');
         let incarnation = is_service.then_some(incarnation);
         let (request, passed_on) = (None, None);
@@ -320,6 +327,7 @@ impl StdioRouter {
             let copy = Message { line, kind, request, in_reply_to, passed_on: None, incarnation };
             self.route(now, at as Endpoint, twin, copy, armed, events);
         }
+
         let parcel = Message { line, kind, request, in_reply_to, passed_on, incarnation };
         let decision = self.route(now, at as Endpoint, to, parcel, armed, events);
         if let (Some(client), Some(msg_id)) = (client, in_reply_to) {
@@ -421,6 +429,7 @@ impl StdioRouter {
             self.serve(service, from, &message, now, armed, events);
             return;
         }
+
         match self.nodes.get_mut(to as usize) {
             Some(node) => {
                 if message.incarnation.is_some_and(|asked| asked != node.incarnation) {
@@ -432,6 +441,7 @@ impl StdioRouter {
                     }
                     return;
                 }
+
                 if let Some((client, msg_id)) = message.request {
                     self.tries.reached(client, msg_id, node.incarnation);
                 }
@@ -445,6 +455,7 @@ impl StdioRouter {
                     )));
                 }
             }
+
             None => {
                 let client = to as usize - self.nodes.len();
                 if let Some(msg_id) = message.in_reply_to {

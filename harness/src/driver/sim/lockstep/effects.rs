@@ -32,6 +32,7 @@ impl Lockstep {
             self.refuse(at, &step.delivered);
             return;
         }
+
         self.sim.records.recorder.marks.poll_log(step.at, at);
         self.reached(at, &step.delivered);
         if let Err(difference) = self.compare(at, &step) {
@@ -41,6 +42,7 @@ impl Lockstep {
             }
             return;
         }
+
         let incarnation = self.nodes[at].incarnation;
         if self.records_whole_steps() {
             for effect in &step.effects {
@@ -49,6 +51,7 @@ impl Lockstep {
                 }
             }
         }
+
         for effect in std::mem::take(&mut step.effects) {
             if let Err(breach) = self.effect(at, step.number, effect) {
                 self.broke(at, &breach);
@@ -62,6 +65,7 @@ impl Lockstep {
                 return;
             }
         }
+
         if step.number == 0 && !self.nodes[at].has_begun && matches!(end, StepEnd::Idle(_)) {
             let line = quoted(self.nodes[at].pipe.as_ref().map_or(&b""[..], |pipe| pipe.bytes()));
             self.broke(at, &Breach::NoInitOk { node: self.nodes[at].id.clone(), line });
@@ -70,6 +74,7 @@ impl Lockstep {
         if let Some(pipe) = &mut self.nodes[at].pipe {
             pipe.forget();
         }
+
         if self.nodes[at].is_livelocked(step.at) {
             self.report_breach(
                 at,
@@ -82,6 +87,7 @@ impl Lockstep {
             );
             return;
         }
+
         self.end_step(at, &step, end);
     }
 
@@ -103,12 +109,14 @@ impl Lockstep {
                         Timer::HealthTimeout { node: at, msg_id },
                     );
                 }
+
                 // The step ended before reaching its crash point. A crash point that was set during
                 // this step applies to the next step.
                 if step.is_last || self.nodes[at].is_between_syncs(step) {
                     self.kill(at);
                 }
             }
+
             StepEnd::Halted => match self.nodes[at].ran_past_halt(step) {
                 Some(breach) => self.broke(at, &breach),
                 None => self.kill(at),
@@ -117,6 +125,7 @@ impl Lockstep {
                 self.exits.insert((exited.node.clone(), exited.incarnation), exited);
                 self.gone(at);
             }
+
             StepEnd::StartFailed(why) => {
                 let node = &mut self.nodes[at];
                 let (id, incarnation) = (node.id.clone(), node.incarnation);
@@ -180,6 +189,7 @@ impl Lockstep {
                 Ok(())
             }
             StepEffect::Other => Ok(()),
+
             StepEffect::Trace(range) => {
                 if !self.records_whole_steps() {
                     self.record_trace(at, range.clone());
@@ -193,6 +203,7 @@ impl Lockstep {
                 }
                 Ok(())
             }
+
             StepEffect::Message { to, kind, in_reply_to, text } => {
                 let mut text: Box<[u8]> = pipe.bytes()[text].into();
                 if let Some(rewrite) = &self.sim.launcher.rewrite {

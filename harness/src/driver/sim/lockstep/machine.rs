@@ -137,6 +137,7 @@ impl Lockstep {
             draws,
         });
         let names = Names::new(plan.nodes.iter().chain(&clients), client_name(plan.senders()));
+
         let read = plan.probe();
         let node = |id: &NodeId| {
             let identity = launcher.byzantine.identity(id).clone();
@@ -145,6 +146,7 @@ impl Lockstep {
         let triggers =
             plan.script.iter().flat_map(|(script, _)| crate::nemesis::stage::triggers(script));
         let sends = triggers.filter(|when| when.point != Some(Point::Arriving));
+
         let this = Lockstep {
             awaited_sends: sends.filter_map(|when| when.message.clone()).collect(),
             disks: Disks::new(plan.seed, plan.nodes.len(), draws),
@@ -167,6 +169,7 @@ impl Lockstep {
             inspection: None,
             sim: Sim::new(setup, messages, "lockstep")?,
         };
+
         let directory = this.sim.scratch.path().to_path_buf();
         this.guardian.send(GuardianCommand::RemoveAtEnd { directory })?;
         Ok(this)
@@ -178,6 +181,7 @@ impl Lockstep {
             self.end_nodes();
             return;
         }
+
         self.begin_steps();
         match self.earliest_step() {
             Some(node) => match self.nodes[node].in_flight.as_ref().map(|step| &step.end) {
@@ -194,6 +198,7 @@ impl Lockstep {
                 }
                 _ => self.wait(),
             },
+
             None if self
                 .freezes_at()
                 .is_some_and(|at| self.sim.next_deadline().is_none_or(|next| next >= at)) =>
@@ -202,6 +207,7 @@ impl Lockstep {
                     inspection.is_due = true;
                 }
             }
+
             None => match self.sim.next_deadline() {
                 Some(at) => {
                     self.sim.turns += 1;
@@ -298,6 +304,7 @@ impl Lockstep {
                 whose.push((at, true));
             }
         }
+
         let limit = PollTimeout::try_from(limits::POLL_INTERVAL).unwrap_or(PollTimeout::ZERO);
         let began = Instant::now();
         let polled = poll(&mut fds, limit);
@@ -308,6 +315,7 @@ impl Lockstep {
             .filter(|(fd, _)| fd.any().unwrap_or(true))
             .map(|(_, whose)| whose)
             .collect();
+
         match polled {
             Ok(_) | Err(nix::errno::Errno::EINTR) => {}
             Err(errno) => {
@@ -316,6 +324,7 @@ impl Lockstep {
                 return;
             }
         }
+
         for (node, writes) in ready {
             if writes {
                 if let Some(pipe) = &mut self.nodes[node].pipe {

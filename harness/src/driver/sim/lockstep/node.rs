@@ -383,6 +383,7 @@ impl Node {
             delivered: Vec::new(),
             end: None,
         };
+
         let init = self.init.take();
         if init.is_none() {
             step.delivered = self.arrived(at);
@@ -392,6 +393,7 @@ impl Node {
             self.in_flight = Some(step);
             return;
         };
+
         let synced = self.syncs.done(at).filter(|_| init.is_none());
         step.has_synced = synced.is_some();
         let has_work = init.is_some()
@@ -405,6 +407,7 @@ impl Node {
             (Some(_), None) if step.is_last && !has_work => Some(StepEnd::Halted),
             _ => None,
         };
+
         if step.end.is_none() {
             self.next_step += 1;
             self.wake = self.wake.filter(|_| !is_woken);
@@ -428,6 +431,7 @@ impl Node {
         let began = Instant::now();
         let has_ended = pipe.fill() == Filled::End;
         self.in_pipes += began.elapsed();
+
         let Some(step) = self.in_flight.as_mut().filter(|step| step.end.is_none()) else {
             if !pipe.rest().is_empty() && self.stray.is_none() {
                 let line = protocol::lockstep::quoted(pipe.rest());
@@ -437,6 +441,7 @@ impl Node {
             self.hung_up |= has_ended;
             return has_ended;
         };
+
         while let Some(line) = pipe.next_line() {
             let bytes = pipe.bytes();
             match step.answer.line(&bytes[line.clone()]) {
@@ -463,6 +468,7 @@ impl Node {
                 }
             }
         }
+
         match &step.end {
             None if pipe.is_overlong() => step.end = Some(StepEnd::Broke(Breach::LineTooLong)),
             None if pipe.bytes().len() > ANSWER_BYTES_MAX => {
@@ -474,6 +480,7 @@ impl Node {
             }
             _ => {}
         }
+
         // The node may exit after its last line.
         self.hung_up |= has_ended;
         has_ended && step.end.is_none()

@@ -205,6 +205,7 @@ impl Driver for Traced {
             self.stdio.is_some(),
         );
         let (start, config) = start.map_err(|error| error.to_string())?;
+
         let run_dir = &self.sim.launcher.run_dir;
         let (mut control, mut printed, mut stdin) = (None, None, None);
         let mut open = || {
@@ -224,6 +225,7 @@ impl Driver for Traced {
         };
         let descriptors =
             open().map_err(|error: std::io::Error| format!("cannot open its log: {error}"))?;
+
         let folder = std::path::Path::new(FOLDER);
         let node_dir = run_dir.node_dir(id);
         for record in [run_dir.node_log(id), run_dir.node_trace(id, incarnation)] {
@@ -234,11 +236,13 @@ impl Driver for Traced {
         if node_dir.join(supervisor::DIRECTORY).join(supervisor::SPEC).exists() {
             self.machine.exempt_from_power_loss(folder.join(supervisor::DIRECTORY));
         }
+
         let rootfs = self.sim.launcher.node_rootfs(id).map_err(|error| error.to_string())?;
         let (decoded, _) = self.sim.launcher.decoded_dir(id);
         if let Some(observer) = self.sim.observer() {
             observer.read_files(id, &decoded);
         }
+
         let mut folders = vec![(node_dir, folder.to_owned()), (data, folder.join("data"))];
         if self.sim.launcher.system.antithesis {
             let name = results::assertions::SDK_DIR;
@@ -247,6 +251,7 @@ impl Driver for Traced {
         }
         folders.extend_from_slice(self.sim.launcher.mounts());
         folders.extend(start.sdk_library.map(|it| (it, tracer::mounts::SDK_LIBRARY.into())));
+
         let program = start.program.to_string_lossy().into_owned();
         let program = Program {
             command: [program].into_iter().chain(start.args).collect(),
@@ -266,6 +271,7 @@ impl Driver for Traced {
             .machine
             .start_in(at, program, rootfs.as_ref())
             .map_err(|error| format!("{error}; {}", end_of_log(&log_tail(&start.log_path))))?;
+
         let node = &mut self.nodes[at];
         node.incarnation = incarnation;
         node.program = Some(program);
@@ -274,6 +280,7 @@ impl Driver for Traced {
         node.is_terminating = false;
         node.stop_signal = start.stop_signal;
         node.health.pending = None;
+
         if let Some((stdio, stdin)) = self.stdio.as_mut().zip(stdin) {
             let launch = (!self.sim.launcher.system.maelstrom).then(|| Box::new(config));
             let begun = stdio.begin(at, incarnation, program, stdin, launch);
@@ -284,6 +291,7 @@ impl Driver for Traced {
                 Timer::HealthPoll { node: at, incarnation },
             );
         }
+
         if let Some(event) = self.sim.launcher.poll_init(id, incarnation) {
             self.sim.post(self.sim.now, event);
         }

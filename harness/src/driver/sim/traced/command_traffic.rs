@@ -20,18 +20,20 @@ impl Traced {
         if !self.sim.coordinator.has_commands() {
             return;
         }
+
         let (is_outgoing, clients) = (packet.to == Side::Listener, self.nodes.len());
         let (caller, listener) = match is_outgoing {
             true => (packet.from_host, packet.to_host),
             false => (packet.to_host, packet.from_host),
         };
+
         let connections = &mut self.command_connections;
         let kind = match (&packet.kind, connections.get_mut(&packet.connection)) {
             (PacketKind::Open, _) => {
                 if caller != clients && !self.sim.launcher.has_agent(&self.nodes[caller].id) {
                     return;
                 }
-                connections.retain(|it, _| self.machine.dialled_port(*it).is_some());
+                connections.retain(|id, _| self.machine.dialled_port(*id).is_some());
                 let owner =
                     Owner::of(&self.machine.caller_environ(packet.connection).unwrap_or_default());
                 // Inside a node, other processes belong to the product.
@@ -41,6 +43,7 @@ impl Traced {
                 connections.insert(packet.connection, CommandConnection { owner, response: None });
                 TrafficKind::Connect
             }
+
             (PacketKind::Data(bytes), _) if bytes.is_empty() => return,
             (PacketKind::Data(bytes), Some(connection)) => {
                 let response = connection.response.unwrap_or_else(|| response_kind(bytes));
@@ -52,6 +55,7 @@ impl Traced {
             }
             _ => return,
         };
+
         match connections[&packet.connection].owner {
             Owner::HealthCheck => {}
             Owner::Invocation(number) => self.report_traffic(kind, listener, Some(number)),

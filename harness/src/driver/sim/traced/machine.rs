@@ -170,6 +170,7 @@ impl Traced {
         let stdio = Stdio::of(&setup);
         let sim = Sim::new(setup, messages, "programs")?;
         let Sim { launcher, scratch, transcript, .. } = &sim;
+
         let client = NodeId::new(CLIENT_PROGRAM);
         let names: Vec<NodeId> = launcher.nodes.iter().cloned().chain([client.clone()]).collect();
         let address = |at: usize| match at < launcher.nodes.len() {
@@ -181,12 +182,14 @@ impl Traced {
             Host { name, address: address(at).into() }
         };
         let hosts = names.iter().enumerate().map(host).collect();
+
         let folder = scratch.path().join("machine");
         std::fs::create_dir_all(&folder).map_err(DriveError::Scratch)?;
         let mut machine = Machine::new(seed, hosts, &folder).map_err(DriveError::Scratch)?;
         // Avoid /dev/shm, which containers mount noexec: JVMs load libraries from /tmp.
         let roots = Scratch::new_unless("roots", |_| true).map_err(DriveError::Scratch)?;
         machine.keep_roots_in(roots.path().to_owned());
+
         machine.begin_at(launcher.begins_ns);
         if launcher.aligns_stacks {
             machine.align_stacks();
@@ -197,6 +200,7 @@ impl Traced {
         machine
             .set_hosts_file(&launcher.system.hosts_file(&launcher.nodes))
             .map_err(DriveError::Scratch)?;
+
         let targets = launcher.nodes.len() - launcher.system.spared(&launcher.nodes);
         machine.find_sites(launcher.system.sites.scope(sites.named.clone()), targets);
         machine.name_files(file_name);
@@ -209,9 +213,11 @@ impl Traced {
         if transcript.is_some() {
             machine.keep_journal();
         }
+
         let client =
             stdio.is_none().then(|| start_client(&mut machine, launcher, launcher.nodes.len()));
         let client = client.transpose()?;
+
         if disk_model == DiskModel::Posix {
             machine.assume_only_posix();
         }
@@ -221,6 +227,7 @@ impl Traced {
         if let Some(settings) = &launcher.observe {
             watch_files(&mut machine, settings, launcher.decoded_dir(&launcher.nodes[0]).1);
         }
+
         let links = RouterConfig {
             nodes: names,
             clients: Vec::new(),
@@ -230,6 +237,7 @@ impl Traced {
             draws,
         };
         let datagrams = Router::new(RouterConfig { peers: Delivery::Lossy, ..links.clone() });
+
         let harness = client_name(launcher.nodes.len() + limits::CLIENTS_MAX);
         let node = |id: &NodeId| Node {
             id: id.clone(),
@@ -243,6 +251,7 @@ impl Traced {
             senders: BTreeSet::new(),
             health: HealthPoller::new(launcher.health_check(id, &read).with_status()),
         };
+
         Ok(Traced {
             nodes: launcher.nodes.iter().map(node).collect(),
             inspected: None,
@@ -272,6 +281,7 @@ impl Traced {
     pub(super) fn advance(&mut self) -> Result<(), TraceError> {
         // Retry buffered requests.
         self.client.iter_mut().for_each(ClientProgram::send);
+
         let before = self.sim.now;
         let mut until =
             self.sim.next_deadline().unwrap_or(before.saturating_add(limits::HEALTH_INTERVAL));
@@ -281,6 +291,7 @@ impl Traced {
         if self.follow_traces() {
             until = until.min(before + limits::TRACE_POLL);
         }
+
         let marks = &mut self.sim.records.recorder.marks;
         let mut mark = |since, now, has_run: &[bool]| marks.poll_active(since, now, has_run);
         let outputs = self.machine.run_by_host(until, &mut mark)?;
@@ -288,6 +299,7 @@ impl Traced {
             return Ok(());
         }
         self.sim.now = self.machine.now().max(before);
+
         if let Some(sightings) = &mut self.sightings
             && self.sim.coordinator.is_under_faults()
         {
@@ -299,11 +311,13 @@ impl Traced {
                 sightings.site(before, &self.nodes[host].id, &site.name);
             }
         }
+
         let mut decoded = self.observe(&outputs).into_iter();
         self.report_disk_hits();
         self.report_commands();
         self.report_traces(before);
         self.report_observed();
+
         for output in outputs {
             let decoded = decoded.next().flatten();
             match output {
@@ -317,6 +331,7 @@ impl Traced {
                 Output::Exited(program, exit) => self.program_ended(program, exit),
             }
         }
+
         self.report_site_hit();
         self.deliver_lines();
         self.fire_timers();
@@ -465,6 +480,7 @@ impl Traced {
             self.record_payload(from, bytes);
         }
         self.report_packet(&packet);
+
         if from == to {
             self.sim.schedule(
                 self.sim.now + limits::LOOPBACK,
@@ -472,6 +488,7 @@ impl Traced {
             );
             return;
         }
+
         let frames = self.tap.frames(&packet).unwrap_or_else(|error| {
             let node = self.router.name(from as Endpoint).clone();
             let what = format!("{node}: {error} (does `peer_framing` in the system file match, and `[ports]` list every port?)");
@@ -481,6 +498,7 @@ impl Traced {
         if bytes > 0 && from.max(to) < self.nodes.len() {
             self.report_send_point(from, bytes);
         }
+
         let tapped = decoded.clone().map(|decoded| (decoded, self.direction(&packet)));
         let (mut arrivals, segment) =
             (Vec::new(), Segment { packet, frames: frames.clone(), decoded });
@@ -489,6 +507,7 @@ impl Traced {
         self.report_messages(&segment, Point::Sent);
         let (from, to) = (from as Endpoint, to as Endpoint);
         let decision = self.router.send(self.sim.now, from, to, bytes, segment, &mut arrivals);
+
         for Frame { src, dest, kind, bytes } in &frames {
             self.sim.log_message(src, dest, kind, *bytes, &decision);
         }
@@ -579,6 +598,7 @@ impl Traced {
                 self.sim.records.recorder.incarnation(id, *incarnation, true, true);
             }
         }
+
         if let (Some(transcript), Some(journal)) =
             (&mut self.sim.transcript, self.machine.take_journal())
         {
@@ -589,6 +609,7 @@ impl Traced {
             self.sim.records.write(|_| results::coverage_events::write(run, &sightings.noted));
         }
         self.record_sites();
+
         let caveats = super::caveats::sentences(self.machine.caveats());
         let outside = outside::records(self.machine.outside_accesses(), &self.sim.launcher.nodes);
         let cpu_ms = self.machine.cpu_time().as_millis() as u64;
@@ -603,10 +624,12 @@ impl Traced {
                 }
             })
         });
+
         // Update which incarnations sent data: packets may be drained after their sender's exit.
         self.sim.records.recorder.add_senders(|id, incarnation| {
             self.nodes.iter().any(|node| node.id == *id && node.senders.contains(&incarnation))
         });
+
         self.sim.stats.steps = self.machine.calls();
         let writes_traces = self.sim.launcher.trace;
         self.sim.finish(writes_traces)
