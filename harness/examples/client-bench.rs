@@ -168,6 +168,7 @@ async fn drive_barely(clients: u32) -> Figures {
     let output = server.stdout.take().expect("it is piped");
     std::io::BufRead::read_line(&mut std::io::BufReader::new(output), &mut said).expect("a line");
     let address: SocketAddr = said.trim().parse().expect("it says where it listens");
+
     let operations = Arc::new(AtomicU64::new(0));
     let (began, own) = (Instant::now(), cpu_time(UsageWho::RUSAGE_SELF));
     let ask = |client: u32| {
@@ -191,11 +192,13 @@ async fn drive_barely(clients: u32) -> Figures {
             }
         })
     };
+
     let tasks: Vec<_> = (0..clients).map(ask).collect();
     for task in tasks {
         task.await.expect("no panic");
     }
     let (took, driver) = (began.elapsed(), cpu_time(UsageWho::RUSAGE_SELF) - own);
+
     server.kill().expect("it runs");
     server.wait().expect("it ends");
     let server = cpu_time(UsageWho::RUSAGE_CHILDREN) - before;
@@ -227,6 +230,7 @@ fn drive_by_harness(runtime: &Runtime, clients: u32) -> Result<Figures, String> 
         program.display().to_string()
     );
     std::fs::write(&system, text).map_err(|error| error.to_string())?;
+
     let scenario = update!(PartialSettings {
         system: Some(system.display().to_string()),
         mode: Some(Mode::Tcp),
@@ -239,11 +243,13 @@ fn drive_by_harness(runtime: &Runtime, clients: u32) -> Result<Figures, String> 
     });
     let scenario = scenario.resolve().map_err(|error| error.to_string())?;
     let prepared = Prepared::new(scenario).map_err(|error| error.to_string())?;
+
     let before = cpu_time(UsageWho::RUSAGE_CHILDREN);
     let (_interrupt, interrupts) = mpsc::channel(1);
     let mut counted = Counted::default();
     let finished = runtime.block_on(prepared.run(1, out.path(), interrupts, &mut counted));
     let server = cpu_time(UsageWho::RUSAGE_CHILDREN) - before;
+
     match finished.map_err(|error| error.to_string())?.result {
         RunResult::Judged(verdict) if verdict.exit_code() == 0 => {}
         RunResult::Judged(verdict) => {

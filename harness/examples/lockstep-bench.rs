@@ -34,6 +34,7 @@ fn main() -> ExitCode {
     if let Some(code) = whitewater::host::guardian::run_if_asked() {
         return code;
     }
+
     let system = std::env::args().nth(1).unwrap_or_else(|| "raft".to_owned());
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.expect("a runtime can be had");
@@ -47,6 +48,7 @@ fn main() -> ExitCode {
             ..PartialSettings::default()
         })
     };
+
     println!(
         "{:<34} {:>7} {:>7} {:>10} {:>9} {:>6} {:>6} {:>8} {:>10} {:>9} {:>8}",
         "",
@@ -61,6 +63,7 @@ fn main() -> ExitCode {
         "nodes us",
         "judge s"
     );
+
     let cases: [(&str, PartialSettings); 3] = [
         (
             "idle, 60 s",
@@ -90,6 +93,7 @@ fn main() -> ExitCode {
         };
         print_row(name, virtual_s, &run);
     }
+
     let scenario = update!(PartialSettings { faults: None, time_limit: None, ..base() });
     let scenario = scenario.resolve().expect("the scenario makes sense");
     let began = std::time::Instant::now();
@@ -104,6 +108,7 @@ fn main() -> ExitCode {
         processes += stats.processes;
     }
     let whole = began.elapsed();
+
     println!(
         "{RUNS} runs as they are by default, with all faults: {:.3} s each, of which {:.3} s outside of the run (guardian, \
          files, judging) and {:.3} s for starting and ending processes",

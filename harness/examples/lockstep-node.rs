@@ -60,6 +60,7 @@ fn main() -> ExitCode {
         println!("{}", serde_json::to_string(&describe).expect("it is JSON"));
         return ExitCode::SUCCESS;
     }
+
     let (name, number) = mode.split_once(':').unwrap_or((&mode, "0"));
     let mut node = Node {
         mode: name.to_owned(),
@@ -76,6 +77,7 @@ fn main() -> ExitCode {
         now_ns: 0,
         step: 0,
     };
+
     for line in std::io::stdin().lock().lines() {
         let Ok(line) = line else { break };
         let step = Step::parse(line.as_bytes()).expect("the harness sends steps");
@@ -120,12 +122,14 @@ impl Node {
         (self.halt_after, self.effects) = (step.halt_after, 0);
         self.answer.clear();
         self.may_halt();
+
         for envelope in &step.deliver {
             self.deliver(envelope.get());
         }
         if self.leads() && self.beat_at.is_some_and(|at| at <= self.now_ns) {
             self.beat();
         }
+
         let own = self.config().id.to_string();
         if self.is("silent") {
             loop {
@@ -136,6 +140,7 @@ impl Node {
             self.send_raw(&own, "n1", json!({ "type": "beat_ok", "payload": "x".repeat(1 << 20) }));
             self.flush();
         }
+
         if self.is("garbles") {
             self.answer.extend_from_slice(b"{\"src\":\n");
         }
@@ -152,6 +157,7 @@ impl Node {
                 json!({ "type": "read_ok", "value": 1, "in_reply_to": 999_999 }),
             );
         }
+
         if self.is("exits") {
             eprintln!("step {} is too much", self.step);
             return Some(ExitCode::from(3));
@@ -163,6 +169,7 @@ impl Node {
                 std::thread::park();
             }
         }
+
         let answered = if self.is("wrong-step") { self.step + 1 } else { self.step };
         let wake = match self.mode.as_str() {
             "past" if self.step == self.at_step => Some(self.now_ns),
@@ -271,11 +278,13 @@ impl Node {
                 commit: 0,
                 applied: 0,
             }),
+
             _ if !self.leads() => Reply::Error {
                 code: error_code::TEMPORARILY_UNAVAILABLE,
                 text: "not the leader".into(),
                 leader: Some(NodeId::new("n1")),
             },
+
             Request::Read { key } => {
                 let key = key.to_string();
                 self.reads += 1;
@@ -304,12 +313,14 @@ impl Node {
                     leader: None,
                 },
             },
+
             Request::TransferLeader { .. } | Request::ChangeMembers { .. } => Reply::Error {
                 code: error_code::NOT_SUPPORTED,
                 text: "not offered".into(),
                 leader: None,
             },
         };
+
         let body = Body { msg_id: None, in_reply_to: message.body.msg_id, payload };
         let body = serde_json::to_value(&body).expect("a reply is JSON");
         self.send(&message.src, body);

@@ -84,11 +84,13 @@ impl Node {
                 .into_iter()
                 .collect());
         }
+
         let (src, msg_id) = (message["src"].as_str().unwrap_or_default(), body["msg_id"].as_u64());
         let is_own = message["passed_on"] == true;
         if !is_own && !self.seen.insert((src.to_owned(), msg_id.unwrap_or_default())) {
             return Err(io::Error::other(format!("seen before: {message}")));
         }
+
         if body["type"] == "init" {
             self.id = body["node_id"].clone();
             self.leads = self.id == body["node_ids"][0];
@@ -100,6 +102,7 @@ impl Node {
         let Some(key) = body["key"].as_u64() else {
             return Err(io::Error::other(format!("the key is no integer: {message}")));
         };
+
         self.requests += 1;
         let refusal = |code: i64| json!({ "type": "error", "code": code, "text": "as asked" });
         match self.habit.as_str() {
@@ -119,6 +122,7 @@ impl Node {
             _ if !self.leads => return Ok(vec![self.reply(message, refusal(11))]),
             _ => {}
         }
+
         let answer = self.operate(key, body);
         Ok(match self.habit.as_str() {
             "odd-codes" if self.requests.is_multiple_of(3) => {

@@ -306,6 +306,7 @@ fn operate(mode: Mode, operation: Request, store: &mut MutexGuard<'_, Store>) ->
         Mode::Refuses => return refusal(error_code::TEMPORARILY_UNAVAILABLE, "not now, as asked"),
         _ => {}
     }
+
     match operation {
         Request::Read { key } => {
             store.reads += 1;

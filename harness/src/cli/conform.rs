@@ -94,10 +94,12 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         runtime: runtime.handle(),
         interrupts: &interrupts,
     };
+
     let (suite, rows) = match arguments.raft {
         true => ("raft", conform::raft::check(&request, &arguments.case)),
         false => ("contract", conform::check(&request, arguments.rule.as_deref())),
     };
+
     // A full disk makes nodes fail in many ways. Such failures must not count as rule violations.
     let is_suspect = |row: &Row| matches!(row.status, Status::Fail | Status::NotReached);
     let places = [arguments.out.clone(), std::env::temp_dir()];
@@ -106,6 +108,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     {
         anyhow::bail!(problem);
     }
+
     let rows = rows?;
     let report = Report { system: arguments.system.clone(), suite, seed: arguments.seed, rows };
     match arguments.format {
@@ -117,6 +120,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         std::fs::write(path, report.junit())
             .with_context(|| format!("cannot write {}", path.display()))?;
     }
+
     Ok(match interrupts.was_signalled() {
         true => exit_code::worst(report.exit_code(), exit_code::UNKNOWN),
         false => report.exit_code(),

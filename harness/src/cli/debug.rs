@@ -122,10 +122,12 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
             usage("only lockstep runs replay exactly: record one with --mode lockstep").into()
         );
     }
+
     let finding = first_finding(&replay.recorded);
     let index = node_index(arguments, &replay.manifest, finding.as_ref())?;
     let node = &replay.manifest.nodes[index];
     let at = moment(arguments, replay.manifest.times.end, finding.as_ref())?;
+
     let (sender, syscalls) = mpsc::channel();
     let format = arguments.format;
     let sink: Sink = Arc::new(move |Line { time, thread, text, .. }| match format {
@@ -133,6 +135,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         Format::Text if output::lost().is_some() => foreground::interrupt(),
         Format::Text => output::print_line(format!("[pid {thread:5}] {} {text}", seconds(time))),
     });
+
     let mut request = Request::default();
     request.at = at;
     request.before.clone_from(&arguments.before);
@@ -144,6 +147,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         request.before = tracer::check_architecture().ok().and(Some(exit));
     }
     request.log = arguments.syscalls.clone().map(|times| (times, sink));
+
     let report = |difference: Option<Difference>| {
         json!({
             "run": replay.recorded.id(), "node": node, "frozen": false, "same": difference.is_none(),
@@ -151,6 +155,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
             "syscalls": arguments.syscalls.as_ref().map(|_| syscalls.try_iter().collect::<Json>()),
         })
     };
+
     output::print_step(&format!("replaying to {}s", seconds(at)));
     let outcome = freeze(&replay, index, request, &runtime()?, &mut |frozen| {
         let difference =
@@ -162,6 +167,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         let code = inspect(arguments, frozen, node, at, report(difference))?;
         Ok(if is_same { code } else { exit_code::UNKNOWN })
     })?;
+
     match outcome {
         Outcome::Inspected(code) => return Ok(code),
         Outcome::Cancelled if output::lost().is_some() => return Ok(exit_code::VALID),
@@ -175,6 +181,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
             if is_done {
                 return Ok(exit_code::VALID);
             }
+
             output::print_error(&match &arguments.before {
                 Some(text) => {
                     format!("no syscall of {node} from {}s on contains {text:?}", seconds(at))
@@ -283,17 +290,20 @@ fn inspect(
     if let Some(line) = hit {
         output::print_command(&format!("before {}", line.text));
     }
+
     if pid.is_none() && arguments.needs_process() {
         return Err(usage(format!(
             "{node} is down: inspect its files with --exec, or pass an earlier --at"
         ))
         .into());
     }
+
     report["frozen"] = json!(true);
     report["at"] = json!(at);
     report["before"] = json!(hit.map(|line| &line.text));
     report["pid"] = json!(pid);
     report["pids"] = json!(frozen.node.processes);
+
     if let (Some(pid), Some(path)) = (pid, &arguments.core) {
         tools::core(frozen, pid, path)
             .with_context(|| format!("cannot write {}", path.display()))?;
@@ -306,6 +316,7 @@ fn inspect(
         report["core"] = json!(path.to_string_lossy());
         report["executable"] = json!(executable.to_string_lossy());
     }
+
     let command = match (pid, arguments.exec.as_deref()) {
         (Some(pid), _) if arguments.uses_gdb() => {
             Some(tools::gdb(frozen.run_dir.path(), &frozen.node, pid, &arguments.ex)?)
@@ -317,6 +328,7 @@ fn inspect(
             Some(tools::shell(frozen, node, None)?)
         }
     };
+
     let code = match command {
         Some(command) if is_json => {
             let (code, output) = foreground::capture(command)?;
@@ -326,6 +338,7 @@ fn inspect(
         Some(command) => foreground::run(command)?,
         None => exit_code::VALID,
     };
+
     if is_json {
         output::print_json(&report);
     }

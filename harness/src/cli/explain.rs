@@ -114,6 +114,7 @@ fn print(found: &Explanation, check: &str) {
         let line = format!("{:>10}  {:3} of {:<3} {bar}", seconds(*time), rate.failed, rate.runs);
         page.line(line.trim_end());
     }
+
     page.gap();
     let is_common = found.probes.first().is_some_and(|first| first.rate.share() >= 0.5);
     let summary = match found.rise {
@@ -132,10 +133,12 @@ fn print(found: &Explanation, check: &str) {
     if found.rise.is_some_and(|(from, to)| !is_significant(from.rate, to.rate)) {
         page.paragraph(0, "This step alone is not significant: confirm it with a higher --repeat.");
     }
+
     let earlier = found.before.len().saturating_sub(EVENTS_SHOWN);
     list(&mut page, "Faults and elections before:", &found.before[earlier..]);
     list(&mut page, "In that interval:", &found.events);
     list(&mut page, "Just after it:", &found.after);
+
     if let Some(why) = found.incomplete {
         page.gap();
         page.item(0, (YELLOW, "incomplete"), TEXT_AT, &format!("bisection ended early: {why}"));

@@ -70,6 +70,7 @@ pub fn main(arguments: &Arguments) -> u8 {
     if arguments.what != What::Sites && pattern.or(binary).is_some() {
         return usage_error(&"only `list sites` takes a pattern or --binary");
     }
+
     let name = system.unwrap_or_default();
     let rows = match arguments.what {
         What::Systems => systems(),
@@ -115,6 +116,7 @@ pub fn main(arguments: &Arguments) -> u8 {
             Err(error) => return usage_error(&error),
         },
     };
+
     match arguments.format {
         Format::Json => output::print_json(&rows),
         Format::Text if arguments.what == What::Sites => print_sites(&rows),

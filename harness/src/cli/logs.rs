@@ -88,6 +88,7 @@ fn logs(arguments: &Arguments) -> Result<(), String> {
     let mut filter = Filter::new(&nodes(arguments, &manifest)?, interval(arguments, &run)?);
     filter.key.clone_from(&arguments.key);
     filter.kinds.retain(|kind| arguments.only.is_empty() || arguments.only.contains(kind));
+
     let checks = RunVerdict::read(&run.verdict()).map(|it| it.checks).unwrap_or_default();
     let (run, group) = shown_group(&run, &checks);
     if let Some(group) = group.filter(|_| filter.kinds.contains(&Kind::Trace)) {
@@ -96,6 +97,7 @@ fn logs(arguments: &Arguments) -> Result<(), String> {
     for file in Lengths::read(&run).ok().flatten().unwrap_or_default().shortened(&run) {
         output::print_note(&file.to_string());
     }
+
     let clock = RunTimes::read(&run);
     if clock.is_estimated() {
         output::print_note(
@@ -103,11 +105,13 @@ fn logs(arguments: &Arguments) -> Result<(), String> {
              or unknown (?); lines of unknown time come last, unless --to or --around is given",
         );
     }
+
     let matches = |entry: &Entry| arguments.grep.as_ref().is_none_or(|it| it.is_match(&entry.text));
     let mut entries = merged::entries(&run, &clock, &filter).filter(matches).peekable();
     if entries.peek().is_none() {
         output::print_note("no record matches");
     }
+
     match arguments.format {
         Format::Text => {
             let width = filter.nodes.iter().map(|it| it.as_str().len()).max().unwrap_or(0);

@@ -142,12 +142,14 @@ impl Test {
         if self.max_txn_length != TXN_LENGTH {
             return Err(format!("--max-txn-length cannot be changed from {TXN_LENGTH}"));
         }
+
         let named = Some(self.nodes.len() as u32).filter(|it| *it > 0);
         let nodes = self.node_count.or(named).unwrap_or(5);
         let timeout_ms = match &*self.workload {
             "lin-kv" => LIN_KV_TIMEOUT_MS.max(10 * u64::from(self.latency)),
             _ => TIMEOUT_MS,
         };
+
         let mut flags = Flags(Vec::new());
         flags.set("node", self.node().map_err(|why| format!("--bin: {why}"))?);
         flags.set_some("mode", self.mode.as_ref());
@@ -158,6 +160,7 @@ impl Test {
         flags.set("time-limit", Span(self.time_limit));
         flags.set("op-timeout", Span(Duration::from_millis(timeout_ms)));
         flags.set("min-ok", 1);
+
         let faults = self.nemesis.split(',').map(str::trim);
         let faults = faults.map(|name| if name == "partition" { PARTITIONS } else { name });
         flags.set("faults", Vec::from_iter(faults).join(","));
@@ -172,6 +175,7 @@ impl Test {
             // These heuristics would make the run deviate from --rate and --nemesis-interval.
             flags.set("heuristics", "no-lulls,no-follow-ups,no-moments");
         }
+
         if self.latency > 0 {
             flags.set("latency", format!("{}ms", self.latency));
             flags.set_some("latency-dist", self.latency_dist.as_ref());
@@ -181,6 +185,7 @@ impl Test {
         flags.set_some("min-ok-fraction", self.availability);
         flags.set_some("keys", self.key_count);
         flags.set_some("ops-per-key", self.max_writes_per_key);
+
         if self.test_count > 1 {
             let first = self.seed.unwrap_or_else(machine::fresh_seed);
             flags.set("seed", format!("{first}..{}", first.saturating_add(self.test_count.into())));

@@ -115,6 +115,7 @@ impl<'a> Outcomes<'a> {
                 return false;
             }
         };
+
         self.all_alike &= repeated.is_alike;
         for finished in repeated.runs {
             let Finished { run_dir, result, .. } = finished;
@@ -128,11 +129,13 @@ impl<'a> Outcomes<'a> {
                 RunResult::Judged(verdict) => self.judged(seed, Some(run_dir), verdict),
             }
         }
+
         if let Some(difference) = repeated.difference {
             output::print_error(&difference);
             self.code = exit_code::worst(self.code, exit_code::UNKNOWN);
         }
         self.interrupts.remember(self.code);
+
         if let Some(why) = storage_problem.filter(|_| self.style.several) {
             output::print_error(&format!("skipping the remaining seeds: {why}"));
             return false;
@@ -154,6 +157,7 @@ impl<'a> Outcomes<'a> {
         if output::lost().is_some() && verdict.verdict != Overall::Violation {
             return;
         }
+
         self.code = exit_code::worst(self.code, verdict.exit_code());
         // The runs of a series share the process, so only their total CPU time is known.
         if let Some(run) = run.as_ref().filter(|_| !self.style.several) {
@@ -161,12 +165,14 @@ impl<'a> Outcomes<'a> {
             // If this fails, the stored verdict only lacks the CPU time.
             let _ = verdict.write(&run.verdict());
         }
+
         // In a series, valid runs get no HTML report.
         if let Some(run) = &run
             && (!self.style.several || verdict.verdict != Overall::Valid)
         {
             report::keep(run, &verdict);
         }
+
         self.series.add(seed, run.as_ref(), &verdict);
         match &self.array {
             Some(array) => output::note_loss(array.0.push(&verdict)),
@@ -182,6 +188,7 @@ impl<'a> Outcomes<'a> {
                 output::print(page);
             }
         }
+
         if verdict.verdict == Overall::Violation && self.first_violation.is_none() {
             if let Some(run) = &run {
                 self.make_latest(run);
@@ -240,6 +247,7 @@ impl<'a> Outcomes<'a> {
             page.gap();
             page.paragraph(0, &format!("{}{alike}", self.series.words()));
         }
+
         match &self.first_violation {
             Some(verdict) if self.style.until_violation => {
                 if !is_only {
@@ -261,6 +269,7 @@ impl<'a> Outcomes<'a> {
                 self.series.list(page, &shown(self.out));
             }
         }
+
         if let (true, None, Some(last)) =
             (self.style.until_violation, &self.first_violation, self.series.last_seed)
         {

@@ -93,6 +93,7 @@ fn compare(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
     let OutputFlags { out, verbose, format } = &arguments.output;
     let mut worst = exit_code::VALID;
     let mut rows: Vec<Json> = Vec::new();
+
     replay.run(arguments.times.unwrap_or(1), out, runtime()?.handle(), |finished| {
         let verdict = judged(&finished).map_err(usage)?;
         // The digests show whether the executions were the same. Also compare the files, to detect
@@ -102,6 +103,7 @@ fn compare(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
             first_difference(recorded, &finished.run_dir, was_cut_off).map_err(usage)?;
         let digest_holds = manifest.digest.is_empty() || finished.digest == manifest.digest;
         let is_same = digest_holds && difference.is_none();
+
         if *format == Format::Text {
             // A run without a digest is compared by its records alone.
             let by_digest = match manifest.digest.is_empty() {
@@ -110,6 +112,7 @@ fn compare(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
             };
             print_comparison(&finished, verdict, by_digest, difference.as_ref(), *verbose);
         }
+
         rows.push(json!({
             "run": finished.run_dir.id(),
             "directory": finished.run_dir.path(),
@@ -123,10 +126,12 @@ fn compare(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
             "verdict": verdict.verdict,
             "violated": violations(verdict),
         }));
+
         let code = if is_same { exit_code::VALID } else { exit_code::UNKNOWN };
         worst = exit_code::worst(worst, exit_code::worst(code, verdict.exit_code()));
         Ok(())
     })?;
+
     if *format == Format::Json {
         match rows.as_slice() {
             [only] if arguments.times.is_none() => output::print_json(only),
@@ -150,6 +155,7 @@ fn print_comparison(
     let same = (GREEN, "replay");
     let other = (YELLOW, "replay");
     let digest = finished.digest.get("run").map_or("of the records", String::as_str);
+
     let Some(found) = difference else {
         let (label, text) = match digest_holds {
             Some(true) => (same, "identical: the digests match"),
@@ -163,6 +169,7 @@ fn print_comparison(
         output::print(page);
         return;
     };
+
     let at = found.time.map_or(String::new(), |ns| format!(", at {:.6} s", ns as f64 / 1e9));
     let place = format!("{}:{}{at}", shown(&found.file), found.line);
     let line = |line: &Option<String>| match line {
@@ -179,6 +186,7 @@ fn print_comparison(
             ["recorded", "now"],
         ),
     };
+
     page.item(0, other, TEXT_AT, &text);
     for (label, record) in labels.into_iter().zip([&found.recorded, &found.now]) {
         page.item(0, (BOLD, label), TEXT_AT, &line(record));
@@ -198,10 +206,12 @@ fn measure_rate(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
         let length = scenario.time_limit;
         output::print_step(&format!("replaying {times} times, {length} each (--repeat)"));
     }
+
     let (mut rate, mut worst) = (Rate::default(), exit_code::VALID);
     let mut of_check = vec![0; wanted.len()];
     let mut rows: Vec<Json> = Vec::new();
     let mut never_served = String::new();
+
     replay.run(times, out, runtime()?.handle(), |finished| {
         let turn = rows.len() + 1;
         let verdict = match judged(&finished) {
@@ -216,6 +226,7 @@ fn measure_rate(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
                 return Ok(());
             }
         };
+
         let violated = violations(verdict);
         let mut again = findings(verdict);
         again.retain(|finding| signatures.iter().any(|it| it.describes(finding)));
@@ -224,6 +235,7 @@ fn measure_rate(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
         }
         rate.add(!again.is_empty());
         worst = exit_code::worst(worst, verdict.exit_code());
+
         if *format == Format::Text {
             output::print_step(&format!(
                 "{turn} of {times}: {}{}",
@@ -241,6 +253,7 @@ fn measure_rate(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
         }));
         Ok(())
     })?;
+
     if rate.runs == 0 {
         return Err(usage(never_served).into());
     }
@@ -280,6 +293,7 @@ fn measure_rate(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
             output::print(page);
         }
     }
+
     Ok(match (wanted.is_empty(), hits) {
         // The result is undecided: the bug may still exist even though no replay hit it.
         (false, 0) => exit_code::worst(worst, exit_code::UNKNOWN),

@@ -81,7 +81,7 @@ impl HistoryFlags {
             OverrideFlags::augment_args(clap::Command::new("")).arg(clap::Arg::new("system"));
         move |flag| {
             let has =
-                |it: &clap::Command| it.get_arguments().any(|it| it.get_id() == flag.get_id());
+                |it: &clap::Command| it.get_arguments().any(|arg| arg.get_id() == flag.get_id());
             if has(&all) && !has(&kept) { flag.hide(true) } else { flag }
         }
     }

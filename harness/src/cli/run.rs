@@ -110,6 +110,7 @@ fn run_scenario(arguments: &Arguments, file: Option<&Path>) -> anyhow::Result<u8
     if arguments.verbose {
         resolution.explain().iter().for_each(|line| output::print_note(line));
     }
+
     let scenario = resolution.settings;
     let seeds = match (&arguments.seed, scenario.seed) {
         (Some(seeds), _) => seeds.0.clone(),
@@ -119,12 +120,14 @@ fn run_scenario(arguments: &Arguments, file: Option<&Path>) -> anyhow::Result<u8
             seed..seed + 1
         }
     };
+
     let mut prepared = Terminal.prepare(scenario)?;
     let is_deterministic = prepared.backend().is_deterministic();
     if arguments.repeat > 1 && !is_deterministic {
         output::print_note("only lockstep runs are deterministic");
     }
     notes(&prepared, arguments.verbose);
+
     let runtime = runtime()?;
     let interrupts = Interrupts::listen(runtime.handle(), &Terminal);
     let is_range = seeds.end - seeds.start > 1;
@@ -138,6 +141,7 @@ fn run_scenario(arguments: &Arguments, file: Option<&Path>) -> anyhow::Result<u8
         let interrupts = interrupts.clone();
         output::when_reader_leaves(move || interrupts.end_runs_from(0));
     }
+
     let jobs = match arguments.jobs {
         _ if !is_range => 1,
         Some(jobs) => jobs as usize,
@@ -148,6 +152,7 @@ fn run_scenario(arguments: &Arguments, file: Option<&Path>) -> anyhow::Result<u8
     if is_range && (is_deterministic || jobs > 1 || style.until_violation) {
         prepared.link_first_run_only();
     }
+
     let cpu = CpuMeter::start();
     let campaign = Campaign {
         prepared: &prepared,
@@ -164,6 +169,7 @@ fn run_scenario(arguments: &Arguments, file: Option<&Path>) -> anyhow::Result<u8
         until_violation: style.until_violation,
         interrupts: &interrupts,
     };
+
     let mut report = Outcomes::new(style, &arguments.out, &prepared, &interrupts, &cpu);
     campaign.run(runtime.handle(), seeds, |seed, outcome| report.take(seed, outcome));
     Ok(report.end())

@@ -48,6 +48,7 @@ pub fn main(arguments: &Arguments) -> u8 {
     for problem in &index.problems {
         output::print_note(&format!("left out: {problem}"));
     }
+
     let (question, is_list) = match (&arguments.sql, arguments.nights) {
         (Some(question), _) => (question.clone(), false),
         (None, true) => ("SELECT * FROM nights ORDER BY night, system, version".to_owned(), false),
@@ -62,6 +63,7 @@ pub fn main(arguments: &Arguments) -> u8 {
             (format!("SELECT {columns} FROM runs WHERE {condition} {order} LIMIT {limit}"), true)
         }
     };
+
     let table = match index.ask(&question) {
         Ok(table) => table,
         Err(why) => {
@@ -70,6 +72,7 @@ pub fn main(arguments: &Arguments) -> u8 {
             ));
         }
     };
+
     match arguments.format {
         Format::Json => output::print_json(&objects(table)),
         Format::Text if is_list => {

@@ -173,8 +173,9 @@ fn seed(given: Option<u64>, out: &Path) -> anyhow::Result<u64> {
 
 fn print(score: &Score<'_>, rows: &[Row], totals: &[Total], missing: usize) {
     let mut page = output::results_page();
-    let number = |it: Option<f64>, digits| it.map_or("-".to_owned(), |it| format!("{it:.digits$}"));
+    let number = |it: Option<f64>, digits| it.map_or("-".to_owned(), |n| format!("{n:.digits$}"));
     let traces = |are_on| if are_on { "on" } else { "off" }.to_owned();
+
     let bug = |row: &Row| {
         vec![
             plain(&row.bug).into_owned(),
@@ -192,11 +193,12 @@ fn print(score: &Score<'_>, rows: &[Row], totals: &[Total], missing: usize) {
     };
     let headings = ["bug", "search", "traces", "found", "runs", "CPU s", "checks"];
     table(&mut page, &headings, rows.iter().map(bug));
+
     let total = |it: &Total| {
         let baseline = totals.iter().find(|other| {
             other.search == "random" && (other.traces, other.trials) == (it.traces, it.trials)
         });
-        let ratio = it.cpu_s_per_find.zip(baseline.and_then(|it| it.cpu_s_per_find));
+        let ratio = it.cpu_s_per_find.zip(baseline.and_then(|random| random.cpu_s_per_find));
         vec![
             it.search.clone(),
             traces(it.traces),
@@ -211,6 +213,7 @@ fn print(score: &Score<'_>, rows: &[Row], totals: &[Total], missing: usize) {
     let headings =
         ["search", "traces", "found", "runs", "undecided", "CPU s", "per find", "to random"];
     table(&mut page, &headings, totals.iter().map(total));
+
     let (limit, seed) = (Span(score.limit), score.seed);
     page.paragraph(
         0,

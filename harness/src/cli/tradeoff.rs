@@ -139,7 +139,7 @@ fn verdict_cell(verdict: &RunVerdict) -> String {
 fn side_cells(side: &Side) -> Vec<String> {
     let during = if side.goes_on { "goes on" } else { "stops" };
     let traced = side.traced.as_ref().map_or(["-"; 4].map(str::to_owned), |it| {
-        [it.slots, it.reverted, it.reorganised as usize, it.discarded].map(|it| it.to_string())
+        [it.slots, it.reverted, it.reorganised as usize, it.discarded].map(|n| n.to_string())
     });
     let (size, writes) = (side.nodes.len().to_string(), side.writes.to_string());
     [String::new(), size, during.to_owned(), writes].into_iter().chain(traced).collect()

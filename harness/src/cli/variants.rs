@@ -67,6 +67,7 @@ pub fn rate(replay: Replay, count: u32, out: &Path, format: Format) -> anyhow::R
     let checks = recurrences(&verdict);
     let found = checks.iter().filter_map(|check| found_at(&replay.recorded, &verdict, check)).min();
     let variations = Variations::of(&replay.scenario, &replay.recorded, found).map_err(usage)?;
+
     let runtime = runtime()?;
     let stop = listen(&runtime);
     // Use a separate directory, so that `latest` still points to the recorded run afterwards.
@@ -75,6 +76,7 @@ pub fn rate(replay: Replay, count: u32, out: &Path, format: Format) -> anyhow::R
         should_stop: &|| stop.load(Ordering::Relaxed),
         ..Launcher::new(&replay.prepared, &out, runtime.handle())
     };
+
     let mut shown = Instant::now();
     let results = variations.measure(count, processors(), &checks, &launcher, |results| {
         if shown.elapsed() >= PROGRESS_INTERVAL {
@@ -88,6 +90,7 @@ pub fn rate(replay: Replay, count: u32, out: &Path, format: Format) -> anyhow::R
     });
     let _ = std::fs::remove_file(out.join("latest"));
     let _ = std::fs::remove_dir(&out);
+
     let interrupted =
         if stop.load(Ordering::Relaxed) { exit_code::UNKNOWN } else { exit_code::VALID };
     let code = exit_code::worst(results.exit_code(count), interrupted);

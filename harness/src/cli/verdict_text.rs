@@ -40,10 +40,12 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
     let named =
         manifest.filter(|it| !it.services.is_empty()).map(|it| it.with_service_names(verdict));
     let verdict = named.as_ref().unwrap_or(verdict);
+
     if verbose {
         checks(page, verdict);
         page.gap();
     }
+
     let run = directory.map(shown);
     match verdict.verdict {
         Overall::Valid => valid(page, verdict),
@@ -63,6 +65,7 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
         Overall::Unknown => unknown(page, verdict, run.as_deref()),
         Overall::HarnessFailure => {}
     }
+
     for failure in &verdict.harness_failures {
         let text = format!("while {}: {}", failure.during, failure.reason);
         page.item(0, (RED, "harness failure"), TEXT_AT, &text);
@@ -72,6 +75,7 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
          checked.";
         page.paragraph(TEXT_AT, text);
     }
+
     if let Some(coverage) = Coverage::of(verdict).filter(|it| verbose || *it != Coverage::default())
     {
         exercised(page, &coverage.report(), verbose);
@@ -84,12 +88,14 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
     for exception in verdict.stats.get(EXCEPTIONS).and_then(Json::as_array).into_iter().flatten() {
         page.item(0, (YELLOW, "exception"), TEXT_AT, &plain(&text_of(exception)));
     }
+
     let stats = ["signatures"].into_iter().chain(KNOWN_BUGS);
     for (stat, label) in stats.zip(["signature", "known bug", "may be"]) {
         for line in verdict.stats.get(stat).and_then(Json::as_array).into_iter().flatten() {
             page.item(0, (BOLD, label), TEXT_AT, &text_of(line));
         }
     }
+
     let fact = |name: &str| verdict.stats.get(name).map(text_of);
     for name in ["model", "faulty", "seed", "digest"] {
         if let Some(value) = fact(name).filter(|_| name != "model" || run.is_none()) {
@@ -102,6 +108,7 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
     if let Some(ms) = verdict.stats.get(CPU_STAT).and_then(Json::as_u64) {
         cpu_time(page, Duration::from_millis(ms));
     }
+
     if let Some(run) = run {
         page.item(0, (BOLD, "run"), TEXT_AT, &plain(&run));
         let report = Path::new(&run).join(report::FILE_NAME);
@@ -405,11 +412,13 @@ fn unknown(page: &mut Page, verdict: &RunVerdict, run: Option<&str>) {
         page.item(0, (YELLOW, "unknown"), TEXT_AT, &text);
         return;
     }
+
     // A breach of the node contract may be the cause of all other unknowns.
     let is_about_contract =
         |(_, checks): &(&str, Vec<&Check>)| checks.iter().any(|it| it.name == "node-contract");
     groups.sort_by_key(|group| !is_about_contract(group));
     let is_breach = groups.first().is_some_and(is_about_contract);
+
     let mut label = "unknown";
     let mut remedies: Vec<(Option<Remedy>, String)> = Vec::new();
     for (reason, checks) in groups {
@@ -421,6 +430,7 @@ fn unknown(page: &mut Page, verdict: &RunVerdict, run: Option<&str>) {
         };
         page.item(0, (YELLOW, label), TEXT_AT, &format!("{what}.\nReason: {reason}"));
         label = "";
+
         let remedy = meaning.map(|meaning| meaning.remedy);
         let remedy = match crate::judge::is_out_of_budget(checks[0]) {
             true => Some(Remedy::Budget),
@@ -435,6 +445,7 @@ fn unknown(page: &mut Page, verdict: &RunVerdict, run: Option<&str>) {
     if is_breach {
         remedies.truncate(1);
     }
+
     let mut label = "to do";
     for (remedy, words) in remedies {
         page.item(0, (BOLD, label), TEXT_AT, &words);

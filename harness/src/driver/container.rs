@@ -99,7 +99,7 @@ impl Launcher {
         };
         let writes = |it: &Volume| it.name == volume.name && !it.read_only;
         let owns =
-            |it: &&NodeId| self.container(it).is_some_and(|it| it.1.volumes.iter().any(writes));
+            |it: &&NodeId| self.container(it).is_some_and(|of| of.1.volumes.iter().any(writes));
         self.storage(self.nodes.iter().find(owns)).join("volumes").join(name)
     }
 
@@ -111,7 +111,7 @@ impl Launcher {
         let (storage, seen) = (self.storage(Some(node)), Path::new(NODE_FOLDER).join("data"));
         let Some((_, container)) = self.container(node) else { return (storage, seen) };
         let has_data_dir = self.system.launch_texts().iter().any(|it| it.contains("{data_dir}"));
-        let is_file = |it: &Volume| it.source.as_ref().is_some_and(|it| Path::new(it).is_file());
+        let is_file = |it: &Volume| it.source.as_ref().is_some_and(|at| Path::new(at).is_file());
         match container
             .volumes
             .iter()

@@ -105,6 +105,7 @@ impl Setup<'_> {
         let roots = Scratch::new_unless("roots", |_| true).context(no_files)?;
         let tmpdir = roots.path().join("tmpdir");
         std::fs::create_dir(&tmpdir).context(no_files)?;
+
         let host = Host { name: "n1".to_owned(), address: netns::address(1).into() };
         let mut machine = Machine::new(seed, vec![host], scratch.path()).context(no_files)?;
         machine.keep_roots_in(roots.path().to_owned());
@@ -116,6 +117,7 @@ impl Setup<'_> {
         if self.keeps_journal {
             machine.keep_journal();
         }
+
         let site = stop.and_then(|Stop { request, site }| {
             machine.inspect(HOST, request);
             site
@@ -123,6 +125,7 @@ impl Setup<'_> {
         if site.is_some() || !self.max_stall.is_zero() {
             machine.find_sites(Sites::default().scope(Vec::from_iter(site.clone())), 1);
         }
+
         let has_reported_failure = Arc::<AtomicBool>::default();
         let pipe = |is_stderr| {
             let (sink, has_failed) = (Arc::clone(sink), Arc::clone(&has_reported_failure));
@@ -131,6 +134,7 @@ impl Setup<'_> {
                 sink(is_stderr, bytes);
             }
         };
+
         let program = Program::builder(self.command)
             .context("cannot use the working directory")?
             .envs(inputs::environment())
@@ -142,6 +146,7 @@ impl Setup<'_> {
             Err(error @ TraceError::Start { .. }) => return Err(usage(error).into()),
             started => started?,
         };
+
         Ok(Execution {
             machine,
             stalls: Vec::new(),
@@ -168,6 +173,7 @@ impl Execution {
         let mut held: Vec<(Duration, u32)> = Vec::new();
         let (mut courier, mut now, mut is_active) = (Courier::new(0), Duration::ZERO, true);
         let began = Instant::now();
+
         while !is_cancelled() {
             let ended = held.extract_if(.., |it| it.0 <= now);
             is_active |= ended.inspect(|it| machine.end_stall(it.1)).count() > 0;
@@ -179,10 +185,12 @@ impl Execution {
                 watches.extend(breakpoint.clone());
                 machine.watch_sites(&watches);
             }
+
             let until = held.iter().map(|it| it.0).fold(now + STEP, Duration::min);
             let outputs = courier.run(machine, until.as_nanos() as u64)?;
             now = Duration::from_nanos(machine.now());
             is_active = digests.last() != Some(&machine.digest());
+
             if self.has_reported_failure.load(Relaxed) {
                 self.stalls_before_failure.get_or_insert(stalls.len());
             }
@@ -191,6 +199,7 @@ impl Execution {
             {
                 warn(&format!("{} {}", found.program, found.what));
             }
+
             for (watch, site) in machine.take_site_hit().into_iter().flat_map(|it| it.watches) {
                 let id = stalls.len() as u32;
                 is_active = true;
@@ -203,6 +212,7 @@ impl Execution {
                     stalls.push(Stall { at: now, lasts, site });
                 }
             }
+
             if let Some(Err(why)) = inputs::STDIN.get() {
                 return Err(usage(why).into());
             }

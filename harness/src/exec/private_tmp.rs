@@ -22,7 +22,7 @@ impl PrivateTmp {
     fn entries(&self) -> BTreeSet<(OsString, bool)> {
         let entries = std::fs::read_dir(&self.path).into_iter().flatten().flatten();
         let entries =
-            entries.map(|it| (it.file_name(), it.file_type().is_ok_and(|it| it.is_symlink())));
+            entries.map(|it| (it.file_name(), it.file_type().is_ok_and(|kind| kind.is_symlink())));
         entries.filter(|it| !it.0.as_encoded_bytes().starts_with(b"hsperfdata_")).collect()
     }
 

@@ -187,12 +187,14 @@ pub(super) fn lay_out(
     if ephemeral_min < limits::PORT_MIN + 1_000 {
         return Err(AddressError::NoPortsBelow { ephemeral_min });
     }
+
     let mut picker = PortPicker { draw: subnet.ports.at(0), ephemeral_min, allocated: Vec::new() };
     let mut addresses = Addresses { nodes: BTreeMap::new(), proxies: BTreeMap::new() };
     let mut listeners = Vec::new();
     for (index, node) in nodes.iter().enumerate() {
         let own = subnet.ip(2 * index as u8 + 2);
         let (client, _) = picker.pick(node, &[own])?;
+
         let dialled_from: Vec<(&NodeId, Ipv4Addr)> = nodes
             .iter()
             .enumerate()
@@ -202,6 +204,7 @@ pub(super) fn lay_out(
         let mut ips = vec![own];
         ips.extend(dialled_from.iter().map(|&(_, ip)| ip));
         let (peer, mut opened) = picker.pick(node, &ips)?;
+
         // Close the first listener: it is on the node's own address, which the node must bind.
         drop(opened.remove(0));
         for ((from, ip), listener) in dialled_from.into_iter().zip(opened) {
@@ -209,6 +212,7 @@ pub(super) fn lay_out(
             addresses.proxies.entry(from.clone()).or_default().insert(node.clone(), address);
             listeners.push((from.clone(), node.clone(), listener));
         }
+
         let own =
             NodeAddresses { client: (own, client).into(), peer: SocketAddr::from((own, peer)) };
         if addresses.nodes.insert(node.clone(), own).is_some() {

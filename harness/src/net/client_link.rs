@@ -216,6 +216,7 @@ pub(super) async fn connect(
         }
         return Err(ConnectError::Cut { fault, client, node });
     }
+
     let dial = async {
         let count = |fault: FaultId| {
             LiveCounters::add(&shared.counters.of(fault).dials_held, 1);
@@ -234,6 +235,7 @@ pub(super) async fn connect(
             }
         },
     };
+
     let (sender, from_client) = tokio::io::duplex(limits::CLIENT_PIPE_BYTES);
     let (receiver, to_client) = tokio::io::duplex(limits::CLIENT_PIPE_BYTES);
     let broken = Arc::new(Mutex::new(None));
@@ -245,6 +247,7 @@ pub(super) async fn connect(
         drop(registration);
         drop(alive);
     });
+
     Ok(ClientConnection {
         sender: LineSender { pipe: sender, torn: false },
         receiver: LineReceiver {

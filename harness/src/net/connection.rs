@@ -144,6 +144,7 @@ pub(super) async fn proxy_connection<S: Side>(
         why = &mut *cut => Err(why.ok()),
         end = both_flows(shared, (forward, reverse), &mut near, &mut far) => Ok(end),
     };
+
     let why = match end {
         // Both FINs have been forwarded.
         Ok(None) => {
@@ -151,6 +152,7 @@ pub(super) async fn proxy_connection<S: Side>(
             far.finish();
             return;
         }
+
         Ok(Some(broken)) => {
             // The RST travels on the link that leads away from the broken side.
             let links: [&LinkState; 1] = match broken {
@@ -163,6 +165,7 @@ pub(super) async fn proxy_connection<S: Side>(
                 () = shared.unblocked(&links, |_| {}) => Broken::Peer,
             }
         }
+
         Err(Some(CutReason::HalfOpen { fault, link })) => {
             // Keep the socket of the link's receiver. The sender's side is dropped, which resets
             // it.
@@ -183,6 +186,7 @@ pub(super) async fn proxy_connection<S: Side>(
         }
         Err(_) => Broken::Cut,
     };
+
     near.reset(why);
     far.reset(why);
 }

@@ -154,6 +154,7 @@ impl Flow {
         let mut decoder = FrameDecoder::new(self.link.framing);
         let mut buffer = vec![0; limits::READ_BYTES];
         let mut ended = false;
+
         loop {
             if self.has_fast_path() && !ended {
                 match self.forward_chunks(&mut source, &mut destination, &mut buffer).await {
@@ -167,11 +168,13 @@ impl Flow {
                     Err(end) => return end,
                 }
             }
+
             let wait = self.release();
             let late = self.release_late();
             if let Err(error) = self.flush(&mut destination).await {
                 return FlowEnd::DestinationBroke(error);
             }
+
             let blocked = self.blocked_by().is_some();
             if ended && self.pending.is_empty() && !blocked {
                 return match destination.shutdown().await {
@@ -179,6 +182,7 @@ impl Flow {
                     Err(error) => FlowEnd::DestinationBroke(error),
                 };
             }
+
             let front = match wait {
                 Wait::Until(due_ns) => Some(due_ns),
                 Wait::Empty | Wait::Block => None,
@@ -189,6 +193,7 @@ impl Flow {
                 });
             let wake_on_change = ended || !self.pending.is_empty();
             let read = !ended && self.may_read();
+
             tokio::select! {
                 changed = self.table.changed(), if wake_on_change => {
                     if changed.is_err() {
@@ -326,6 +331,7 @@ impl Flow {
             mitm.intercept(fault, &self.link.link, frame)
         });
         let frame = forged.as_deref().unwrap_or(frame);
+
         let fate = rules.decide(number, now_ns);
         let withheld_by = rules.withheld_by(|| kind_of(frame, framing));
         let withheld_by = withheld_by.filter(|_| matches!(fate, Fate::Deliver { .. }));
@@ -334,6 +340,7 @@ impl Flow {
         if let Some(fault) = withheld_by {
             return self.withhold(frame, record, fault);
         }
+
         let (due, overtaken, duplicated_by, replay, held_by) = match fate {
             Fate::Drop { fault } => {
                 self.dropped(record, fault);
@@ -344,6 +351,7 @@ impl Flow {
                 (delay, overtaken, duplicate, replay, None)
             }
         };
+
         if let Some((due_ns, fault)) = replay {
             self.queue_out_of_order(frame, record.clone(), due_ns, fault, true);
         }
@@ -353,6 +361,7 @@ impl Flow {
             self.queue_out_of_order(frame, record, due_ns, fault, false);
             return;
         }
+
         let nothing_ahead = self.pending.items.is_empty();
         if nothing_ahead && due.is_none() && duplicated_by.is_none() && held_by.is_none() {
             self.out.extend_from_slice(frame);
@@ -360,6 +369,7 @@ impl Flow {
             self.log(record);
             return;
         }
+
         if let Some((_, fault)) = due {
             LiveCounters::add(&self.shared.counters.of(fault).messages_delayed, 1);
         }

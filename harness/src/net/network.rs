@@ -127,6 +127,7 @@ impl Network {
                 return Err(NetError::DuplicateName(name.clone()));
             }
         }
+
         let (addresses, listeners, namespaces, subnet) = match placement {
             Placement::Loopback(subnet) => {
                 let (addresses, listeners) = lay_out(&subnet, &nodes)?;
@@ -136,6 +137,7 @@ impl Network {
                 (namespaces.addresses(), Vec::new(), Some(namespaces), None)
             }
         };
+
         // With additional ports, a link carries several protocols, and no single framing fits them
         // all.
         let is_mixed = namespaces.as_ref().is_some_and(|namespaces| namespaces.ports.has_others());
@@ -143,6 +145,7 @@ impl Network {
         let program = namespaces.iter().find_map(|it| it.clients.as_ref()).map(|(name, _)| name);
         let links = all_links(&nodes, &clients, program, framing, lossy);
         let published = compile(&links, &LinkTable::new(), seed);
+
         let shared = Arc::new(Shared {
             clock: Box::new(clock),
             sink,
@@ -158,6 +161,7 @@ impl Network {
             rewrite: Default::default(),
             io_threads: IoThreads::start().map_err(NetError::IoThreads)?,
         });
+
         let (alive, all_gone) = mpsc::channel(1);
         let mut network = Network {
             shared,
@@ -172,6 +176,7 @@ impl Network {
             program: None,
             _subnet: subnet,
         };
+
         for node in &nodes {
             let address = network.addresses.node(node).expect("every node has addresses").client;
             let route = match namespaces.as_ref().and_then(|namespaces| namespaces.nodes.get(node))
@@ -185,6 +190,7 @@ impl Network {
             };
             network.routes.insert(node.clone(), route);
         }
+
         for (from, to, listener) in listeners {
             network.start_proxy(from, to, listener, alive.clone())?;
         }

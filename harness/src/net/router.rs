@@ -303,12 +303,14 @@ impl<M: Payload> Router<M> {
         let link = self.link(from, to);
         let number = link.sent;
         link.sent += 1;
+
         let Some(rules) = &link.rules else {
             let at_ns = self.arrival(from, to, number, now_ns, now_ns);
             out.push(Arrival { at_ns, from, to, message });
             let fate = MessageFate::Passed;
             return Decision { number, fate, fault: None, arrives_ns: Some(at_ns), copies: 1 };
         };
+
         let fate = match (rules.cut_by(), delivery) {
             (Some(fault), Delivery::Lossy) => Fate::Drop { fault },
             (Some(fault), Delivery::Stream) => Fate::Hold { fault },
@@ -316,11 +318,13 @@ impl<M: Payload> Router<M> {
                 rules.decide_by(draw_key(draws, number, now_ns, LOSS_SLOT_NS), number, now_ns)
             }
         };
+
         let forged = rules.intercepted_by().and_then(|fault| {
             let link = Link::new(self.name(from).clone(), self.name(to).clone());
             message.edited(|line| self.mitm.intercept(fault, &link, line))
         });
         let message = forged.unwrap_or(message);
+
         let withheld_by = match fate {
             Fate::Deliver { .. } => self.withheld_by(from, to, &message),
             Fate::Drop { .. } | Fate::Hold { .. } => None,
@@ -331,6 +335,7 @@ impl<M: Payload> Router<M> {
                 let fate = MessageFate::Dropped;
                 Decision { number, fate, fault: Some(fault), arrives_ns: None, copies: 0 }
             }
+
             Fate::Hold { fault } => {
                 let counters = self.counters.entry(fault).or_default();
                 counters.messages_held += 1;
@@ -351,6 +356,7 @@ impl<M: Payload> Router<M> {
                 let fate = MessageFate::Held;
                 Decision { number, fate, fault: Some(fault), arrives_ns: None, copies: 0 }
             }
+
             Fate::Deliver { delay, overtaken, duplicate, replay } => {
                 let mut decided = (MessageFate::Passed, None);
                 let mut leaves_ns = now_ns;
@@ -359,6 +365,7 @@ impl<M: Payload> Router<M> {
                     decided = (MessageFate::Delayed, Some(fault));
                     leaves_ns = until_ns;
                 }
+
                 let at_ns = match overtaken {
                     Some((until_ns, fault)) => {
                         self.counters.entry(fault).or_default().messages_reordered += 1;
@@ -369,6 +376,7 @@ impl<M: Payload> Router<M> {
                     }
                     None => self.arrival(from, to, number, now_ns, leaves_ns),
                 };
+
                 let mut copies = 1;
                 if let Some(fault) = duplicate {
                     self.counters.entry(fault).or_default().messages_duplicated += 1;
@@ -386,6 +394,7 @@ impl<M: Payload> Router<M> {
                     out.push(Arrival { at_ns: later, from, to, message });
                     copies += 1;
                 }
+
                 out.push(Arrival { at_ns, from, to, message });
                 let (fate, fault) = decided;
                 Decision { number, fate, fault, arrives_ns: Some(at_ns), copies }

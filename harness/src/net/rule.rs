@@ -85,6 +85,7 @@ impl CompiledRules {
                 Delivery::Stream => Fate::Hold { fault },
             };
         }
+
         let mut delay: Option<(u64, FaultId)> = None;
         let mut overtaken: Option<(u64, FaultId)> = None;
         let mut duplicate = None;
@@ -95,6 +96,7 @@ impl CompiledRules {
             let (until, first) = to.unwrap_or((now_ns, fault));
             *to = Some((until.saturating_add(by_ns), first));
         };
+
         for (rule, stream) in &self.rules {
             let fault = rule.fault;
             match rule.effect {
@@ -151,6 +153,7 @@ impl CompiledRules {
                 | Effect::DelayOne { .. } => {}
             }
         }
+
         match dropped {
             Some(fault) => Fate::Drop { fault },
             None => Fate::Deliver { delay, overtaken, duplicate, replay },

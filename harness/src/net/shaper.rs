@@ -51,6 +51,7 @@ impl Shaper {
         let all = rest.len() as u64;
         let (mut len, mut at_ns, mut resets, mut rate) = (all, now_ns, false, u64::MAX);
         let mut evidence = Vec::new();
+
         for (fault, effect, stream) in rules.tcp_effects() {
             let mut draw = stream.at(self.pieces);
             let mut counters = FaultCounters::default();
@@ -85,6 +86,7 @@ impl Shaper {
             }
             evidence.extend(counters.took_effect().then_some((fault, counters)));
         }
+
         self.pieces += 1;
         if rate < u64::MAX {
             at_ns = at_ns.max(self.busy_until_ns) + (len * SECOND_NS).div_ceil(rate);

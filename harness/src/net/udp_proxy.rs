@@ -177,12 +177,14 @@ impl UdpProxy {
             |fault: FaultId, counter: fn(&LiveCounters) -> &std::sync::atomic::AtomicU64| {
                 LiveCounters::add(counter(&self.shared.counters.of(fault)), 1);
             };
+
         let Fate::Deliver { delay, overtaken, duplicate, replay } = fate else {
             if let Fate::Drop { fault } | Fate::Hold { fault } = fate {
                 count(fault, |counters| &counters.messages_dropped);
             }
             return;
         };
+
         let later = |at: u64, socket: Arc<UdpSocket>| {
             let (wait, bytes) = (Duration::from_nanos(at.saturating_sub(now)), bytes.to_vec());
             tokio::spawn(async move {
@@ -194,6 +196,7 @@ impl UdpProxy {
             count(fault, |counters| &counters.messages_replayed);
             later(at, Arc::clone(&socket));
         }
+
         if let Some(fault) = duplicate {
             count(fault, |counters| &counters.messages_duplicated);
         }

@@ -126,6 +126,7 @@ impl Observer {
             missing: Missing::default(),
             cancelled: Arc::default(),
         };
+
         if let Some(decoder) = decoder {
             let path = run.decoder_log();
             let log = File::create(&path).map_err(|source| Error::Io {
@@ -137,6 +138,7 @@ impl Observer {
                 this.fail_decoder(&why);
             }
         }
+
         this.add_patterns(log);
         if !this.patterns.is_empty() || decoder.as_ref().is_some_and(|it| it.logs.is_some()) {
             this.logs = nodes.iter().map(|node| LogTail::new(run.node_log(node))).collect();
@@ -422,6 +424,7 @@ impl Observer {
         if began.elapsed() > decoder.timeout.0 {
             return Err(format!("it did not answer a batch of records within {}", decoder.timeout));
         }
+
         let outputs = outputs(program, decoder)?;
         // An answer that contains an error is discarded entirely.
         if let Some(Output::Error { what }) =
@@ -429,6 +432,7 @@ impl Observer {
         {
             return Err(what.clone());
         }
+
         let mut messages = Vec::new();
         for output in outputs {
             match output {
@@ -447,6 +451,7 @@ impl Observer {
                 }
             }
         }
+
         if let Some(decoded) = decoded {
             decoded.get_or_init(|| messages);
         }
@@ -464,12 +469,14 @@ impl Observer {
         let inc = *self.incarnations.get(&node).ok_or_else(|| invalid("of no started node"))?;
         let name = event.get("ev").and_then(Json::as_str).ok_or_else(|| invalid("without `ev`"))?;
         check_event(name)?;
+
         let group = match event.get("group") {
             None | Some(Json::Null) => None,
             Some(Json::String(name)) => Some(name.as_str()),
             Some(_) => return Err(invalid("whose `group` is not a string")),
         };
         let group = self.recoveries.group(group).map(|name| self.group(&name)).transpose()?;
+
         let id = (group, node.clone(), inc);
         let previous = self.traces.term(&id);
         match event.get("term") {
@@ -479,6 +486,7 @@ impl Observer {
             }
             _ => {}
         }
+
         if self.damaged.contains(&node) {
             match name {
                 "assert" => return Ok(()),
@@ -487,6 +495,7 @@ impl Observer {
                 _ => {}
             }
         }
+
         if previous.is_none() && self.is_partial() {
             self.begin_trace(id.clone(), time);
         }

@@ -88,6 +88,7 @@ fn interpret(exchange: &Exchange, kind: &str, status: u16, text: &str) -> Json {
         }
         body
     };
+
     match status {
         _ if exchange.missing.contains(&status) && exchange.value.is_some() => done(None),
         _ if exchange.missing.contains(&status) => {
@@ -107,6 +108,7 @@ fn interpret(exchange: &Exchange, kind: &str, status: u16, text: &str) -> Json {
                     return error_reply(error_code::TIMEOUT, &format!("{error}: {}", detail()));
                 }
             };
+
             let value = all.pointer(pointer).cloned();
             match (value, exchange.is_base64) {
                 (Some(Json::String(value)), true) => match decoded(&value) {

@@ -110,6 +110,7 @@ fn build_cached(system: &System, places: &Places, watch: Watch) -> Result<(), Sy
     let stamp = Stamp::new(system, places, &output)?;
     let reason = || if is_forced { Some("--rebuild") } else { stamp.why_outdated() };
     let cannot = |source| SystemError::Cache { path: folder.to_owned(), source };
+
     mark_in_use(&output, true);
     let is_outdated = reason().is_some();
     mark_in_use(&output, !is_outdated);
@@ -127,11 +128,13 @@ fn build_cached(system: &System, places: &Places, watch: Watch) -> Result<(), Sy
         }
         return Ok(());
     };
+
     let argv = places.fill_all(&system.build)?;
     let name = [&system.name].into_iter().chain(&system.version).map(String::as_str);
     let name = name.collect::<Vec<_>>().join(" ");
     let exclusive = await_users(&output, system.build_limit.0).map_err(cannot)?;
     anstream::eprintln!("building {name} in {} ({reason})", shown(folder));
+
     stamp.invalidate().map_err(cannot)?;
     // Delete the old output, because a build may expect it to be missing. Never delete files
     // outside the cache.
@@ -139,6 +142,7 @@ fn build_cached(system: &System, places: &Places, watch: Watch) -> Result<(), Sy
         let remove = if output.is_dir() { fs::remove_dir_all } else { fs::remove_file };
         output.exists().then(|| remove(output.as_path())).transpose().map_err(cannot)?;
     }
+
     run(system, places, &argv, Some(folder), watch)?;
     drop(exclusive);
     mark_in_use(&output, true);

@@ -170,6 +170,7 @@ impl CommandLines {
                 ("refused", !line.refused.is_empty()),
                 ("unavailable", !line.unavailable.is_empty()),
             ];
+
             let is_lacking =
                 |it: &&&str| !(line.mentions(it) || **it == "node" && has_one_endpoint);
             let why = match (
@@ -242,18 +243,21 @@ impl System {
         let Some((lines, client)) = self.command_lines().zip(self.client.as_ref()) else {
             return Ok(());
         };
+
         let programs = Vec::from_iter(lines.named().map(|it| places.fill_known(&it.1.run[0])));
         let lacks = |role: &Role| {
             programs
                 .iter()
                 .find(|name| role.container.as_ref().is_none_or(|it| it.program(name).is_none()))
         };
+
         let mut roles = Vec::from_iter(self.roles.0.iter().filter(|it| it.1.container.is_some()));
         roles.sort_by_key(|it| it.1.clients == Some(false));
         let found = match &client.runs_in {
             Some(name) => roles.into_iter().find(|it| it.0 == *name),
             None => roles.into_iter().find(|it| lacks(&it.1).is_none()),
         };
+
         let Some((name, role)) = found else {
             let path = self
                 .client_env(places, Default::default())
@@ -275,11 +279,13 @@ impl System {
                 None => Ok(()),
             };
         };
+
         if let Some(program) = lacks(role) {
             return Err(format!(
                 "`client.runs_in`: the image of `{name}` has no program `{program}`"
             ));
         }
+
         // The tool may need the service's configuration and certificates, but must not see its data.
         let copy =
             |it: &Volume| Volume { name: it.name.clone().filter(|_| it.read_only), ..it.clone() };
@@ -297,6 +303,7 @@ impl System {
                 .collect(),
             ..Role::default()
         };
+
         own.open_image(places)?;
         own.args.clear();
         self.client.iter_mut().for_each(|it| it.container = Some(own.clone()));

@@ -159,7 +159,7 @@ impl System {
     /// The nodes that a name stands for: a role, or `ROLE-N` for one of its nodes.
     pub fn nodes_named(&self, name: &str, nodes: &[NodeId]) -> Vec<NodeId> {
         let of_role = |role: &str| {
-            let has_role = |it: &&NodeId| self.roles.of(it, nodes).is_some_and(|it| it.0 == role);
+            let has_role = |id: &&NodeId| self.roles.of(id, nodes).is_some_and(|it| it.0 == role);
             Vec::from_iter(nodes.iter().filter(has_role).cloned())
         };
         let replica = name.rsplit_once('-').and_then(|(role, number)| {
@@ -294,11 +294,12 @@ impl System {
         if self.has_images() && self.modes != ["tcp"] {
             return Err("`image` needs `modes = [\"tcp\"]`".to_owned());
         }
+
         let has_image = |role: &Role| role.image.is_some() || self.image.is_some();
         let is_name = |it: &String| {
             !it.is_empty()
                 && !it.starts_with('.')
-                && !it.contains(|it: char| it == '/' || it.is_whitespace())
+                && !it.contains(|c: char| c == '/' || c.is_whitespace())
         };
         for role in self.all_roles() {
             let hosts = role.hostnames.iter().chain(&role.domain);
@@ -306,6 +307,7 @@ impl System {
             if let Some(name) = names.find(|it| !is_name(it)) {
                 return Err(format!("{name:?} is not a valid name of a host or volume"));
             }
+
             let is_known =
                 |name: &&String| roles.iter().any(|it| it.0 == **name && has_image(&it.1));
             if let Some(name) =
@@ -318,6 +320,7 @@ impl System {
             if role.post_start.iter().any(|it| it.command.is_empty()) {
                 return Err("`post_start` has an empty command".to_owned());
             }
+
             let lists = role.volumes.len()
                 + role.depends_on.len()
                 + role.starts_after.len()
@@ -342,12 +345,14 @@ impl Role {
     pub(super) fn open_image(&mut self, places: &Places) -> Result<(), String> {
         let filled = |text: &String| fill(text, places).map_err(|error| error.to_string());
         let literals = |words: &[String]| Vec::from_iter(words.iter().map(literal));
+
         let mut image = open(self.image.as_ref().ok_or("`image` is missing")?, places)?;
         if self.command.is_none() && self.args.is_empty() {
             self.args = literals(&image.cmd);
         }
         image.entrypoint = self.command.get_or_insert_with(|| literals(&image.entrypoint)).clone();
         image.cmd.clone_from(&self.args);
+
         let user = self.user.as_ref().map(|user| match user {
             User::Uid(uid) => uid.to_string(),
             User::Name(name) => name.clone(),
@@ -356,6 +361,7 @@ impl Role {
             image.account(user.as_deref(), tracer::check_architecture().is_ok())?;
         let mut env = BTreeMap::from([("PATH".into(), DEFAULT_PATH.into()), ("HOME".into(), home)]);
         env.extend(image.env.clone());
+
         let mut volumes = self.volumes.clone();
         for volume in &mut volumes {
             volume.target = Path::new("/").join(filled(&volume.target)?).display().to_string();
@@ -366,6 +372,7 @@ impl Role {
                 volumes.push(Volume { target: target.display().to_string(), ..Volume::default() });
             }
         }
+
         let port = |it: &String| Port::deserialize(serde_json::Value::from(it.as_str())).ok();
         self.expose.extend(image.ports.iter().filter_map(port));
         let tcp = self.expose.iter().filter(|it| it.protocols.contains(&Protocol::Tcp));

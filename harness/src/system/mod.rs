@@ -414,6 +414,7 @@ impl System {
                  [\"./my-node\", \"--config\", \"{{config}}\"]"
             )));
         }
+
         // A recorded scenario stores `gst` as a `[[fault]]`. If `gst` were also a default, a replay
         // would inject that fault twice.
         if system.defaults.iter().chain(&system.search_defaults).any(|it| it.gst.is_some()) {
@@ -421,6 +422,7 @@ impl System {
                 "{origin}: `gst` cannot be a default: give it in a scenario, or as --gst"
             )));
         }
+
         let observers = system.observer.validate(&system.ports);
         observers.map_err(|why| SystemError::Malformed(format!("{origin}: {why}")))?;
         system
@@ -432,6 +434,7 @@ impl System {
             .and_then(|()| system.validate_requirements())
             .and_then(|()| system.trace_events.iter().try_for_each(|it| observer::check_event(it)))
             .map_err(|why| SystemError::Malformed(format!("{origin}: {why}")))?;
+
         let wrong = match &system.client {
             _ if system.trace_events.iter().any(|event| event == "start") => Some(
                 "`trace_events` declares a partial trace: remove `start`, or the key for a complete one",

@@ -306,6 +306,7 @@ impl System {
         if let [(one, _), (other, _), ..] = uncounted[..] {
             return Err(format!("roles `{one}` and `{other}` both lack a `count`: only one may"));
         }
+
         for (name, role) in roles {
             if role.count == Some(0) {
                 return Err(format!("`roles.{name}.count` must be at least 1"));
@@ -317,6 +318,7 @@ impl System {
                 return Err(format!("role `{name}` needs a `command`, its own or a top-level one"));
             }
         }
+
         for (name, join) in &self.join {
             if let Some(role) = &join.role
                 && roles.iter().all(|(known, _)| known != role)
@@ -324,6 +326,7 @@ impl System {
                 return Err(format!("`join.{name}.role` needs a table `[roles.{role}]`"));
             }
         }
+
         for spec in self.node_specs() {
             let mut paths = BTreeMap::new();
             for key in spec.files.keys() {
@@ -343,6 +346,7 @@ impl System {
                 }
             }
         }
+
         if self.transient_errors.iter().any(|error| error.trim().is_empty()) {
             return Err("`transient_errors` has a blank string, which every log has".to_owned());
         }

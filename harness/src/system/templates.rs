@@ -92,16 +92,19 @@ impl System {
             false => String::new(),
             true => netns::address(number(of)).to_string(),
         };
+
         places.set("ip", ip(node));
         places.set("number", number(node).to_string());
         places.set("count", nodes.len().to_string());
         places.set("identity", byzantine.identity(node).as_str());
         places.set("identity.number", number(byzantine.identity(node)).to_string());
         places.set("members", byzantine.members(nodes).len().to_string());
+
         let role = |of: &NodeId| self.roles.of(of, nodes).map(|(name, _)| name);
         if let Some(role) = role(node) {
             places.set("role", role);
         }
+
         for (name, join) in &self.join {
             let is_listed = |peer: &&NodeId| {
                 (!join.others_only || *peer != node)

@@ -269,6 +269,7 @@ impl TestCommands {
             container.map_or(path.to_owned(), |it| it.host_path(path).unwrap_or_default())
         };
         let mounted = |path: &Path| container.map(|it| it.mount_points(path)).unwrap_or_default();
+
         let mut names = mounted(dir);
         match std::fs::read_dir(on_host(dir)).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
             Ok(entries) => {
@@ -280,6 +281,7 @@ impl TestCommands {
         names.retain(|it| !it.starts_with("helper_") && !it.starts_with('.') && !it.ends_with('~'));
         names.sort();
         names.dedup();
+
         let (mut own, mut below) = (Vec::new(), Vec::new());
         for name in names {
             let path = dir.join(&name);
@@ -294,6 +296,7 @@ impl TestCommands {
                 ignored.push(path.display().to_string());
             }
         }
+
         if !own.is_empty() {
             let name = dir.file_name().unwrap_or_default().display().to_string();
             return Ok(Templates::from([(name, own)]));
@@ -322,6 +325,7 @@ impl TestCommands {
                 let container = self.container.as_ref().and_then(|it| it.container.as_ref());
                 merged = self.read(container, &path, true, &mut ignored)?;
             }
+
             for (name, role) in testing {
                 let found = self.read(role.container.as_ref(), &path, true, &mut ignored);
                 for (template, commands) in found.map_err(|why| format!("{name}: {why}"))? {
@@ -334,6 +338,7 @@ impl TestCommands {
                     }
                 }
             }
+
             templates = merged.into_values().collect();
             self.ignored = ignored;
             if templates.is_empty() {
@@ -343,6 +348,7 @@ impl TestCommands {
                 ));
             }
         }
+
         for template in &mut templates {
             template.splice(..0, self.listed()?);
             if !template.iter().any(|it| it.kind.runs_under_faults()) {
@@ -392,6 +398,7 @@ impl System {
             }
             return self.place_command_lines(places);
         }
+
         let mut commands = match workload {
             WORKLOAD => own.ok_or_else(|| {
                 format!("system {name} has no `[commands]`: name your tests with --commands PATH")
@@ -401,10 +408,12 @@ impl System {
         if !self.has_networks() {
             return Err(format!("commands need the `ports` of system {name}, to reach its nodes"));
         }
+
         commands.container.iter_mut().try_for_each(|it| it.open_image(places))?;
         // The user's own commands replace those of the images.
         let roles = if workload == WORKLOAD { &self.roles } else { &Roles::default() };
         commands.find_templates(places, roles)?;
+
         let testing = || roles.0.iter().map(|it| &it.1).filter(|it| it.tests.is_some());
         commands.is_project = commands.are_for_antithesis()
             && (commands.container.is_some() || testing().next().is_some());
@@ -412,11 +421,13 @@ impl System {
         let words = commands.templates.iter().flatten().flat_map(|it| &it.argv);
         let names_history = words.chain(commands.env.values()).any(|it| it.contains("{history}"));
         commands.history.required |= names_history;
+
         let has_program = self.command_lines().is_none() && commands.container.is_none();
         commands.client = self.client.take().filter(|it| it.http.is_none() && has_program);
         let mut client = commands.client.clone().unwrap_or_default();
         client.features.retain(|it| KEPT_FEATURES.contains(&it.as_str()));
         client.features.push("after-start".to_owned());
+
         // Do not draw options that configure the client program: test commands would not adapt to
         // them.
         for (name, option) in &mut self.options {
@@ -432,6 +443,7 @@ impl System {
                 option.draw.clear();
             }
         }
+
         self.action.clear();
         (self.client, self.commands, self.membership) = (Some(client), Some(commands), None);
         Ok(())

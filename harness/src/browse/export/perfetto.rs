@@ -163,6 +163,7 @@ fn write_roles(
             let mut role = ("follower".to_owned(), None, Json::Null);
             let mut last = 0;
             let place = (nodes[id.as_str()], ROLE);
+
             for line in text.split(|&byte| byte == b'\n') {
                 let Ok(event) = serde_json::from_slice::<Json>(line) else { continue };
                 last = event["t_ns"].as_u64().unwrap_or(last);
@@ -176,12 +177,14 @@ fn write_roles(
                     _ if leads && term > since && manifest.observed => "follower",
                     _ => continue,
                 };
+
                 if let (name, Some(began), term) = &role {
                     let args = json!({"term": term, "incarnation": incarnation});
                     trace.slice(place, name, us(*began), us(last.saturating_sub(*began)), &args)?;
                 }
                 role = (next.to_owned(), Some(last), event["term"].clone());
             }
+
             if let (name, Some(began), term) = role {
                 let is_last = incarnation + 1 == incarnations;
                 let until = if is_last { end.max(last) } else { last };

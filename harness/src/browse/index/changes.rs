@@ -48,11 +48,13 @@ pub fn update_sources(
             Ok((row.get(0)?, Known { number: row.get(1)?, stamp: row.get(2)?, read }))
         })?
         .collect::<Result<_, _>>()?;
+
     let mut writer = Writer::new(db, known.values().map(|it| it.number).max())?;
     let current: FxHashSet<&str> = sources.iter().map(|source| source.name.as_str()).collect();
     for (_, gone) in known.iter().filter(|(path, _)| !current.contains(path.as_str())) {
         writer.forget(gone.number)?;
     }
+
     let (mut runs, mut soaks) = (Vec::new(), Vec::new());
     for source in sources {
         let known = known.get(&source.name);
@@ -72,6 +74,7 @@ pub fn update_sources(
             false => runs.push(source),
         }
     }
+
     progress.read.store(0, Ordering::Relaxed);
     progress.all.store(runs.len() + soaks.len(), Ordering::Relaxed);
     let mut problems = Vec::new();

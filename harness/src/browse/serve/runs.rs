@@ -110,6 +110,7 @@ impl Server {
             .clone()
             .map(|((_, _, columns, compare), value)| compare.condition(columns, value));
         let mut runs = table.find(conditions.collect());
+
         let sorted = asked("sort");
         let (column, is_descending) = match sorted.strip_prefix('-') {
             Some(column) => (column, true),
@@ -119,6 +120,7 @@ impl Server {
         if let Some(column) = sorted_by {
             table.sort(&mut runs, column, is_descending);
         }
+
         let mut search = String::new();
         for ((name, ..), value) in wanted {
             let _ = write!(search, "&{name}={}", utf8_percent_encode(value, NON_ALPHANUMERIC));
@@ -129,6 +131,7 @@ impl Server {
             Some(_) => format!("/?page={number}{search}&sort={sorted}"),
             None => format!("/?page={number}{search}"),
         };
+
         let heading = |name: &'static str| {
             let is_descending = (sorted_by == Some(name)).then_some(is_descending);
             let sign = if is_descending == Some(false) { "-" } else { "" };
@@ -146,6 +149,7 @@ impl Server {
             value: value.clone(),
             is_time: matches!(compare, Compare::NotBefore | Compare::NotAfter),
         });
+
         let on_page = runs.iter().skip(number * PAGE_SIZE).take(PAGE_SIZE);
         let list = List {
             folder: results::shown(&self.folder),

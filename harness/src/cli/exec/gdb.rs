@@ -50,11 +50,13 @@ pub fn attach(
     let sink: Sink = if is_silent { Arc::new(|_, _| {}) } else { Arc::new(pass_on) };
     let mut execution = setup.start(seed, Some(moment(arguments, ran)), &sink)?;
     let end = execution.run(|| interrupts.was_signalled())?;
+
     execution.caveats().iter().filter(|_| ran.is_none()).for_each(|it| output::print_note(it));
     let has_diverged = ran.is_some_and(|it| !it.digests.starts_with(&execution.digests));
     if has_diverged {
         output::print_note("this run differs from the first; --repeat 2 names the cause");
     }
+
     let (at, machine) = (seconds(execution.machine.now()), &mut execution.machine);
     if end != End::Frozen {
         output::print_error(&match &arguments.site {
@@ -66,11 +68,13 @@ pub fn attach(
         });
         return Ok(exit_code::UNKNOWN);
     }
+
     let (processes, hit) = machine.release()?;
     output::print_progress(&match &hit {
         Some(hit) => format!("frozen at {}s, before {}", seconds(hit.line.time), hit.line.text),
         None => format!("frozen at {at}s"),
     });
+
     let stopped = Stopped { processes, main: Vec::new(), hit };
     tools::wait_until_stopped(&stopped)?;
     let pid = tools::main_process(&stopped).context("the command has no process")?;
@@ -78,6 +82,7 @@ pub fn attach(
     foreground::catch_signals(true);
     let code = foreground::run(gdb)?;
     foreground::catch_signals(false);
+
     let failure = ran.filter(|it| it.has_failed()).map(|it| it.status().0);
     Ok(failure.unwrap_or(if has_diverged { exit_code::UNKNOWN } else { code }))
 }

@@ -53,6 +53,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         begins_ns: arguments.date.map_or(tracer::EPOCH_NS, crate::run::begins_ns),
         keeps_journal: arguments.repeat > 1,
     };
+
     let random = machine::fresh_seed();
     let seeds = arguments.seed.as_ref().map_or(random..random + 1, |it| it.0.clone());
     let (first, count, runtime) = (seeds.start, seeds.end - seeds.start, runtime()?);
@@ -60,6 +61,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     if count == 1 && arguments.repeat == 1 && arguments.names_moment() {
         return gdb::attach(arguments, &setup, first, None, interrupts);
     }
+
     let (early, notes, passed, failed, chosen, error) = Default::default();
     let due = first;
     let mut series =
@@ -69,6 +71,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         let is_cancelled = || !is_wanted(interrupts, seed);
         (seed, seed::run(&setup, (seed, arguments.repeat), is_live, &is_cancelled))
     });
+
     let Series { passed, failed, chosen, error, .. } = series;
     if count > 1 {
         let open = Some(count - passed - failed).filter(|it| *it > 0);
@@ -77,6 +80,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
             "{passed} of {count} seeds passed, and {failed} failed{open}"
         ));
     }
+
     let debugs = arguments.uses_gdb() && !interrupts.was_signalled() && (failed > 0 || count == 1);
     match chosen {
         Some((seed, ran)) if debugs => gdb::attach(arguments, &setup, seed, Some(&ran), interrupts),

@@ -53,6 +53,7 @@ fn describe(page: &mut Page, shrunk: &Shrunk, size: &str, how_often: &str) {
     let Shrunk { path, scenario, check, runs, elapsed, is_minimal, confirmation, .. } = shrunk;
     page.item(0, (RED, "violation"), TEXT_AT, &check.to_string());
     let check = shrunk.violated();
+
     page.gap();
     if let Some(headline) = confirmation.violated.as_ref().and_then(report::meaning::headline) {
         page.paragraph(0, headline);
@@ -64,6 +65,7 @@ fn describe(page: &mut Page, shrunk: &Shrunk, size: &str, how_often: &str) {
             None => page.hanging(2, 4, step.text.trim_start()),
         }
     }
+
     page.gap();
     let effort = format!("{} in {:.1} s", plural(*runs, "run"), elapsed.as_secs_f64());
     page.item(0, (BOLD, "size"), TEXT_AT, &format!("{size}; it {how_often}"));
@@ -83,12 +85,14 @@ fn describe(page: &mut Page, shrunk: &Shrunk, size: &str, how_often: &str) {
             .iter()
             .for_each(|_| page.paragraph(TEXT_AT, &shrunk.trials.in_real_time()));
     }
+
     page.item(0, (BOLD, "search"), TEXT_AT, &effort);
     if confirmation.issue.is_some() {
         page.item(0, (BOLD, "issue"), TEXT_AT, &shown(issue::beside(path)));
     }
     let path = shown(path);
     page.item(0, (BOLD, "scenario"), TEXT_AT, &path);
+
     let path = typed(&path);
     page.item(0, (BOLD, "next"), TEXT_AT, "Run it:");
     page.line(format!("{:TEXT_AT$}  whitewater run {}", "", quoted(&path)));
@@ -96,6 +100,7 @@ fn describe(page: &mut Page, shrunk: &Shrunk, size: &str, how_often: &str) {
         page.paragraph(TEXT_AT, "The result may not be minimal. Continue with a larger budget:");
         page.line(format!("{:TEXT_AT$}  whitewater shrink {} --budget 10m", "", quoted(&path)));
     }
+
     let kept = match scenario.mark {
         Some(Mark::MustStayFixed) => "Keep it as a regression test, which must never fail again:",
         Some(_) => {

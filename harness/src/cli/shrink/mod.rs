@@ -68,6 +68,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     // Resolve symlinks now, because `latest` may soon link to another run.
     let path = arguments.target.canonicalize().unwrap_or_else(|_| arguments.target.clone());
     let out = arguments.out.clone().unwrap_or_else(|| default_out(&path));
+
     let mut target = target(&path).map_err(usage)?;
     let (system, overrides) = (arguments.system.as_deref(), arguments.overrides.get());
     if let Some((run, manifest, _)) = &mut target.run {
@@ -85,17 +86,20 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     if let Some(note) = target.run.as_ref().and_then(|(run, ..)| filled_in(run)) {
         output::print_note(&note);
     }
+
     let mut prepared = Terminal.prepare(target.scenario.clone())?;
     if let Some((_, manifest, _)) = &target.run {
         prepared = prepared.with_draws_of(manifest);
         compare_programs(manifest, &prepared, &Terminal);
     }
+
     // Create the directory before the search, so that a failure to create it cannot lose the
     // search's result.
     if let Some(directory) = out.parent() {
         std::fs::create_dir_all(directory)
             .map_err(|error| usage(format!("cannot create {}: {error}", directory.display())))?;
     }
+
     let runtime = runtime()?;
     let scratch = Scratch::new("shrink").context("cannot create a temporary directory")?;
     let stop = listen(&runtime);
@@ -121,6 +125,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         budget: arguments.budget.map(|budget| budget.0),
         is_interrupted: &|| stop.load(Ordering::Relaxed) || storage_problem.get().is_some(),
     });
+
     // Report a storage problem as an error: a run that could not be recorded is no evidence that
     // its scenario passes.
     if let Some(problem) = storage_problem.get() {

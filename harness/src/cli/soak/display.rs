@@ -140,6 +140,7 @@ fn result(summary: &Summary, folder: &Path) -> Page {
         let text = format!("with seed {}: {}", failure.seed_text, failure.reason);
         page.item(0, (RED, "harness"), TEXT_AT, &text);
     }
+
     let counting: Vec<&GroupSummary> =
         summary.groups.iter().filter(|group| group.counting > 0).collect();
     for group in counting.iter().take(LISTED_MAX) {
@@ -153,10 +154,12 @@ fn result(summary: &Summary, folder: &Path) -> Page {
         let text = format!("{} ({})", group.title, plural(group.count, "run"));
         page.item(0, (RED, "violation"), TEXT_AT, &text);
     }
+
     if let Some(why) = &summary.undecided_reason {
         page.item(0, (YELLOW, "reason"), TEXT_AT, why);
     }
     summary.known_failures.iter().for_each(|entry| known(&mut page, entry));
+
     if summary.runs > 0 {
         page.item(
             0,
@@ -170,6 +173,7 @@ fn result(summary: &Summary, folder: &Path) -> Page {
         let kinds = kinds.map_or(String::new(), |kinds| format!(" (effective/injected: {kinds})"));
         page.item(0, (BOLD, "faults"), TEXT_AT, &(faults(summary) + &kinds));
     }
+
     disruption(&mut page, summary.disruption);
     for caveat in summary.caveats.iter().take(LISTED_MAX) {
         page.item(0, (YELLOW, "caveat"), TEXT_AT, &plain(caveat));
@@ -177,6 +181,7 @@ fn result(summary: &Summary, folder: &Path) -> Page {
     if let Some(text) = unchecked(summary) {
         page.item(0, (YELLOW, "unchecked"), TEXT_AT, &format!("not checked {text}"));
     }
+
     if let Some(report) = &summary.exercised {
         exercised(&mut page, report, true);
     }
@@ -189,6 +194,7 @@ fn result(summary: &Summary, folder: &Path) -> Page {
     if let Some(discovery) = &summary.discovery {
         page.item(0, (BOLD, "guided"), TEXT_AT, &discovery.headline());
     }
+
     if let Some(cpu_ms) = summary.cpu_ms {
         page.item(
             0,
@@ -231,6 +237,7 @@ fn failure(page: &mut Page, summary: &Summary, group: &GroupSummary, folder: &Pa
     if let Some(path) = group.issue_page(folder) {
         page.item(0, (BOLD, "issue"), TEXT_AT, &shown(path));
     }
+
     let shrink_result = group.shrunk.as_ref();
     if let Some(scenario) = shrink_result.and_then(|shrink_result| shrink_result.shrunk.as_ref()) {
         let often = if is_flaky(group) { "intermittently" } else { "every time" };
@@ -240,6 +247,7 @@ fn failure(page: &mut Page, summary: &Summary, group: &GroupSummary, folder: &Pa
         page.line(format!("{:TEXT_AT$}  whitewater run {}", "", quoted(&scenario)));
         return;
     }
+
     if let Some(shrink_result) =
         shrink_result.filter(|shrink_result| !shrink_result.problem.is_empty())
     {
@@ -253,6 +261,7 @@ fn failure(page: &mut Page, summary: &Summary, group: &GroupSummary, folder: &Pa
         page.line(format!("{:TEXT_AT$}  {}", "", shrink_command(group, &quoted(&kept))));
         return;
     }
+
     if let Some(command) = summary.command(first, folder) {
         let advice = match group.is_threshold() {
             true => "Repeat the run and see its report (only a soak applies thresholds):",

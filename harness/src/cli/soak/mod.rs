@@ -193,6 +193,7 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
         seed: None,
         ..crate::run::overlaid(file, arguments.flags.scenario())
     });
+
     let limits = Thresholds {
         outage_max: arguments.max_outage,
         p99_max: arguments.max_latency,
@@ -202,11 +203,13 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
     // same defaults.
     let resolve = if limits.names().next().is_some() { resolve } else { resolve_for_search };
     let cells = plan::cells(&scenario, &arguments.vary, arguments.length, resolve)?;
+
     let known = arguments.criteria.known()?;
     for warning in known.warnings(cells.iter().map(|cell| cell.name.as_str()), &own_checks(&cells))
     {
         output::print_note(&warning);
     }
+
     // Build before the soak's clock starts.
     let prepared = systems(&cells, &Terminal)?;
     let varied = arguments.vary.iter().map(|it| it.key.as_str());
@@ -215,6 +218,7 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
     let cells_of = |search| (0..searches.len()).filter(|cell| searches[*cell] == search).collect();
     let profiles = searches.iter().zip(&prepared).map(|(search, it)| search.profile(it, &given));
     let has_thresholds = limits.names().next().is_some();
+
     let requested = Plan {
         format: PLAN_FORMAT,
         first_seed: first_seed.unwrap_or_else(machine::fresh_seed),
@@ -233,6 +237,7 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
         began_unix_ms: machine::unix_ns() / 1_000_000,
         cells,
     };
+
     Ok(Soak {
         requested,
         prepared,

@@ -373,7 +373,7 @@ impl<T> Sim<T> {
                     // An empty file must not change the digests of runs that predate it.
                     let library = library_file(&run_dir.node_dir(node), incarnation);
                     paths.extend(
-                        Some(library).filter(|it| it.metadata().is_ok_and(|it| it.len() > 0)),
+                        Some(library).filter(|it| it.metadata().is_ok_and(|file| file.len() > 0)),
                     );
                 }
             }

@@ -63,6 +63,7 @@ pub fn examine(options: &Options) -> Vec<Capability> {
             capability(probe.name, probe.required, probe.unlocks, probe::run(program, probe.name))
         })
         .collect();
+
     found.extend([
         capability(
             "proc",

@@ -140,6 +140,7 @@ fn explain(start: &StartNode, error: &io::Error) -> String {
     if !start.cwd.is_dir() {
         return format!("its working directory {} does not exist", start.cwd.display());
     }
+
     let is_path = start.program.components().count() > 1;
     let metadata = std::fs::metadata(&start.program);
     let is_refused = error.raw_os_error() == Some(nix::libc::EPERM);

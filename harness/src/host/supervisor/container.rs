@@ -117,7 +117,8 @@ fn relay_output(keeps_stdout: bool, stays: bool) -> io::Result<Option<ExitStatus
     let (output, writer) = io::pipe()?;
     // Opened for writing too, so that the FIFO never reports EOF.
     let fifo = File::options().read(true).write(true).open(rootfs::OUTPUT).ok();
-    let fifo = fifo.filter(|it| it.metadata().is_ok_and(|it| it.file_type().is_fifo()));
+    let fifo = fifo.filter(|it| it.metadata().is_ok_and(|file| file.file_type().is_fifo()));
+
     let mask = SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
     // SAFETY: the supervisor has a single thread.
     let ForkResult::Parent { child } = (unsafe { fork() })? else {
@@ -128,6 +129,7 @@ fn relay_output(keeps_stdout: bool, stays: bool) -> io::Result<Option<ExitStatus
         }
         return Ok(None);
     };
+
     let exits = SignalFd::with_flags(&SigSet::from(Signal::SIGCHLD), SfdFlags::SFD_NONBLOCK)?;
     let sources = Vec::from_iter([File::from(OwnedFd::from(output))].into_iter().chain(fifo));
     let (mut buffer, mut status) = (vec![0; 1 << 20], None);
@@ -136,6 +138,7 @@ fn relay_output(keeps_stdout: bool, stays: bool) -> io::Result<Option<ExitStatus
         let mut fds = Vec::from_iter(fds.map(|it| PollFd::new(it, PollFlags::POLLIN)));
         let _ =
             poll(&mut fds, if status.is_some() { PollTimeout::ZERO } else { PollTimeout::NONE });
+
         for (mut source, _) in sources.iter().zip(&fds).filter(|it| it.1.any() == Some(true)) {
             let length = source.read(&mut buffer)?;
             // The harness detects a full disk when its own writes fail.
@@ -144,6 +147,7 @@ fn relay_output(keeps_stdout: bool, stays: bool) -> io::Result<Option<ExitStatus
         if status.is_some() {
             return Ok(status);
         }
+
         if fds[sources.len()].any() == Some(true) {
             exits.read_signal()?;
             status = waitpid(Pid::from_raw(child.as_raw()), WaitOptions::NOHANG)

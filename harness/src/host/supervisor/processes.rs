@@ -79,6 +79,7 @@ pub(super) fn supervise(spec: &Spec) -> Result<std::convert::Infallible, ExitCau
         .and_then(|()| nix::sys::prctl::set_child_subreaper(true))
         .and_then(|()| SignalFd::with_flags(&mask, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC));
     let signals = signals.map_err(cannot("watch child processes"))?;
+
     let slots = spec.processes.iter().map(|process| Slot {
         process,
         pid: None,
@@ -92,6 +93,7 @@ pub(super) fn supervise(spec: &Spec) -> Result<std::convert::Infallible, ExitCau
         is_terminating: false,
         main_status: ExitStatus::Code { code: 0 },
     };
+
     let (stdin, mut lines) = (io::stdin(), FrameDecoder::new(Framing::Lines));
     let mut has_input = true;
     loop {
@@ -102,11 +104,13 @@ pub(super) fn supervise(spec: &Spec) -> Result<std::convert::Infallible, ExitCau
             Ok(_) | Err(Errno::EINTR) => {}
             Err(errno) => return Err(cannot("poll")(errno)),
         }
+
         while let Ok(Some(signal)) = signals.read_signal() {
             if signal.ssi_signo == stop as u32 {
                 this.terminate(stop);
             }
         }
+
         // Reap first, so that an earlier crash is not attributed to the next request.
         this.reap()?;
         if fds.get(1).and_then(PollFd::any) == Some(true) {

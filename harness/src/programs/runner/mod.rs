@@ -101,17 +101,20 @@ fn serve(path: &Path) -> io::Result<()> {
             std::process::exit(child.wait().ok().and_then(|it| it.code()).unwrap_or(1));
         });
     }
+
     let is_own = |line: &String| {
         let Some((input, own)) = &mut client else { return true };
         let message: Json = serde_json::from_str(line).unwrap_or_default();
         own.iter().any(|it| message["body"]["type"] == **it) || writeln!(input, "{line}").is_err()
     };
+
     let runner =
         Runner { spec, began: Instant::now(), state: Mutex::default(), trials: Default::default() };
     let runner: &Runner = Box::leak(Box::new(runner));
     if let Some(node) = &runner.spec.node {
         return runner.serve_as_agent(node);
     }
+
     if !runner.spec.entrypoint.is_empty() {
         std::thread::spawn(move || {
             while runner.unmet(&runner.spec.awaits).is_some() {
@@ -122,6 +125,7 @@ fn serve(path: &Path) -> io::Result<()> {
             runner.state().entrypoint = Some(exit.map_err(|it| it.to_string()));
         });
     }
+
     let lines = io::stdin().lines().map_while(Result::ok).filter(is_own);
     serve_lines(lines, move |node, message| runner.reply(node, &message["body"]));
     Ok(())

@@ -116,15 +116,17 @@ impl Runner {
     pub(super) fn await_setup(&self) -> io::Result<()> {
         let (spec, failed) =
             (&self.spec, |why| Err(io::Error::other(format!("the test service {why}"))));
+
         // A node that serves nothing may be there to send the signal.
-        let has_helper = spec.nodes.values().any(|it| {
-            matches!(it, Readiness::Container(it)
+        let has_helper = spec.nodes.values().any(|node| {
+            matches!(node, Readiness::Container(it)
                 if it.is_test_service || it.ports.is_empty() && !it.has_check && !it.is_job)
         });
         let is_driver = spec.commands.values().any(Vec::is_empty);
         let nodes = spec.nodes.keys().filter(|_| spec.is_project);
         let mut sources = Vec::from_iter(nodes.map(|it| spec.records.join("nodes").join(it)));
         sources.push(spec.records.clone());
+
         loop {
             let (is_late, unmet) =
                 (self.began.elapsed() > spec.start_limit, self.unmet(&spec.awaits));

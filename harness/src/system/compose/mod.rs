@@ -168,12 +168,14 @@ impl Project {
         let (active, mut all) = (get("COMPOSE_PROFILES").unwrap_or_default(), Vec::new());
         let mut unused = BTreeSet::from_iter(entries(&images)?.map(|(name, _)| name));
         ensure!(entries(&top["services"])?.count() <= 250, "there are more than 250 services");
+
         for (name, _) in entries(&top["services"])? {
             ensure!(role::is_name(name), "invalid service name `{name}`");
             let within = |error| format!("service `{name}`: {error}");
             let is_in = |list| items(list).contains(&json!(name));
             let spec = (!is_in(&omit)).then(|| self.service(top, name, get));
             let spec = spec.transpose().map_err(within)?.unwrap_or_default();
+
             let profiles = items(&spec["profiles"]);
             let enables = |it: &str| it == "*" || profiles.contains(&it.trim().into());
             let is_on = !is_in(&omit) && (profiles.is_empty() || active.split(',').any(enables));
@@ -183,6 +185,7 @@ impl Project {
                 self.note("not started (`omit`, `profiles` or no replicas)", name);
                 continue;
             };
+
             ensure!(spec["x-whitewater"].is_null(), "`x-whitewater` belongs at the top level");
             let built = spec.get("build").map(|_| format!("{}-{name}", self.name));
             let image = texts(&spec["image"]).map_err(within)?.pop().filter(|it| !it.is_empty());
@@ -195,12 +198,14 @@ impl Project {
                 path if path.starts_with(['.', '/']) => self.host_path(&path.into())?,
                 image => syntax::escape(&image, false).into(),
             };
+
             let is_excluded = spec["labels"].get(SPARING_LABEL).is_some();
             role["spared"] = json!((is_in(&spare) || is_excluded).then_some(true));
             role["may_exit"] = json!(is_in(&may_exit).then_some(true));
             role["job"] = json!(is_in(&jobs).then_some(true));
             all.push(Service { name: name.clone(), spec, role });
         }
+
         unused.into_iter().for_each(|image| self.note("unused entries of `images`", image));
         Ok(all)
     }
@@ -297,6 +302,7 @@ impl Project {
             "addresses": Some(&self.addresses).filter(|it| !it.is_empty()),
             "model": { "family": "none", "durable": true, "retry_safe": false, "peer_delivery": "fifo" },
         });
+
         let has_tests =
             all.iter().any(|it| it.name == tests.service || !it.role["tests"].is_null());
         let has_directory =
@@ -305,6 +311,7 @@ impl Project {
             "directory": has_directory.then_some(TEST_DIR),
             "entrypoint": tests.is_entrypoint.then_some(true),
         });
+
         let mut roles = String::new();
         for service @ Service { name, .. } in all {
             let names = self.hostnames(top, service, all).map_err(|it| format!("{name}: {it}"))?;
@@ -317,6 +324,7 @@ impl Project {
                 roles += &table(&format!("roles.{}", toml_key(name)), &role)?;
                 continue;
             }
+
             role["count"].take();
             for key in ["healthcheck", "expose", "job", "restart", "may_exit"] {
                 if !role[key].take().is_null() {
@@ -325,6 +333,7 @@ impl Project {
             }
             system["commands"]["container"] = role;
         }
+
         merge(&mut system, extra, false);
         for path in ["/commands/container", "/commands"] {
             system.pointer_mut(path).filter(|it| is_empty(it)).map(Json::take);

@@ -33,6 +33,7 @@ impl Project {
         let mut names = vec![hostname.clone(), name.clone()];
         names.extend(texts(&spec["container_name"])?.pop().or(prefix.map(|it| it + replica)));
         names.extend(spec["domainname"].as_str().map(|domain| format!("{hostname}.{domain}")));
+
         let (default, mut domains) = (json!({ "default": null }), Vec::new());
         for (key, network) in entries(spec.get("networks").unwrap_or(&default))? {
             ensure!(key == "default" || top["networks"].get(key).is_some(), "no network `{key}`");
@@ -48,10 +49,12 @@ impl Project {
                 self.note("ignored (nodes share one network, without DNS)", "network isolation");
             }
         }
+
         let is_bounded = names.len() * domains.len() <= MAX_HOSTNAMES;
         ensure!(is_bounded, "its aliases and networks give more than {MAX_HOSTNAMES} host names");
         let qualify = |domain| names.iter().map(move |name| format!("{name}.{domain}"));
         let qualified = Vec::from_iter(domains.iter().flat_map(qualify));
+
         let links = all.iter().flat_map(|it| items(&it.spec["links"]));
         let links = Vec::from_iter(links.filter_map(|it| it.as_str()?.split_once(':')));
         for (_, alias) in links.iter().filter(|(target, _)| target == name) {
@@ -59,6 +62,7 @@ impl Project {
             ensure!(is_unique, "links: `{alias}` names several services, but names are global");
             names.push((*alias).to_owned());
         }
+
         for (host, ip) in all.iter().filter_map(|it| it.spec["extra_hosts"].as_object()).flatten() {
             let is_ok = ip == "host-gateway" || all.iter().flat_map(addresses).any(|it| ip == it);
             ensure!(is_ok, "extra_hosts: {ip} of `{host}` is no service's `ipv4_address`");
@@ -67,6 +71,7 @@ impl Project {
         if ["host-gateway", "host.docker.internal"].iter().any(|it| spec.to_string().contains(it)) {
             self.note("cannot reach the host (host.docker.internal, host-gateway)", name);
         }
+
         let mut seen = BTreeSet::from([String::new()]);
         names.extend(qualified);
         names.retain(|name| seen.insert(name.clone()));
@@ -89,6 +94,7 @@ impl Project {
             }
         }
         ensure!((1..250).contains(&nodes), "there are {nodes} nodes; 1 to 249 are possible");
+
         let pools = entries(&top["networks"])?.flat_map(|(_, it)| items(&it["ipam"]["config"]));
         let subnets = pools.filter_map(|pool| pool["subnet"].as_str());
         let subnets = subnets.filter(|subnet| subnet.contains('.')).map(str::to_owned).collect();
@@ -96,11 +102,13 @@ impl Project {
         if declared.moved.is_empty() && declared.subnets.is_empty() {
             return Ok(());
         }
+
         let mut rewrite = |text: &str| Ok(readdress(text, &declared.replacements(text)?));
         for Service { name, role, .. } in all {
             for key in ["command", "args", "env", "healthcheck", "post_start"] {
                 map_strings(&mut role[key], &mut rewrite).map_err(|it| format!("{name}: {it}"))?;
             }
+
             for source in items(&role["volumes"]).iter().filter_map(|it| it["source"].as_str()) {
                 let mut pending = vec![self.source_path(source)];
                 for index in 0..MAX_SEARCHED_FILES {

@@ -77,7 +77,7 @@ impl Project {
         let prefix = if ["top", "service"].contains(&section) { "" } else { section };
         for (key, _) in entries(value)?.filter(|(key, _)| !key.starts_with("x-")) {
             let (rules, path) = (&self.keys[section], format!("{prefix}.{key}"));
-            let has = |it: &Json| text(it).is_ok_and(|it| it.split_whitespace().any(|k| k == key));
+            let has = |it: &Json| text(it).is_ok_and(|s| s.split_whitespace().any(|k| k == key));
             let reason = |kind| Some(rules[kind].as_object()?.iter().find(|it| has(it.1))?.0);
             match (reason("refused"), reason("ignored")) {
                 (Some(why), _) => return Err(format!("`{key}` is not supported: {why}")),

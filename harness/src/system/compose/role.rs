@@ -59,6 +59,7 @@ impl Project {
                 }
                 keys
             }
+
             "domainname" if value != "" => json!({ "domain": text(value)? }),
             "restart" => match text(value)?.split(':').next().unwrap_or_default() {
                 "" | "no" | "none" | "false" => Json::Null,
@@ -66,6 +67,7 @@ impl Project {
                 "always" | "any" | "unless-stopped" => json!({ key: "always" }),
                 other => return Err(format!("unknown policy `{other}`")),
             },
+
             "post_start" => {
                 let hooks = items(value).iter().map(|hook| self.hook(top, hook));
                 json!({ key: hooks.collect::<Result<Json, _>>()? })
@@ -73,6 +75,7 @@ impl Project {
             "network_mode" if value != "bridge" && value != "default" => {
                 return Err(format!("{value} is not supported: each node has its own address"));
             }
+
             "command" | "entrypoint" => {
                 let (words, dropped) = value.as_str().map_or(Ok((texts(value)?, "")), split)?;
                 if !dropped.is_empty() {
@@ -80,6 +83,7 @@ impl Project {
                 }
                 json!({ (if key == "command" { "args" } else { "command" }): argv(&words) })
             }
+
             "healthcheck" => {
                 self.check(key, value)?;
                 let shell = |it: &[_]| argv(&[&["/bin/sh".into(), "-c".into()], it].concat());
@@ -94,6 +98,7 @@ impl Project {
                     _ => return Err("`test` needs NONE, or CMD or CMD-SHELL and a command".into()),
                 }})
             }
+
             "ports" | "expose" => {
                 let mut exposed = BTreeSet::new();
                 for port in items(value) {
@@ -104,6 +109,7 @@ impl Project {
                 }
                 json!({ "expose": exposed })
             }
+
             "volumes" | "tmpfs" | "configs" | "secrets" => {
                 let volumes = items(value).iter().map(|mount| self.volume(top, key, mount));
                 json!({ "volumes": volumes.collect::<Result<Json, _>>()? })

@@ -19,6 +19,7 @@ impl Interpolator {
         ensure!(depth <= MAX_DEPTH, "variables are nested deeper than {MAX_DEPTH} levels");
         let in_name = |b: &u8| b.is_ascii_alphanumeric() || *b == b'_';
         let name_end = |text: &str| text.bytes().take_while(in_name).count();
+
         let mut out = String::new();
         while let Some((before, after)) = rest.split_once('$') {
             out += before;
@@ -37,6 +38,7 @@ impl Interpolator {
                 rest = after.strip_prefix('$').unwrap_or(after);
                 continue;
             }
+
             let (name, modifier) = inner.split_at(name_end(inner));
             let is_name = name.starts_with(|c: char| !c.is_ascii_digit());
             let value = get(name).filter(|it| !(it.is_empty() && modifier.starts_with(':')));
@@ -53,6 +55,7 @@ impl Interpolator {
                 }
                 _ => return Err(format!("invalid variable `${{{inner}}}`; `$$` is a literal `$`")),
             };
+
             self.bytes += value.len();
             ensure!(self.bytes <= MAX_EXPANDED_BYTES, "variables expand to more than 16 MiB");
             out += &value;

@@ -85,6 +85,7 @@ impl Project {
             ["during", "directory"].iter().any(|it| !extra["commands"][it].is_null());
         let testing = all.iter().filter(|it| self.has_tests(it, environment));
         let testing = Vec::from_iter(testing.map(|it| it.name.clone()));
+
         if let Some(service) = chosen {
             let key = "`x-whitewater.commands.service`";
             let found = all.iter().find(|it| it.name == service);
@@ -96,6 +97,7 @@ impl Project {
                 service,
             });
         }
+
         let serves =
             |it: &Service| it.declares_server() || (environment.inspect)(it.image()).serves;
         if testing.is_empty() {
@@ -108,6 +110,7 @@ impl Project {
             }
             return Ok(Placement { is_entrypoint: !service.is_empty(), service });
         }
+
         let others = || all.iter().filter(|it| !testing.contains(&it.name) && it.can_get_faults());
         let has_server = others().any(|it| serves(it) || it.is_used(all));
         let tested = || all.iter().filter(|it| testing.contains(&it.name));
@@ -117,10 +120,12 @@ impl Project {
             true => serves(it),
             false => !has_server && (testing.len() > 1 || others().next().is_none()),
         };
+
         let products =
             Vec::from_iter(tested().filter(|it| is_product(it)).map(|it| it.name.clone()));
         let first = tested().find(|it| !is_product(it) && it.fits_clients_host(all));
         let service = first.map(|it| it.name.clone()).unwrap_or_default();
+
         for name in testing.iter().filter(|it| !products.contains(it)) {
             self.note("taken for test services, which are never killed or paused", name);
         }

@@ -112,7 +112,7 @@ pub(super) fn image(bytes: &[u8], root: PathBuf) -> Result<Image> {
     let keys = |name: &str| config[name].as_object().into_iter().flat_map(|it| it.keys().cloned());
     let (test, shell) = (strings(&config["Healthcheck"]["Test"])?, strings(&config["Shell"])?);
     let shell = if shell.is_empty() { vec!["/bin/sh".into(), "-c".into()] } else { shell };
-    let variable = |it: &String| it.split_once('=').map(|it| (it.0.into(), it.1.into()));
+    let variable = |it: &String| it.split_once('=').map(|(key, value)| (key.into(), value.into()));
     let port = |it: String| if it.contains('/') { it } else { it + "/tcp" };
     Ok(Image {
         digest: format!("sha256:{}", sha256(bytes)),

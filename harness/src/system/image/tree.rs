@@ -94,11 +94,13 @@ impl Tree {
             Some(hidden) => return self.hide(&parent.join(std::ffi::OsStr::from_bytes(hidden))),
             None => self.create_parents(parent)?,
         }
+
         _ = path.ancestors().all(|it| self.upper.insert(it.into()));
         if !(matches!(node, Node::Directory) && is_directory(&path)) {
             ensure!(path != self.root, "the root is not a directory");
             remove(&path)?;
         }
+
         match node {
             Node::Directory => {
                 fs::create_dir_all(&path).and_then(|()| chmod(&path, mode & 0o1777 | 0o700))?;
@@ -124,6 +126,7 @@ impl Tree {
             Node::Fifo => nix::unistd::mkfifo(&path, nix::sys::stat::Mode::empty())?,
             Node::Device => return Ok(()),
         }
+
         // A container has a single uid, so the owner must be able to execute every file that any
         // user could execute.
         chmod(&path, mode & 0o777 | if mode & 0o111 == 0 { 0o600 } else { 0o700 })?;

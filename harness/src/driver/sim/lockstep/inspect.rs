@@ -97,7 +97,8 @@ impl Lockstep {
 /// Waits until the processes block.
 fn settle(processes: &[Process]) {
     let began = Instant::now();
-    let runs = |it: &Process| Process::read(it.pid).is_some_and(|it| matches!(it.state, 'R' | 't'));
+    let runs =
+        |it: &Process| Process::read(it.pid).is_some_and(|now| matches!(now.state, 'R' | 't'));
     while processes.iter().any(runs) && began.elapsed() < SETTLE {
         std::thread::sleep(POLL_INTERVAL);
     }

@@ -63,10 +63,10 @@ impl Traced {
     pub(super) fn record_sites(&mut self) {
         let mut coverage = CodeCoverage::default();
         for (image, sites) in self.machine.coverage() {
-            let function = |(it, is_reached): (&Site, bool)| {
+            let function = |(site, is_reached): (&Site, bool)| {
                 let [name, package, file] =
-                    [&it.function, &it.package, &it.file].map(|it| it.to_string());
-                Function::new(name, package, file, it.line, it.bytes, is_reached)
+                    [&site.function, &site.package, &site.file].map(|it| it.to_string());
+                Function::new(name, package, file, site.line, site.bytes, is_reached)
             };
             let functions = sites.filter(|it| it.0.kind == Kind::Entry).map(function).collect();
             let name = image.path.file_name().unwrap_or_default().to_string_lossy();

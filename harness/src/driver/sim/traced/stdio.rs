@@ -24,7 +24,7 @@ impl Traced {
     /// The index of the stdio node that runs this program, if any.
     pub(super) fn stdio_node(&self, program: usize) -> Option<usize> {
         let mut pipes = self.stdio.as_ref()?.pipes.iter();
-        pipes.position(|it| it.as_ref().is_some_and(|it| it.program == program))
+        pipes.position(|it| it.as_ref().is_some_and(|pipe| pipe.program == program))
     }
 
     /// Routes the lines that a node printed.

@@ -237,6 +237,7 @@ impl Supervisor {
                 .ok_or("its network namespace descriptor was not received"),
             false => Ok(None),
         };
+
         let started = match (self.nodes.get(&node), pipes, network) {
             (Some(running), ..) => Err(format!(
                 "{node} still runs as incarnation {} (pid {})",
@@ -246,6 +247,7 @@ impl Supervisor {
             (None, Err(why), _) => Err(why),
             (None, _, Err(why)) => Err(why.to_owned()),
         };
+
         match started {
             Ok((pid, clocks)) => {
                 self.register_clocks(&node, clocks);
@@ -284,6 +286,7 @@ impl Supervisor {
         if running.incarnation != incarnation || running.reaped.is_some() {
             return Err(format!("incarnation {incarnation} of {node} is not running"));
         }
+
         let was_stopped = is_stopped(running.pid);
         let failed = |error: io::Error| format!("cannot {signal} {node}: {error}");
         match signal {
@@ -297,10 +300,12 @@ impl Supervisor {
                 self.kill_descendants(node);
                 signal_group(pid, Signal::KILL).map_err(failed)?;
             }
+
             NodeSignal::Terminate => {
                 running.terminated = true;
                 signal_group(running.pid, running.stop_signal).map_err(failed)?;
             }
+
             NodeSignal::Stop => {
                 signal_group(running.pid, Signal::STOP).map_err(failed)?;
                 let signalled = self.signal_descendants(node, Signal::STOP);
@@ -312,6 +317,7 @@ impl Supervisor {
                     self.confirm_stop(node);
                 }
             }
+
             NodeSignal::Continue => {
                 running.stopping = None;
                 signal_group(running.pid, Signal::CONT).map_err(failed)?;

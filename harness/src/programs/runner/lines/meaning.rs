@@ -122,6 +122,7 @@ impl Examples {
             (&line.refused, error_code::PRECONDITION_FAILED),
         ];
         let failure = signs.into_iter().find(|it| printed.shows(it.0)).map(|it| it.1);
+
         if kind == "read" {
             let is_absent = failure
                 .map_or(self.absent.admit(printed), |it| it == error_code::KEY_DOES_NOT_EXIST);
@@ -133,6 +134,7 @@ impl Examples {
                 None => error(error_code::TIMEOUT),
             };
         }
+
         let indeterminate =
             || error_reply(INDETERMINATE, &format!("outcome unknown, {}", printed.describe()));
         let examples = self.acknowledgements.get(&kind);
@@ -144,6 +146,7 @@ impl Examples {
                 examples.map_or((false, false), |it| (it.admit(printed), it.admit_end_of(printed)))
             }
         };
+
         match failure {
             // A tool may report a failed attempt, and then succeed with another one.
             Some(_) if printed.is_success() && may_be_acknowledged => indeterminate(),
