@@ -104,34 +104,34 @@ pub struct System {
     #[serde(skip)]
     pub variables: BTreeMap<String, Option<String>>,
     /// Commands that initialise a node's data directory.
-    #[serde(default, skip_serializing_if = "Commands::is_empty")]
+    #[serde(default)]
     pub init: Commands,
     /// Additional processes of each node.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(default)]
     pub processes: BTreeMap<String, Process>,
     /// Groups of nodes with their own launch settings.
-    #[serde(default, skip_serializing_if = "Roles::is_empty")]
+    #[serde(default)]
     pub roles: Roles,
     /// The user that the nodes' commands run as.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub user: Option<User>,
     /// Programs that must be installed, and how to install each.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(default)]
     pub requires: BTreeMap<String, String>,
     /// Directories that are searched before `PATH`.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     pub path: Vec<String>,
     /// A command that builds the program before a run.
     #[serde(default)]
     pub build: Vec<String>,
     /// The output of `build`, which is cached.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[serde(default)]
     pub builds: String,
     /// The files and directories whose change triggers a rebuild of `builds`.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     pub build_inputs: Vec<String>,
     /// The part of `command` that `--binary` replaces. Default: `builds`, else the program.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[serde(default)]
     pub binary: String,
     /// Whether nodes get files for the assertions of the Antithesis SDK.
     #[serde(default)]
@@ -146,7 +146,7 @@ pub struct System {
     #[serde(skip)]
     pub upgrade: Option<Upgrade>,
     /// The version under test. `--system NAME@VERSION` overrides it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub version: Option<String>,
     /// The timeout of each build command.
     #[serde(default = "half_an_hour")]
@@ -165,23 +165,23 @@ pub struct System {
     pub env: BTreeMap<String, String>,
     /// Additions to `env`, by the first version that gets them. [`System::load`] merges them into
     /// `env`.
-    #[serde(default, skip_serializing)]
+    #[serde(default)]
     env_since: BTreeMap<String, BTreeMap<String, String>>,
     /// The optional parts of the node contract that the nodes implement, in addition to any that
     /// `describe` lists.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub features: Option<Vec<String>>,
     /// If not empty, the nodes write a partial trace, of which only these events are judged.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     pub trace_events: Vec<String>,
     /// Whether clients use strings or integers as keys; see [`System::keys`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub keys: Option<Keys>,
     /// The nodes' tunable options, in addition to any that `describe` lists.
     #[serde(default)]
     pub options: BTreeMap<String, NodeOption>,
     /// The nodes' fixed election timeouts, which override the requested ones.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub timing: Option<ElectionTimeouts>,
     /// Whether to follow Maelstrom exactly: node ids start at `n0`, and the `init` message has no
     /// extra fields.
@@ -191,55 +191,55 @@ pub struct System {
     #[serde(default)]
     pub terms: Terms,
     /// The ports that nodes listen on. If set, each node gets a network namespace.
-    #[serde(default, skip_serializing_if = "Ports::is_empty")]
+    #[serde(default)]
     pub ports: Ports,
     /// The client program, which translates requests to the product's own protocol.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub client: Option<Client>,
     /// Test commands, as an alternative to a generated workload.
     #[serde(default)]
     pub commands: Option<test_commands::TestCommands>,
     /// Administrative operations that the nemesis can request.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(default)]
     pub action: BTreeMap<String, Action>,
     /// This system's defaults for scenario settings.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub defaults: Option<Box<PartialSettings>>,
     /// Overrides `defaults` in `soak` and `score`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub search_defaults: Option<Box<PartialSettings>>,
     /// The numbers of nodes from which a search draws.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     pub sizes: Vec<u32>,
     /// Strings whose appearance in a node's log is a violation.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     pub alarms: Vec<String>,
     /// Open upstream bugs.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     pub known_bug: Vec<KnownBug>,
     /// A node that exits with one of these strings at the end of its log is restarted.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     pub transient_errors: Vec<String>,
     /// The signal of a graceful shutdown, with placeholders.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub stop_signal: Option<String>,
     /// Templates of files in each node's directory, by path.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(default)]
     pub files: BTreeMap<String, FileTemplate>,
     /// Paths outside the node directories that nodes may share, or keep across a power loss.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     pub outside_paths: Vec<String>,
     /// The definitions of the `{join.NAME}` placeholders, which list the nodes.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(default)]
     pub join: BTreeMap<String, Join>,
     /// Log patterns and decoders that derive trace events from unmodified nodes.
-    #[serde(default, skip_serializing_if = "observer::Observers::is_empty")]
+    #[serde(default)]
     pub observer: observer::Observers,
     /// How membership changes affect processes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub membership: Option<Membership>,
     /// Alternative ways to start a node, for rejoining and recovery.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(default)]
     pub restart: BTreeMap<String, Restart>,
     /// The code in which threads can be stalled, and coverage is measured.
     #[serde(default)]
