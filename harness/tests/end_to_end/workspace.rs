@@ -61,7 +61,7 @@ const LAYERS: &[&str] = &[
     "cli",
 ];
 
-/// Longest source file, in lines.
+/// Longest source file, in non-blank lines.
 const LINES_MAX: usize = 700;
 
 /// Test files that may sleep: polling helpers such as `wait_until`, and programs that exist to sleep.
@@ -269,8 +269,9 @@ fn broken_rules(path: &str, text: &str) -> Vec<(usize, &'static str)> {
             broken.push((at + 1, "wait for a condition, not for a time"));
         }
     }
-    if text.lines().count() > LINES_MAX {
-        broken.push((LINES_MAX + 1, "a file this long does two jobs"));
+    let mut non_blank = text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty());
+    if let Some((at, _)) = non_blank.nth(LINES_MAX) {
+        broken.push((at + 1, "a file this long does two jobs"));
     }
     broken
 }
@@ -312,9 +313,10 @@ fn untidy_sources_are_detected() {
         concat!("#[ig", "nore]"),
         concat!("#[all", "ow(dead_code)]"),
         concat!("std::thread::sl", "eep(second)"),
-        &"\n".repeat(LINES_MAX + 1),
+        &"x\n".repeat(LINES_MAX + 1),
     ] {
         assert_eq!(broken_rules(path, text).len(), 1, "{text:?}");
     }
     assert!(broken_rules("harness/src/x.rs", concat!("std::thread::sl", "eep(x)")).is_empty());
+    assert!(broken_rules(path, &"x\n\n".repeat(LINES_MAX)).is_empty());
 }
