@@ -288,7 +288,7 @@ async fn external_exits_and_signals_are_not_attributed_to_the_guardian() {
         assert!(matches!(scene.next().await, GuardianEvent::Continued { by_us: false, .. }));
 
         // A real-time signal, which has no name, kills the node.
-    // SAFETY: kill takes no pointers.
+        // SAFETY: kill takes no pointers.
         assert_eq!(unsafe { nix::libc::kill(pid, nix::libc::SIGRTMIN()) }, 0);
         let exited = scene.exited().await;
         let expected = ExitStatus::Signal { signal: nix::libc::SIGRTMIN(), core: false };

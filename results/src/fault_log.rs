@@ -2,6 +2,14 @@
 //!
 //! A fault has one `inject`, any number of `evidence` events while it is active, and a `heal`. A
 //! fault that could not be applied has a `skip` instead.
+//!
+//! A [`FaultEvent`] keeps its parameters, trigger and evidence as JSON, so that the keys of other
+//! versions survive. They are read and written as [`FaultParams`], [`Cause`] and [`FaultEvidence`].
+
+mod cause;
+mod counters;
+mod evidence;
+mod params;
 
 use std::path::Path;
 
@@ -9,8 +17,15 @@ use protocol::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 
+pub use cause::{Cause, MatchedEvent};
+pub use counters::FaultCounters;
+pub use evidence::{FaultEvidence, Healing, SkipReason};
+pub use params::{FaultParams, LinkEffect, LinkParams, LinkShape, Members};
+
 use crate::Error;
+use crate::fault_group::Group;
 use crate::json_log::{JsonLog, JsonLogWriter, read_json_log};
+use crate::power_loss::PowerLoss;
 
 /// The version of the `faults.jsonl` format, recorded in `run.json`.
 pub const FAULTS_FORMAT: u32 = 1;
@@ -43,12 +58,10 @@ pub struct FaultEvent {
     /// The target nodes.
     #[serde(default)]
     pub targets: Vec<NodeId>,
-    /// The fault's own parameters, such as a probability or the sides of a partition.
+    /// See [`FaultEvent::parameters`].
     #[serde(default)]
     pub params: Map<String, Json>,
-    /// `schedule`, or `{when, armed_ns, event, late_ns}`: the condition, the workload time at which
-    /// it was armed, the matching event, and the delay until the harness saw that event. `expired`
-    /// marks a fault that was injected because its trigger timed out.
+    /// See [`FaultEvent::cause`].
     #[serde(default)]
     pub trigger: Json,
     /// For an `inject`: the planned duration in nanoseconds.
@@ -58,8 +71,7 @@ pub struct FaultEvent {
     /// elect a different node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<NodeId>,
-    /// The observed effect, such as an exit status, a process state, or counts of cut connections
-    /// and dropped messages; otherwise null. `"effective": false` means that nothing changed.
+    /// See [`FaultEvent::observed`] and [`FaultEvent::healing`].
     #[serde(default)]
     pub evidence: Json,
 }
@@ -81,26 +93,93 @@ impl FaultEvent {
         }
     }
 
-    /// The node whose data directory was replaced, and its first incarnation on the replacement.
-    pub fn replaced_data(&self) -> Option<(NodeId, u32)> {
-        let incarnation = self.evidence["incarnation"].as_u64()?.try_into().ok()?;
-        Some((self.evidence["data_of"].as_str()?.into(), incarnation))
+    /// Sets the trigger.
+    #[must_use]
+    pub fn with_cause(self, cause: &Cause) -> FaultEvent {
+        FaultEvent { trigger: without_nulls(cause), ..self }
     }
 
-    /// Whether this event proves that its fault changed something.
-    pub fn shows_effect(&self) -> bool {
-        // A node is killed before its files are corrupted. Evidence of that kill does not show that
-        // a bit was flipped.
-        let is_preparation =
-            self.fault.starts_with("damage-") && self.evidence.get("node").is_some();
-        let is_preparation = is_preparation
-            || self.fault.starts_with("restart-") && self.evidence.get("node").is_some()
-            || self.fault.starts_with("upgrade-") && self.evidence.get("switched").is_none();
-        self.op == FaultOp::Evidence
-            && !is_preparation
-            && !self.evidence.is_null()
-            && self.evidence.get("effective") != Some(&Json::Bool(false))
+    /// Sets the evidence of an `evidence` or `skip` event.
+    #[must_use]
+    pub fn with_evidence(self, evidence: &FaultEvidence) -> FaultEvent {
+        FaultEvent { evidence: evidence.encode(self.group()), ..self }
     }
+
+    /// Sets the evidence of a `heal` event.
+    #[must_use]
+    pub fn with_healing(self, healing: &Healing) -> FaultEvent {
+        FaultEvent { evidence: without_nulls(healing), ..self }
+    }
+
+    /// The fault's group; `None` for an operator action, or a fault of another version.
+    pub fn group(&self) -> Option<Group> {
+        Group::of_fault(&self.fault)
+    }
+
+    /// The parameters of an `inject` event.
+    pub fn parameters(&self) -> FaultParams {
+        FaultParams::decode(&self.params, self.group())
+    }
+
+    /// The parameters of an `inject` event, which are empty unless the fault acts on links.
+    pub fn link_params(&self) -> LinkParams {
+        match self.parameters() {
+            FaultParams::Links(links) => *links,
+            _ => LinkParams::default(),
+        }
+    }
+
+    /// What made the fault due. An unknown trigger reads as [`Cause::Schedule`].
+    pub fn cause(&self) -> Cause {
+        Cause::deserialize(&self.trigger).unwrap_or_default()
+    }
+
+    /// The evidence of an `evidence` or `skip` event.
+    pub fn observed(&self) -> FaultEvidence {
+        FaultEvidence::decode(&self.evidence, self.group())
+    }
+
+    /// The evidence of a `heal` event.
+    pub fn healing(&self) -> Healing {
+        Healing::deserialize(&self.evidence).unwrap_or_default()
+    }
+
+    /// Why the fault was skipped or aborted, if this event says so.
+    pub fn skip_reason(&self) -> Option<SkipReason> {
+        let FaultEvidence::Abandoned { reason } = self.observed() else { return None };
+        Some(reason)
+    }
+
+    /// The node whose data directory was replaced, and its first incarnation on the replacement.
+    pub fn replaced_data(&self) -> Option<(NodeId, u32)> {
+        match self.observed() {
+            FaultEvidence::DataReplaced { data_of, incarnation }
+            | FaultEvidence::DataRefused { data_of, incarnation, .. } => {
+                Some((data_of, incarnation))
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether this event proves that its fault took effect: see [`FaultEvidence::proves`].
+    pub fn shows_effect(&self) -> bool {
+        self.op == FaultOp::Evidence && self.observed().proves(self.group())
+    }
+}
+
+impl PowerLoss {
+    /// The power loss in a record's evidence.
+    pub fn of(event: &FaultEvent) -> Option<PowerLoss> {
+        let FaultEvidence::Killed { power_loss, .. } = event.observed() else { return None };
+        power_loss
+    }
+}
+
+/// A value's JSON, in which absent fields have no key.
+fn without_nulls(value: &impl Serialize) -> Json {
+    let mut json = serde_json::to_value(value).unwrap_or_default();
+    json.as_object_mut().into_iter().for_each(|fields| fields.retain(|_, it| !it.is_null()));
+    json
 }
 
 /// Writes `faults.jsonl`.
@@ -128,14 +207,56 @@ mod tests {
     }
 
     #[test]
-    fn the_kill_before_a_corruption_is_not_its_effect() {
-        let shows = |fault, evidence| {
-            FaultEvent { evidence, ..FaultEvent::new(0, 0, FaultOp::Evidence, fault) }
-                .shows_effect()
-        };
-        let killed = serde_json::json!({ "effective": true, "node": "n1", "exit": "SIGKILL" });
-        assert!(shows("kill-one", killed.clone()) && !shows("damage-one", killed));
-        assert!(shows("damage-one", serde_json::json!({ "effective": true, "files_of": "n1" })));
+    fn stored_evidence_round_trips_and_proves_only_its_own_faults() {
+        let faults = Group::ALL.iter().map(|it| it.name()).chain(["action-compact"]);
+        for (proven, is_change, keys) in [
+            ("kill", true, r#""node":"n1","exit":"signal 9""#),
+            ("pause", true, r#""node":"n1","state":"T""#),
+            ("process", true, r#""node":"n1","process":"db","signal":"SIGKILL""#),
+            ("damage", true, r#""files_of":"n1","truncated":{"size":1}"#),
+            ("", false, r#""files_of":"n1","flipped":null"#),
+            ("damage disk", true, r#""refused_by":"n1","exit":"1""#),
+            ("restart", true, r#""refused_by":"n1","exit":"1","data_of":"n1","incarnation":2"#),
+            ("restart", true, r#""crashed":"n1","incarnation":2"#),
+            ("upgrade", true, r#""switched":"n1","incarnation":2"#),
+            ("", false, r#""thread_of":"n1""#),
+            ("", false, r#""liar":"n1","lies":0"#),
+            ("transfer", true, r#""leads":"n1","said_by":"n2""#),
+            ("membership", true, r#""members":{"voters":["n1"]},"said_by":"n2""#),
+            ("membership action-compact", true, r#""stop_node":"n1""#),
+            ("action-compact", true, r#""said_by":"n2""#),
+            ("", false, r#""reason":"the time for faults was over before it came""#),
+        ] {
+            let evidence: Json = format!(r#"{{"effective":{is_change},{keys}}}"#).parse().unwrap();
+            let of = |fault: &str| FaultEvent {
+                fault: fault.into(),
+                evidence: evidence.clone(),
+                ..sample()
+            };
+            assert_eq!(sample().with_evidence(&of("kill").observed()).evidence, evidence);
+            let shown = Vec::from_iter(faults.clone().filter(|it| of(it).shows_effect()));
+            assert_eq!(shown.join(" "), proven, "{keys}");
+        }
+    }
+
+    #[test]
+    fn unknown_evidence_needs_a_claim_and_unknown_keys_survive() {
+        for (evidence, shows) in [
+            (r#"{"note":1}"#, false),
+            (r#"{"effective":true,"note":1}"#, true),
+            (r#"{"effective":false,"exit":"signal 9","node":"n1"}"#, false),
+            (r#"{"effective":true,"exit":"signal 9","node":"n1","note":1}"#, true),
+        ] {
+            let line = format!(
+                r#"{{"id":4,"time":1,"op":"evidence","fault":"kill-one","targets":[],"params":{{"a":1}},"trigger":{{"b":1,"episode":2}},"evidence":{evidence}}}"#
+            );
+            let event: FaultEvent = serde_json::from_str(&line).unwrap();
+            assert_eq!(
+                (event.shows_effect(), event.cause()),
+                (shows, Cause::Episode { episode: 2 })
+            );
+            assert_eq!(serde_json::to_string(&event).unwrap(), line);
+        }
     }
 
     #[test]

@@ -60,6 +60,7 @@ mod lines;
 mod shown;
 mod time_scan;
 mod toml_file;
+mod trigger;
 
 #[expect(deprecated, reason = "the released paths")]
 pub use compat::names::{carried, excused, sightings};

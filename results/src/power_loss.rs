@@ -6,7 +6,6 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::Error;
-use crate::fault_log::FaultEvent;
 
 /// The key of a [`PowerLoss`] in a kill's evidence, and of its summary in a verdict's `stats`.
 pub const KEY: &str = "power_loss";
@@ -34,13 +33,6 @@ pub struct PowerLoss {
     pub lost: Vec<String>,
     /// Files that were left intact, with the reason.
     pub not_covered: Vec<String>,
-}
-
-impl PowerLoss {
-    /// The power loss in a record's evidence.
-    pub fn of(event: &FaultEvent) -> Option<PowerLoss> {
-        PowerLoss::deserialize(event.evidence.get(KEY)?).ok()
-    }
 }
 
 impl fmt::Display for DiskModel {

@@ -16,8 +16,8 @@ use serde_json::{Map, Value as Json};
 #[expect(deprecated, reason = "a released path")]
 pub use compat::{Expect, FaultScript, OpScript, Trigger, fault_scripts};
 
-use crate::fault_log::{FaultEvent, FaultOp};
-use crate::link::Link;
+use crate::fault_log::{Cause, FaultEvent, FaultOp};
+pub use crate::trigger::{EventTrigger, Point};
 use crate::{Error, Span};
 
 /// The first default id of scripted faults, above the ids of random faults.
@@ -82,54 +82,6 @@ impl Roles {
 
 fn is_zero_span(span: &Span) -> bool {
     span.0.is_zero()
-}
-
-/// A condition on trace events, messages or sites. The trigger fires at an event that matches it.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
-pub struct EventTrigger {
-    /// A named moment, such as `leader-elected`, in place of `trace` or `message`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub moment: Option<String>,
-    /// A trace event with this `ev`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub trace: Option<String>,
-    /// A message of this type; `*` matches any.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub message: Option<String>,
-    /// A thread reaches the site of this name, which `whitewater list sites` finds.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub site: Option<String>,
-    /// The node of the trace event or the site; absent: any.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub node: Option<NodeId>,
-    /// The message's link, such as `n1->n3`; either end may be `*`. Absent: any.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub link: Option<String>,
-    /// Whether the trigger fires when the message is sent or when it arrives.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub point: Option<Point>,
-    /// Constraints on the trace event's fields: an exact value, or `{ min = 5 }`.
-    #[serde(rename = "where", skip_serializing_if = "Map::is_empty")]
-    pub fields: Map<String, Json>,
-    /// Fires at the nth matching event. Default: 1.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub count: Option<u32>,
-    /// A delay after the event.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub after: Option<Span>,
-}
-
-/// A point in the delivery of a message.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Point {
-    /// The sender has sent it.
-    #[default]
-    Sent,
-    /// It is about to be delivered.
-    Arriving,
 }
 
 /// An operation for a client to invoke.
@@ -239,44 +191,6 @@ impl ScriptedFault {
     }
 }
 
-impl EventTrigger {
-    /// Checks that the trigger names exactly one type of event, and sets only fields that apply to
-    /// that type.
-    ///
-    /// # Errors
-    /// [`Error::Setting`].
-    pub fn validate(&self) -> Result<(), Error> {
-        let given = || format!("when = {}", serde_json::json!(self));
-        let kinds = [&self.moment, &self.trace, &self.message, &self.site];
-        if kinds.iter().filter(|kind| kind.is_some()).count() != 1 {
-            let wanted = "a condition: it names one of `moment`, `trace`, `message`, `site`";
-            return Err(Error::setting(&given(), wanted));
-        }
-        if let Some(link) = &self.link
-            && Link::parse(link).is_none()
-        {
-            return Err(Error::setting(link, "a link such as `n1->n3`, `*->n3` or `c0->*`"));
-        }
-        if self.trace.is_some() && (self.link.is_some() || self.point.is_some()) {
-            let wanted = "a condition: a trace event has a `node`, no `link` and no `point`";
-            return Err(Error::setting(&given(), wanted));
-        }
-        if self.message.is_some() && (self.node.is_some() || !self.fields.is_empty()) {
-            let wanted = "a condition: a message has a `link`, no `node` and no `where`";
-            return Err(Error::setting(&given(), wanted));
-        }
-        let is_filtered = self.link.is_some() || self.point.is_some() || !self.fields.is_empty();
-        if self.site.as_ref().is_some_and(|site| site.is_empty() || is_filtered) {
-            let wanted = "a condition: a site has a name, and no `link`, `point` or `where`";
-            return Err(Error::setting(&given(), wanted));
-        }
-        if self.count == Some(0) {
-            return Err(Error::setting(&given(), "a condition: `count` must be at least 1"));
-        }
-        Ok(())
-    }
-}
-
 /// The extra time for which a replayed fault waits for its trigger.
 const TRIGGER_SLACK: Duration = Duration::from_millis(500);
 
@@ -301,13 +215,12 @@ pub fn scripted_faults(events: &[FaultEvent], ready_ns: u64) -> Vec<ScriptedFaul
         .iter()
         .filter(|event| event.op == FaultOp::Inject)
         .map(|event| {
-            let mut when: Option<EventTrigger> = event
-                .trigger
-                .get("when")
-                .filter(|_| event.trigger.get("expired").is_none())
-                .and_then(|when| serde_json::from_value(when.clone()).ok());
-            let mut armed_ns =
-                when.as_ref().and(event.trigger.get("armed_ns")).and_then(Json::as_u64);
+            let (mut when, mut armed_ns, actor) = match event.cause() {
+                Cause::Fired { when, armed_ns, event, .. } => {
+                    (Some(*when), armed_ns, event.actor())
+                }
+                _ => (None, None, None),
+            };
 
             let injected_ns = event.time.saturating_sub(ready_ns);
             if let (Some(when), Some(armed)) = (&mut when, &mut armed_ns)
@@ -332,7 +245,7 @@ pub fn scripted_faults(events: &[FaultEvent], ready_ns: u64) -> Vec<ScriptedFaul
             // These faults destroy data. They keep their recorded targets, whichever node fires the
             // trigger in a replay, so that data loss stays confined to the same minority of nodes.
             let loses_data = matches!(event.fault.as_str(), "restart-empty" | "restart-stale");
-            let node = actor(&event.trigger).filter(|_| !loses_data);
+            let node = actor.filter(|_| !loses_data);
 
             ScriptedFault {
                 id: u32::try_from(event.id).ok(),
@@ -347,16 +260,6 @@ pub fn scripted_faults(events: &[FaultEvent], ready_ns: u64) -> Vec<ScriptedFaul
             }
         })
         .collect()
-}
-
-/// The node of the event that triggered a recorded fault.
-fn actor(trigger: &Json) -> Option<NodeId> {
-    let event = trigger.get("event")?;
-    let text = |field: &str| event.get(field).and_then(Json::as_str);
-    let Some(Link { from, to }) = text("link").and_then(Link::parse) else {
-        return text("node").map(NodeId::new);
-    };
-    Some(if text("point") == Some("arriving") { to } else { from })
 }
 
 #[cfg(test)]

@@ -106,7 +106,7 @@ pub fn read_samples_under(path: &Path, faults: &[FaultEvent]) -> Result<Samples,
     let (mut samples, mut resets) = (Samples::default(), BTreeMap::new());
     for record in read_status_log(path)? {
         while let Some(kill) = kills.next_if(|it| it.time <= record.time) {
-            let killed = kill.evidence["node"].as_str().map(NodeId::new);
+            let killed = kill.observed().signalled_node().cloned();
             // Reset the comparison before each of the next two samples, because the first may be a
             // late reply from the old process.
             resets.extend(kill.targets.iter().cloned().chain(killed).map(|node| (node, 2)));

@@ -106,8 +106,7 @@ pub fn check(activity: &Activity, min_ok: u64) -> Check {
 
 /// Counts the events of each kind of fault, sorted by name.
 ///
-/// An `evidence` event whose evidence is null or `{"effective": false}` shows no effect. A
-/// fault with several effects counts once.
+/// A fault is effective if any of its events [shows an effect](FaultEvent::shows_effect).
 pub fn count_faults<'a>(events: impl IntoIterator<Item = &'a FaultEvent>) -> Vec<FaultCount> {
     let mut counts: BTreeMap<&str, FaultCount> = BTreeMap::new();
     let mut effective = std::collections::BTreeSet::new();

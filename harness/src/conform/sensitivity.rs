@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use results::fault_log::FaultEvidence;
 use results::fault_log::{FaultEvent, read_fault_log};
 use results::verdict::Overall;
 use results::{Check, CheckVerdict, PartialSettings, RunDir, RunVerdict, Settings, Span};
@@ -181,7 +182,7 @@ fn outcome_of(
     };
     // A node that exits on replaced data gets its own back.
     let is_undone = |it: &FaultEvent| {
-        it.evidence.get("refused_by").is_some() || it.evidence["effective"] == false
+        matches!(it.observed(), FaultEvidence::DataRefused { .. } | FaultEvidence::Abandoned { .. })
     };
     let noticed = Vec::from_iter(verdict.checks.iter().filter(is_noticed).map(|it| &*it.name));
     match verdict.verdict {

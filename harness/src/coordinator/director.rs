@@ -11,6 +11,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use protocol::NodeId;
+use results::fault_log::Cause;
 use results::scenario::{Aftermath, Episode};
 use results::script::EventTrigger;
 use serde_json::{Value as Json, json};
@@ -21,7 +22,7 @@ use super::Plan;
 use super::event::{Action, Nanos, Note, nanos};
 use crate::nemesis::episode::{
     self, IDLE, Log, Menu, Outage, Played, RECOVERIES, REQUEST, RESTARTS, Recovery, SURVEY, Scales,
-    TRANSFER, TRIGGER_KEY, Victim,
+    TRANSFER, Victim,
 };
 use crate::nemesis::moments::{Condition, Seen};
 use crate::nemesis::{FaultKind, stall};
@@ -232,10 +233,14 @@ impl Director {
         if let Seen::Site(visit) = seen
             && let Some((condition, armed)) = self.play.trap.take_if(|it| it.0.sees(seen))
         {
-            let mut cause = self.cause();
-            (cause["armed_ns"], cause["event"]) = (json!(armed - self.began), json!(visit));
-            self.play.hit =
-                Some(Hit { node: visit.node.clone(), trigger: Some(condition.trigger), cause });
+            let cause = Cause::Fired {
+                when: condition.trigger.into(),
+                armed_ns: Some(armed - self.began),
+                event: seen.describe(),
+                late_ns: None,
+                episode: Some(self.log.played.len() + 1),
+            };
+            self.play.hit = Some(Hit { node: visit.node.clone(), cause });
         }
     }
 
@@ -247,7 +252,7 @@ impl Director {
         if record.episode.point.is_none() {
             record.points.insert(point);
         } else if record.episode.point == Some(point) {
-            *hit = node.clone().map(|node| Hit { node, trigger: None, cause });
+            *hit = node.clone().map(|node| Hit { node, cause });
             self.race(cluster);
         }
     }
@@ -284,8 +289,8 @@ impl Director {
     }
 
     /// The recorded trigger of the current episode's faults. Episodes count from 1.
-    fn cause(&self) -> Json {
-        json!({ TRIGGER_KEY: self.log.played.len() + 1 })
+    fn cause(&self) -> Cause {
+        Cause::Episode { episode: self.log.played.len() + 1 }
     }
 
     pub fn next_wakeup(&self, now: Nanos) -> Option<Nanos> {
@@ -390,7 +395,7 @@ impl Director {
             let (rivals, menu) = (&self.play.record.episode.rivals, &self.log.menu);
             let fault = rivals.iter().find_map(|name| self.kind(name));
             let kinds = rivals.iter().filter(|it| menu.operations.contains(*it)).cloned().collect();
-            let site = hit.trigger.as_ref().and_then(|it| it.site.as_deref());
+            let site = hit.cause.site();
             let may_stall = self.kind(stall::KIND.name).is_some()
                 && site.is_some_and(|it| !episode::is_send_point(it));
             let (means, draw) = ((self.scales, may_stall), &mut self.play.draw);

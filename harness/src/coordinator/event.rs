@@ -7,6 +7,7 @@ use protocol::NodeId;
 use protocol::any::{AnyReply, AnyRequest};
 use protocol::message::{RaftStatus, Status};
 use results::fault_log::FaultEvent;
+use results::fault_log::FaultEvidence;
 use results::script::Point;
 use serde_json::Value as Json;
 
@@ -23,7 +24,7 @@ pub use crate::time::{Nanos, nanos};
 pub type ClientIndex = usize;
 
 /// A fault, and the evidence of its effect for the fault log.
-pub type Evidence = (FaultId, Json);
+pub type Evidence = (FaultId, FaultEvidence);
 
 /// The name of a client in messages and link rules.
 pub fn client_name(client: ClientIndex) -> NodeId {
@@ -186,13 +187,8 @@ pub enum Event {
     ClockSet { node: NodeId, clock: ClockSetting },
     /// Disk faults took effect.
     DiskHits(Vec<DiskHit>),
-    /// A node's file was corrupted.
-    Damaged {
-        node: NodeId,
-        fault: FaultId,
-        /// A description for the fault log; `None` if no file was large enough.
-        what: Option<Json>,
-    },
+    /// A node's file was corrupted, unless no file was large enough.
+    Damaged { node: NodeId, fault: FaultId, evidence: FaultEvidence },
     /// A probe of the host: the lateness of a timer or the duration of a small fsync, whichever is
     /// longer.
     Probed { late: Nanos },

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use protocol::NodeId;
+use results::fault_log::FaultEvidence;
 
 use super::Coordinator;
 use super::event::{Action, Culprit, Ending, Nanos, Note, nanos};
@@ -101,7 +102,9 @@ impl Coordinator {
         let is_memory_fault = !self.nodes.byzantine.contains(&node)
             && crash_log::is_memory_fault(status, &log_tail, self.nodes.has_corrupt_files(&node));
         if let Some(fault) = self.nodes.stopped_by_storage(&node, incarnation, out) {
-            self.faults.refused(&node, fault, &status.to_string(), now, out);
+            let evidence =
+                FaultEvidence::Refused { refused_by: node.clone(), exit: status.to_string() };
+            self.faults.evidence(fault, now, &evidence, out);
             if !matches!(self.phase, Phase::Stopping { .. }) {
                 self.nodes.start_if_free(&node, out);
             }

@@ -2,6 +2,7 @@
 
 mod directed;
 mod evidence;
+mod injection;
 mod planning;
 mod quiet;
 mod records;
@@ -18,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use checker::families::Confirmation;
 use protocol::NodeId;
 use results::fault_group::Group;
-use results::fault_log::FaultOp;
+use results::fault_log::{FaultEvent, FaultOp, Healing, SkipReason};
 use results::scenario::Branch;
 use results::script::ScriptedFault;
 use serde_json::{Value as Json, json};
@@ -42,13 +43,9 @@ use crate::nemesis::stall::{self, Stalls};
 use crate::nemesis::twins::Rounds;
 use crate::nemesis::{self, FaultAction, FaultKind, NodeView, Restart, Skip};
 use crate::net::{Effect, FaultId, Link, LinkTable};
-use records::{event_of, record, skip};
+use records::{event_of, skip};
 use source::Source;
 use stalls::{Traps, unreached};
-
-/// The share of faults that trigger a rush: all idle clients invoke an operation at the injection.
-/// A write that a node accepts just as it is cut off ends up in no other node's log.
-const RUSH_SHARE: f64 = 0.4;
 
 /// Names of random streams.
 const CHOICES: &str = "nemesis";
@@ -303,7 +300,7 @@ impl Faults {
         self.advance_traps(now, out);
         while let Some(pending) = self.queue.pop_due(now) {
             if let Some(why) = self.why_withheld(&pending, now) {
-                skip(&pending, now, why, out);
+                out.push(skip(pending, now, SkipReason::Other(why.to_owned())));
                 continue;
             }
             let may_wait = pending.postponed < nanos(limits::TURN_TIMEOUT);
@@ -374,7 +371,7 @@ impl Faults {
     pub fn close(&mut self, now: Nanos, out: &mut Vec<Action>) {
         for pending in self.queue.clear() {
             out.extend(unreached(pending.kind, pending.awaited_site()));
-            skip(&pending, now, Skip::TOO_LATE, out);
+            out.push(skip(pending, now, SkipReason::TooLate));
         }
         self.close_traps(now, stall::UNREACHED, out);
         self.is_closed = true;
@@ -404,203 +401,32 @@ impl Faults {
             if !fault.links.is_empty() {
                 out.push(Action::Count(id));
             }
-            let evidence = json!({ "ended": "with the run" });
-            let targets = fault.targets;
-            out.push(record(id, now, FaultOp::Heal, fault.kind, targets, Json::Null, evidence));
-            self.keep_healed(id, fault.kind);
+            let ended = Some("with the run".to_owned());
+            self.record_heal(
+                id,
+                fault,
+                now,
+                &update!(Healing { ended, ..Healing::default() }),
+                out,
+            );
         }
     }
 
-    /// Remembers a bounded number of healed faults, since late evidence arrives soon or never.
-    fn keep_healed(&mut self, id: FaultId, kind: &'static FaultKind) {
-        self.healed.push_back((id, kind));
-        if self.healed.len() > limits::HEALED_KEPT {
-            self.healed.pop_front();
-        }
-    }
-
-    fn inject(
+    fn record_heal(
         &mut self,
-        mut pending: PendingFault,
+        id: FaultId,
+        fault: ActiveFault,
         now: Nanos,
-        nodes: &mut Nodes,
+        healing: &Healing,
         out: &mut Vec<Action>,
     ) {
-        let (id, kind) = (pending.id, pending.kind);
-        let expired = pending.cause.get("expired").and(pending.cause["when"]["site"].as_str());
-        out.extend(unreached(kind, expired));
-        let view = nodes.view();
-        let leader = nodes.leader().map(|at| view[at].id.clone());
-        // Remapping roles could swap a correct node with a Byzantine one.
-        if nodes.byzantine.originals.is_empty() {
-            pending.recast(&view, leader.as_ref());
-        }
-        if let Some(turn) = pending.turn {
-            let mut draw = self.choices.at(u64::from(id.0));
-            pending.targets = nodes.next_in_turn(turn, &mut draw);
-        }
-        let plan = self.plan(&pending, &view, nodes);
-        let plan = plan.and_then(|plan| self.admit_restart(plan, &pending, nodes));
-        let plan = match plan.and_then(|plan| self.limit_corruption(plan, &pending, nodes)) {
-            Ok(plan) => plan,
-            Err(Skip(why)) => return skip(&pending, now, &why, out),
-        };
-        let impact = match self.admit(kind, &plan, nodes) {
-            Ok(impact) => impact,
-            Err(Skip(why)) => return skip(&pending, now, &why, out),
-        };
-        storage::mark_corrupt(&plan, nodes);
-        let flap = Flap::begin(kind, &plan.params, now);
-        let rounds = Rounds::begin(kind, &plan.params, now);
-        // Write-ahead: the record is flushed before the fault is applied, so that it survives a
-        // crash that the fault causes.
-        let targets = plan.targets.clone();
-        let is_rival = nemesis::stall::is_rival(&pending.cause)
-            && self.active.values().any(|it| nemesis::stall::is_stall(it.kind));
-        let (params, cause) = (Json::Object(plan.params), pending.cause);
-        let mut event = event_of(id, now, FaultOp::Inject, kind, targets, params, Json::Null);
-        event.trigger = cause;
-        // If an event may end the fault early, its duration is not known yet, and is recorded only
-        // when the fault is healed.
-        let ends_early = pending.ends_with.is_some()
-            || pending.stage_end.is_some()
-            || pending.turn == Some(Turn::First);
-        event.lasts_ns = pending.lasts.filter(|_| !ends_early);
-        // A replay must upgrade or erase the same nodes, even if a different node is the leader in
-        // the replay.
-        let has_fixed_targets = matches!(
-            plan.action,
-            FaultAction::Restart(_, Restart::Switch { .. } | Restart::Empty | Restart::Stale)
-        );
-        event.leader = leader.filter(|_| !self.is_deterministic && !has_fixed_targets);
-        out.push(Action::Fault(event));
-        out.push(Action::Flush);
-        let mut links = Vec::new();
-        let mut clocks = Vec::new();
-        let mut damage = None;
-        self.queue.injected(
-            now,
-            id,
-            main_target(&plan.action, &plan.targets, &view, nodes.leader()),
-        );
-        self.triggers_rush |= self.source.heuristics.has(Heuristic::Rush)
-            && self.rushes.at(u64::from(id.0)).chance(RUSH_SHARE);
-        let needs_request = matches!(
-            plan.action,
-            FaultAction::Transfer(_)
-                | FaultAction::Members(_)
-                | FaultAction::Act(_)
-                | FaultAction::Lie(..)
-        );
-        match plan.action {
-            FaultAction::Kill(targets) => {
-                for node in &targets {
-                    nodes.kill(node, id, out);
-                }
-            }
-            FaultAction::Damage(targets, place) => {
-                damage = Some(place);
-                for node in &targets {
-                    nodes.kill(node, id, out);
-                }
-            }
-            FaultAction::Disk(targets, fault) => {
-                out.extend(targets.into_iter().map(|node| Action::FailDisk { node, id, fault }));
-            }
-            FaultAction::Halt(targets, point) => {
-                for node in &targets {
-                    nodes.halt(node, point, id, out);
-                }
-            }
-            FaultAction::Pause(targets) => {
-                for node in &targets {
-                    nodes.pause(node, id, out);
-                }
-            }
-            FaultAction::Stall(node, bursts) => {
-                let times = bursts.iter().map(|after| now.saturating_add(nanos(after.0)));
-                self.traps.bursts.extend(times.map(|at| (at, node.clone())));
-                out.push(Action::Stall { node, fault: id });
-            }
-            FaultAction::Process(targets, process, hit) => {
-                for node in &targets {
-                    nodes.hit_process(node, &process, (id, hit), out);
-                }
-            }
-            FaultAction::Clock(targets, setting) => {
-                clocks = targets.into_iter().map(|node| (node, setting)).collect();
-                for (node, clock) in clocks.iter().cloned() {
-                    out.push(Action::SetClock { node, clock });
-                }
-            }
-            FaultAction::Restart(targets, how) => {
-                for node in targets {
-                    self.restarts.begin(id, kind.name, node, how, now);
-                }
-            }
-            FaultAction::Lie(targets, seed) => {
-                targets
-                    .into_iter()
-                    .for_each(|node| self.operator.lie_requests.begin(id, node, seed));
-            }
-            FaultAction::Links(changes) => links = changes,
-            FaultAction::Transfer(to) => self.operator.transfer(id, to),
-            FaultAction::Members(steps) => {
-                self.operator.change_members(id, steps);
-                if let Some(node) = nemesis::stage::asked(&pending.params) {
-                    self.operator.direct(now, id, &node);
-                }
-            }
-            FaultAction::Act(node) => self.operator.act(id, request(kind), Json::Null, node),
-        }
-        let has_links = !links.is_empty();
-        if is_rival {
-            self.operator.prefer(id);
-        }
-        let (ends_with, turn) = (pending.ends_with, pending.turn);
-        let until = pending.lasts.map_or(Nanos::MAX, |lasts| now.saturating_add(lasts));
-        let effect_state = if has_links || needs_request {
-            EffectState::Unobserved
-        } else {
-            EffectState::Observed
-        };
-        let effect_state = match kind.group {
-            Some(Group::Disk) => EffectState::NoDiskHit,
-            // A request injected during a stall matters only within that stall. Bound its
-            // extension, so that it does not delay later requests.
-            _ if is_rival && needs_request => {
-                EffectState::ExtendedUntil(until.saturating_add(nanos(limits::OPERATOR_TIMEOUT)))
-            }
-            _ => effect_state,
-        };
-        let targets = plan.targets;
-        let fault = ActiveFault {
-            kind,
-            since: now,
-            until: pending.stage_end.unwrap_or(until),
-            stage_end: pending.stage_end,
-            effect_state,
-            flap,
-            rounds,
-            impact,
-            targets,
-            links,
-            clocks,
-            damage,
-            ends_with,
-            turn,
-        };
-        self.active.insert(id, fault);
-        if has_links {
-            out.push(Action::PublishLinks(self.table()));
-        }
-        if turn == Some(Turn::Leader) {
-            // The first victim of the rolling crash restarts now.
-            let is_first = |fault: &ActiveFault| fault.turn == Some(Turn::First);
-            let first = self.active.iter().find(|(_, fault)| is_first(fault)).map(|(id, _)| *id);
-            if let Some(first) = first {
-                self.heal(first, now, nodes, out);
-            }
+        let event = event_of(id, now, FaultOp::Heal, fault.kind).with_healing(healing);
+        out.push(Action::Fault(FaultEvent { targets: fault.targets, ..event }));
+
+        // Only a few are remembered, since late evidence arrives soon or never.
+        self.healed.push_back((id, fault.kind));
+        if self.healed.len() > limits::HEALED_KEPT {
+            self.healed.pop_front();
         }
     }
 
@@ -613,7 +439,7 @@ impl Faults {
             out.push(Action::PublishLinks(self.table()));
             out.push(Action::Count(id));
         }
-        for (node, _) in fault.clocks {
+        for (node, _) in fault.clocks.iter().cloned() {
             // Another clock fault may still be active on this node.
             let others = self.active.values().flat_map(|fault| &fault.clocks);
             let mut setting =
@@ -633,22 +459,16 @@ impl Faults {
                 out.push(Action::Damage { node: node.id.clone(), fault: id, damage });
             }
         }
+
         let (continued, restarted) = nodes.release(id, out);
-        let mut evidence = json!({});
-        if let Some(why) = self.operator.cancel(id) {
-            evidence["in_vain"] = json!(why);
-        }
-        if let Some(flap) = fault.flap {
-            evidence["outages"] = json!(flap.outages);
-        }
-        if !continued.is_empty() {
-            evidence["continued"] = json!(continued);
-        }
-        if !restarted.is_empty() {
-            evidence["restarted"] = json!(restarted);
-        }
-        out.push(record(id, now, FaultOp::Heal, fault.kind, fault.targets, Json::Null, evidence));
-        self.keep_healed(id, fault.kind);
+        let healing = update!(Healing {
+            in_vain: self.operator.cancel(id),
+            outages: fault.flap.map(|flap| flap.outages),
+            continued: Some(continued).filter(|it| !it.is_empty()),
+            restarted: Some(restarted).filter(|it| !it.is_empty()),
+            ..Healing::default()
+        });
+        self.record_heal(id, fault, now, &healing, out);
     }
 
     /// The link rules of all active faults.
@@ -664,17 +484,4 @@ impl Faults {
         }
         table
     }
-}
-
-/// A fault's main target: the leader if the fault affects it, else the first target.
-fn main_target(
-    action: &FaultAction,
-    targets: &[NodeId],
-    nodes: &[NodeView],
-    leader: Option<usize>,
-) -> Option<NodeId> {
-    let leader = leader.map(|at| &nodes[at].id);
-    let is_leaders = matches!(action, FaultAction::Transfer(_) | FaultAction::Members(_));
-    let led = leader.filter(|leader| is_leaders || targets.contains(leader));
-    led.or(targets.first()).cloned()
 }

@@ -6,6 +6,7 @@
 
 use protocol::NodeId;
 use protocol::any::AnyRequest;
+use results::fault_log::FaultEvidence;
 use serde_json::{Map, Value as Json, json};
 
 use super::event::Evidence;
@@ -84,7 +85,7 @@ impl LieRequests {
             (State::Stopping, "stop_lying_ok") => {
                 let lies = body.get("lies").and_then(Json::as_u64).unwrap_or(0);
                 if lies > 0 || liar.is_over {
-                    let evidence = json!({ "effective": lies > 0, "liar": node, "lies": lies });
+                    let evidence = FaultEvidence::Lied { liar: node.clone(), lies };
                     return Some((self.0.remove(at).fault, evidence));
                 }
                 (liar.state, liar.seed) = (State::Starting, liar.seed.wrapping_add(1));
@@ -121,7 +122,7 @@ mod tests {
         assert_eq!(answer(&mut lie_requests, "stop_lying", 0), None);
         answer(&mut lie_requests, "lie", 0);
         lie_requests.request_counts(FAULT);
-        let evidence = json!({ "effective": true, "liar": "n2", "lies": 4 });
+        let evidence = FaultEvidence::Lied { liar: "n2".into(), lies: 4 };
         assert_eq!(answer(&mut lie_requests, "stop_lying", 4), Some((FAULT, evidence)));
         assert!(lie_requests.nodes().is_empty());
     }
@@ -132,7 +133,7 @@ mod tests {
         ["n1", "n2"].into_iter().for_each(|node| lie_requests.begin(FAULT, node.into(), 7));
         lie_requests.end(FAULT);
         lie_requests.exited(&"n1".into());
-        assert_eq!(answer(&mut lie_requests, "stop_lying", 0).unwrap().1["effective"], false);
+        assert!(!answer(&mut lie_requests, "stop_lying", 0).unwrap().1.is_change(None));
         assert!(lie_requests.pending_request(0).is_none());
     }
 }

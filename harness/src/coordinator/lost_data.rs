@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use protocol::NodeId;
-use results::fault_log::{FaultEvent, FaultOp};
-use serde_json::json;
+use results::fault_log::{FaultEvent, FaultEvidence, FaultOp};
 
 use super::event::{Action, Change, DataChange, Nanos, nanos};
 use super::nodes::{Node, Nodes, highest_commit};
@@ -37,10 +36,9 @@ impl LostData {
         now: Nanos,
         out: &mut Vec<Action>,
     ) {
-        let evidence = FaultEvent {
-            evidence: json!({ "effective": true, "data_of": node.id, "incarnation": node.incarnation }),
-            ..FaultEvent::new(id.0.into(), now, FaultOp::Evidence, name)
-        };
+        let (data_of, incarnation) = (node.id.clone(), node.incarnation);
+        let evidence = FaultEvent::new(id.0.into(), now, FaultOp::Evidence, name)
+            .with_evidence(&FaultEvidence::DataReplaced { data_of, incarnation });
         apply(&node.id, change, evidence.clone(), out);
         self.unaccepted.insert(node.id.clone(), Replacement { evidence, commit: None });
     }
@@ -72,16 +70,14 @@ impl LostData {
     ) -> bool {
         let Some(replaced) = self.unaccepted.remove(node) else { return false };
         out.push(Action::Excuse { node: node.clone(), incarnation });
-        let evidence = json!({
-            "effective": true, "refused_by": node, "exit": status,
-            "data_of": node, "incarnation": incarnation + 1,
-        });
-        apply(
-            node,
-            DataChange::Restore,
-            FaultEvent { time: now, evidence, ..replaced.evidence },
-            out,
-        );
+        let evidence = FaultEvidence::DataRefused {
+            refused_by: node.clone(),
+            exit: status.to_owned(),
+            data_of: node.clone(),
+            incarnation: incarnation + 1,
+        };
+        let event = FaultEvent { time: now, ..replaced.evidence }.with_evidence(&evidence);
+        apply(node, DataChange::Restore, event, out);
         true
     }
 }

@@ -51,6 +51,8 @@ use checker::families::{Confirmation, Family};
 use protocol::NodeId;
 use protocol::any::AnyReply;
 use protocol::launch::Timing;
+use results::fault_group::Group;
+use results::fault_log::FaultEvidence;
 use results::scenario::Branch;
 use tracer::SiteWatch;
 use workloads::generator::Generators;
@@ -579,7 +581,8 @@ impl Coordinator {
             Event::Surveyed(points) => self.director.iter_mut().for_each(|it| it.surveyed(&points)),
             Event::NoSites(why) => self.faults.close_traps(now, &why, out),
             Event::Stalled { node, fault, is_held } => {
-                self.faults.stalled((&node, fault), is_held, now, out);
+                let evidence = FaultEvidence::Stalled { thread_of: node, effective: is_held };
+                self.faults.record_evidence(Some((fault, evidence)), now, out);
             }
             Event::ClockSet { node, clock } => self.faults.clock_set(&node, clock, now, out),
             Event::DiskHits(hits) => {
@@ -587,11 +590,11 @@ impl Coordinator {
                     self.faults.disk_hit(hit, now, &mut self.nodes, out);
                 }
             }
-            Event::Damaged { node, fault, what } => {
-                if what.is_some() {
+            Event::Damaged { node, fault, evidence } => {
+                if evidence.proves(Some(Group::Damage)) {
                     self.nodes.damaged(&node, fault);
                 }
-                self.faults.damaged(&node, fault, what, now, out);
+                self.faults.evidence(fault, now, &evidence, out);
             }
             Event::Probed { late } => {
                 if let Some(load) = &mut self.host_load {

@@ -17,6 +17,7 @@ use protocol::any::AnyRequest;
 use protocol::error_code;
 use protocol::launch::Timing;
 use protocol::message::{Reply, Request};
+use results::fault_log::FaultEvidence;
 use serde::Deserialize as _;
 use serde_json::{Map, Value as Json, json};
 
@@ -115,7 +116,7 @@ struct Outgoing {
 impl Operator {
     /// An operator with this client index, for a cluster in which all nodes are voters.
     pub fn new(client: ClientIndex, nodes: Vec<NodeId>, timing: &Timing) -> Self {
-        let all = Members { voters: nodes.clone(), learners: Vec::new() };
+        let all = Members::new(nodes.clone(), Vec::new());
         Operator {
             client,
             nodes,
@@ -279,7 +280,7 @@ impl Operator {
         }) {
             return None;
         }
-        let Members { voters, learners } = wanted.clone();
+        let Members { voters, learners, .. } = wanted.clone();
         Some((Purpose::Members(fault, wanted), Request::ChangeMembers { voters, learners }))
     }
 
@@ -289,8 +290,7 @@ impl Operator {
             Goal::Members { steps, at } => Some((Some(admin.fault), steps[*at].clone())),
             Goal::Transfer { .. } | Goal::Act { .. } => None,
         });
-        latest
-            .unwrap_or_else(|| (None, Members { voters: self.nodes.clone(), learners: Vec::new() }))
+        latest.unwrap_or_else(|| (None, Members::new(self.nodes.clone(), Vec::new())))
     }
 
     pub fn next_wakeup(&self) -> Option<Nanos> {
@@ -383,7 +383,10 @@ impl Operator {
                 }
                 *is_done = true;
                 admin.is_effective = true;
-                Some((fault, json!({ "effective": true, "leads": to, "said_by": node })))
+                Some((
+                    fault,
+                    FaultEvidence::Transferred { leads: to.clone(), said_by: node.clone() },
+                ))
             }
             (Purpose::Members(fault, members), Reply::ChangeMembersOk {}) => {
                 self.members = Some((members.clone(), now));
@@ -398,7 +401,7 @@ impl Operator {
                     *at += 1;
                     self.due = now;
                 }
-                Some((fault, json!({ "effective": true, "members": members, "said_by": node })))
+                Some((fault, FaultEvidence::MembersChanged { members, said_by: node.clone() }))
             }
             (purpose, Reply::Error { code, text, leader }) => {
                 self.refusal = Some(format!("{node} answered with error {code}: {text}"));
@@ -451,7 +454,10 @@ impl Operator {
         if let Some(admin) = self.requests.iter_mut().find(|admin| admin.fault == fault) {
             admin.is_effective = true;
         }
-        Some((fault, json!({ "effective": true, kind: node })))
+        Some(match kind {
+            "stop_node" => (fault, FaultEvidence::MemberRemoved { stop_node: node.into() }),
+            _ => (fault, FaultEvidence::MemberAdded { start_node: node.into() }),
+        })
     }
 
     /// Handles the confirmation of an action.
@@ -462,15 +468,14 @@ impl Operator {
         let Goal::Act { request, ref mut is_done, .. } = admin.goal else { return None };
         (*is_done, admin.is_effective) = (true, true);
         let node = &self.nodes[in_flight.node];
-        let mut evidence = json!({ "effective": true, "said_by": node });
-        if self.is_recovery(request) {
+        let survivor = self.is_recovery(request).then(|| node.clone());
+        if survivor.is_some() {
             self.rejoin.as_mut()?.recover(request, node, &self.nodes);
             self.removed_by.extend(self.nodes.iter().map(|node| (node.clone(), fault)));
             self.refusal = Some(format!("{node} has not served since `{request}`"));
             self.hint = Some(in_flight.node);
-            evidence["survivor"] = json!(node);
         }
-        Some((fault, evidence))
+        Some((fault, FaultEvidence::Acted { said_by: node.clone(), survivor }))
     }
 
     /// Handles a request that ended without a reply.

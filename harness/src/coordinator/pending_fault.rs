@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use protocol::NodeId;
 use results::Span;
+use results::fault_log::Cause;
 use results::script::{EventTrigger, Roles, SCRIPT_IDS, ScriptedFault};
-use serde_json::{Map, Value as Json, json};
+use serde_json::{Map, Value as Json};
 
 use super::event::{Nanos, nanos};
 use crate::nemesis::moments::{self, Condition, Moment, Seen};
@@ -33,8 +34,7 @@ pub struct PendingFault {
     roles: Roles,
     /// The parameters that a script fixes.
     pub params: Map<String, Json>,
-    /// The `trigger` field of its record.
-    pub cause: Json,
+    pub cause: Cause,
     /// Whether its trigger has fired or timed out.
     is_triggered: bool,
     /// The fault's preferred target: the node that caused the triggering event.
@@ -76,7 +76,7 @@ impl PendingFault {
             targets: Vec::new(),
             roles: Roles::default(),
             params: Map::new(),
-            cause: json!("schedule"),
+            cause: Cause::Schedule,
             is_triggered: false,
             actor: None,
             spares_actor: due.moment.is_some_and(|wait| wait.spares_actor),
@@ -119,7 +119,7 @@ impl PendingFault {
             targets: script.targets,
             roles: script.roles,
             params: script.params,
-            cause: json!("schedule"),
+            cause: Cause::Schedule,
             is_triggered: false,
             actor: None,
             spares_actor: false,
@@ -142,7 +142,9 @@ impl PendingFault {
 
     /// Whether only the random schedule determines its time, and no script, trigger or other fault.
     pub fn is_independent(&self) -> bool {
-        !(self.is_scripted || self.is_follow_up) && self.turn.is_none() && self.cause == "schedule"
+        !(self.is_scripted || self.is_follow_up)
+            && self.turn.is_none()
+            && self.cause == Cause::Schedule
     }
 
     /// The name of the site that its trigger still waits for.
@@ -335,10 +337,9 @@ impl FaultQueue {
         {
             let (_, mut fault) = self.waiting.remove(at);
             if let Some((condition, _)) = fault.awaited.take() {
-                let armed_ns = fault.at;
+                let (when, armed_ns) = (condition.trigger.into(), Some(fault.at));
                 fault.is_triggered = true;
-                fault.cause =
-                    json!({ "when": condition.trigger, "armed_ns": armed_ns, "expired": true });
+                fault.cause = Cause::Expired { when, armed_ns, expired: true };
             }
             return Some(fault);
         }
@@ -371,12 +372,7 @@ impl FaultQueue {
         for (_, mut fault) in Vec::from_iter(self.waiting.extract_if(.., hit)) {
             let Some((condition, _)) = fault.awaited.take() else { continue };
             fault.is_triggered = true;
-            fault.cause = json!({
-                "when": condition.trigger,
-                "armed_ns": fault.at,
-                "event": seen.describe(),
-                "late_ns": late,
-            });
+            fault.cause = seen.fired(condition.trigger, fault.at, late);
             fault.actor = match fault.spares_actor {
                 true => seen.other().cloned(),
                 false => Some(seen.actor().clone()),
@@ -433,6 +429,8 @@ impl FaultQueue {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::coordinator::event::Armed;
     use crate::nemesis;
@@ -480,8 +478,8 @@ mod tests {
         assert_eq!((queue.next_wakeup(), queue.armed().traces), (Some(152 * MS), false));
         let fault = queue.pop_due(152 * MS).unwrap();
         assert_eq!(fault.targets, [NodeId::new("n2")]);
-        assert_eq!(fault.cause["armed_ns"], json!(10 * MS));
-        assert_eq!(fault.cause["late_ns"], json!(MS));
+        let Cause::Fired { armed_ns, late_ns, .. } = fault.cause else { panic!("{fault:?}") };
+        assert_eq!((armed_ns, late_ns), (Some(10 * MS), Some(MS)));
         assert_eq!(fault.actor, Some("n2".into()));
         assert!(queue.pop_due(Nanos::MAX).is_none());
     }
@@ -555,7 +553,7 @@ mod tests {
         queue.begin(0);
         assert!(queue.pop_due(10 * MS).is_none());
         assert_eq!(queue.next_wakeup(), Some(15 * MS));
-        assert_eq!(queue.pop_due(15 * MS).unwrap().cause["expired"], json!(true));
+        assert!(matches!(queue.pop_due(15 * MS).unwrap().cause, Cause::Expired { .. }));
     }
 
     #[test]

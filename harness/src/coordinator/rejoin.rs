@@ -257,7 +257,7 @@ mod tests {
     }
 
     fn voters(ids: &[NodeId]) -> Members {
-        Members { voters: ids.to_vec(), learners: Vec::new() }
+        Members::new(ids.to_vec(), Vec::new())
     }
 
     #[test]

@@ -6,8 +6,8 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use protocol::NodeId;
-use results::fault_log::{FaultEvent, FaultOp};
-use serde_json::{Value as Json, json};
+use results::fault_log::{FaultEvent, FaultEvidence, FaultOp, SkipReason};
+use serde_json::json;
 
 use super::event::{Action, Change, DataChange, HaltPoint, Nanos, Report, nanos};
 use super::limits;
@@ -89,9 +89,9 @@ struct Sequence {
 }
 
 impl Sequence {
-    fn evidence(&self, now: Nanos, evidence: Json) -> Action {
+    fn evidence(&self, now: Nanos, evidence: FaultEvidence) -> Action {
         let event = FaultEvent::new(self.fault.0.into(), now, FaultOp::Evidence, self.name);
-        Action::Fault(FaultEvent { evidence, ..event })
+        Action::Fault(event.with_evidence(&evidence))
     }
 
     /// The end of the current step, if it is a timed one.
@@ -174,9 +174,8 @@ impl Restarts {
     pub fn exited(&mut self, node: &NodeId, status: &str, now: Nanos, out: &mut Vec<Action>) {
         for it in self.sequences.iter_mut().filter(|it| it.node == *node) {
             if std::mem::take(&mut it.is_terminating) {
-                let seen =
-                    json!({ "effective": !it.is_upgrade, "terminated": node, "exit": status });
-                out.push(it.evidence(now, seen));
+                let (terminated, exit) = (node.clone(), status.to_owned());
+                out.push(it.evidence(now, FaultEvidence::Terminated { terminated, exit }));
             }
         }
     }
@@ -213,7 +212,8 @@ impl Restarts {
                         Step::AwaitHook { .. } => "`prepare_upgrade` did not succeed",
                         _ => "the node did not restart in time",
                     };
-                    out.push(it.evidence(now, json!({ "effective": false, "reason": reason })));
+                    let reason = SkipReason::Other(reason.to_owned());
+                    out.push(it.evidence(now, FaultEvidence::Abandoned { reason }));
                     self.is_rollout_aborted |= it.is_upgrade;
                     it.steps.clear();
                 } else {
@@ -301,13 +301,12 @@ impl Restarts {
             Step::AwaitProcess => return node.process == Process::Running,
             Step::Recover(_) => return answers || is_due,
             Step::Crashed => {
-                let seen = json!({ "effective": true, "crashed": it.node, "incarnation": incarnation - 1 });
-                out.push(it.evidence(now, seen));
+                let (crashed, incarnation) = (it.node.clone(), incarnation - 1);
+                out.push(it.evidence(now, FaultEvidence::CrashedAgain { crashed, incarnation }));
             }
             Step::AwaitAnswer if answers && it.is_upgrade => {
-                let seen =
-                    json!({ "effective": true, "switched": it.node, "incarnation": incarnation });
-                out.push(it.evidence(now, seen));
+                let switched = it.node.clone();
+                out.push(it.evidence(now, FaultEvidence::Switched { switched, incarnation }));
             }
             Step::AwaitAnswer => return answers,
             Step::Sleep(_) => return is_due,

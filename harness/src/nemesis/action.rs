@@ -3,6 +3,7 @@
 use protocol::NodeId;
 use results::Span;
 use results::fault_group::Group;
+use results::fault_log::FaultParams;
 use serde_json::{Map, Value as Json};
 
 use super::effects::{self, LinkEffects};
@@ -54,25 +55,30 @@ pub enum HaltPoint {
 }
 
 impl FaultAction {
-    /// Adds the parameters that, together with the targets, determine the action.
-    pub fn write(&self, params: &mut Map<String, Json>) {
-        match self {
-            FaultAction::Kill(_)
-            | FaultAction::Pause(_)
-            | FaultAction::Transfer(_)
-            | FaultAction::Act(_) => {}
-            FaultAction::Stall(_, bursts) => stall::write(bursts, params),
-            FaultAction::Halt(_, point) => kill::write(*point, params),
-            FaultAction::Process(_, name, _) => {
-                params.insert(process::KEY.to_owned(), name.as_str().into());
+    /// The parameters that, together with the targets, determine the action.
+    pub fn params(&self) -> FaultParams {
+        use FaultAction::*;
+        match self.clone() {
+            Kill(_) | Pause(_) | Transfer(_) | Act(_) => FaultParams::None,
+            Stall(_, bursts) => stall::params(bursts),
+            Halt(_, HaltPoint::Effects(after)) => {
+                FaultParams::Kill { halt_after: Some(after), between_syncs: None }
             }
-            FaultAction::Lie(_, seed) => _ = params.insert(lie::SEED.to_owned(), (*seed).into()),
-            FaultAction::Damage(_, damage) => damage::write(*damage, params),
-            FaultAction::Disk(_, fault) => disk::write(*fault, params),
-            FaultAction::Clock(_, setting) => clock::write(*setting, params),
-            FaultAction::Links(links) => effects::write(params, links),
-            FaultAction::Restart(_, how) => how.write(params),
-            FaultAction::Members(steps) => membership::write(steps, params),
+            Halt(_, HaltPoint::BetweenSyncs) => {
+                FaultParams::Kill { halt_after: None, between_syncs: Some(true) }
+            }
+            Process(_, process, _) => FaultParams::Process { process },
+            Lie(_, seed) => FaultParams::Lie { seed },
+            Damage(_, damage) => FaultParams::Damage { place: damage.place },
+            Disk(_, fault) => disk::params(fault),
+            Clock(_, ClockSetting { offset_ns, rate_ppb, error_max_ns }) => FaultParams::Clock {
+                offset_ns: Some(offset_ns),
+                rate_ppb: Some(rate_ppb),
+                error_max_ns,
+            },
+            Links(links) => effects::params(&links),
+            Restart(_, how) => how.params(),
+            Members(members) => FaultParams::Membership { members },
         }
     }
 

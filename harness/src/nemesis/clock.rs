@@ -64,15 +64,6 @@ fn plan(view: &View<'_>, draw: &mut Draw, setting: ClockSetting) -> Result<Plan,
     Ok(Plan::new(targets.clone(), FaultAction::Clock(targets, setting)))
 }
 
-pub(super) fn write(setting: ClockSetting, params: &mut Map<String, Json>) {
-    let ClockSetting { offset_ns, rate_ppb, error_max_ns } = setting;
-    params.insert(OFFSET.to_owned(), offset_ns.into());
-    params.insert(RATE.to_owned(), rate_ppb.into());
-    if let Some(error) = error_max_ns {
-        params.insert(ERROR_MAX.to_owned(), error.into());
-    }
-}
-
 /// Decodes a setting; `None` if it has neither an offset nor a rate.
 ///
 /// # Errors

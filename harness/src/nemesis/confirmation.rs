@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use checker::families::Confirmation;
 use results::fault_group::Group;
+use results::fault_log::LinkEffect;
 use results::{FaultEvent, FaultOp};
 use workloads::random::Stream;
 
@@ -62,7 +63,7 @@ pub fn are_tolerated(promised: Confirmation, faults: &[FaultEvent], end_ns: u64)
     for event in faults.iter().filter(delays_blocks) {
         let time = Duration::from_nanos(event.time);
         match event.op {
-            FaultOp::Inject if event.params.get("effect").is_some_and(|it| it == "cut") => {
+            FaultOp::Inject if event.link_params().effect == Some(LinkEffect::Cut) => {
                 return false;
             }
             FaultOp::Inject => _ = spans.insert(event.id, time..Duration::from_nanos(end_ns)),

@@ -72,10 +72,6 @@ fn plan(view: &View<'_>, draw: &mut Draw, kind: DamageKind) -> Result<Plan, Skip
     Ok(Plan::new(targets.clone(), FaultAction::Damage(targets, Damage { kind, place })))
 }
 
-pub(super) fn write(damage: Damage, params: &mut Map<String, Json>) {
-    params.insert(PLACE.to_owned(), damage.place.into());
-}
-
 /// Decodes the damage of the named fault; `None` if `place` is missing.
 ///
 /// # Errors

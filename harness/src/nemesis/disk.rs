@@ -2,6 +2,7 @@
 
 use nix::libc::{EIO, ENOSPC};
 use results::fault_group::Group;
+use results::fault_log::FaultParams;
 use serde_json::{Map, Value as Json};
 use tracer::{DiskEffect, DiskFault};
 use workloads::random::Draw;
@@ -70,17 +71,15 @@ fn plan(effect: DiskEffect, view: &View<'_>, draw: &mut Draw) -> Result<Plan, Sk
     Ok(Plan::new(targets.clone(), FaultAction::Disk(targets, fault)))
 }
 
-pub(super) fn write(fault: DiskFault, params: &mut Map<String, Json>) {
-    params.insert("skip".into(), fault.skip.into());
-    if fault.effect != DiskEffect::Stall {
-        params.insert("once".into(), fault.once.into());
-    }
-    if let DiskEffect::WriteError(errno) | DiskEffect::SyncError { errno, .. } = fault.effect {
-        params.insert("errno".into(), if errno == EIO { "EIO" } else { "ENOSPC" }.into());
-    }
-    if let DiskEffect::SyncError { drop_dirty, .. } = fault.effect {
-        params.insert("drop_dirty".into(), drop_dirty.into());
-    }
+pub(super) fn params(fault: DiskFault) -> FaultParams {
+    let (errno, drop_dirty) = match fault.effect {
+        DiskEffect::WriteError(errno) => (Some(errno), None),
+        DiskEffect::SyncError { errno, drop_dirty } => (Some(errno), Some(drop_dirty)),
+        _ => (None, None),
+    };
+    let errno = errno.map(|it| if it == EIO { "EIO" } else { "ENOSPC" }.to_owned());
+    let once = (fault.effect != DiskEffect::Stall).then_some(fault.once);
+    FaultParams::Disk { skip: fault.skip, once, errno, drop_dirty }
 }
 
 /// Decodes the named fault; `None` if a parameter is missing.

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use protocol::NodeId;
 use results::Span;
+use results::fault_log::{FaultParams, LinkEffect, LinkParams};
 use results::link::{Link, LinkMessage};
-use serde_json::{Map, Value as Json, json};
+use serde_json::{Map, Value as Json};
 
 use crate::net::{DelayShape, Effect, TcpEffect};
 
@@ -17,50 +18,39 @@ use crate::net::{DelayShape, Effect, TcpEffect};
 pub type LinkEffects = Vec<(NodeId, NodeId, Effect)>;
 
 /// Encodes `links`, which must all have the same effect.
-pub fn write(params: &mut Map<String, Json>, links: &[(NodeId, NodeId, Effect)]) {
-    let Some((_, _, effect)) = links.first() else { return };
+pub fn params(links: &[(NodeId, NodeId, Effect)]) -> FaultParams {
+    let Some((_, _, effect)) = links.first() else { return FaultParams::None };
     let name = |(from, to, _): &(NodeId, NodeId, Effect)| {
         Link { from: from.clone(), to: to.clone() }.to_string()
     };
-    let names: Vec<String> = links.iter().map(name).collect();
-    params.insert("links".into(), json!(names));
-    let span = |duration: Duration| json!(Span(duration));
-    let (name, arguments) = match *effect {
-        Effect::Drop { probability } => ("drop", json!({ "probability": probability })),
-        Effect::Delay { min, max, shape } => {
-            ("delay", json!({ "min": span(min), "max": span(max), "shape": shape.name() }))
-        }
-        Effect::Duplicate { probability } => ("duplicate", json!({ "probability": probability })),
-        Effect::Reorder { probability, max } => {
-            ("reorder", json!({ "probability": probability, "max": span(max) }))
-        }
-        Effect::Replay { probability, max } => {
-            ("replay", json!({ "probability": probability, "max": span(max) }))
-        }
-        Effect::Block => ("block", json!({})),
-        Effect::Cut => ("cut", json!({})),
-        Effect::Intercept => ("intercept", json!({})),
-        Effect::Withhold { types } => {
-            ("withhold", json!({ "types": Vec::from_iter(types.split_whitespace()) }))
-        }
-        Effect::Tcp(effect) => (effect.name(), tcp_arguments(effect)),
-        Effect::DropOne { .. } | Effect::DelayOne { .. } => return,
-    };
-    params.insert("effect".into(), json!(name));
-    if let Json::Object(arguments) = arguments {
-        params.extend(arguments);
-    }
+    let (links, effect) = (Some(links.iter().map(name).collect()), recorded(*effect));
+    FaultParams::Links(Box::new(update!(LinkParams { links, effect, ..LinkParams::default() })))
 }
 
-fn tcp_arguments(effect: TcpEffect) -> Json {
-    match effect {
-        TcpEffect::Reset { probability }
-        | TcpEffect::LoseReply { probability }
-        | TcpEffect::Corrupt { probability } => json!({ "probability": probability }),
-        TcpEffect::HalfOpen => json!({}),
-        TcpEffect::Throttle { bytes_per_second } => json!({ "bytes_per_second": bytes_per_second }),
-        TcpEffect::Fragment { max_bytes } => json!({ "max_bytes": max_bytes }),
-    }
+fn recorded(effect: Effect) -> Option<LinkEffect> {
+    use LinkEffect::*;
+    Some(match effect {
+        Effect::Block => Block,
+        Effect::Cut => Cut,
+        Effect::Intercept => Intercept,
+        Effect::Withhold { types } => {
+            Withhold { types: types.split_whitespace().map(str::to_owned).collect() }
+        }
+        Effect::Drop { probability } => Drop { probability },
+        Effect::Delay { min, max, shape } => {
+            Delay { min: Span(min), max: Span(max), shape: Some(shape.name().to_owned()) }
+        }
+        Effect::Duplicate { probability } => Duplicate { probability },
+        Effect::Reorder { probability, max } => Reorder { probability, max: Span(max) },
+        Effect::Replay { probability, max } => Replay { probability, max: Span(max) },
+        Effect::Tcp(TcpEffect::Reset { probability }) => Reset { probability },
+        Effect::Tcp(TcpEffect::LoseReply { probability }) => LoseReply { probability },
+        Effect::Tcp(TcpEffect::Corrupt { probability }) => Corrupt { probability },
+        Effect::Tcp(TcpEffect::HalfOpen) => HalfOpen,
+        Effect::Tcp(TcpEffect::Throttle { bytes_per_second }) => Throttle { bytes_per_second },
+        Effect::Tcp(TcpEffect::Fragment { max_bytes }) => Fragment { max_bytes },
+        Effect::DropOne { .. } | Effect::DelayOne { .. } => return None,
+    })
 }
 
 /// Decodes the link effects; `None` if the links or the effect are missing.
@@ -179,6 +169,8 @@ fn span(params: &Map<String, Json>, key: &str) -> Result<Duration, String> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -199,8 +191,7 @@ mod tests {
         ] {
             let link = |from: &str, to: &str| (NodeId::new(from), NodeId::new(to), effect);
             let links = vec![link("n1", "n2"), link("c0", "n2")];
-            let mut params = Map::new();
-            write(&mut params, &links);
+            let params = params(&links).encode();
             assert_eq!(read(&params).unwrap(), Some(links), "{effect:?}");
         }
         assert_eq!(read(&Map::new()).unwrap(), None);

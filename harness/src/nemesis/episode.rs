@@ -15,8 +15,6 @@ pub use timing::{Course, Scales};
 pub const SURVEY: &str = "survey";
 /// The subject in which nothing happens. No other subject is disturbed at its points.
 pub const IDLE: &str = "idle";
-/// The key of a fault's recorded trigger that holds the number of its episode.
-pub const TRIGGER_KEY: &str = "episode";
 
 /// A part of these episodes that no run could perform. A part that only this seed lacks is none, so
 /// any name may be a test command.

@@ -87,14 +87,6 @@ fn point(view: &View<'_>, draw: &mut Draw) -> Option<HaltPoint> {
     }
 }
 
-pub(super) fn write(point: HaltPoint, params: &mut Map<String, Json>) {
-    let (key, value) = match point {
-        HaltPoint::Effects(after) => (AFTER_EFFECTS, after.into()),
-        HaltPoint::BetweenSyncs => (BETWEEN_SYNCS, true.into()),
-    };
-    params.insert(key.to_owned(), value);
-}
-
 /// Decodes the crash point; `None` for an immediate kill.
 ///
 /// # Errors

@@ -11,7 +11,7 @@ use super::targets::{choose, is_awake, names};
 use super::{Assumption, Context, FaultAction, FaultKind, Hooks, Need, Plan, Skip, View};
 
 /// The parameter from which the nodes draw their lies.
-pub(super) const SEED: &str = "seed";
+const SEED: &str = "seed";
 
 pub const KIND: &FaultKind = &FaultKind {
     name: "lie",

@@ -7,22 +7,12 @@ use std::collections::BTreeSet;
 
 use protocol::NodeId;
 use results::fault_group::Group;
-use serde::{Deserialize, Serialize};
+pub use results::fault_log::Members;
 use serde_json::{Map, Value as Json, json};
 use workloads::random::Draw;
 
 use super::targets::{choose, minority, names};
 use super::{Context, FaultAction, FaultKind, Hooks, Need, Plan, Skip, View};
-
-/// A cluster configuration. Both lists are in node order.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Members {
-    pub voters: Vec<NodeId>,
-    /// Non-voting members, which only replicate the log.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub learners: Vec<NodeId>,
-}
 
 /// The number of configurations in `membership-churn`.
 const CHURN_STEPS: std::ops::Range<u64> = 3..7;
@@ -146,7 +136,7 @@ fn all(view: &View<'_>) -> Vec<usize> {
 fn without(view: &View<'_>, removed: &[usize], learners: &[usize]) -> Members {
     let votes = |node: &usize| !removed.contains(node) && !learners.contains(node);
     let voters: Vec<usize> = all(view).into_iter().filter(votes).collect();
-    Members { voters: names(view, &voters), learners: names(view, learners) }
+    Members::new(names(view, &voters), names(view, learners))
 }
 
 /// A random configuration with at least one voter and one non-voter.
@@ -164,10 +154,6 @@ fn random_members(view: &View<'_>, draw: &mut Draw) -> Members {
     }
     learners.sort_unstable();
     without(view, &removed, &learners)
-}
-
-pub(super) fn write(steps: &[Members], params: &mut Map<String, Json>) {
-    params.insert("members".to_owned(), json!(steps));
 }
 
 /// Decodes the configurations; `None` if `members` is missing.

@@ -246,7 +246,7 @@ impl Plan {
     /// Like [`Plan::new`], with descriptive parameters such as the sides of a partition.
     pub fn with_notes(targets: Vec<NodeId>, notes: Map<String, Json>, action: FaultAction) -> Plan {
         let mut params = notes;
-        action.write(&mut params);
+        params.extend(action.params().encode());
         Plan { targets, params, action }
     }
 }
@@ -283,11 +283,6 @@ pub fn plan_from_params(
 /// The reason why a fault cannot be injected now.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Skip(pub String);
-
-impl Skip {
-    /// The reason for a fault that was still pending at the time limit.
-    pub(crate) const TOO_LATE: &str = "the time for faults was over before it came";
-}
 
 /// Every kind of fault, grouped.
 pub fn all() -> Vec<&'static FaultKind> {

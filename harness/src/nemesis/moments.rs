@@ -9,6 +9,7 @@ use std::time::Duration;
 use checker::families::{self, When};
 use protocol::NodeId;
 use results::fault_group::Group;
+use results::fault_log::{Cause, MatchedEvent};
 use results::link::Link;
 use results::script::{EventTrigger, Point};
 use serde::Serialize;
@@ -103,7 +104,7 @@ pub fn trigger_of(moment: &Moment) -> EventTrigger {
 }
 
 /// A thread has reached a site, and waits there.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug)]
 pub struct SiteVisit {
     pub node: NodeId,
     /// The full name.
@@ -113,7 +114,6 @@ pub struct SiteVisit {
     pub file: String,
     pub line: u32,
     /// The watch that selected the visit.
-    #[serde(skip)]
     pub watch: SiteWatch,
 }
 
@@ -137,17 +137,27 @@ pub enum Seen<'a> {
 
 impl Seen<'_> {
     /// The event as it appears in a fault's record.
-    pub fn describe(&self) -> Json {
-        match self {
+    pub fn describe(&self) -> MatchedEvent {
+        match *self {
             Seen::Trace { node, event } => {
-                json!({ "trace": event.get("ev"), "node": node, "seq": event.get("seq") })
+                let [trace, seq] = ["ev", "seq"].map(|key| event.get(key).cloned());
+                MatchedEvent::Trace { trace, node: node.clone(), seq }
             }
             Seen::Message { src, dest, kind, point } => {
-                let link = Link { from: NodeId::clone(src), to: NodeId::clone(dest) }.to_string();
-                json!({ "message": kind, "link": link, "point": point })
+                let link = Link { from: src.clone(), to: dest.clone() }.to_string();
+                MatchedEvent::Message { message: kind.to_owned(), link, point }
             }
-            Seen::Site(visit) => json!(visit),
+            Seen::Site(visit) => {
+                let SiteVisit { node, site, function, file, line, .. } = visit.clone();
+                MatchedEvent::Site { node, site, function, file, line }
+            }
         }
+    }
+
+    /// The cause of a fault whose trigger this event fired.
+    pub fn fired(&self, when: EventTrigger, armed_ns: u64, late_ns: u64) -> Cause {
+        let (armed_ns, late_ns) = (Some(armed_ns), Some(late_ns));
+        Cause::Fired { when: when.into(), armed_ns, event: self.describe(), late_ns, episode: None }
     }
 
     /// The node at which the event happened: for a message, its sender or, on arrival, its

@@ -1,6 +1,7 @@
 //! `restart`: graceful shutdown, crashes during recovery, and a replaced data directory.
 
 use results::fault_group::Group;
+use results::fault_log::FaultParams;
 use serde_json::{Map, Value as Json};
 use workloads::random::Draw;
 
@@ -93,18 +94,17 @@ impl Restart {
         matches!(self, Restart::Empty | Restart::Stale)
     }
 
-    pub(super) fn write(self, params: &mut Map<String, Json>) {
-        match self {
+    pub(super) fn params(self) -> FaultParams {
+        let (grace_ns, crashes, after_ns, halt_after) = match self {
             Restart::Graceful { grace } | Restart::Switch { grace, .. } => {
-                params.insert("grace_ns".into(), grace.into());
+                (Some(grace), None, None, None)
             }
             Restart::Crash { crashes, after, halt_after } => {
-                params.insert("crashes".into(), crashes.into());
-                params.insert("after_ns".into(), after.into());
-                params.extend(halt_after.map(|count| ("halt_after".into(), count.into())));
+                (None, Some(crashes), Some(after), halt_after)
             }
-            Restart::Empty | Restart::Stale => {}
-        }
+            Restart::Empty | Restart::Stale => return FaultParams::None,
+        };
+        FaultParams::Restart { grace_ns, crashes, after_ns, halt_after }
     }
 
     /// The restart of a fault with this name; `None` for other faults.
@@ -130,8 +130,7 @@ impl Restart {
             BACK => Restart::Switch { grace: grace()?, upgraded: false },
             _ => return Ok(None),
         };
-        let mut known = Map::new();
-        how.write(&mut known);
+        let known = how.params().encode();
         match params.keys().find(|key| !known.contains_key(*key)) {
             Some(key) => Err(format!("unknown parameter `{key}`")),
             None => Ok(Some(how)),

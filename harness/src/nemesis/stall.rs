@@ -10,6 +10,7 @@ use std::time::Duration;
 use protocol::NodeId;
 use results::Span;
 use results::fault_group::Group;
+use results::fault_log::{Cause, FaultParams};
 use results::script::ScriptedFault;
 use serde::Deserialize as _;
 use serde_json::{Map, Value as Json, json};
@@ -73,14 +74,12 @@ pub fn is_stall(kind: &FaultKind) -> bool {
 }
 
 /// Whether a fault's recorded trigger is that of a rival: some time after a site.
-pub fn is_rival(trigger: &Json) -> bool {
-    trigger["when"].get("site").and(trigger["when"].get("after")).is_some()
+pub fn is_rival(cause: &Cause) -> bool {
+    cause.trigger().is_some_and(|it| it.site.is_some() && it.after.is_some())
 }
 
-pub(super) fn write(bursts: &[Span], params: &mut Map<String, Json>) {
-    if !bursts.is_empty() {
-        params.insert(BURSTS.to_owned(), json!(bursts));
-    }
+pub(super) fn params(bursts: Vec<Span>) -> FaultParams {
+    FaultParams::Stall { bursts: Some(bursts).filter(|it| !it.is_empty()) }
 }
 
 pub(super) fn read(params: &Map<String, Json>) -> Result<Vec<Span>, String> {
@@ -192,9 +191,7 @@ impl Stalls {
         // A burst just before the end observes the effect of the other rivals.
         bursts.extend(draw.chance(0.5).then(|| Span(lasts.saturating_sub(early(&mut draw) / 8))));
         bursts.sort_unstable();
-        let mut params = Map::new();
-        write(&bursts, &mut params);
-        (lasts, params, rivals)
+        (lasts, params(bursts).encode(), rivals)
     }
 }
 

@@ -34,6 +34,12 @@ impl From<OneOrMany> for Commands {
     }
 }
 
+impl Commands {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
 /// A supervised process beside the main one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -7,6 +7,7 @@ use std::os::unix::fs::FileExt;
 use super::{Line, Mark};
 use crate::checkpoints::{Checkpoint, name_within};
 use crate::fault_group::Group;
+use crate::fault_log::FaultEvidence::{Killed, Terminated};
 use crate::fault_log::read_fault_log;
 use crate::json_log::read_json_log;
 use crate::time_scan::time_of;
@@ -30,10 +31,7 @@ fn lifetimes(run: &RunDir, manifest: &RunManifest) -> Vec<Line> {
     let mut marks = Vec::new();
     for (node, incarnations) in &manifest.incarnations {
         let caused = faults.iter().filter(|event| {
-            let names = |key: &&str| event.evidence[*key] == node.as_str();
-            event.op == FaultOp::Evidence
-                && event.evidence.get("exit").is_some()
-                && ["node", "terminated"].iter().any(names)
+            matches!(event.observed(), Killed { node: it, .. } | Terminated { terminated: it, .. } if it == *node)
         });
         let kills: BTreeMap<u64, u64> = caused.map(|event| (event.time, event.id)).collect();
         let killed = (0..).zip(incarnations).filter(|(_, it)| it.killed == Some(true));

@@ -82,7 +82,7 @@ pub fn fault_scripts(events: &[FaultEvent], ready_ns: u64) -> Vec<FaultScript> {
     // The old types have no site triggers. Stalls are therefore left out, and other faults that a
     // site triggered are scripted at their recorded times.
     let mut events = Vec::from_iter(events.iter().filter(|it| it.fault != "stall").cloned());
-    for event in events.iter_mut().filter(|it| it.trigger["when"].get("site").is_some()) {
+    for event in events.iter_mut().filter(|it| it.cause().site().is_some()) {
         event.trigger = Json::Null;
     }
     super::scripted_faults(&events, ready_ns).into_iter().map(Into::into).collect()

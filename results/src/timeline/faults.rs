@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
-use serde_json::Value as Json;
+use protocol::NodeId;
 
 use super::{Step, listed};
 use crate::fault_group::Group;
+use crate::fault_log::{
+    Cause, FaultEvidence, FaultParams, LinkEffect, LinkParams, LinkShape, MatchedEvent,
+};
 use crate::power_loss::PowerLoss;
 use crate::{FaultEvent, FaultOp, Span};
 
@@ -28,26 +31,24 @@ pub(super) fn push_faults(faults: &[FaultEvent], steps: &mut Vec<Step>) {
 
 /// Describes the effect that an `evidence` event records.
 fn observed(event: &FaultEvent) -> Option<String> {
-    let field = |key: &str| event.evidence.get(key).and_then(Json::as_str);
-    let exit = field("exit").unwrap_or("?");
-    if let Some(PowerLoss { lost, .. }) = PowerLoss::of(event).filter(|it| !it.lost.is_empty()) {
-        let (shown, rest) = lost.split_at(lost.len().min(LOST_WRITES_SHOWN));
-        let more = if rest.is_empty() { "" } else { "; more in faults.jsonl" };
-        return Some(format!(
-            "{} loses unsynced writes: {}{more}",
-            field("node")?,
-            shown.join("; ")
-        ));
-    }
-    [
-        ("crashed", "was restarted, and is killed again".to_owned()),
-        ("terminated", format!("exits after SIGTERM ({exit})")),
-        ("refused_by", format!("exits after the storage fault ({exit})")),
-        ("data_of", "is down, and its data directory is replaced".to_owned()),
-        ("switched", "is up with the other version".to_owned()),
-    ]
-    .into_iter()
-    .find_map(|(key, text)| Some(format!("{} {text}", field(key)?)))
+    use FaultEvidence::*;
+    Some(match event.observed() {
+        Killed { node, power_loss: Some(PowerLoss { lost, .. }), .. } if !lost.is_empty() => {
+            let (shown, rest) = lost.split_at(lost.len().min(LOST_WRITES_SHOWN));
+            let more = if rest.is_empty() { "" } else { "; more in faults.jsonl" };
+            format!("{node} loses unsynced writes: {}{more}", shown.join("; "))
+        }
+        CrashedAgain { crashed, .. } => format!("{crashed} was restarted, and is killed again"),
+        Terminated { terminated, exit } => format!("{terminated} exits after SIGTERM ({exit})"),
+        Refused { refused_by, exit } | DataRefused { refused_by, exit, .. } => {
+            format!("{refused_by} exits after the storage fault ({exit})")
+        }
+        DataReplaced { data_of, .. } => {
+            format!("{data_of} is down, and its data directory is replaced")
+        }
+        Switched { switched, .. } => format!("{switched} is up with the other version"),
+        _ => return None,
+    })
 }
 
 /// Describes an injected fault in one sentence.
@@ -57,15 +58,19 @@ pub fn describe_fault(event: &FaultEvent) -> String {
 
 /// `group` is `None` for a fault that this version does not know.
 fn injected(event: &FaultEvent, group: Option<Group>) -> String {
-    let (effect, hit) = (effect(event, group), &event.trigger["event"]);
-    let shown = |text: &str| crate::shown(text.as_ref());
-    let field = |key: &str| hit[key].as_str().filter(|it| !it.is_empty()).map(shown);
-    let Some(site) = field("site") else { return effect };
-    let source = field("file").map_or(String::new(), |file| format!(" ({file}:{})", hit["line"]));
+    let effect = effect(event, group);
+    let Cause::Fired { when, event: MatchedEvent::Site { site, function, file, line, .. }, .. } =
+        event.cause()
+    else {
+        return effect;
+    };
+
+    let [site, function, file] = [site, function, file].map(|it| crate::shown(it.as_ref()));
+    let source = if file.is_empty() { file } else { format!(" ({file}:{line})") };
     // A site named `FILE:LINE` does not show its function, so the function is appended.
-    let function = field("function").filter(|it| !site.starts_with(&**it));
-    let function = function.map_or(String::new(), |it| format!(" in {it}"));
-    match (group, event.trigger["when"].get("after")) {
+    let function =
+        if site.starts_with(&function) { String::new() } else { format!(" in {function}") };
+    match (group, when.after) {
         (Some(Group::Stall), _) => format!("{effect} at {site}{function}{source}"),
         (_, None) => format!("{effect}, as a thread reaches {site}{function}{source}"),
         (_, Some(_)) => effect,
@@ -73,67 +78,50 @@ fn injected(event: &FaultEvent, group: Option<Group>) -> String {
 }
 
 fn effect(event: &FaultEvent, group: Option<Group>) -> String {
-    let targets = listed(event.targets.iter().map(|id| id.as_str()));
+    let targets = names(&event.targets);
     let are = if event.targets.len() == 1 { "is" } else { "are" };
-    match group {
+
+    match (group, event.parameters()) {
         _ if event.params.contains_key(super::kills::SURVIVED) => {
             format!("{} is injected on {targets}, with no recorded exit", event.fault)
         }
-        Some(Group::Partition) if event.fault == "partition-flap" => {
-            let (down, up) = (text_param(event, "down"), text_param(event, "up"));
-            format!("{}, repeatedly: {down} down, {up} up", injected_on_links(event))
+        (_, FaultParams::Kill { halt_after: Some(after), .. }) => {
+            format!("{targets} {are} killed within a step, after {after} effects")
         }
-        Some(Group::Kill) => match event.params.get("halt_after") {
-            Some(after) => {
-                format!("{targets} {are} killed within a step, after {after} effects")
-            }
-            None if event.params.contains_key("between_syncs") => {
-                format!("{targets} {are} killed between two fsyncs")
-            }
-            None => format!("{targets} {are} killed"),
-        },
-        Some(Group::Disk) => format!("the disk of {targets} {}", disk(event)),
-        Some(Group::Damage) if event.fault == "damage-truncate" => {
+        (_, FaultParams::Kill { between_syncs: Some(_), .. }) => {
+            format!("{targets} {are} killed between two fsyncs")
+        }
+        (Some(Group::Kill), _) => format!("{targets} {are} killed"),
+        (Some(Group::Restart | Group::Upgrade), _) => format!("{targets} {are} {}", restart(event)),
+        (Some(Group::Pause), _) => format!("{targets} {are} stopped"),
+        (Some(Group::Stall), _) => format!("a thread of {targets} stalls"),
+        (_, FaultParams::Process { process }) => {
+            let hit = if event.fault == "process-kill" { "killed" } else { "stopped" };
+            format!("process {process} of {targets} is {hit}")
+        }
+
+        (_, FaultParams::Disk { once, errno, drop_dirty, .. }) => {
+            format!("the disk of {targets} {}", disk(&event.fault, once, errno, drop_dirty))
+        }
+        (Some(Group::Damage), _) if event.fault == "damage-truncate" => {
             format!("{targets} {are} killed, and a file is truncated")
         }
-        Some(Group::Damage) => format!("{targets} {are} killed, and a bit on disk flips"),
-        Some(Group::Restart | Group::Upgrade) => format!("{targets} {are} {}", restart(event)),
-        Some(Group::Pause) => format!("{targets} {are} stopped"),
-        Some(Group::Stall) => format!("a thread of {targets} stalls"),
-        Some(Group::Process) => {
-            let hit = if event.fault == "process-kill" { "killed" } else { "stopped" };
-            format!("process {} of {targets} is {hit}", text_param(event, "process"))
+        (Some(Group::Damage), _) => format!("{targets} {are} killed, and a bit on disk flips"),
+        (_, FaultParams::Clock { offset_ns, rate_ppb, .. }) => {
+            format!("the clock of {targets} {}", clock(offset_ns, rate_ppb))
         }
-        Some(Group::Twins) => twins(event),
-        Some(Group::Lie) => format!("{targets} {are} told to lie"),
-        Some(Group::Adversary | Group::Mitm) => injected_on_links(event),
-        Some(Group::Clock) => format!("the clock of {targets} {}", clock(event)),
-        Some(Group::Transfer) => format!("the leader is asked to transfer leadership to {targets}"),
-        Some(Group::Membership) => {
-            let members = members(event).unwrap_or_else(|| params(event));
-            format!("a membership change is requested: {members}")
-        }
-        Some(
-            Group::Partition
-            | Group::Drop
-            | Group::Delay
-            | Group::Duplicate
-            | Group::Reorder
-            | Group::Replay
-            | Group::ClientLinks,
-        )
-        | Some(Group::Tcp)
-        | None => injected_on_links(event),
-    }
-}
 
-/// Describes a twins fault: `twins are partitioned: n1, n2, n3 | n4, n5`.
-fn twins(event: &FaultEvent) -> String {
-    let rounds = event.params.get("rounds").and_then(Json::as_array).into_iter().flatten();
-    let sides = |round: &Vec<Json>| round.iter().filter_map(names).collect::<Vec<_>>().join(" | ");
-    let rounds: Vec<String> = rounds.filter_map(Json::as_array).map(sides).collect();
-    let then = format!("; after {}: ", text_param(event, "every"));
-    format!("twins are partitioned: {}", rounds.join(&then))
+        (Some(Group::Lie), _) => format!("{targets} {are} told to lie"),
+        (Some(Group::Transfer), _) => {
+            format!("the leader is asked to transfer leadership to {targets}")
+        }
+        (_, FaultParams::Membership { members }) => {
+            let voters = Vec::from_iter(members.iter().map(|it| names(&it.voters)));
+            format!("a membership change is requested: {}", voters.join("; then "))
+        }
+        (_, FaultParams::Links(links)) => injected_on_links(event, &links),
+        _ => format!("fault {}", event.fault),
+    }
 }
 
 fn restart(event: &FaultEvent) -> &'static str {
@@ -149,12 +137,11 @@ fn restart(event: &FaultEvent) -> &'static str {
 }
 
 /// Describes a disk fault: `fails one sync with EIO`.
-fn disk(event: &FaultEvent) -> String {
-    let is_set = |key: &str| event.params.get(key) == Some(&Json::Bool(true));
-    let errno = event.params.get("errno").and_then(Json::as_str).unwrap_or("an error");
-    let which = if is_set("once") { "one" } else { "every" };
-    let loss = if is_set("drop_dirty") { ", and drops the dirty pages" } else { "" };
-    match event.fault.as_str() {
+fn disk(fault: &str, once: Option<bool>, errno: Option<String>, drops: Option<bool>) -> String {
+    let errno = errno.as_deref().unwrap_or("an error");
+    let which = if once == Some(true) { "one" } else { "every" };
+    let loss = if drops == Some(true) { ", and drops the dirty pages" } else { "" };
+    match fault {
         "disk-write-error" => format!("fails {which} write with {errno}"),
         "disk-sync-error" => format!("fails {which} sync with {errno}{loss}"),
         "disk-short-write" => format!("shortens {which} write that spans sectors"),
@@ -164,13 +151,12 @@ fn disk(event: &FaultEvent) -> String {
 }
 
 /// Describes a clock fault: `is set 1500ms ahead`, `runs 20 % too slow`.
-fn clock(event: &FaultEvent) -> String {
-    let number = |name: &str| event.params.get(name).and_then(Json::as_i64).filter(|it| *it != 0);
-    let offset = number("offset_ns").map(|offset| {
+fn clock(offset_ns: Option<i64>, rate_ppb: Option<i64>) -> String {
+    let offset = offset_ns.filter(|it| *it != 0).map(|offset| {
         let side = if offset > 0 { "ahead" } else { "back" };
         format!("is set {} {side}", Span(Duration::from_nanos(offset.unsigned_abs())))
     });
-    let rate = number("rate_ppb").map(|rate| {
+    let rate = rate_ppb.filter(|it| *it != 0).map(|rate| {
         let side = if rate > 0 { "fast" } else { "slow" };
         format!("runs {} % too {side}", rate.unsigned_abs() as f64 / 1e7)
     });
@@ -178,78 +164,87 @@ fn clock(event: &FaultEvent) -> String {
     if parts.is_empty() { "is correct".to_owned() } else { parts.join(" and ") }
 }
 
-fn injected_on_links(event: &FaultEvent) -> String {
-    if event.params.contains_key("messages") {
-        return format!("individual messages are dropped or delayed: {}", params(event));
-    }
-    if let Some(ring) = event.params.get("ring").and_then(names) {
-        return format!("{ring} form a ring, in which each reaches a different majority");
-    }
-    if let Some(Json::Array(zones)) = event.params.get("zones") {
-        let zones = zones.iter().filter_map(names).collect::<Vec<_>>().join(" | ");
-        return format!("messages between the zones {zones} take {}", text_param(event, "min"));
-    }
-    if let Some(sides) = sides(event) {
-        return format!("{sides} cannot reach each other");
-    }
-    let links = match event.params.get("links").and_then(Json::as_array) {
-        Some(links) if links.len() > LINKS_SHOWN => format!("{} links", links.len()),
-        Some(links) => listed(links.iter().filter_map(Json::as_str)),
-        None => String::new(),
-    };
-    match event.params.get("effect").and_then(Json::as_str) {
-        Some("block" | "cut") => format!("all traffic is blocked on {links}"),
-        Some("withhold") => match event.params.get("types").and_then(names) {
-            Some(types) if !types.is_empty() => format!("{types} are held until GST on {links}"),
-            _ => format!("all traffic is held until GST on {links}"),
-        },
-        Some("intercept") => format!("a man in the middle substitutes its key on {links}"),
-        Some("reset") => format!("connections are reset at random on {links}"),
-        Some("half-open") => format!("connections become half-open: the RST is lost on {links}"),
-        Some("throttle") => {
-            let rate = event.params.get("bytes_per_second").unwrap_or(&Json::Null);
-            format!("bandwidth is limited to {rate} bytes/s on {links}")
+fn injected_on_links(event: &FaultEvent, params: &LinkParams) -> String {
+    let groups =
+        |all: &Vec<Vec<NodeId>>| Vec::from_iter(all.iter().map(|it| names(it))).join(" | ");
+    match (&params.shape, &params.effect) {
+        (Some(LinkShape::Messages { .. }), _) => {
+            format!(
+                "individual messages are dropped or delayed: {}",
+                serde_json::json!(event.params)
+            )
         }
-        Some("fragment") => format!("data arrives in tiny segments on {links}"),
-        Some("corrupt") => format!("random bits flip on {links}"),
-        Some("lose-reply") => format!("random replies are lost on {links}"),
-        Some(effect) => format!("messages are subject to {effect} on {links}"),
-        None => format!("fault {}", event.fault),
+        (Some(LinkShape::Ring { ring }), _) => {
+            format!("{} form a ring, in which each reaches a different majority", names(ring))
+        }
+        (Some(LinkShape::Zones { zones }), Some(LinkEffect::Delay { min, .. })) => {
+            format!("messages between the zones {} take {min}", groups(zones))
+        }
+        (Some(LinkShape::Rounds { rounds, every }), _) => {
+            let then = format!("; after {}: ", every.unwrap_or_default());
+            format!(
+                "twins are partitioned: {}",
+                Vec::from_iter(rounds.iter().map(groups)).join(&then)
+            )
+        }
+        (Some(LinkShape::Flap { down, up, sides }), Some(effect)) => {
+            let outage = link_effect(params, effect, sides.as_deref().unwrap_or_default());
+            format!("{outage}, repeatedly: {down} down, {up} up")
+        }
+        (Some(LinkShape::Sides { sides }), Some(effect)) => link_effect(params, effect, sides),
+        (_, Some(effect)) => link_effect(params, effect, &[]),
+        (_, None) => format!("fault {}", event.fault),
     }
 }
 
-/// The two sides of a complete, symmetric partition: `n1, n2 and n3, n4, n5`.
-fn sides(event: &FaultEvent) -> Option<String> {
-    let effect = event.params.get("effect").and_then(Json::as_str);
-    let sides = event.params.get("sides")?.as_array()?;
-    let sizes: Vec<usize> = sides.iter().filter_map(|side| Some(side.as_array()?.len())).collect();
-    let links = event.params.get("links")?.as_array()?.len();
-    let is_complete = sizes.len() == 2 && links == 2 * sizes[0] * sizes[1];
-    let sides: Vec<String> = sides.iter().filter_map(names).collect();
-    (is_complete && matches!(effect, Some("block" | "cut"))).then(|| sides.join(" and "))
+fn link_effect(params: &LinkParams, effect: &LinkEffect, sides: &[Vec<NodeId>]) -> String {
+    use LinkEffect::*;
+    let all = params.links.as_deref().unwrap_or_default();
+    let links = match all.len() > LINKS_SHOWN {
+        true => format!("{} links", all.len()),
+        false => listed(all.iter().map(String::as_str)),
+    };
+
+    match effect {
+        Block | Cut => match sides {
+            [one, other] if all.len() == 2 * one.len() * other.len() => {
+                format!("{} and {} cannot reach each other", names(one), names(other))
+            }
+            _ => format!("all traffic is blocked on {links}"),
+        },
+        Withhold { types } if types.is_empty() => {
+            format!("all traffic is held until GST on {links}")
+        }
+        Withhold { types } => {
+            format!("{} are held until GST on {links}", listed(types.iter().map(String::as_str)))
+        }
+        Intercept => format!("a man in the middle substitutes its key on {links}"),
+        Reset { .. } => format!("connections are reset at random on {links}"),
+        HalfOpen => format!("connections become half-open: the RST is lost on {links}"),
+        Throttle { bytes_per_second } => {
+            format!("bandwidth is limited to {bytes_per_second} bytes/s on {links}")
+        }
+        Fragment { .. } => format!("data arrives in tiny segments on {links}"),
+        Corrupt { .. } => format!("random bits flip on {links}"),
+        LoseReply { .. } => format!("random replies are lost on {links}"),
+        Drop { .. } => format!("messages are subject to drop on {links}"),
+        Delay { .. } => format!("messages are subject to delay on {links}"),
+        Duplicate { .. } => format!("messages are subject to duplicate on {links}"),
+        Reorder { .. } => format!("messages are subject to reorder on {links}"),
+        Replay { .. } => format!("messages are subject to replay on {links}"),
+    }
 }
 
-fn text_param<'a>(event: &'a FaultEvent, key: &str) -> &'a str {
-    event.params.get(key).and_then(Json::as_str).unwrap_or("?")
-}
-
-fn names(list: &Json) -> Option<String> {
-    Some(listed(list.as_array()?.iter().filter_map(Json::as_str)))
-}
-
-/// The requested sequence of voter sets.
-fn members(event: &FaultEvent) -> Option<String> {
-    let sets = event.params.get("members")?.as_array()?;
-    let voters = sets.iter().map(|set| names(set.get("voters")?));
-    Some(voters.collect::<Option<Vec<String>>>()?.join("; then "))
+fn names(nodes: &[NodeId]) -> String {
+    listed(nodes.iter().map(NodeId::as_str))
 }
 
 fn healed(event: &FaultEvent, group: Option<Group>) -> Option<String> {
     let targets = listed(event.targets.iter().map(|id| id.as_str()));
     Some(match group {
         Some(Group::Kill | Group::Damage) => format!("{targets} may restart"),
-        Some(Group::Restart) => match event.evidence.get("restarted").and_then(names) {
-            Some(nodes) => format!("restart of {nodes}"),
+        Some(Group::Restart) => match event.healing().restarted {
+            Some(nodes) => format!("restart of {}", names(&nodes)),
             None => format!("{targets} may restart"),
         },
         Some(Group::Upgrade) => format!("the version change of {targets} is over"),
@@ -283,10 +278,6 @@ fn healed(event: &FaultEvent, group: Option<Group>) -> Option<String> {
             _ => format!("{} of {targets} is over", crate::vacuity::kind_of(&event.fault)),
         },
     })
-}
-
-fn params(event: &FaultEvent) -> String {
-    serde_json::to_string(&event.params).unwrap_or_default()
 }
 
 #[cfg(test)]

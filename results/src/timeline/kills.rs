@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 use protocol::NodeId;
 
 use crate::fault_group::Group;
+use crate::fault_log::FaultEvidence::{CrashedAgain, DataRefused, Killed, Refused, Terminated};
 use crate::marks::RunTimes;
 use crate::{FaultEvent, FaultOp, RunDir};
 
@@ -19,23 +20,21 @@ pub(super) fn effective_faults(run: &RunDir, clock: &RunTimes) -> Vec<FaultEvent
     let log = crate::fault_log::read_fault_log(&run.faults());
     let log = log.map(|log| log.records).unwrap_or_default();
     let mut confirmed = HashMap::new();
-    for event in log.iter().filter(|event| event.evidence.get("exit").is_some()) {
-        if let Some(node) = event.evidence["node"].as_str() {
+    for event in &log {
+        if let Killed { node, .. } = event.observed() {
             confirmed.entry((event.id, node)).or_insert(event.time);
         }
     }
     let mut faults = Vec::new();
     for event in &log {
         if !is_kill(event) {
-            let time = second_kill(event, clock)
-                .or_else(|| reported_exit(event, clock))
-                .unwrap_or(event.time);
+            let time = reported_exit(event, clock).unwrap_or(event.time);
             faults.push(FaultEvent { time, ..event.clone() });
             continue;
         }
         let mut outcomes: BTreeMap<(u64, bool), Vec<NodeId>> = BTreeMap::new();
         for node in &event.targets {
-            let outcome = match confirmed.get(&(event.id, node.as_str())) {
+            let outcome = match confirmed.get(&(event.id, node.clone())) {
                 Some(&at) => (clock.exit_in(node, &(event.time..=at)).unwrap_or(at), false),
                 None => (event.time, !clock.is_estimated() && !clock.is_down(node, event.time)),
             };
@@ -60,16 +59,17 @@ pub(super) fn is_kill(event: &FaultEvent) -> bool {
 /// The actual time of the exit that an `evidence` event reports. The event itself may be recorded
 /// as late as the restart.
 fn reported_exit(event: &FaultEvent, clock: &RunTimes) -> Option<u64> {
-    event.evidence.get("exit").filter(|_| !clock.is_estimated())?;
-    let keys = ["node", "terminated", "refused_by"];
-    let node = NodeId::new(keys.iter().find_map(|key| event.evidence[*key].as_str())?);
-    clock.lifetimes(&node).take_while(|(_, start, _)| *start < event.time).last()?.2
-}
-
-/// For the evidence of a second kill during recovery, the time at which the killed incarnation
-/// exited.
-fn second_kill(event: &FaultEvent, clock: &RunTimes) -> Option<u64> {
-    let node = NodeId::new(event.evidence["crashed"].as_str()?);
-    let mut lifetimes = clock.lifetimes(&node);
-    lifetimes.find(|(number, ..)| event.evidence["incarnation"] == *number)?.2
+    match event.observed() {
+        CrashedAgain { crashed, incarnation } => {
+            clock.lifetimes(&crashed).find(|(number, ..)| *number == incarnation)?.2
+        }
+        _ if clock.is_estimated() => None,
+        Killed { node, .. }
+        | Terminated { terminated: node, .. }
+        | Refused { refused_by: node, .. }
+        | DataRefused { refused_by: node, .. } => {
+            clock.lifetimes(&node).take_while(|(_, start, _)| *start < event.time).last()?.2
+        }
+        _ => None,
+    }
 }

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::NodeId;
 use protocol::trace::{Entry, Head, TraceEvent, TraceKind};
+use results::fault_group::Group;
 use results::link::Link;
 use results::{FaultEvent, FaultOp};
 
@@ -219,13 +220,12 @@ pub fn membership_overlap(record: &Record) -> Reached {
 
 /// The node that the last partition isolated, and the start and end time of the isolation.
 fn last_isolation(record: &Record) -> Option<(&NodeId, i64, i64)> {
-    let partitions = || record.faults.iter().filter(|it| it.fault.starts_with("partition-"));
+    let partitions = || record.faults.iter().filter(|it| it.group() == Some(Group::Partition));
     let inject = partitions().rfind(|it| it.op == FaultOp::Inject)?;
     let heal = partitions().find(|it| it.op == FaultOp::Heal && it.id == inject.id)?;
-    let links = inject.params.get("links")?.as_array()?;
+    let links = inject.link_params().links?;
     let is_isolated = |node: &&NodeId| {
-        let inbound =
-            links.iter().filter_map(|it| Link::parse(it.as_str()?)).filter(|it| it.to == **node);
+        let inbound = links.iter().filter_map(|it| Link::parse(it)).filter(|it| it.to == **node);
         inbound.count() + 1 == record.nodes.len()
     };
     Some((record.nodes.iter().find(is_isolated)?, inject.time as i64, heal.time as i64))

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use protocol::NodeId;
 use results::Span;
+use results::fault_log::Cause;
 use results::script::EventTrigger;
 use serde_json::{Value as Json, json};
 use workloads::Operation;
@@ -31,10 +32,8 @@ const LINGER: Duration = Duration::from_millis(40);
 /// A node has reached an episode's point.
 pub struct Hit {
     pub node: NodeId,
-    /// The trigger that selected the visit. A reply has none.
-    pub trigger: Option<EventTrigger>,
     /// The other fields of the rivals' recorded triggers.
-    pub cause: Json,
+    pub cause: Cause,
 }
 
 pub struct Race {
@@ -68,10 +67,9 @@ impl Race {
         let Course { stall, is_awaited, after, lasts } = scales.course(fault, draw);
         let (now, node) = (cluster.now, hit.node.clone());
         let mut inject = |kind: &'static FaultKind, after: Duration, lasts: Option<Duration>| {
-            let (mut cause, after_span) = (hit.cause.clone(), Some(Span(after)));
-            if let Some(trigger) = hit.trigger.clone() {
-                let after = after_span.filter(|it| !it.0.is_zero());
-                cause["when"] = json!(update!(EventTrigger { after, ..trigger }));
+            let mut cause = hit.cause.clone();
+            if let Cause::Fired { when, .. } = &mut cause {
+                when.after = Some(Span(after)).filter(|_| !after.is_zero());
             }
             let node = (kind.name != "partition-leader").then(|| node.clone());
             cluster.faults.direct(now + nanos(after), kind, node, lasts, cause)

@@ -5,8 +5,8 @@ use std::time::Duration;
 use protocol::NodeId;
 use results::Span;
 use results::fault_group::Group;
+use results::fault_log::Cause;
 use results::script::ScriptedFault;
-use serde_json::Value as Json;
 
 use super::{EffectState, Faults};
 use crate::coordinator::event::Nanos;
@@ -22,7 +22,7 @@ impl Faults {
         kind: &'static FaultKind,
         node: Option<NodeId>,
         lasts: Option<Duration>,
-        cause: Json,
+        cause: Cause,
     ) -> FaultId {
         let script = update!(ScriptedFault { lasts: lasts.map(Span), ..ScriptedFault::default() });
         let mut fault = PendingFault::unscripted(script, kind);

@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 
 use protocol::NodeId;
-use results::fault_log::FaultOp;
-use serde_json::{Value as Json, json};
+use results::fault_log::{FaultEvidence, FaultOp};
 
 use super::super::event::{Action, ClockSetting, Evidence, Nanos};
-use super::records::record;
+use super::records::event_of;
 use super::{EffectState, Faults};
 use crate::host::supervisor::{Operation, Request};
 use crate::net::{FaultCounters, FaultId};
@@ -22,14 +21,9 @@ impl Faults {
         now: Nanos,
         out: &mut Vec<Action>,
     ) {
-        for id in by {
-            self.evidence(
-                *id,
-                now,
-                json!({ "effective": true, "node": node, "exit": status }),
-                out,
-            );
-        }
+        let (node, exit) = (node.clone(), status.to_owned());
+        let evidence = FaultEvidence::Killed { node, exit, power_loss: None };
+        by.iter().for_each(|id| self.evidence(*id, now, &evidence, out));
     }
 
     /// Records the confirmed stop of a process that these faults paused.
@@ -41,18 +35,16 @@ impl Faults {
         now: Nanos,
         out: &mut Vec<Action>,
     ) {
-        for id in by {
-            let evidence = json!({ "effective": true, "node": node, "state": state.to_string() });
-            self.evidence(*id, now, evidence, out);
-        }
+        let evidence = FaultEvidence::Stopped { node: node.clone(), state };
+        by.iter().for_each(|id| self.evidence(*id, now, &evidence, out));
     }
 
     /// Records that a supervisor killed or stopped one of its processes for a fault.
     pub fn supervised(&mut self, node: &NodeId, done: &Request, now: Nanos, out: &mut Vec<Action>) {
         let Request { process, operation, id: Some(id) } = done else { return };
         let signal = if *operation == Operation::Kill { "SIGKILL" } else { "SIGSTOP" };
-        let seen = json!({ "effective": true, "node": node, "process": process, "signal": signal });
-        self.evidence(FaultId(*id), now, seen, out);
+        let (node, process, signal) = (node.clone(), process.clone(), signal.to_owned());
+        self.evidence(FaultId(*id), now, &FaultEvidence::Signalled { node, process, signal }, out);
     }
 
     /// Records a clock change for the faults that requested it.
@@ -71,37 +63,8 @@ impl Faults {
             .map(|(id, _)| *id)
             .collect();
         for id in by {
-            let evidence = json!({ "effective": true, "clock_of": node });
-            self.evidence(id, now, evidence, out);
+            self.evidence(id, now, &FaultEvidence::ClockSet { clock_of: node.clone() }, out);
         }
-    }
-
-    /// Records the corruption of a node's file, or that the node had no suitable file.
-    pub fn damaged(
-        &mut self,
-        node: &NodeId,
-        fault: FaultId,
-        what: Option<Json>,
-        now: Nanos,
-        out: &mut Vec<Action>,
-    ) {
-        let is_cut = what.as_ref().is_some_and(|it| it.get("size").is_some());
-        let key = if is_cut { "truncated" } else { "flipped" };
-        let evidence = json!({ "effective": what.is_some(), "files_of": node, key: what });
-        self.evidence(fault, now, evidence, out);
-    }
-
-    /// Records that a node exited by itself because of a storage fault.
-    pub fn refused(
-        &mut self,
-        node: &NodeId,
-        fault: FaultId,
-        status: &str,
-        now: Nanos,
-        out: &mut Vec<Action>,
-    ) {
-        let evidence = json!({ "effective": true, "refused_by": node, "exit": status });
-        self.evidence(fault, now, evidence, out);
     }
 
     /// Records evidence, if any. Proof of an effect also ends the fault's extension.
@@ -114,12 +77,12 @@ impl Faults {
         let Some((id, evidence)) = evidence else { return };
         if let Some(fault) = self.active.get_mut(&id)
             && fault.effect_state != EffectState::Observed
-            && evidence["effective"] == true
+            && evidence.is_change(fault.kind.group)
         {
             fault.effect_state = EffectState::Observed;
             fault.until = fault.until.max(now);
         }
-        self.evidence(id, now, evidence, out);
+        self.evidence(id, now, &evidence, out);
     }
 
     /// Handles a fault's network counters. For an active fault, the counters decide whether it can
@@ -138,47 +101,27 @@ impl Faults {
             }
             return;
         }
-        let mut evidence = json!({
-            "effective": counters.took_effect(),
-            "messages_dropped": counters.messages_dropped,
-            "messages_delayed": counters.messages_delayed,
-            "messages_duplicated": counters.messages_duplicated,
-            "messages_reordered": counters.messages_reordered,
-            "messages_replayed": counters.messages_replayed,
-            "messages_held": counters.messages_held,
-            "bytes_held": counters.bytes_held,
-            "stall_ns": counters.stall_ns,
-            "connections_cut": counters.connections_cut,
-            "connections_refused": counters.connections_refused,
-            "dials_held": counters.dials_held,
-        });
-        if let Some(plaintext) = &counters.plaintext {
-            evidence["plaintext"] = json!(**plaintext);
-        }
-        let rare = [
-            ("keys_substituted", counters.keys_substituted),
-            ("keys_refused", counters.keys_refused),
-            ("messages_decrypted", counters.messages_decrypted),
-            ("messages_released_early", counters.messages_released_early),
-            ("connections_half_open", counters.connections_half_open),
-            ("segments_split", counters.segments_split),
-            ("bytes_corrupted", counters.bytes_corrupted),
-        ];
-        for (name, count) in rare.into_iter().filter(|(_, count)| *count > 0) {
-            evidence[name] = json!(count);
-        }
-        self.evidence(id, now, evidence, out);
+        self.evidence(id, now, &FaultEvidence::Traffic(counters.clone()), out);
     }
 
-    fn evidence(&mut self, id: FaultId, now: Nanos, evidence: Json, out: &mut Vec<Action>) {
+    /// Records evidence of an active or recently healed fault.
+    pub fn evidence(
+        &mut self,
+        id: FaultId,
+        now: Nanos,
+        evidence: &FaultEvidence,
+        out: &mut Vec<Action>,
+    ) {
         let healed = || self.healed.iter().rev().find(|it| it.0 == id).map(|it| it.1);
         let kind = self.active.get(&id).map(|fault| fault.kind).or_else(healed);
         if let Some(kind) = kind {
-            if evidence["effective"] == true {
+            if evidence.is_change(kind.group) {
                 self.effective.insert(kind.group_name());
                 self.starvation.took_effect(now);
             }
-            out.push(record(id, now, FaultOp::Evidence, kind, vec![], Json::Null, evidence));
+            out.push(Action::Fault(
+                event_of(id, now, FaultOp::Evidence, kind).with_evidence(evidence),
+            ));
         }
     }
 }

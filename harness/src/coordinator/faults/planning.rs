@@ -61,7 +61,7 @@ impl Faults {
             // where the node is killed.
             can_halt: self.can_halt
                 && heuristics.has(Heuristic::Halts)
-                && pending.cause["when"].get("site").is_none(),
+                && pending.cause.site().is_none(),
             leader: nodes
                 .leader()
                 .or(nodes.presumed_leader.filter(|at| *at < members.len()))

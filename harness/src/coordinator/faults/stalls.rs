@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use protocol::NodeId;
 use results::Span;
+use results::fault_log::SkipReason;
 use results::script::{EventTrigger, ScriptedFault};
-use serde_json::json;
 use tracer::SiteWatch;
 
 use super::Faults;
@@ -19,7 +19,6 @@ use crate::coordinator::pending_fault::PendingFault;
 use crate::nemesis::FaultKind;
 use crate::nemesis::moments::{Seen, SiteVisit};
 use crate::nemesis::stall::{self, Rival, Stalls, Trap};
-use crate::net::FaultId;
 
 /// A stall is not injected if less than this remains until the time limit.
 const SHORTEST: Duration = Duration::from_millis(10);
@@ -117,7 +116,7 @@ impl Faults {
     fn skip_stall(&mut self, now: Nanos, why: &str, out: &mut Vec<Action>) {
         let mut fault = PendingFault::unscripted(ScriptedFault::default(), stall::KIND);
         (fault.id, fault.targets) = (self.queue.take_id(), Vec::new());
-        skip(&fault, now, why, out);
+        out.push(skip(fault, now, SkipReason::Other(why.to_owned())));
     }
 
     /// Schedules a stall and its rivals, if a drawn stall waits for this visit.
@@ -149,9 +148,7 @@ impl Faults {
             let lasts = Some(Span(lasts.saturating_sub(after)));
             let script = update!(ScriptedFault { lasts, params, ..ScriptedFault::default() });
             let mut fault = PendingFault::unscripted(script, kind);
-            let event = Seen::Site(visit).describe();
-            fault.cause =
-                json!({ "when": when, "armed_ns": armed_ns, "event": event, "late_ns": 0 });
+            fault.cause = Seen::Site(visit).fired(when, armed_ns, 0);
             fault.resolve_targets(&Seen::Site(visit));
             fault.actor = is_aimed.then(|| visit.node.clone());
             self.queue.add(now.saturating_add(nanos(after)), fault);
@@ -165,17 +162,5 @@ impl Faults {
     /// The nodes to which the clients must send a burst now.
     pub fn take_bursts(&mut self, now: Nanos) -> Vec<NodeId> {
         self.traps.bursts.extract_if(.., |it| it.0 <= now).map(|it| it.1).collect()
-    }
-
-    /// Records that a thread is held.
-    pub fn stalled(
-        &mut self,
-        (node, fault): (&NodeId, FaultId),
-        is_held: bool,
-        now: Nanos,
-        out: &mut Vec<Action>,
-    ) {
-        let evidence = json!({ "effective": is_held, "thread_of": node });
-        self.record_evidence(Some((fault, evidence)), now, out);
     }
 }

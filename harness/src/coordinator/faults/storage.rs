@@ -2,7 +2,7 @@
 
 use protocol::NodeId;
 use results::fault_group::Group;
-use serde_json::json;
+use results::fault_log::FaultEvidence;
 
 use super::super::event::{Action, DiskHit, Nanos};
 use super::super::nodes::Nodes;
@@ -101,7 +101,7 @@ impl Faults {
         if self.active.contains_key(&hit.fault) {
             nodes.disk_hit(hit, out);
         }
-        let evidence = json!({ "effective": true, "disk_of": hit.node, "file": hit.file });
+        let evidence = FaultEvidence::DiskHit { disk_of: hit.node.clone(), file: hit.file.clone() };
         self.record_evidence(Some((hit.fault, evidence)), now, out);
     }
 }
@@ -109,6 +109,8 @@ impl Faults {
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
+
+    use serde_json::json;
 
     use super::super::{Operator, Pace, Setup, Terms};
     use super::*;

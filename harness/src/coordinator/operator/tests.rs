@@ -10,7 +10,7 @@ fn operator() -> Operator {
 }
 
 fn members(voters: &[&str]) -> Members {
-    Members { voters: voters.iter().map(|&id| id.into()).collect(), learners: Vec::new() }
+    Members::new(voters.iter().map(|&id| id.into()).collect(), Vec::new())
 }
 
 /// The request that the operator sends now, with its id and node.
@@ -58,7 +58,7 @@ fn memberships_are_requested_in_sequence_and_restored_after_the_heal() {
         let (msg_id, wanted) = voters(sent_request(&mut operator, now));
         assert_eq!(wanted, step.voters);
         let evidence = operator.answered(now, msg_id, &Reply::ChangeMembersOk {}).unwrap();
-        assert_eq!((evidence.0, &evidence.1["effective"]), (FaultId(7), &json!(true)));
+        assert_eq!((evidence.0, evidence.1.is_change(None)), (FaultId(7), true));
         assert!(operator.membership_problem().is_some());
     }
     assert_eq!(operator.next_wakeup(), None);
@@ -112,7 +112,7 @@ fn a_transfer_to_the_current_leader_moves_to_the_next_node() {
     let (msg_id, _, request) = sent_request(&mut operator, now).unwrap();
     assert_eq!(request, Request::TransferLeader { to: "n2".into() });
     let (_, evidence) = operator.answered(now, msg_id, &Reply::TransferLeaderOk {}).unwrap();
-    assert_eq!((&evidence["effective"], &evidence["leads"]), (&json!(true), &json!("n2")));
+    assert!(matches!(evidence, FaultEvidence::Transferred { leads, .. } if leads.as_str() == "n2"));
     assert_eq!((operator.cancel(FaultId(2)), operator.next_wakeup()), (None, None));
 }
 

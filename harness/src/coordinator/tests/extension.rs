@@ -92,7 +92,7 @@ fn an_extended_partition_is_healed_once_it_affects_a_message() {
     assert_eq!(advance(&mut faults, &mut nodes, 11 * MS), (0, 0));
     let next = faults.next_wakeup().expect("the counters are polled again");
     assert_eq!(advance(&mut faults, &mut nodes, next), (1, 0));
-    let met = FaultCounters { messages_held: 1, ..FaultCounters::default() };
+    let met = update!(FaultCounters { messages_held: 1, ..FaultCounters::default() });
     faults.counted(FAULT, &met, next, &mut out);
     assert!(out.is_empty(), "evidence is recorded once, after the heal: {out:?}");
     assert_eq!(advance(&mut faults, &mut nodes, next), (1, 1));

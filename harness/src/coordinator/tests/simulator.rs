@@ -8,6 +8,7 @@ use protocol::any::AnyRequest;
 use protocol::error_code;
 use protocol::launch::Timing;
 use protocol::message::{Reply, Request, Status};
+use results::fault_log::FaultEvidence;
 use results::script::Point;
 use serde_json::Value as Json;
 use workloads::Settings;
@@ -307,7 +308,8 @@ impl Simulator {
             for action in &actions {
                 if let Action::Count(fault) = action {
                     let messages_held = self.draw().below(2);
-                    let counters = FaultCounters { messages_held, ..FaultCounters::default() };
+                    let counters =
+                        update!(FaultCounters { messages_held, ..FaultCounters::default() });
                     events.push_back(Event::Counted { fault: *fault, counters });
                 }
             }
@@ -382,11 +384,13 @@ impl Simulator {
                 Action::EndStall(_) => {}
                 Action::HealDisks(_) | Action::Excuse { .. } | Action::Supervise { .. } => {}
                 Action::Damage { node, fault, .. } => {
-                    let what = self.draw().chance(0.8).then(|| "a bit".into());
+                    let what = self.draw().chance(0.8).then_some("a bit");
                     if what.is_some() {
                         self.damaged.insert(node.clone());
                     }
-                    let damaged = Event::Damaged { node, fault, what };
+                    let evidence =
+                        FaultEvidence::Flipped { files_of: node.clone(), flipped: what.into() };
+                    let damaged = Event::Damaged { node, fault, evidence };
                     self.schedule(0, Due::Coordinator(damaged));
                 }
                 Action::PrepareRestart { .. } => unreachable!("the plan has no `membership`"),

@@ -9,6 +9,7 @@ use protocol::NodeId;
 use protocol::launch::Disk;
 use results::assertions::{client_sdk_files, library_file, sdk_files};
 use results::fault_log::FaultEvent;
+use results::fault_log::FaultEvidence;
 use results::power_loss::{self, DiskModel, PowerLoss};
 use results::scenario::{Branch, Draws};
 use results::suppressed_output::SuppressedOutput;
@@ -199,11 +200,9 @@ impl<T> Sim<T> {
 
     /// Writes to the fault log. Adds the node's lost writes to the evidence of a kill.
     pub fn record_fault(&mut self, mut event: FaultEvent) {
-        if event.evidence.get("exit").is_some()
-            && let Some(node) = event.evidence["node"].as_str()
-            && let Some(loss) = self.power_losses.remove(&NodeId::new(node))
-        {
-            event.evidence[power_loss::KEY] = serde_json::json!(loss);
+        if let FaultEvidence::Killed { node, exit, .. } = event.observed() {
+            let power_loss = self.power_losses.remove(&node);
+            event = event.with_evidence(&FaultEvidence::Killed { node, exit, power_loss });
         }
         self.records.fault(&event);
     }
@@ -288,7 +287,15 @@ impl<T> Sim<T> {
                 observer.damaged(&node);
             }
         }
-        Event::Damaged { node, fault, what }
+
+        let files_of = node.clone();
+        let evidence = match (damage.kind, what) {
+            (DamageKind::Truncate, Some(truncated)) => {
+                FaultEvidence::Truncated { files_of, truncated }
+            }
+            (_, what) => FaultEvidence::Flipped { files_of, flipped: what.into() },
+        };
+        Event::Damaged { node, fault, evidence }
     }
 
     /// Undoes the corruptions of a node.

@@ -3,6 +3,7 @@
 //! A violation is a message whose authentication tag was valid under the harness's own key, so it
 //! cannot be a false alarm.
 
+use results::fault_log::{FaultCounters, FaultEvidence};
 use results::{Check, CheckVerdict, FaultEvent, RunDir};
 use serde::Serialize;
 use serde_json::json;
@@ -30,12 +31,20 @@ pub fn check(run: &RunDir, faults: &[FaultEvent], damage: &FileDamage) -> Option
 fn judge(faults: &[FaultEvent]) -> Option<Check> {
     let events = || faults.iter().filter(|event| event.fault == mitm::KIND.name);
     events().next()?;
-    let sum =
-        |key| events().filter_map(|it| it.evidence[key].as_u64()).fold(0, u64::saturating_add);
-    let (substituted, refused) = (plural(sum("keys_substituted"), "key"), sum("keys_refused"));
-    Some(match events().find_map(|it| Some((it.id, it.evidence["plaintext"].as_str()?))) {
+
+    let traffic = Vec::from_iter(events().filter_map(|event| match event.observed() {
+        FaultEvidence::Traffic(counters) => Some((event.id, counters)),
+        _ => None,
+    }));
+    let sum = |count: fn(&FaultCounters) -> u64| {
+        traffic.iter().map(|it| count(&it.1)).fold(0, u64::saturating_add)
+    };
+    let substituted = plural(sum(|it| it.keys_substituted), "key");
+    let refused = sum(|it| it.keys_refused);
+
+    Some(match traffic.iter().find_map(|(id, it)| Some((*id, it.plaintext.as_deref()?))) {
         Some((fault, plaintext)) => {
-            let read = plural(sum("messages_decrypted"), "message");
+            let read = plural(sum(|it| it.messages_decrypted), "message");
             let reason = format!("mitm substituted {substituted}, and decrypted {read}");
             Check::new(NAME, CheckVerdict::Violation, reason)
                 .with_evidence(json!(Details { fault, plaintext }))

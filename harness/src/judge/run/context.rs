@@ -1,6 +1,7 @@
 //! Adds to a violation the events that preceded it, and the known bugs that match it.
 
 use results::evidence::Evidence;
+use results::fault_log::Cause;
 use results::timeline::{Subject, describe_fault};
 use results::{CheckVerdict, FaultEvent, FaultOp, RunDir, RunVerdict};
 
@@ -24,9 +25,8 @@ pub fn explain(run: &RunDir, manifest: &Manifest, faults: &[FaultEvent], verdict
     let lead_up = subject.lead_up(run).iter().map(|it| timed(it.time, &it.text)).collect();
     let until = super::power_loss::first_violation(run, verdict);
     let is_at_site = |event: &&FaultEvent| {
-        let when = &event.trigger["when"];
-        let has_fired = event.op == FaultOp::Inject && event.trigger.get("event").is_some();
-        has_fired && when.get("site").is_some() && when.get("after").is_none()
+        let Cause::Fired { when, .. } = event.cause() else { return false };
+        event.op == FaultOp::Inject && when.site.is_some() && when.after.is_none()
     };
     let sites = faults.iter().filter(is_at_site).filter(|it| Some(it.time) <= until);
     let mut sites = Vec::from_iter(sites.map(|it| timed(it.time, &describe_fault(it))));

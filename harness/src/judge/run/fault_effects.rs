@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use results::fault_log::FaultEvidence::Acted;
+use results::fault_log::SkipReason;
 use results::vacuity::count_faults;
 use results::{FaultCount, FaultEvent, FaultOp, Settings};
 
 use super::under_faults;
-use crate::nemesis::Skip;
+use crate::nemesis::stall;
 
 /// The counts of the faults that must have had an effect.
 pub fn required(scenario: &Settings, faults: &[FaultEvent]) -> Vec<FaultCount> {
@@ -15,8 +17,7 @@ pub fn required(scenario: &Settings, faults: &[FaultEvent]) -> Vec<FaultCount> {
     // request it, and it may be the only fault of its group. The same holds for the faults of
     // episodes, whose log says which of them did.
     let is_rival = |it: &FaultEvent| {
-        it.trigger.get(crate::nemesis::episode::TRIGGER_KEY).is_some()
-            || crate::nemesis::stall::is_rival(&it.trigger) && !scripted.contains(&it.id)
+        it.cause().is_episode() || stall::is_rival(&it.cause()) && !scripted.contains(&it.id)
     };
     let preempted = &preempted_by_recovery(faults) - &scripted;
     count_faults(faults.iter().filter(|it| !is_rival(it) && !preempted.contains(&it.id)))
@@ -26,7 +27,8 @@ pub fn required(scenario: &Settings, faults: &[FaultEvent]) -> Vec<FaultCount> {
 fn preempted_by_recovery(faults: &[FaultEvent]) -> BTreeSet<u64> {
     let events = |id| faults.iter().filter(move |it| it.id == id);
     let end = |id| events(id).next_back().map_or(0, |it| it.time);
-    let recoveries = faults.iter().filter(|it| it.evidence.get("survivor").is_some());
+    let recoveries =
+        faults.iter().filter(|it| matches!(it.observed(), Acted { survivor: Some(_), .. }));
     let spans = Vec::from_iter(recoveries.map(|it| (it.time, end(it.id))));
     let overlaps =
         |it: &&FaultEvent| spans.iter().any(|&(from, to)| it.time <= to && from <= end(it.id));
@@ -48,8 +50,8 @@ pub fn refused_faults(requested: &[String], faults: &[FaultEvent]) -> Vec<String
             FaultOp::Skip
                 if requested.contains(&event.fault) && !injected.contains(&event.fault) =>
             {
-                let reason = event.evidence["reason"].as_str().unwrap_or_default();
-                if injected.is_empty() || (active.is_empty() && reason != Skip::TOO_LATE) {
+                let reason = reason(event);
+                if injected.is_empty() || (active.is_empty() && reason != SkipReason::TooLate) {
                     refused.entry(&event.fault).or_insert(reason);
                 }
             }
@@ -65,7 +67,7 @@ pub fn skipped_faults(scenario: &Settings, faults: &[FaultEvent]) -> Vec<String>
         faults.iter().filter(|it| it.op == results::FaultOp::Skip).map(|it| (it.id, it)).collect();
     let scripts = under_faults::scripted_ids(scenario).zip(&scenario.fault);
     let skipped = (1..).zip(scripts).filter_map(|(place, (id, script))| {
-        let reason = skips.get(&id)?.evidence["reason"].as_str().unwrap_or_default();
+        let reason = reason(skips.get(&id)?);
         Some(format!("scripted fault {place} ({}) was not injected: {reason}", script.kind))
     });
     skipped.collect()
@@ -74,8 +76,12 @@ pub fn skipped_faults(scenario: &Settings, faults: &[FaultEvent]) -> Vec<String>
 /// A sentence about the first fault, if every fault was skipped.
 pub fn all_skipped(faults: &[FaultEvent]) -> Option<String> {
     let first = faults.first().filter(|_| faults.iter().all(|it| it.op == FaultOp::Skip))?;
-    let reason = first.evidence["reason"].as_str().unwrap_or_default();
+    let reason = reason(first);
     Some(format!("no fault was injected; {} was skipped: {reason}", first.fault))
+}
+
+fn reason(skip: &FaultEvent) -> SkipReason {
+    skip.skip_reason().unwrap_or(SkipReason::Other(String::new()))
 }
 
 #[cfg(test)]

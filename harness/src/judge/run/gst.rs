@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 
+use results::fault_log::{FaultEvidence, LinkEffect};
 use results::gst::{Period, STAT};
 use results::{FaultEvent, FaultOp, RunDir};
 use serde_json::{Value as Json, json};
@@ -37,14 +38,17 @@ fn periods(faults: &[FaultEvent]) -> Vec<Period> {
         }
         let Some(period) = period_of.get(&event.id).map(|at| &mut periods[*at]) else { continue };
         match event.op {
-            FaultOp::Inject => period.aimed &= event.params.get("types") != Some(&json!([])),
-            FaultOp::Heal if event.evidence.get("ended").is_none() => {
+            FaultOp::Inject => {
+                let everything = LinkEffect::Withhold { types: Vec::new() };
+                period.aimed &= event.link_params().effect != Some(everything);
+            }
+            FaultOp::Heal if event.healing().ended.is_none() => {
                 active = active.saturating_sub(1);
                 period.gst_ns = if active == 0 { event.time } else { 0 };
             }
             FaultOp::Evidence => {
-                let held = event.evidence["messages_held"].as_u64().unwrap_or(0);
-                period.messages_held = period.messages_held.saturating_add(held);
+                let FaultEvidence::Traffic(counters) = event.observed() else { continue };
+                period.messages_held = period.messages_held.saturating_add(counters.messages_held);
             }
             FaultOp::Heal | FaultOp::Skip => {}
         }

@@ -46,7 +46,7 @@ fn summary(faults: &[FaultEvent], until: u64) -> Option<Json> {
     let model = losses.iter().map(|(_, loss)| loss.model).max()?;
     let mut lost = Vec::new();
     for (event, loss) in &losses[losses.len().saturating_sub(LISTED_MAX)..] {
-        let node = event.evidence["node"].as_str().unwrap_or_default();
+        let node = event.observed().signalled_node()?.clone();
         let seconds = event.time as f64 / 1e9;
         lost.extend(loss.lost.iter().map(|what| format!("{seconds:.3}s {node} {what}")));
     }

@@ -1,5 +1,7 @@
 //! `upgrade`: a requested rollout reached every node.
 
+use protocol::NodeId;
+use results::fault_log::FaultEvidence::Switched;
 use results::{Check, CheckVerdict, FaultEvent};
 
 use crate::manifest::Manifest;
@@ -11,13 +13,16 @@ pub fn check(manifest: &Manifest, faults: &[FaultEvent]) -> Option<Check> {
     let target = scenario.upgrade_to.as_ref()?;
     let rollback = scenario.rollback.then_some((BACK, "the rollback".to_owned()));
     for (name, what) in [(FORWARD, format!("a switch to {target}"))].into_iter().chain(rollback) {
-        let evidence = || faults.iter().filter(|it| it.fault == name).map(|it| &it.evidence);
+        let events = || faults.iter().filter(|it| it.fault == name);
+        let has_switched = |node: &NodeId| {
+            events()
+                .any(|it| matches!(it.observed(), Switched { switched, .. } if switched == *node))
+        };
         let members = manifest.members();
-        let nodes = members.iter().map(|node| node.as_str());
-        let missing: Vec<&str> =
-            nodes.filter(|node| !evidence().any(|it| it["switched"] == *node)).collect();
+        let missing =
+            Vec::from_iter(members.iter().filter(|it| !has_switched(it)).map(NodeId::as_str));
         if !missing.is_empty() {
-            let why = evidence().find_map(|it| it["reason"].as_str());
+            let why = events().find_map(FaultEvent::skip_reason);
             let why = why.map(|why| format!(": {why}")).unwrap_or_default();
             let reason = format!("{} did not complete {what}{why}", missing.join(", "));
             return Some(Check::new("upgrade", CheckVerdict::Unknown, reason));

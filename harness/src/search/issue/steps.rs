@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 
 use results::calls::{ApiCall, ApiCalls};
 use results::fault_group::Group;
+use results::fault_log::{Cause, MatchedEvent};
 use results::marks::RunTimes;
 use results::power_loss::PowerLoss;
 use results::timeline::{self, Op, Subject};
@@ -267,18 +268,21 @@ fn events(run: &RunDir, manifest: &Manifest, has_calls: bool) -> Vec<Step> {
 }
 
 fn stall(event: &FaultEvent, text: &str) -> String {
-    let hit = &event.trigger["event"];
-    let (Some(file), Some(node)) =
-        (hit["file"].as_str().filter(|it| !it.is_empty()), event.targets.first())
+    let Cause::Fired { event: MatchedEvent::Site { node, function, file, line, .. }, .. } =
+        event.cause()
     else {
         return escaped(text);
     };
-    let is_go = std::path::Path::new(file).extension().is_some_and(|it| it == "go");
+    if file.is_empty() {
+        return escaped(text);
+    }
+
+    let is_go = std::path::Path::new(&file).extension().is_some_and(|it| it == "go");
     format!(
         "In {}, pause the {} that reaches {} in {}. The rest of the process keeps running.",
         escaped(node.as_str()),
         if is_go { "goroutine" } else { "thread" },
-        code(&format!("{file}:{}", hit["line"])),
-        code(hit["function"].as_str().or(hit["site"].as_str()).unwrap_or_default()),
+        code(&format!("{file}:{line}")),
+        code(&function),
     )
 }

@@ -7,6 +7,7 @@ use std::ops::Range;
 use anyhow::{Context as _, ensure};
 use checker::families::{Event, Malformed, Traces};
 use protocol::NodeId;
+use results::fault_log::LinkShape;
 use results::fault_log::read_fault_log;
 use results::json_log::read_json_log;
 use results::manifest::RunOutcome;
@@ -76,7 +77,9 @@ pub fn run(run: &RunDir) -> anyhow::Result<Measured> {
     let find = |op| faults.iter().find(|it| it.op == op).context("there was no partition");
     let inject = find(FaultOp::Inject)?;
     let during = inject.time..find(FaultOp::Heal)?.time;
-    let sides = inject.params.get("sides").context("the partition has no sides")?;
+    let Some(LinkShape::Sides { sides }) = inject.link_params().shape else {
+        anyhow::bail!("the partition has no sides")
+    };
     let history = read_json_log::<Record>(&run.history(), "an operation")?.records;
     let traces = trace_file::family_of(&manifest)
         .map(|family| trace_file::read_family(run, &manifest, family, &|| false))
@@ -90,7 +93,7 @@ pub fn run(run: &RunDir) -> anyhow::Result<Measured> {
         let goes_on = writes > 0 || traced.as_ref().is_some_and(|it| it.slots > 0);
         Ok(Side { nodes, goes_on, writes, traced })
     };
-    let sides = Vec::deserialize(sides)?.into_iter().map(side).collect::<Result<_, _>>();
+    let sides = sides.into_iter().map(side).collect::<Result<_, _>>();
     let recovery = traces.as_ref().map(|it| recovery_ns(it, during.end)).transpose();
     Ok(Measured {
         sides: sides.map_err(malformed)?,

@@ -44,7 +44,8 @@ pub fn of<'a>(
     terms: Terms,
 ) -> (Vec<Window<'a>>, Option<&'a FaultEvent>) {
     // A node runs until it reaches its crash point, which can be long after the injection.
-    let stops = events.iter().filter(|it| it.shows_effect() && it.evidence.get("node").is_some());
+    let stops =
+        events.iter().filter(|it| it.shows_effect() && it.observed().signalled_node().is_some());
     let stopped_at: BTreeMap<u64, Nanos> = stops.map(|event| (event.id, event.time)).collect();
 
     let mut windows = Vec::new();
