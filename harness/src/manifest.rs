@@ -4,6 +4,7 @@
 //! part of the `results` API. The methods of their types are in the modules that use them.
 
 mod breach;
+mod quirks;
 mod service;
 mod start;
 
@@ -18,6 +19,7 @@ use serde_json::{Map, Value as Json};
 use workloads::Keys;
 
 pub use breach::BreachKind;
+pub use quirks::Quirks;
 pub use service::{
     BlindSpot, LivenessFailure, NodeAnswers, Outcomes, Periods, Response, Responses, Service,
 };
@@ -98,6 +100,9 @@ pub struct Internal {
     pub commands: Option<CommandResults>,
     #[serde(default, skip_serializing_if = "HistoryModel::is_inferred")]
     pub history_model: HistoryModel,
+    /// Whether the run ended because the client program exited, or could not be started.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub client_program_failed: bool,
     /// Present if the nodes were not ready in time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unready: Option<Unready>,

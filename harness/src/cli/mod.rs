@@ -46,6 +46,7 @@ use anyhow::Context as _;
 use clap::{Arg, ArgAction, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use results::exit_code;
 
+use crate::driver::storage;
 use crate::host::{logging, panics};
 use crate::run::UsageError;
 use crate::search::shrink::job::NotReproduced;
@@ -253,7 +254,7 @@ fn usage_error(error: &dyn std::fmt::Display) -> u8 {
 /// Prints an error with its context and returns its exit code.
 fn failed(error: anyhow::Error) -> u8 {
     output::print_error(&format!("{error:#}"));
-    if error.is::<UsageError>() && !crate::driver::storage::is_lack_of_space(&error.to_string()) {
+    if error.is::<UsageError>() && storage::lack_of_space(&error.to_string()).is_none() {
         exit_code::USAGE
     } else if error.is::<NotReproduced>() {
         exit_code::UNKNOWN

@@ -8,7 +8,6 @@ mod triggers;
 use std::time::Duration;
 
 use protocol::NodeId;
-use results::script::ScriptedOp;
 use workloads::generator::Generators;
 use workloads::{Operation, Outcome};
 
@@ -20,6 +19,7 @@ use super::lulls::Lulls;
 use super::op_source::{NextOp, OpSource};
 use super::overdue::{Indeterminate, Overdue};
 use super::pacing::Pacing;
+use super::plan::ClientPlan;
 use super::successes::{Period, Successes};
 use super::totals::Totals;
 use crate::manifest::{NodeAnswers, Responses};
@@ -37,8 +37,8 @@ const FORMER_HOME_SHARE: f64 = 0.5;
 const HOLD_ONE_IN: usize = 3;
 
 pub struct Clients {
+    plan: ClientPlan,
     clients: Vec<Client>,
-    nodes: Vec<NodeId>,
     /// Operations that are pinned to one of these nodes may go to any node instead.
     excluded: Vec<usize>,
     /// Paused nodes at which some requests do not time out.
@@ -46,12 +46,8 @@ pub struct Clients {
     /// Periods of reduced load. `None` after the last heal.
     lulls: Option<Lulls>,
     timeout: Nanos,
-    /// Whether an unanswered request may be resent.
-    retry_safe: bool,
-    /// See [`super::Plan::backoff`].
-    backoff: Option<u64>,
-    /// See [`super::Plan::has_command_lines`].
-    has_command_lines: bool,
+    /// The end of [`ClientPlan::writing_time`].
+    writes_until: Option<Nanos>,
     /// Time between two operations of one client, if the rate is limited.
     interval: Option<Nanos>,
     mode: Mode,
@@ -63,7 +59,7 @@ pub struct Clients {
     successes: Successes,
     /// The time of the last heal.
     healed_at: Nanos,
-    /// The node that acknowledged the latest write of a register.
+    /// The node that acknowledged the latest write of a register, with `follows_writes`.
     pub writer: Option<NodeId>,
     pub overdue: Overdue,
     pacing: Pacing,
@@ -89,32 +85,26 @@ pub struct Served {
 }
 
 impl Clients {
-    /// Creates `count` idle clients.
-    pub fn new(
-        seed: u64,
-        count: usize,
-        nodes: Vec<NodeId>,
-        timeout: Duration,
-        rate: Option<f64>,
-    ) -> Self {
-        let clients = (0..count).map(|client| Client::new(seed, client, nodes.len())).collect();
+    /// Creates idle clients.
+    pub fn new(mut plan: ClientPlan, seed: u64) -> Self {
+        let count = plan.count;
         let seconds = |rate: f64| Duration::try_from_secs_f64(count as f64 / rate);
-        let interval = rate.map(|rate| nanos(seconds(rate).unwrap_or(Duration::MAX)));
+        let interval = plan.rate.map(|rate| nanos(seconds(rate).unwrap_or(Duration::MAX)));
+        let source = OpSource::of_script(std::mem::take(&mut plan.script), count, &plan.nodes);
+        let lull_period = plan.lull_period.filter(|_| interval.is_some() && !source.is_scripted());
+
         Clients {
-            clients,
-            nodes,
+            clients: (0..count).map(|client| Client::new(seed, client, plan.nodes.len())).collect(),
             excluded: Vec::new(),
             held_at: Vec::new(),
-            lulls: None,
-            timeout: nanos(timeout),
-            retry_safe: false,
-            backoff: Some(1),
-            has_command_lines: false,
+            lulls: lull_period.map(|period| Lulls::new(seed, nanos(period), plan.min_ok)),
+            timeout: nanos(plan.op_timeout),
+            writes_until: None,
             interval,
             mode: Mode::Idle,
             is_directed: false,
             totals: Totals::default(),
-            source: OpSource::default(),
+            source,
             answers: AnswerTally::default(),
             successes: Successes::default(),
             healed_at: Nanos::MAX,
@@ -122,35 +112,8 @@ impl Clients {
             overdue: Overdue::default(),
             pacing: Pacing::default(),
             confirm_until: None,
+            plan,
         }
-    }
-
-    /// Replaces the workload's operations with a script, unless it is empty.
-    #[must_use]
-    pub fn with_script(mut self, list: Vec<(ScriptedOp, Operation)>) -> Self {
-        self.source = OpSource::of_script(list, self.clients.len(), &self.nodes);
-        self
-    }
-
-    /// Lets clients resend unanswered requests if `retry_safe`.
-    #[must_use]
-    pub fn with_retries(mut self, retry_safe: bool, backoff: Option<u64>) -> Self {
-        (self.retry_safe, self.backoff) = (retry_safe, backoff);
-        self
-    }
-
-    /// Slows the retries if each attempt starts a process. Call it after [`Clients::with_retries`].
-    #[must_use]
-    pub fn with_command_lines(self, has_command_lines: bool) -> Self {
-        let factor = if has_command_lines { limits::COMMAND_BACKOFF } else { 1 };
-        Clients { has_command_lines, backoff: self.backoff.map(|it| it * factor), ..self }
-    }
-
-    /// Enables lulls, if the rate is limited and there is no script.
-    #[must_use]
-    pub fn with_lulls(mut self, lulls: Option<Lulls>) -> Self {
-        self.lulls = lulls.filter(|_| self.interval.is_some() && !self.source.is_scripted());
-        self
     }
 
     /// Outcomes so far.
@@ -222,9 +185,17 @@ impl Clients {
     /// Starts the workload.
     pub fn begin(&mut self, now: Nanos) {
         self.mode = Mode::Working;
+        self.writes_until = self.plan.writing_time.map(|it| now.saturating_add(nanos(it)));
         self.source.begin(now);
         self.stagger(now, self.interval);
         self.follow_script(now);
+    }
+
+    /// Makes the clients only read, once their writing time is over.
+    pub fn limit_writes(&mut self, now: Nanos) {
+        if self.writes_until.take_if(|until| now >= *until).is_some() {
+            self.begin_read_only();
+        }
     }
 
     /// Makes scripted operations due earlier.
@@ -269,15 +240,17 @@ impl Clients {
         let best = idle.min_by_key(|(at, it)| {
             (at.is_multiple_of(HOLD_ONE_IN) != (kind == TargetedOp::Read), it.due)
         });
-        if let Some(((_, client), node)) = best.zip(self.nodes.iter().position(|it| it == node)) {
+        if let Some(((_, client), node)) =
+            best.zip(self.plan.nodes.iter().position(|it| it == node))
+        {
             (client.rushes, client.target) = (true, Some((node, kind)));
         }
     }
 
     /// Sets whether some clients wait for this node beyond their timeout (see `HOLD_ONE_IN`).
     pub fn hold_requests(&mut self, node: &NodeId, are_held: bool) {
-        self.held_at.retain(|&at| self.nodes[at] != *node);
-        self.held_at.extend(self.nodes.iter().position(|it| it == node && are_held));
+        self.held_at.retain(|&at| self.plan.nodes[at] != *node);
+        self.held_at.extend(self.plan.nodes.iter().position(|it| it == node && are_held));
     }
 
     /// After the last heal: raises a low rate enough to detect progress within the recovery limit.
@@ -359,7 +332,8 @@ impl Clients {
 
     /// Lets any node serve the operations that are pinned to the excluded nodes.
     pub fn exclude(&mut self, is_excluded: impl Fn(&NodeId) -> bool) {
-        self.excluded = (0..self.nodes.len()).filter(|&at| is_excluded(&self.nodes[at])).collect();
+        self.excluded =
+            (0..self.plan.nodes.len()).filter(|&at| is_excluded(&self.plan.nodes[at])).collect();
     }
 
     /// Drops queued operations and invokes no new ones, so that the clients become idle.
@@ -489,9 +463,10 @@ impl Clients {
         out: &mut Vec<Action>,
     ) {
         let NextOp { operation, at: due, node } = next;
-        let nodes = self.nodes.len() as u64;
+        let nodes = self.plan.nodes.len() as u64;
         let home = self.home(at, &operation, workload);
-        let missing = self.missing_nodes().map(|(id, _)| self.nodes.iter().position(|it| it == id));
+        let missing =
+            self.missing_nodes().map(|(id, _)| self.plan.nodes.iter().position(|it| it == id));
         let missing = Vec::from_iter(missing.flatten());
         let client = &mut self.clients[at];
         client.begin_draws(due);
@@ -511,7 +486,7 @@ impl Clients {
             key: operation.key.clone(),
             value: operation.value.clone(),
             msg_id: client.next_msg_id,
-            node: self.nodes[node].clone(),
+            node: self.plan.nodes[node].clone(),
         }));
         client.current = Some(PendingOp {
             operation,
@@ -577,7 +552,7 @@ impl Clients {
                 client.queued.push(current.operation.clone());
             }
             if self.pacing.pauses(at, &current.operation, &outcome) {
-                let pause = if self.has_command_lines {
+                let pause = if self.plan.has_command_lines {
                     limits::FINAL_COMMAND_PAUSE
                 } else {
                     limits::FINAL_OP_PAUSE
@@ -585,7 +560,7 @@ impl Clients {
                 client.due = now.saturating_add(nanos(pause));
             }
         }
-        let node = self.nodes[current.node].clone();
+        let node = self.plan.nodes[current.node].clone();
         if matches!(outcome, Outcome::Info(_)) && !current.is_final {
             let (node, pending) = (node.clone(), current.clone());
             self.overdue.push(Indeterminate { client: at, process, node, pending });

@@ -19,7 +19,7 @@ use super::command_service::{CommandService, Replies, Stage};
 use super::event::{Action, ClientIndex, Complete, Ending, Invoke, Nanos, Note, Traffic, nanos};
 use super::{Plan, Selection, Totals, end_of_log, limits};
 use crate::host::guardian::ExitStatus;
-use crate::manifest::{CommandFailure, CommandResults, STOPPED};
+use crate::manifest::{CommandFailure, CommandResults, Quirks, STOPPED};
 use crate::programs::runner::{Exited, Lost, Request, Survey};
 use crate::system::test_commands::{ENTRYPOINT, Kind, TestCommand, Violation};
 
@@ -66,9 +66,25 @@ struct Running {
     replies: Replies,
 }
 
+/// The requests to the runner other than commands. They share one sender.
+struct Control {
+    setup: Setup,
+    /// The earliest time of the next survey. Outside the recovery, a survey also waits until the
+    /// commands have ended.
+    survey_due: Option<Nanos>,
+    surveys: u32,
+    /// The invocations to kill. They are queued until the sender is free.
+    kills: Vec<u32>,
+    /// Whether the sender waits for a reply.
+    is_asking: bool,
+    /// The nominal destination of requests to the runner, since every request must name a node.
+    node: NodeId,
+}
+
 pub(super) struct Scheduler {
     selection: Selection,
-    setup: Setup,
+    control: Control,
+    quirks: Quirks,
     /// Whether a driver was killed with its node.
     has_lost_driver: bool,
     /// For each client: its process id in the history, and its running command.
@@ -87,22 +103,10 @@ pub(super) struct Scheduler {
     ticks: u64,
     /// The number of the latest invocation, which is also the id of that invocation's request.
     invocation: u32,
-    /// False in the replay of an old run, which makes no surveys.
-    awaits_service: bool,
-    /// The earliest time of the next survey. Outside the recovery, a survey also waits until the
-    /// commands have ended.
-    survey_due: Option<Nanos>,
-    surveys: u32,
     healed_at: Nanos,
     /// Why a command failed before the faults. The failure ends the run at `due`.
     setup_failure: Option<String>,
     pub service: CommandService,
-    /// The invocations to kill. They are queued until the sender of kill requests is free.
-    kills: Vec<u32>,
-    /// Whether the sender of kills and surveys waits for a reply.
-    is_asking: bool,
-    /// The nominal destination of requests to the runner, since every request must name a node.
-    node: NodeId,
     pub totals: Totals,
     pub results: CommandResults,
     /// Why the run cannot continue.
@@ -118,29 +122,34 @@ impl Scheduler {
         // the tracer attributes each connection to its process.
         let has_shared_links =
             selection.shares_links && !plan.is_deterministic || selection.is_embedded;
-        Some(Scheduler {
+
+        let control = Control {
             setup: if selection.has_setup { Setup::Unasked } else { Setup::Complete },
+            survey_due: None,
+            surveys: SURVEY_IDS,
+            kills: Vec::new(),
+            is_asking: false,
+            node: plan.clients.nodes.first()?.clone(),
+        };
+
+        Some(Scheduler {
+            control,
+            quirks: plan.quirks,
             has_lost_driver: false,
             service: CommandService::new(&selection.commands, has_shared_links),
             selection,
-            slots: (0..plan.clients as i64).map(|process| (process, None)).collect(),
+            slots: (0..plan.clients.count as i64).map(|process| (process, None)).collect(),
             queue: VecDeque::new(),
             is_driving: false,
             is_directed: false,
             due: 0,
-            interval: nanos(plan.rate.map_or(INTERVAL_MIN, seconds).max(INTERVAL_MIN)),
+            interval: nanos(plan.clients.rate.map_or(INTERVAL_MIN, seconds).max(INTERVAL_MIN)),
             settle: election.saturating_mul(SETTLE_ELECTIONS),
             draws: Stream::new(plan.seed, "test-commands"),
             ticks: 0,
             invocation: 0,
-            awaits_service: plan.awaits_service,
-            survey_due: None,
-            surveys: SURVEY_IDS,
             healed_at: Nanos::MAX,
             setup_failure: None,
-            kills: Vec::new(),
-            is_asking: false,
-            node: plan.client_nodes.first()?.clone(),
             totals: Totals::default(),
             results: CommandResults::default(),
             ending: None,
@@ -165,16 +174,20 @@ impl Scheduler {
         let serves = has_status || self.selection.has_ready;
         self.due = now.saturating_add(if serves { 0 } else { self.settle });
         self.queue = self.of(|kind| matches!(kind, Kind::Before | Kind::First)).into();
-        self.survey_due = self.awaits_service.then_some(self.due);
-        if self.setup == Setup::Unasked {
-            self.setup = Setup::Due;
+        self.survey_at(self.due);
+        if self.control.setup == Setup::Unasked {
+            self.control.setup = Setup::Due;
         }
     }
 
     /// Undoes [`Scheduler::prepare`], because a node restarts before any command has run.
     pub fn postpone(&mut self) {
         self.queue.clear();
-        self.survey_due = None;
+        self.control.survey_due = None;
+    }
+
+    fn survey_at(&mut self, due: Nanos) {
+        self.control.survey_due = (!self.quirks.no_service_evidence).then_some(due);
     }
 
     /// Starts the drivers. One driver is queued first, because the final commands may rely on a
@@ -216,7 +229,8 @@ impl Scheduler {
 
     /// Drivers continue during the recovery, until they have succeeded again.
     pub fn healed(&mut self, now: Nanos, must_answer: impl Fn(&NodeId) -> bool) {
-        (self.healed_at, self.survey_due) = (now, self.awaits_service.then_some(now));
+        self.healed_at = now;
+        self.survey_at(now);
         self.is_directed = false;
         self.service.healed(must_answer);
     }
@@ -230,8 +244,8 @@ impl Scheduler {
     pub fn await_service(&self, now: Nanos) -> bool {
         let mut drivers = self.running().filter(|it| it.command.kind.is_driver());
         self.service.is_awaited(now < self.patient_until())
-            || self.is_asking
-            || self.survey_due.is_some_and(|due| due <= now)
+            || self.control.is_asking
+            || self.control.survey_due.is_some_and(|due| due <= now)
             || drivers.any(|it| self.service.awaits_reply(&it.command.name, it.replies))
     }
 
@@ -271,7 +285,7 @@ impl Scheduler {
         self.is_driving = false;
         let running = self.slots.iter().filter_map(|slot| slot.1.as_ref());
         self.service.finish(running.map(|it| (it.command.name.as_str(), it.replies)));
-        self.survey_due = self.awaits_service.then_some(now);
+        self.survey_at(now);
         self.queue = self.of(|kind| kind.phase() == Kind::After.phase()).into();
         // As in Antithesis, `finally_` commands may rely on drivers that have completed.
         if self.has_lost_driver
@@ -288,18 +302,19 @@ impl Scheduler {
         for running in self.slots.iter_mut().filter_map(|slot| slot.1.as_mut()) {
             running.deadline = Some(now.saturating_add(nanos(self.selection.timeout)));
             if stops {
-                self.kills.push(running.kill(now, Kill::Stop));
+                self.control.kills.push(running.kill(now, Kill::Stop));
             }
         }
     }
 
     pub fn is_idle(&self, now: Nanos) -> bool {
-        let is_surveying = self.survey_due.is_some() || self.is_asking && self.awaits_service;
+        let is_surveying = self.control.survey_due.is_some()
+            || self.control.is_asking && !self.quirks.no_service_evidence;
         self.have_commands_ended(now) && !is_surveying
     }
 
     fn have_commands_ended(&self, now: Nanos) -> bool {
-        self.setup == Setup::Complete
+        self.control.setup == Setup::Complete
             && now >= self.due
             && self.queue.is_empty()
             && self.running().next().is_none()
@@ -307,6 +322,7 @@ impl Scheduler {
 
     pub fn next_wakeup(&self, now: Nanos) -> Option<Nanos> {
         let due = self
+            .control
             .survey_due
             .into_iter()
             .chain([self.due])
@@ -319,7 +335,7 @@ impl Scheduler {
         for running in self.slots.iter_mut().filter_map(|slot| slot.1.as_mut()) {
             match (running.deadline.is_some_and(|it| now >= it), running.kill) {
                 (false, _) => {}
-                (true, None) => self.kills.push(running.kill(now, Kill::Hang)),
+                (true, None) => self.control.kills.push(running.kill(now, Kill::Hang)),
                 (true, Some(_)) => {
                     let why = format!("command {} survived SIGKILL", running.command.name);
                     self.ending = Some(Ending::HarnessFailed(why));
@@ -330,12 +346,12 @@ impl Scheduler {
             self.ending = Some(Ending::NeverServed(why));
         }
         if let Some((id, request)) = self.next_request(now) {
-            self.is_asking = true;
+            self.control.is_asking = true;
             // Kills and surveys use the client index after the operator's.
             out.push(self.attempt(self.slots.len() + 1, id, request));
         }
         if self.ending.is_none()
-            && self.setup == Setup::Complete
+            && self.control.setup == Setup::Complete
             && !self.is_directed
             && now >= self.due
             && let Some(client) = self.slots.iter().position(|slot| slot.1.is_none())
@@ -347,23 +363,23 @@ impl Scheduler {
 
     /// The kill or survey that is due, and its id.
     fn next_request(&mut self, now: Nanos) -> Option<(u32, Request)> {
-        if self.is_asking {
+        if self.control.is_asking {
             return None;
         }
-        if self.setup == Setup::Due {
-            self.setup = Setup::Awaited;
+        if self.control.setup == Setup::Due {
+            self.control.setup = Setup::Awaited;
             return Some((SURVEY_IDS, Request::AwaitSetup));
         }
-        if let Some(&first) = self.kills.first() {
+        if let Some(&first) = self.control.kills.first() {
             return Some((
                 first,
-                Request::KillCommands { invocations: std::mem::take(&mut self.kills) },
+                Request::KillCommands { invocations: std::mem::take(&mut self.control.kills) },
             ));
         }
         let may_survey = self.service.stage == Stage::Recovering || self.have_commands_ended(now);
-        self.survey_due.take_if(|due| may_survey && now >= *due)?;
-        self.surveys += 1;
-        Some((self.surveys, Request::Survey))
+        self.control.survey_due.take_if(|due| may_survey && now >= *due)?;
+        self.control.surveys += 1;
+        Some((self.control.surveys, Request::Survey))
     }
 
     fn surveyed(&mut self, now: Nanos, survey: Survey, out: &mut Vec<Action>) {
@@ -377,7 +393,7 @@ impl Scheduler {
             // Each survey reads the whole history, so the interval grows with the length of the
             // recovery.
             let interval = nanos(SURVEY_INTERVAL).max(now.saturating_sub(self.healed_at) / 8);
-            self.survey_due = Some(now.saturating_add(interval));
+            self.control.survey_due = Some(now.saturating_add(interval));
         }
         if let Some((time, Exited { status, tail, .. })) = survey.entrypoint_failure {
             let failure = CommandFailure {
@@ -420,7 +436,8 @@ impl Scheduler {
         });
         // Prefer awaited commands only on every second turn, because they may depend on the other
         // commands.
-        let is_awaited = |it: &TestCommand| self.awaits_service && self.service.awaits(&it.name);
+        let is_awaited =
+            |it: &TestCommand| self.service.awaits(&it.name) && !self.quirks.short_recovery;
         if self.ticks.is_multiple_of(2) && candidates.iter().any(is_awaited) {
             candidates.retain(is_awaited);
         }
@@ -433,7 +450,7 @@ impl Scheduler {
     }
 
     fn attempt(&self, client: ClientIndex, id: u32, request: Request) -> Action {
-        let (node, msg_id) = (self.node.clone(), id.into());
+        let (node, msg_id) = (self.control.node.clone(), id.into());
         Action::Attempt { client, node, msg_id, request: request.into() }
     }
 
@@ -474,10 +491,10 @@ impl Scheduler {
         out: &mut Vec<Action>,
     ) {
         let Some((_, slot)) = self.slots.get_mut(client) else {
-            self.is_asking = false;
+            self.control.is_asking = false;
             let notes = field::<Vec<String>>(reply, "notes");
-            if self.setup == Setup::Awaited {
-                self.setup = Setup::Complete;
+            if self.control.setup == Setup::Awaited {
+                self.control.setup = Setup::Complete;
                 self.ending = notes.clone().err().map(Ending::NeverServed);
             }
             self.results.notes.extend(notes.unwrap_or_default());
@@ -527,7 +544,9 @@ impl Scheduler {
             None if lost.is_some() => "killed with its node".to_owned(),
             None => status.to_string(),
         };
-        let is_idle = self.awaits_service && command.kind.runs_under_faults() && replies.are_none();
+        let is_idle = !self.quirks.no_service_evidence
+            && command.kind.runs_under_faults()
+            && replies.are_none();
         self.results.idle += u64::from(is_ok && is_idle);
         let outcome = match is_ok {
             true if is_idle && replies.has_server_error => {
@@ -541,7 +560,7 @@ impl Scheduler {
             false => Outcome::Info(described.clone()),
         };
         self.complete(client, &command, invocation, outcome, out);
-        if self.awaits_service
+        if !self.quirks.short_recovery
             && command.kind.phase() == Kind::After.phase()
             && self.queue.is_empty()
         {

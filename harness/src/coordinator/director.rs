@@ -14,11 +14,12 @@ use protocol::NodeId;
 use results::fault_log::Cause;
 use results::scenario::{Aftermath, Episode};
 use results::script::EventTrigger;
-use serde_json::{Value as Json, json};
+use serde_json::json;
 use workloads::random::{Draw, Stream};
 use workloads::{Operation, Outcome};
 
 use super::Plan;
+use super::Schedule;
 use super::event::{Action, Nanos, Note, nanos};
 use crate::nemesis::episode::{
     self, IDLE, Log, Menu, Outage, Played, RECOVERIES, REQUEST, RESTARTS, Recovery, SURVEY, Scales,
@@ -143,20 +144,23 @@ impl Play {
 impl Director {
     /// `None` if the run has no episodes.
     pub fn new(plan: &Plan) -> Option<Director> {
-        let seconds = Duration::try_from_secs_f64(1.0 / plan.rate.unwrap_or(1_000.0));
+        let Plan { faults, clients, .. } = plan;
+        let Schedule::Episodes(episodes) = &faults.schedule else { return None };
+
+        let seconds = Duration::try_from_secs_f64(1.0 / clients.rate.unwrap_or(1_000.0));
         let election = Duration::from_millis(plan.timing.election_timeout_ms_max);
         let kinds =
-            plan.faults.iter().filter(|it| plan.nodes.len() > 1 || !episode::needs_peer(it));
-        (!plan.episodes.is_empty()).then(|| Director {
+            faults.kinds.iter().filter(|it| plan.nodes.len() > 1 || !episode::needs_peer(it));
+        Some(Director {
             seed: plan.seed,
-            script: plan.episodes.iter().cloned().collect(),
-            points: plan.episodes.iter().filter_map(|it| it.point.clone()).collect(),
-            kinds: kinds.map(|kind| (*kind, plan.is_recovery(kind))).collect(),
+            script: episodes.iter().cloned().collect(),
+            points: episodes.iter().filter_map(|it| it.point.clone()).collect(),
+            kinds: kinds.map(|kind| (*kind, faults.is_recovery(kind))).collect(),
             scales: Scales {
                 election,
-                op_timeout: plan.op_timeout,
-                fault: plan.pace.duration,
-                run: plan.pace.length,
+                op_timeout: clients.op_timeout,
+                fault: faults.pace.duration,
+                run: faults.pace.length,
             },
             interval: nanos(seconds.unwrap_or(PATIENCE_MIN).min(PATIENCE_MIN)),
             began: 0,
@@ -164,7 +168,7 @@ impl Director {
             until: 0,
             next_load: 0,
             streak: 0,
-            missing_ok: plan.min_ok.try_into().unwrap_or(u32::MAX),
+            missing_ok: clients.min_ok.try_into().unwrap_or(u32::MAX),
             effective: BTreeSet::new(),
             has_crashed: false,
             play: Play::new(plan.seed, Episode::default()),

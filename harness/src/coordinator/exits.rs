@@ -6,8 +6,10 @@ use protocol::NodeId;
 use results::fault_log::FaultEvidence;
 
 use super::Coordinator;
-use super::event::{Action, Culprit, Ending, Nanos, Note, nanos};
+use super::ExitPlan;
+use super::event::{Action, Culprit, Ending, Nanos, Note};
 use super::phases::Phase;
+use super::transient::Transient;
 use crate::host::crash_log;
 use crate::host::guardian::ExitStatus;
 use crate::system::{RestartPolicy, System};
@@ -22,6 +24,18 @@ pub struct ExitRule {
     may_complete: bool,
     serves: bool,
     is_job: bool,
+}
+
+/// The policy for exits, and the exits that it has excused.
+pub(super) struct Exits {
+    pub plan: ExitPlan,
+    transient: Transient,
+}
+
+impl Exits {
+    pub fn new(plan: ExitPlan) -> Exits {
+        Exits { transient: Transient::new(plan.transient_errors.clone()), plan }
+    }
 }
 
 impl ExitRule {
@@ -120,7 +134,7 @@ impl Coordinator {
         let is_preparing = matches!(self.phase, Phase::Preparing);
         let is_tested = self.commands.as_ref().is_some_and(|it| it.has_begun());
         let is_startup = matches!(self.phase, Phase::Starting { .. }) || is_preparing && !is_tested;
-        let rule = self.exit_rules.get(&node).copied();
+        let rule = self.exits.plan.rules.get(&node).copied();
         let may_complete = rule.is_some_and(|it| it.may_complete && (is_startup || !it.serves));
         let described = match culprit {
             Some(Culprit::Completed) if may_complete => {
@@ -150,7 +164,7 @@ impl Coordinator {
         }
         let lost_data = &mut self.faults.restarts.lost_data;
         if excuse.is_none()
-            && (self.transient.excuses(&node, incarnation, status, &log_tail)
+            && (self.exits.transient.excuses(&node, incarnation, status, &log_tail)
                 || !is_memory_fault && lost_data.refuses(&node, incarnation, &described, now, out))
         {
             if !self.is_stopping() {
@@ -164,9 +178,7 @@ impl Coordinator {
         {
             if is_startup && is_preparing {
                 self.commands.iter_mut().for_each(|it| it.postpone());
-                self.phase = Phase::Starting {
-                    until: now.max(self.began.saturating_add(nanos(self.start_limit))),
-                };
+                self.phase = Phase::Starting { until: now.max(self.startup.until) };
             }
             if !self.is_stopping() {
                 self.nodes.start_if_free(&node, out);
@@ -174,7 +186,7 @@ impl Coordinator {
             return;
         }
         self.faults.restarts.crashed(&node);
-        if !self.durable {
+        if !self.exits.plan.durable {
             self.nodes.stay_down(&node);
         }
         let foreign_kill = matches!(status, ExitStatus::Signal { signal: 9, .. }).then(|| {

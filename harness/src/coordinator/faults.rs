@@ -15,14 +15,13 @@ mod storage;
 mod tolerance;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
-use checker::families::Confirmation;
 use protocol::NodeId;
+use protocol::launch::Timing;
 use results::fault_group::Group;
 use results::fault_log::{FaultEvent, FaultOp, Healing, SkipReason};
 use results::scenario::Branch;
-use results::script::ScriptedFault;
-use serde_json::{Value as Json, json};
 use workloads::random::Stream;
 
 use super::event::{Action, Armed, ClockSetting, Nanos, client_name, nanos};
@@ -30,64 +29,27 @@ use super::limits;
 use super::nodes::{Node, Nodes, Process};
 use super::operator::Operator;
 use super::pending_fault::{FaultQueue, PendingFault};
+use super::plan::{ClientPlan, FaultPlan, Schedule};
 use super::restarts::Restarts;
-use crate::nemesis::adversary::Aim;
-use crate::nemesis::availability::Terms;
 use crate::nemesis::flap::Flap;
-use crate::nemesis::heuristics::{Heuristic, Heuristics};
 use crate::nemesis::impact::Impact;
-use crate::nemesis::moments::{Condition, Moment, Seen};
-use crate::nemesis::operators::request;
-use crate::nemesis::schedule::{Pace, Turn};
+use crate::nemesis::moments::{Condition, Seen};
+use crate::nemesis::schedule::Turn;
 use crate::nemesis::stall::{self, Stalls};
 use crate::nemesis::twins::Rounds;
-use crate::nemesis::{self, FaultAction, FaultKind, NodeView, Restart, Skip};
+use crate::nemesis::{self, FaultKind};
 use crate::net::{Effect, FaultId, Link, LinkTable};
 use records::{event_of, skip};
 use source::Source;
-use stalls::{Traps, unreached};
+use stalls::Traps;
 
 /// Names of random streams.
 const CHOICES: &str = "nemesis";
 const RUSHES: &str = "nemesis-rush";
 
-/// The parameters of a run's faults.
-pub struct Setup {
-    pub seed: u64,
-    /// Kinds to draw from.
-    pub kinds: Vec<&'static FaultKind>,
-    /// Present if the run draws stalls, which are not among `kinds`.
-    pub stalls: Option<Stalls>,
-    /// The frequency and duration of faults.
-    pub pace: Pace,
-    /// Moments that drawn faults may wait for.
-    pub moments: Vec<&'static Moment>,
-    /// Whether the run uses only a few kinds and moments.
-    pub is_focused: bool,
-    pub has_rolling_crashes: bool,
-    pub heuristics: Heuristics,
-    /// If set, faults last longer and stay within the system's tolerance.
-    pub availability: Option<Terms>,
-    /// If set, faults leave time for blocks to be confirmed, and their extension is bounded.
-    pub confirmation: Option<Confirmation>,
-    /// Scripted faults, with their kinds.
-    pub script: Vec<(ScriptedFault, &'static FaultKind)>,
-    /// The maximum clock offset of each fault kind that has a limit.
-    pub clock_errors_max: BTreeMap<&'static str, Nanos>,
-    /// Number of nodes.
-    pub nodes: usize,
-    /// Number of clients.
-    pub clients: usize,
-    /// Whether nodes can be killed between two effects of a step.
-    pub can_halt: bool,
-    /// Whether the seed determines the whole run. If so, a replay has the same leaders, and fault
-    /// records need not name them.
-    pub is_deterministic: bool,
-    pub operator: Operator,
-}
-
 /// The faults of a run.
 pub struct Faults {
+    pub plan: FaultPlan,
     pub operator: Operator,
     pub restarts: Restarts,
     choices: Stream,
@@ -98,16 +60,10 @@ pub struct Faults {
     queue: FaultQueue,
     traps: Traps,
     source: Source,
-    availability: Option<Terms>,
     clients: Vec<NodeId>,
-    can_halt: bool,
-    is_deterministic: bool,
-    clock_errors_max: BTreeMap<&'static str, Nanos>,
-    aim: Aim,
     active: BTreeMap<FaultId, ActiveFault>,
     /// The end of the quiet period that tests have asked for.
     quiet_until: Nanos,
-    test_hosts: Vec<NodeId>,
     /// The fault phase is over.
     is_closed: bool,
     /// Recently healed faults, whose evidence may still arrive.
@@ -161,56 +117,61 @@ enum EffectState {
 }
 
 impl Faults {
-    pub fn new(setup: Setup) -> Self {
-        let (source, fixed) = (Source::new(&setup), source::fixed(&setup));
-        let Setup { seed, script, clients, operator, can_halt, is_deterministic, .. } = setup;
-        let scripted =
-            (0..).zip(script).map(|(at, (script, kind))| PendingFault::scripted(script, kind, at));
-        let mut queue = FaultQueue::new(scripted, source.draw(seed));
-        queue.follow_up(0, source.follow_ups(seed));
+    pub fn new(
+        mut plan: FaultPlan,
+        seed: u64,
+        members: &[NodeId],
+        clients: &ClientPlan,
+        timing: &Timing,
+    ) -> Self {
+        if let Schedule::Episodes(_) = plan.schedule {
+            plan.kinds.clear();
+        }
+
+        // Stalls have a schedule of their own, in which the other kinds are their rivals.
+        let has_stalls = plan.kinds.extract_if(.., |kind| stall::is_stall(kind)).count() > 0;
+        let stalls = has_stalls.then(|| Stalls {
+            kinds: plan.kinds.iter().copied().filter(|kind| !plan.is_recovery(kind)).collect(),
+            pace: plan.pace,
+            election_timeout: Duration::from_millis(timing.election_timeout_ms_max),
+            op_timeout: clients.op_timeout,
+            is_named: plan.names_stalls,
+        });
+
+        let source = Source::new(&plan, seed);
+        let script = (0..).zip(plan.script.clone());
+        let scripted = script.map(|(at, (fault, kind))| PendingFault::scripted(fault, kind, at));
+        let mut queue = FaultQueue::new(scripted, source.draw(&plan, seed));
+        queue.follow_up(0, source.follow_ups(&plan, seed));
+
         Faults {
-            operator,
-            restarts: Restarts::default(),
+            operator: Operator::new(clients.count, members.to_vec(), timing)
+                .with_membership(plan.membership.clone()),
+            restarts: update!(Restarts { hook: plan.upgrade_hook.clone(), ..Restarts::default() }),
             choices: Stream::new(seed, CHOICES),
             rushes: Stream::new(seed, RUSHES),
             triggers_rush: false,
             queue,
-            traps: Traps::new(setup.stalls, seed),
-            respite: respite::Respite::new(seed, source.heuristics),
-            fixed,
+            traps: Traps::new(stalls, seed),
+            respite: respite::Respite::new(seed, plan.heuristics),
+            fixed: source::fixed(&plan, seed),
             source,
-            availability: setup.availability,
-            clients: (0..clients).map(client_name).collect(),
-            can_halt,
-            is_deterministic,
-            clock_errors_max: setup.clock_errors_max,
-            aim: Aim::default(),
+            clients: (0..clients.count).map(client_name).collect(),
             active: BTreeMap::new(),
             quiet_until: 0,
-            test_hosts: Vec::new(),
             is_closed: false,
             healed: VecDeque::new(),
             effective: BTreeSet::new(),
             starvation: Default::default(),
+            plan,
         }
-    }
-
-    /// Sets the versions for `prepare_upgrade`.
-    pub fn with_upgrade_hook(mut self, versions: Option<[Option<String>; 2]>) -> Self {
-        self.restarts.hook = versions;
-        self
-    }
-
-    /// Sets the protocol knowledge of the `adversary` fault.
-    pub fn with_aim(self, aim: Aim) -> Self {
-        Faults { aim, ..self }
     }
 
     /// Continues with the schedule of another seed. Scripted and active faults are kept.
     pub fn reseed(&mut self, now: Nanos, seed: u64) {
         (self.choices, self.rushes) = (Stream::new(seed, CHOICES), Stream::new(seed, RUSHES));
-        self.queue.redraw(now, self.source.draw(seed));
-        self.queue.follow_up(now, self.source.follow_ups(seed));
+        self.queue.redraw(now, self.source.draw(&self.plan, seed));
+        self.queue.follow_up(now, self.source.follow_ups(&self.plan, seed));
         self.traps.reseed(now, seed);
     }
 
@@ -353,7 +314,7 @@ impl Faults {
             EffectState::Unobserved | EffectState::NoDiskHit => now.saturating_add(extension),
             EffectState::ExtendedUntil(last) => last,
         };
-        let longest = self.source.confirmation.map(nemesis::confirmation::extended_max);
+        let longest = self.plan.schedule.confirmation().map(nemesis::confirmation::extended_max);
         let last = longest.map_or(last, |it| last.min(fault.since.saturating_add(nanos(it))));
         if now >= last {
             return false;
@@ -370,7 +331,7 @@ impl Faults {
     /// that it extends.
     pub fn close(&mut self, now: Nanos, out: &mut Vec<Action>) {
         for pending in self.queue.clear() {
-            out.extend(unreached(pending.kind, pending.awaited_site()));
+            out.extend(self.unreached(pending.kind, pending.awaited_site()));
             out.push(skip(pending, now, SkipReason::TooLate));
         }
         self.close_traps(now, stall::UNREACHED, out);
@@ -434,7 +395,7 @@ impl Faults {
         let Some(fault) = self.active.remove(&id) else { return };
         self.respite.iter_mut().for_each(|it| it.healed(now));
         let end = fault.ends_with.as_ref().and_then(|it| it.trigger.site.as_deref());
-        out.extend(unreached(fault.kind, end));
+        out.extend(self.unreached(fault.kind, end));
         if !fault.links.is_empty() {
             out.push(Action::PublishLinks(self.table()));
             out.push(Action::Count(id));

@@ -1,21 +1,29 @@
 //! Finds the intervals in which the host was overloaded: the driver's probes saw late timers or
 //! slow fsyncs.
 
-use protocol::launch::Timing;
-
-use super::event::{Nanos, nanos};
+use super::event::{Nanos, Note, nanos};
 use super::limits;
 use super::nodes::ms;
+use super::plan::{Plan, Schedule};
 
 pub struct HostLoad {
-    late_after: Nanos,
+    /// The delay above which a probe is late.
+    pub late_after: Nanos,
+    /// Whether the host is probed under faults too, and not only in the recovery.
+    pub is_probed_early: bool,
     last_probe: Nanos,
     overloaded: Vec<(Nanos, Nanos)>,
 }
 
 impl HostLoad {
-    pub fn new(timing: &Timing) -> HostLoad {
-        HostLoad { late_after: late_after(timing), last_probe: 0, overloaded: Vec::new() }
+    pub fn new(plan: &Plan) -> HostLoad {
+        let checks_availability = matches!(plan.faults.schedule, Schedule::Availability(..));
+        HostLoad {
+            late_after: ms(plan.timing.election_timeout_ms_min) / 4,
+            is_probed_early: checks_availability && !plan.is_deterministic,
+            last_probe: 0,
+            overloaded: Vec::new(),
+        }
     }
 
     /// Marks the time since the previous probe as overloaded, if this probe is late or overdue.
@@ -31,13 +39,9 @@ impl HostLoad {
         }
     }
 
-    pub fn end(mut self, now: Nanos) -> Vec<(Nanos, Nanos)> {
+    /// The overloads under faults, if the host was probed then.
+    pub fn healed(&mut self, now: Nanos) -> Option<Note> {
         self.probed(now, 0);
-        self.overloaded
+        self.is_probed_early.then(|| Note::Overloaded(self.overloaded.clone()))
     }
-}
-
-/// The delay above which a probe is late.
-pub fn late_after(timing: &Timing) -> Nanos {
-    ms(timing.election_timeout_ms_min) / 4
 }

@@ -37,6 +37,7 @@ mod rejoin;
 mod replicas;
 mod restarts;
 mod selection;
+mod startup;
 mod successes;
 mod support;
 #[cfg(test)]
@@ -44,13 +45,10 @@ mod tests;
 mod totals;
 mod transient;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use checker::families::{Confirmation, Family};
 use protocol::NodeId;
 use protocol::any::AnyReply;
-use protocol::launch::Timing;
 use results::fault_group::Group;
 use results::fault_log::FaultEvidence;
 use results::scenario::Branch;
@@ -58,89 +56,67 @@ use tracer::SiteWatch;
 use workloads::generator::Generators;
 
 use crate::manifest::BreachKind::{self, Malformed};
-use crate::nemesis::finale::writing_time;
+use crate::manifest::Quirks;
 use crate::nemesis::heuristics::Heuristic;
 use crate::nemesis::moments::Seen;
-use crate::nemesis::stall::{Stalls, is_stall};
 use crate::system::model;
 use aim::Aim;
 use clients::Clients;
 use director::{Cluster, Director};
 use event::{Action, Armed, Ending, Event, Invoke, Nanos, Note, Traffic, nanos};
+use exits::Exits;
 pub use exits::{ExitRule, end_of_log};
-use faults::{Faults, Setup};
+use faults::Faults;
 use host_load::HostLoad;
 pub use limits::{ORDERLY_STOP, OVERDUE_MAX};
-use lulls::Lulls;
 use nodes::Nodes;
-use operator::Operator;
 use phases::Phase;
-pub use plan::Plan;
+pub use plan::{ClientPlan, ExitPlan, FaultPlan, Plan, RecoveryPlan, Schedule};
 pub(crate) use positions::position_in;
 use replicas::Replicas;
 pub use selection::Selection;
+use startup::Startup;
 pub use support::REJECTIONS;
 use support::Support;
 pub use totals::Totals;
-use transient::Transient;
 
 /// The state machine of one run.
 pub struct Coordinator {
-    time_limit: Nanos,
+    phase: Phase,
+    ending: Ending,
     /// The time at which a branch ends the workload early.
     heal_at: Nanos,
-    /// The time of the first start.
-    began: Nanos,
-    start_limit: Duration,
-    exit_rules: BTreeMap<NodeId, ExitRule>,
-    /// The part of the node contract that a node's answers to health checks seem to break.
-    suspect: Option<BreachKind>,
-    recovery_limit: Nanos,
-    awaits_service: bool,
-    /// See [`RecoveryWait::extend_if`].
-    may_extend: bool,
-    durable_within: Option<Duration>,
-    /// The rest of [`Plan::verification_time`], and the successes when it was last drawn on.
-    verification_time: Duration,
-    ok_at_extension: u64,
-    /// With the heuristic `reread`: how long clients write, and when that time ends.
-    writing_time: Option<Nanos>,
-    writes_until: Option<Nanos>,
-    /// Whether faults take the node that acknowledges writes for the leader.
-    follows_writes: bool,
-    /// The nodes that are not restarted once the workload has begun.
-    doomed: Vec<NodeId>,
-    family: &'static Family,
-    confirmation: Option<Confirmation>,
-    durable: bool,
-    forwards: bool,
-    transient: Transient,
-    timing: Timing,
-    workload: Generators,
+    quirks: Quirks,
+
     nodes: Nodes,
+    startup: Startup,
+    exits: Exits,
+    breaches: Breaches,
+
+    workload: Generators,
     clients: Clients,
     commands: Option<commands::Scheduler>,
     aim: Option<Aim>,
-    director: Option<Director>,
-    faults: Faults,
-    /// All nodes, in the order of their hosts.
-    hosts: Vec<NodeId>,
-    /// The latest [`Action::WatchSites`].
-    watches: Vec<SiteWatch>,
-    phase: Phase,
-    /// Present in a real-time run with `availability`, until the last heal.
-    host_load: Option<HostLoad>,
-    probes_from: Note,
-    ending: Ending,
-    /// Present if nodes support `local-read`.
-    replicas: Option<Replicas>,
-    replica_keys: Vec<serde_json::Value>,
     /// Detects an unsupported workload. `None` after an unexpected exit, so that a configuration
     /// error cannot mask that finding.
     support: Option<Support>,
-    breaches: usize,
-    /// The first contract breach.
-    breach: Option<String>,
+
+    faults: Faults,
+    director: Option<Director>,
+    /// The latest [`Action::WatchSites`].
+    watches: Vec<SiteWatch>,
+
+    recovery: RecoveryPlan,
+    host_load: HostLoad,
+    /// Present if nodes support `local-read`.
+    replicas: Option<Replicas>,
+}
+
+/// The nodes' breaches of the node contract.
+#[derive(Default)]
+struct Breaches {
+    count: usize,
+    first: Option<String>,
 }
 
 /// The state of a run, for the progress display.
@@ -172,121 +148,43 @@ pub struct Snapshot {
 
 impl Coordinator {
     /// Creates the coordinator of a run. [`Coordinator::begin`] starts it.
-    pub fn new(mut plan: Plan) -> Self {
-        let director = Director::new(&plan);
-        if director.is_some() {
-            plan.faults.clear();
-            plan.heuristics = plan.heuristics.without(Heuristic::Rush);
-        }
-        let replicas = plan.replicas();
-        let probes_faults = plan.availability.is_some() && !plan.is_deterministic;
-        let members = plan.byzantine.members(&plan.nodes).to_vec();
-        // Checks of progress during faults need a steady load.
-        let has_lulls = plan.heuristics.has(Heuristic::Lulls)
-            && plan.availability.is_none()
-            && plan.confirmation.is_none();
-        let period = nanos(plan.pace.interval.saturating_add(plan.pace.duration));
-        let lulls = has_lulls.then(|| Lulls::new(plan.seed, period, plan.min_ok));
-        let kinds = Vec::from_iter(plan.faults.iter().copied().filter(|kind| !is_stall(kind)));
-        let stalls = (kinds.len() < plan.faults.len()).then(|| Stalls {
-            kinds: kinds.iter().copied().filter(|kind| !plan.is_recovery(kind)).collect(),
-            pace: plan.pace,
-            election_timeout: Duration::from_millis(plan.timing.election_timeout_ms_max),
-            op_timeout: plan.op_timeout,
-            is_named: plan.names_stalls,
-        });
+    pub fn new(plan: Plan) -> Self {
+        let (seed, members) = (plan.seed, plan.byzantine.members(&plan.nodes));
+        let aims = plan.faults.heuristics.has(Heuristic::Aim);
+        let support = Support::new(&plan.workload, plan.clients.count, plan.clients.nodes.len());
+
         Coordinator {
-            commands: commands::Scheduler::new(&plan),
-            hosts: plan.nodes.clone(),
-            director,
-            watches: Vec::new(),
-            host_load: probes_faults.then(|| HostLoad::new(&plan.timing)),
-            probes_from: if probes_faults { Note::WorkloadBegan } else { Note::Healed },
-            replicas,
-            replica_keys: plan.replica_keys,
-            aim: plan.heuristics.has(Heuristic::Aim).then(|| Aim::new(plan.seed, &plan.moments)),
-            support: Some(Support::new(&plan.workload, plan.clients, plan.client_nodes.len())),
+            phase: Phase::Finished,
+            ending: Ending::Completed,
             heal_at: Nanos::MAX,
-            time_limit: nanos(plan.pace.length),
-            began: 0,
-            start_limit: plan.start_limit,
-            exit_rules: plan.exit_rules,
-            suspect: None,
-            recovery_limit: nanos(plan.recovery_limit),
-            awaits_service: plan.awaits_service,
-            may_extend: plan.awaits_service && plan.is_deterministic && !plan.stays_down,
-            durable_within: plan.durable_within,
-            verification_time: plan.verification_time,
-            ok_at_extension: 0,
-            writing_time: plan
-                .heuristics
-                .has(Heuristic::Reread)
-                .then(|| nanos(writing_time(plan.pace.length, plan.heuristics))),
-            writes_until: None,
-            follows_writes: plan.heuristics.has(Heuristic::Recover) && plan.client_nodes.len() > 1,
-            doomed: plan.nodes[..plan.nodes.len() - plan.spared]
-                .iter()
-                .filter(|_| plan.stays_down)
-                .cloned()
-                .collect(),
-            family: plan.family,
-            confirmation: plan.confirmation,
-            durable: plan.durable,
-            forwards: plan.forwards,
-            transient: Transient::new(plan.transient_errors),
-            timing: plan.timing,
+            quirks: plan.quirks,
+            startup: Startup { limit: plan.start_limit, until: 0, suspect: None },
+            breaches: Breaches::default(),
+            commands: commands::Scheduler::new(&plan),
+            aim: aims.then(|| Aim::new(seed, &plan.faults.moments)),
+            support: Some(support),
+            director: Director::new(&plan),
+            watches: Vec::new(),
+            host_load: HostLoad::new(&plan),
+            replicas: Replicas::new(&plan.clients, plan.faults.pace.length),
             nodes: Nodes::new(&plan.nodes)
                 .with_byzantine(plan.byzantine, model::byzantine_quorum(plan.family, members.len()))
                 .with_spared(plan.spared)
-                .with_clients_at(&plan.client_nodes)
+                .with_clients_at(&plan.clients.nodes)
                 .with_processes(plan.processes),
-            faults: Faults::new(Setup {
-                seed: plan.seed,
-                kinds,
-                stalls,
-                pace: plan.pace,
-                moments: plan.moments,
-                is_focused: plan.is_focused,
-                has_rolling_crashes: plan.has_rolling_crashes,
-                heuristics: plan.heuristics,
-                availability: plan.availability,
-                confirmation: plan.confirmation,
-                script: plan.script,
-                clock_errors_max: plan.clock_errors_max,
-                nodes: members.len() - plan.spared,
-                clients: plan.clients,
-                can_halt: plan.can_halt,
-                is_deterministic: plan.is_deterministic,
-                operator: Operator::new(plan.clients, members, &plan.timing)
-                    .with_membership(plan.membership),
-            })
-            .with_aim(plan.aim)
-            .with_test_hosts(plan.test_hosts)
-            .with_upgrade_hook(plan.upgrade_hook),
-            clients: Clients::new(
-                plan.seed,
-                plan.clients,
-                plan.client_nodes,
-                plan.op_timeout,
-                plan.rate,
-            )
-            .with_script(plan.operations)
-            .with_lulls(lulls)
-            .with_retries(plan.retry_safe, plan.backoff)
-            .with_command_lines(plan.has_command_lines),
+            exits: Exits::new(plan.exits),
+            faults: Faults::new(plan.faults, seed, members, &plan.clients, &plan.timing),
+            clients: Clients::new(plan.clients, seed),
+            recovery: plan.recovery,
             workload: plan.workload,
-            phase: Phase::Finished,
-            ending: Ending::Completed,
-            breaches: 0,
-            breach: None,
         }
     }
 
     /// Starts all nodes.
     pub fn begin(&mut self, now: Nanos) -> Vec<Action> {
         let mut out = Vec::new();
-        self.began = now;
-        self.phase = Phase::Starting { until: now.saturating_add(nanos(self.start_limit)) };
+        self.startup.until = now.saturating_add(nanos(self.startup.limit));
+        self.phase = Phase::Starting { until: self.startup.until };
         self.nodes.start_missing(&mut out);
         out
     }
@@ -311,7 +209,7 @@ impl Coordinator {
             self.director.iter_mut().for_each(|it| it.reseed(branch.seed));
         }
         let host = branch.strike.and_then(|it| (it as usize).checked_sub(1));
-        if let Some((host, node)) = host.and_then(|it| Some((it, self.hosts.get(it)?))) {
+        if let Some((host, node)) = host.and_then(|it| Some((it, self.nodes.ids.get(it)?))) {
             self.faults.strike(now, branch, host, node);
         }
     }
@@ -362,7 +260,7 @@ impl Coordinator {
 
     /// The manifest note whose emission makes a real-time driver start its load probes.
     pub fn probes_from(&self) -> &Note {
-        &self.probes_from
+        if self.host_load.is_probed_early { &Note::WorkloadBegan } else { &Note::Healed }
     }
 
     /// Whether the nodes are being stopped. From then on they are not judged.
@@ -380,7 +278,7 @@ impl Coordinator {
         let is_starting = matches!(self.phase, Phase::Starting { .. });
         Snapshot {
             phase: self.phase.name(),
-            time_limit: Duration::from_nanos(self.time_limit),
+            time_limit: self.faults.plan.pace.length,
             totals: self.totals(),
             leader: self.nodes.leader().map(|at| view[at].id.clone()),
             has_status: self.nodes.have_status(),
@@ -388,7 +286,7 @@ impl Coordinator {
             faults: self.faults.active(),
             unready: if is_starting { self.unready() } else { Vec::new() },
             waits_for: if is_starting { self.why_not_serving() } else { String::new() },
-            breach: self.breach.clone(),
+            breach: self.breaches.first.clone(),
             busy_loop: None,
         }
     }
@@ -454,8 +352,8 @@ impl Coordinator {
     fn publish_watches(&mut self, out: &mut Vec<Action>) {
         let others =
             self.clients.conditions().chain(self.director.iter().flat_map(Director::condition));
-        let others = others.filter_map(|it| it.watch(&self.hosts));
-        let watches = self.faults.watches(&self.hosts).chain(others);
+        let others = others.filter_map(|it| it.watch(&self.nodes.ids));
+        let watches = self.faults.watches(&self.nodes.ids).chain(others);
         let watches: Vec<SiteWatch> = watches.filter(|_| self.is_under_faults()).collect();
         if watches != self.watches {
             self.watches.clone_from(&watches);
@@ -521,8 +419,8 @@ impl Coordinator {
                 if let (Some(served), Phase::Recovering(wait)) = (served, &mut self.phase) {
                     wait.served(served);
                 }
-                if let Some(writer) = self.clients.writer.take().filter(|_| self.follows_writes) {
-                    self.nodes.presumed_leader = self.hosts.iter().position(|it| *it == writer);
+                if let Some(writer) = self.clients.writer.take() {
+                    self.nodes.presumed_leader = self.nodes.ids.iter().position(|it| *it == writer);
                 }
                 if let Some((node, what)) = breach {
                     self.breached(node, Malformed, what, out);
@@ -563,7 +461,7 @@ impl Coordinator {
                 }
             }
             Event::Problem { node, problem, suspect } => {
-                self.suspect = suspect.or(self.suspect);
+                self.startup.suspect = suspect.or(self.startup.suspect);
                 self.nodes.set_problem(&node, problem);
             }
             Event::Quiet(period) => self.faults.keep_quiet(now, period),
@@ -597,9 +495,7 @@ impl Coordinator {
                 self.faults.evidence(fault, now, &evidence, out);
             }
             Event::Probed { late } => {
-                if let Some(load) = &mut self.host_load {
-                    load.probed(now, late);
-                }
+                self.host_load.probed(now, late);
                 if let Phase::Recovering(wait) = &mut self.phase {
                     wait.probed(late);
                 }
@@ -639,13 +535,13 @@ impl Coordinator {
     /// outcome. Such a run is not worth continuing.
     fn is_contract_unusable(&self) -> bool {
         let Totals { ok, fail, info } = self.clients.totals();
-        ok + fail == 0 && info >= limits::INDETERMINATE_AFTER_BREACH_MAX && self.breaches > 0
+        ok + fail == 0 && info >= limits::INDETERMINATE_AFTER_BREACH_MAX && self.breaches.count > 0
     }
 
     fn breached(&mut self, node: NodeId, kind: BreachKind, what: String, out: &mut Vec<Action>) {
-        self.breaches += 1;
-        self.breach.get_or_insert_with(|| what.clone());
-        if self.breaches <= limits::BREACHES_NOTED {
+        self.breaches.count += 1;
+        self.breaches.first.get_or_insert_with(|| what.clone());
+        if self.breaches.count <= limits::BREACHES_NOTED {
             out.push(Action::Note(Note::Breach { node, kind, what }));
         }
     }

@@ -20,6 +20,8 @@ use crate::system::Byzantine;
 /// All nodes, in order.
 pub struct Nodes {
     nodes: Vec<Node>,
+    /// Their ids. A position in this list is also the number of the node's host.
+    pub ids: Vec<NodeId>,
     pub byzantine: Byzantine,
     /// The quorum size, if the protocol uses Byzantine quorums.
     pub quorum: Option<usize>,
@@ -55,18 +57,7 @@ pub struct Node {
     /// Why it does not serve according to health checks, such as `does not answer`; empty if
     /// unknown.
     pub problem: String,
-    /// Whether the process was sent SIGTERM or SIGKILL, or is to be killed at a crash point.
-    is_terminating: bool,
-    /// Whether the node is to be killed at a crash point of its next step. That step may never
-    /// come.
-    halting: bool,
-    /// Faults that killed the current process. Its exit is their evidence, even if they are healed
-    /// first.
-    killed_by: BTreeSet<FaultId>,
-    /// Faults whose SIGSTOP is not confirmed yet.
-    unconfirmed_stops: BTreeSet<FaultId>,
-    /// A SIGCONT is not confirmed yet.
-    continuing: bool,
+    signals: Signals,
     /// Whether it is never started again.
     stays_down: bool,
     /// Whether it has ended as intended, after signalling `setup_complete`.
@@ -81,6 +72,23 @@ pub struct Node {
     exits: u32,
     exposure: storage::Exposure,
     supervised: processes::Supervised,
+}
+
+/// The signals to the current process that have yet to take effect.
+#[derive(Default)]
+struct Signals {
+    /// Whether the process was sent SIGTERM or SIGKILL, or is to be killed at a crash point.
+    is_terminating: bool,
+    /// Whether the node is to be killed at a crash point of its next step. That step may never
+    /// come.
+    halting: bool,
+    /// Faults that killed the current process. Its exit is their evidence, even if they are healed
+    /// first.
+    killed_by: BTreeSet<FaultId>,
+    /// Faults whose SIGSTOP is not confirmed yet.
+    unconfirmed_stops: BTreeSet<FaultId>,
+    /// A SIGCONT is not confirmed yet.
+    continuing: bool,
 }
 
 /// The state of a node's process.
@@ -110,11 +118,7 @@ impl Nodes {
                 report: Report::Silent,
                 has_served: false,
                 problem: String::new(),
-                is_terminating: false,
-                halting: false,
-                killed_by: BTreeSet::new(),
-                unconfirmed_stops: BTreeSet::new(),
-                continuing: false,
+                signals: Signals::default(),
                 stays_down: false,
                 has_completed: false,
                 is_retired: false,
@@ -127,6 +131,7 @@ impl Nodes {
             .collect();
         Nodes {
             nodes,
+            ids: ids.to_vec(),
             byzantine: Byzantine::default(),
             quorum: None,
             leaders: (None, None),
@@ -169,7 +174,7 @@ impl Nodes {
             .iter()
             .map(|node| NodeView {
                 id: node.id.clone(),
-                up: node.process == Process::Running && !node.is_terminating,
+                up: node.process == Process::Running && !node.signals.is_terminating,
                 paused: node.paused || !node.paused_by.is_empty(),
                 processes: node.supervised.view(),
                 applied: match &node.report {
@@ -225,7 +230,7 @@ impl Nodes {
     /// The next victims of a rolling crash.
     pub fn next_in_turn(&self, turn: Turn, draw: &mut Draw) -> Vec<NodeId> {
         let runs = |at: &usize| {
-            self.nodes[*at].process == Process::Running && !self.nodes[*at].is_terminating
+            self.nodes[*at].process == Process::Running && !self.nodes[*at].signals.is_terminating
         };
         let mut running: Vec<usize> = (0..self.members()).filter(runs).collect();
         draw.shuffle(&mut running);
@@ -286,7 +291,7 @@ impl Nodes {
     pub fn retire(&mut self, id: &NodeId, out: &mut Vec<Action>) {
         let Some(node) = self.get_mut(id) else { return };
         node.is_retired = true;
-        if !node.is_terminating {
+        if !node.signals.is_terminating {
             node.signal(NodeSignal::Kill, out);
         }
     }
@@ -315,7 +320,7 @@ impl Nodes {
     pub fn stopped(&mut self, id: &NodeId, incarnation: u32) -> BTreeSet<FaultId> {
         let Some(node) = self.current(id, incarnation) else { return BTreeSet::new() };
         node.paused = true;
-        std::mem::take(&mut node.unconfirmed_stops)
+        std::mem::take(&mut node.signals.unconfirmed_stops)
     }
 
     /// Confirms that a process runs again. Stops waiting for earlier SIGSTOPs, which can no longer
@@ -323,8 +328,8 @@ impl Nodes {
     pub fn continued(&mut self, id: &NodeId, incarnation: u32, out: &mut Vec<Action>) {
         if let Some(node) = self.current(id, incarnation) {
             node.paused = false;
-            node.continuing = false;
-            node.unconfirmed_stops.clear();
+            node.signals.continuing = false;
+            node.signals.unconfirmed_stops.clear();
             node.renew_pauses(out);
         }
     }
@@ -341,12 +346,8 @@ impl Nodes {
         node.paused = false;
         node.paused_by.clear();
         node.report = Report::Silent;
-        node.is_terminating = false;
-        node.halting = false;
         node.supervised.reset();
-        node.unconfirmed_stops.clear();
-        node.continuing = false;
-        Some(std::mem::take(&mut node.killed_by))
+        Some(std::mem::take(&mut node.signals).killed_by)
     }
 
     /// Records a health check. Returns `false` if it is not about the running process.
@@ -380,7 +381,7 @@ impl Nodes {
         let Some(node) = self.get_mut(id) else { return };
         node.held_down_by.insert(fault);
         if node.signal(NodeSignal::Kill, out) {
-            node.killed_by.insert(fault);
+            node.signals.killed_by.insert(fault);
         }
     }
 
@@ -389,9 +390,9 @@ impl Nodes {
         let Some(node) = self.get_mut(id) else { return };
         node.held_down_by.insert(fault);
         if node.process != Process::None {
-            node.killed_by.insert(fault);
-            node.is_terminating = true;
-            node.halting = true;
+            node.signals.killed_by.insert(fault);
+            node.signals.is_terminating = true;
+            node.signals.halting = true;
             let (node, incarnation) = (node.id.clone(), node.incarnation);
             out.push(Action::Halt { node, incarnation, point });
         }
@@ -409,7 +410,7 @@ impl Nodes {
         let Some(node) = self.get_mut(id) else { return };
         if node.process == Process::Running && node.signal(NodeSignal::Stop, out) {
             node.paused_by.insert(fault);
-            node.unconfirmed_stops.insert(fault);
+            node.signals.unconfirmed_stops.insert(fault);
         }
     }
 
@@ -436,7 +437,7 @@ impl Nodes {
             }
             // A node whose process has not exited yet is restarted at its exit.
             if node.held_down_by.remove(&fault) {
-                if std::mem::take(&mut node.halting) {
+                if std::mem::take(&mut node.signals.halting) {
                     node.signal(NodeSignal::Kill, out);
                 }
                 if node.start_if_free(out) {
@@ -449,7 +450,7 @@ impl Nodes {
 
     /// Sends SIGCONT to every stopped node, regardless of what stopped it.
     pub fn continue_all(&mut self, out: &mut Vec<Action>) {
-        for node in self.nodes.iter_mut().filter(|node| node.paused && !node.continuing) {
+        for node in self.nodes.iter_mut().filter(|node| node.paused && !node.signals.continuing) {
             node.resume(out);
         }
     }
@@ -465,9 +466,9 @@ impl Nodes {
     pub fn unsettled(&self) -> Vec<String> {
         let describe = |node: &Node| match node.process {
             Process::None => None,
-            _ if node.is_terminating => Some(format!("{} has not exited", node.id)),
+            _ if node.signals.is_terminating => Some(format!("{} has not exited", node.id)),
             Process::Starting => Some(format!("{} has not started", node.id)),
-            Process::Running if node.paused || node.continuing => {
+            Process::Running if node.paused || node.signals.continuing => {
                 Some(format!("{} has not resumed after SIGCONT", node.id))
             }
             Process::Running if node.supervised.is_initializing => {
@@ -501,8 +502,8 @@ impl Node {
 
     /// Sends SIGCONT, unless the process is terminating. Returns whether it did.
     fn resume(&mut self, out: &mut Vec<Action>) -> bool {
-        let resumes = !self.is_terminating && self.signal(NodeSignal::Continue, out);
-        self.continuing |= resumes;
+        let resumes = !self.signals.is_terminating && self.signal(NodeSignal::Continue, out);
+        self.signals.continuing |= resumes;
         resumes
     }
 
@@ -512,7 +513,7 @@ impl Node {
             return false;
         }
         if matches!(signal, NodeSignal::Kill | NodeSignal::Terminate) {
-            self.is_terminating = true;
+            self.signals.is_terminating = true;
         }
         out.push(Action::Signal { node: self.id.clone(), incarnation: self.incarnation, signal });
         true

@@ -3,21 +3,20 @@
 //! Every phase has a time limit. A timeout that only the harness can cause, such as an unconfirmed
 //! start or exit, is a harness failure and never a finding.
 
-use checker::families::Progress;
+use std::time::Duration;
+
 use protocol::NodeId;
-use protocol::message::Status;
 
 use super::Coordinator;
 use super::director::Director;
 use super::event::{Action, Ending, Nanos, Note, Report, nanos};
 use super::limits;
-use super::nodes::{Node, Process};
+use super::nodes::Process;
 use super::recovery::RecoveryWait;
 use super::replicas::Replicas;
 use super::support::Support;
 use crate::host::guardian::NodeSignal;
 use crate::manifest::LivenessFailure::{Membership, UnresponsiveNode};
-use crate::manifest::{BreachKind, Unready};
 
 pub(super) enum Phase {
     /// Nodes start and elect a leader.
@@ -36,8 +35,8 @@ pub(super) enum Phase {
     Draining,
     /// Clients are idle while the last blocks propagate, in a system with a confirmation depth.
     Settling { until: Nanos },
-    /// Each live key is read.
-    FinalReads { until: Nanos },
+    /// Each live key is read. The phase is extended from `reserve` while the successes exceed `ok`.
+    FinalReads { until: Nanos, reserve: Duration, ok: u64 },
     /// The nodes' local states are compared.
     Comparing,
     /// Nodes are stopped: with SIGTERM, or with SIGKILL if `killing`.
@@ -75,7 +74,7 @@ impl Coordinator {
             | Phase::Settling { until }
             | Phase::Stopping { until, .. } => Some(*until),
             // After the deadline no operation is invoked, and pending ones have their own timeouts.
-            Phase::FinalReads { until } => Some(*until).filter(|until| *until > now),
+            Phase::FinalReads { until, .. } => Some(*until).filter(|until| *until > now),
             Phase::Recovering(wait) => Some(wait.until(now)),
             Phase::Comparing => self.replicas.as_ref().and_then(Replicas::next_wakeup),
             Phase::Preparing | Phase::Closing | Phase::Draining | Phase::Finished => None,
@@ -110,11 +109,11 @@ impl Coordinator {
 
     /// Compares replicas while the workload runs without faults and operator requests.
     fn compare_versions(&mut self, now: Nanos, out: &mut Vec<Action>) {
-        if let Some(versioned) = self.replicas.as_mut().and_then(|it| it.versioned.as_mut()) {
+        if let Some(Replicas { versioned: Some(versioned), extra_keys, .. }) = &mut self.replicas {
             let is_quiet = matches!(self.phase, Phase::Running { .. } | Phase::Recovering(_))
                 && self.faults.is_healed()
                 && self.faults.operator.next_wakeup().is_none();
-            let keys = || [self.workload.replica_keys(), self.replica_keys.clone()].concat();
+            let keys = || [self.workload.replica_keys(), extra_keys.clone()].concat();
             versioned.advance(now, is_quiet, keys, out);
         }
     }
@@ -145,9 +144,7 @@ impl Coordinator {
             };
             if faults_act {
                 self.faults.count(self.totals());
-                if self.writes_until.take_if(|until| now >= *until).is_some() {
-                    self.clients.begin_read_only();
-                }
+                self.clients.limit_writes(now);
                 self.faults.advance(now, &mut self.nodes, out);
                 if self.faults.take_rush() {
                     self.clients.rush();
@@ -204,198 +201,41 @@ impl Coordinator {
 
     /// The next phase, if the current one is over. Emits the actions of the transition.
     fn next_phase(&mut self, now: Nanos, out: &mut Vec<Action>) -> Option<Phase> {
-        self.extend_recovery(now);
-        let members = || match self.commands {
-            Some(_) => self.unready_node().map(|why| (UnresponsiveNode, why)),
-            None => self.faults.operator.membership_problem().map(|why| (Membership, why)),
-        };
         let are_commands_idle = self.commands.as_ref().is_none_or(|it| it.is_idle(now));
-        match &self.phase {
-            Phase::Starting { until } => {
-                if let Some(why) = self.version_mismatch() {
-                    let suspect = Some(BreachKind::Hello);
-                    out.push(Action::Note(Note::Unready(Unready { node: None, suspect })));
-                    return Some(self.begin_stop(now, Ending::NeverServed(why), out));
-                }
-                if self.serves() {
-                    let Some(commands) = &mut self.commands else {
-                        return Some(self.begin_workload(now, out));
-                    };
-                    commands.prepare(now, self.nodes.have_status());
-                    return Some(Phase::Preparing);
-                }
-                (now >= *until).then(|| {
-                    let is_silent = self.nodes.iter().any(|it| it.report == Report::Silent);
-                    let disagree = !is_silent && self.nodes.leader().is_some();
-                    let suspect = if disagree { Some(BreachKind::Status) } else { self.suspect };
-                    let node = self.unready().into_iter().next();
-                    out.push(Action::Note(Note::Unready(Unready { node, suspect })));
-                    let breach = self.breach.as_ref();
-                    let breach = breach.map_or(String::new(), |what| format!("; {what}"));
-                    let why = format!(
-                        "the cluster did not serve within {:?} of its first start: {}{breach}",
-                        self.start_limit,
-                        self.why_not_serving()
-                    );
-                    self.begin_stop(now, Ending::NeverServed(why), out)
-                })
-            }
+        match self.phase {
+            Phase::Starting { until } => self.await_cluster(now, until, out),
             Phase::Preparing => are_commands_idle.then(|| self.begin_workload(now, out)),
-            Phase::Running { until } => (now >= *until).then(|| {
-                self.direct(now, out, Director::close);
-                self.faults.close(now, out);
-                out.extend(self.clients.disarm().map(|why| Action::Note(Note::Unfired(why))));
-                Phase::Closing
-            }),
-            Phase::Closing => self.faults.is_healed().then(|| {
-                // Also restart nodes that exited by themselves, and resume those that were stopped
-                // from outside.
-                self.nodes.start_missing(out);
-                self.nodes.continue_all(out);
-                Phase::Healing { until: now.saturating_add(nanos(limits::SETTLE_TIMEOUT)) }
-            }),
-            Phase::Healing { until } => {
-                let unsettled = self.nodes.unsettled();
-                if unsettled.is_empty() {
-                    if let Some(load) = self.host_load.take() {
-                        out.push(Action::Note(Note::Overloaded(load.end(now))));
-                    }
-                    out.push(Action::Note(Note::Healed));
-                    let must_answer = |id: &NodeId| {
-                        let mut correct = self.nodes.correct();
-                        correct.any(|it| {
-                            it.id == *id && it.process != Process::None && !it.is_damaged()
-                        })
-                    };
-                    self.clients.begin_recovery(now);
-                    self.clients.watch_only(must_answer);
-                    let wait =
-                        RecoveryWait::begin(now, self.recovery_limit, &self.timing, &self.nodes);
-                    let wait =
-                        wait.with_progress(self.family.progress).with_forwarding(self.forwards);
-                    let wait = wait.at_least(self.confirmation.map_or(0, |it| nanos(it.quiet())));
-                    if let Some(commands) = &mut self.commands {
-                        commands.healed(now, must_answer);
-                        return Some(Phase::Recovering(wait.without_clients()));
-                    }
-                    // A script needs no read-only phase: only reads follow it.
-                    let has_read_only_phase = self.clients.begin_read_only();
-                    return Some(Phase::Recovering(if has_read_only_phase {
-                        wait.with_read_only_phase()
-                    } else {
-                        wait
-                    }));
-                }
-                (now >= *until).then(|| {
-                    let why = format!(
-                        "the cluster could not be healed within {} s: {}",
-                        limits::SETTLE_TIMEOUT.as_secs(),
-                        unsettled.join(", ")
-                    );
-                    self.begin_stop(now, Ending::HarnessFailed(why), out)
-                })
-            }
-            Phase::Recovering(wait) => {
-                let answers = self.clients.answers();
-                let members = members();
-                let awaits_service = self.awaits_service
-                    && self
-                        .commands
-                        .as_ref()
-                        .map_or(self.clients.await_service(now, &self.workload), |it| {
-                            it.await_service(now)
-                        });
-                wait.is_over(now, &self.nodes, members.clone(), answers, awaits_service).then(
-                    || {
-                        self.commands.iter_mut().for_each(|it| it.finish(now));
-                        let recovery = wait.end(now, &self.nodes, members, self.clients.answers());
-                        out.push(Action::Note(Note::Recovery(recovery)));
-                        self.clients.drain(now, limits::FINAL_READS);
-                        Phase::Draining
-                    },
-                )
-            }
+            Phase::Running { until } => (now >= until).then(|| self.close_faults(now, out)),
+            Phase::Closing => self.faults.is_healed().then(|| self.begin_healing(now, out)),
+            Phase::Healing { until } => self.await_nodes(now, until, out),
+            Phase::Recovering(_) => self.await_progress(now, out),
             Phase::Draining => (self.clients.is_idle() && are_commands_idle).then(|| {
-                let time = self.confirmation.map_or(0, |it| nanos(it.time()));
-                Phase::Settling { until: now.saturating_add(time.min(self.recovery_limit)) }
+                let time = self.recovery.confirmation.map(|it| it.time()).unwrap_or_default();
+                Phase::Settling { until: now.saturating_add(nanos(time.min(self.recovery.limit))) }
             }),
-            Phase::Settling { until } => (now >= *until).then(|| {
-                self.clients.exclude(|node| self.nodes.has_failed(node));
-                // Final reads expose a lost write even if no client has read its key since.
-                let confirm_until = self.durable_within.map(|it| now.saturating_add(nanos(it)));
-                self.clients.finish(now, &self.workload, confirm_until);
-                let until = confirm_until.unwrap_or(now).saturating_add(nanos(limits::FINAL_READS));
-                Phase::FinalReads { until }
-            }),
-            Phase::FinalReads { until } => {
-                if now >= *until {
-                    // The reads of a long run get more time for as long as some succeed.
-                    let ok = self.totals().ok;
-                    let has_progress = std::mem::replace(&mut self.ok_at_extension, ok) < ok;
-                    let time_left = std::mem::take(&mut self.verification_time);
-                    if has_progress && !time_left.is_zero() {
-                        self.verification_time = time_left.saturating_sub(limits::FINAL_READS);
-                        return Some(Phase::FinalReads {
-                            until: now.saturating_add(nanos(limits::FINAL_READS)),
-                        });
-                    }
-                    self.clients.drain(now, limits::FINAL_READS);
-                    self.clients.cancel_queued();
-                }
-                let is_idle = self.clients.is_idle();
-                is_idle.then(|| match &mut self.replicas {
-                    Some(replicas) => {
-                        replicas.exclude(|node| self.nodes.has_failed(node));
-                        let keys =
-                            [self.workload.replica_keys(), self.replica_keys.clone()].concat();
-                        replicas.begin(now, keys);
-                        Phase::Comparing
-                    }
-                    None => self.begin_stop(now, Ending::Completed, out),
-                })
-            }
+            Phase::Settling { until } => (now >= until).then(|| self.begin_final_reads(now)),
+            Phase::FinalReads { .. } => self.await_final_reads(now, out),
             Phase::Comparing => {
-                let found = self.replicas.as_ref().and_then(Replicas::result)?;
-                out.push(Action::Note(Note::Replicas(found)));
+                out.push(Action::Note(Note::Replicas(self.replicas.as_ref()?.result()?)));
                 Some(self.begin_stop(now, Ending::Completed, out))
             }
-            Phase::Stopping { until, killing } => {
-                let killing = *killing;
-                if self.nodes.are_all_down() {
-                    return Some(self.finish(self.ending.clone(), out));
-                }
-                (now >= *until).then(|| match killing {
-                    false => {
-                        self.nodes.stop_all(NodeSignal::Kill, out);
-                        let until = now.saturating_add(nanos(limits::KILL_TIMEOUT));
-                        Phase::Stopping { until, killing: true }
-                    }
-                    true => {
-                        let why = "nodes did not exit after SIGKILL".to_owned();
-                        let ending = match self.ending.clone() {
-                            // Report the first failure.
-                            first @ Ending::HarnessFailed(_) => first,
-                            _ => Ending::HarnessFailed(why),
-                        };
-                        self.finish(ending, out)
-                    }
-                })
-            }
+            Phase::Stopping { until, killing } => self.await_exits(now, until, killing, out),
             Phase::Finished => None,
         }
     }
 
-    fn extend_recovery(&mut self, now: Nanos) {
-        if !self.may_extend || !matches!(self.phase, Phase::Recovering(_)) {
-            return;
+    fn await_cluster(&mut self, now: Nanos, until: Nanos, out: &mut Vec<Action>) -> Option<Phase> {
+        if let Some(why) = self.start_failure(now >= until, out) {
+            return Some(self.begin_stop(now, Ending::NeverServed(why), out));
         }
-        let is_down = match &self.commands {
-            Some(commands) => commands.service.is_down() || self.unready_node().is_some(),
-            None => self.clients.is_a_bound_node_missing(),
-        };
-        if let Phase::Recovering(wait) = &mut self.phase {
-            wait.extend_if(now, is_down);
-        }
+
+        self.serves().then(|| match &mut self.commands {
+            Some(commands) => {
+                commands.prepare(now, self.nodes.have_status());
+                Phase::Preparing
+            }
+            None => self.begin_workload(now, out),
+        })
     }
 
     fn begin_workload(&mut self, now: Nanos, out: &mut Vec<Action>) -> Phase {
@@ -403,13 +243,13 @@ impl Coordinator {
         // With `status`, the recovery can see directly whether each node answers and whether a slow
         // node is catching up. The fallbacks below are for systems without `status`.
         let has_status = self.commands.is_none() && self.nodes.have_status();
-        self.may_extend &= !has_status;
-        if self.awaits_service && !has_status {
+        self.recovery.may_extend &= !has_status;
+        if !has_status && !self.quirks.no_service_evidence {
             self.clients.watch_nodes();
         }
+
         self.faults.begin(now);
-        self.writes_until = self.writing_time.map(|it| now.saturating_add(it));
-        self.doomed.iter().for_each(|node| self.nodes.stay_down(node));
+        self.exits.plan.doomed.iter().for_each(|node| self.nodes.stay_down(node));
         let is_directed = self.director.is_some();
         match &mut self.commands {
             Some(commands) => commands.drive(now, is_directed),
@@ -417,7 +257,145 @@ impl Coordinator {
         }
         self.clients.is_directed = is_directed;
         self.direct(now, out, Director::begin);
-        Phase::Running { until: now.saturating_add(self.time_limit).min(self.heal_at) }
+
+        let length = nanos(self.faults.plan.pace.length);
+        Phase::Running { until: now.saturating_add(length).min(self.heal_at) }
+    }
+
+    fn close_faults(&mut self, now: Nanos, out: &mut Vec<Action>) -> Phase {
+        self.direct(now, out, Director::close);
+        self.faults.close(now, out);
+        out.extend(self.clients.disarm().map(|why| Action::Note(Note::Unfired(why))));
+        Phase::Closing
+    }
+
+    /// Also restarts nodes that exited by themselves, and resumes those stopped from outside.
+    fn begin_healing(&mut self, now: Nanos, out: &mut Vec<Action>) -> Phase {
+        self.nodes.start_missing(out);
+        self.nodes.continue_all(out);
+        Phase::Healing { until: now.saturating_add(nanos(limits::SETTLE_TIMEOUT)) }
+    }
+
+    fn await_nodes(&mut self, now: Nanos, until: Nanos, out: &mut Vec<Action>) -> Option<Phase> {
+        let unsettled = self.nodes.unsettled();
+        if unsettled.is_empty() {
+            return Some(Phase::Recovering(self.begin_recovery(now, out)));
+        }
+
+        (now >= until).then(|| {
+            let (limit, nodes) = (limits::SETTLE_TIMEOUT.as_secs(), unsettled.join(", "));
+            let why = format!("the cluster could not be healed within {limit} s: {nodes}");
+            self.begin_stop(now, Ending::HarnessFailed(why), out)
+        })
+    }
+
+    fn begin_recovery(&mut self, now: Nanos, out: &mut Vec<Action>) -> RecoveryWait {
+        out.extend(self.host_load.healed(now).map(Action::Note));
+        out.push(Action::Note(Note::Healed));
+
+        let must_answer = |id: &NodeId| {
+            let mut correct = self.nodes.correct();
+            correct.any(|it| it.id == *id && it.process != Process::None && !it.is_damaged())
+        };
+        self.clients.begin_recovery(now);
+        self.clients.watch_only(must_answer);
+
+        let wait = RecoveryWait::begin(now, &self.recovery, self.host_load.late_after, &self.nodes);
+        if let Some(commands) = &mut self.commands {
+            commands.healed(now, must_answer);
+            return wait.without_clients();
+        }
+        // A script needs no read-only phase: only reads follow it.
+        if self.clients.begin_read_only() { wait.with_read_only_phase() } else { wait }
+    }
+
+    fn await_progress(&mut self, now: Nanos, out: &mut Vec<Action>) -> Option<Phase> {
+        let (members, is_down, awaits_service) = match &self.commands {
+            Some(commands) => {
+                let unready = self.unready_node().map(|why| (UnresponsiveNode, why));
+                let is_down = commands.service.is_down() || unready.is_some();
+                (unready, is_down, commands.await_service(now))
+            }
+            None => (
+                self.faults.operator.membership_problem().map(|why| (Membership, why)),
+                self.clients.is_a_bound_node_missing(),
+                self.clients.await_service(now, &self.workload),
+            ),
+        };
+        let awaits_service = awaits_service && !self.quirks.short_recovery;
+
+        let Phase::Recovering(wait) = &mut self.phase else { return None };
+        if self.recovery.may_extend {
+            wait.extend_if(now, is_down);
+        }
+        let answers = self.clients.answers();
+        if !wait.is_over(now, &self.nodes, members.clone(), answers, awaits_service) {
+            return None;
+        }
+
+        self.commands.iter_mut().for_each(|it| it.finish(now));
+        out.push(Action::Note(Note::Recovery(wait.end(now, &self.nodes, members, answers))));
+        self.clients.drain(now, limits::FINAL_READS);
+        Some(Phase::Draining)
+    }
+
+    /// Final reads expose a lost write even if no client has read its key since.
+    fn begin_final_reads(&mut self, now: Nanos) -> Phase {
+        self.clients.exclude(|node| self.nodes.has_failed(node));
+        let confirm_until = self.recovery.durable_within.map(|it| now.saturating_add(nanos(it)));
+        self.clients.finish(now, &self.workload, confirm_until);
+
+        let until = confirm_until.unwrap_or(now).saturating_add(nanos(limits::FINAL_READS));
+        Phase::FinalReads { until, reserve: self.recovery.verification_time, ok: 0 }
+    }
+
+    fn await_final_reads(&mut self, now: Nanos, out: &mut Vec<Action>) -> Option<Phase> {
+        let ok = self.totals().ok;
+        if let Phase::FinalReads { until, reserve, ok: before } = &mut self.phase
+            && now >= *until
+        {
+            // The reads of a long run get more time for as long as some succeed.
+            let left = std::mem::take(reserve);
+            if ok > *before && !left.is_zero() {
+                let until = now.saturating_add(nanos(limits::FINAL_READS));
+                let reserve = left.saturating_sub(limits::FINAL_READS);
+                return Some(Phase::FinalReads { until, reserve, ok });
+            }
+            self.clients.drain(now, limits::FINAL_READS);
+            self.clients.cancel_queued();
+        }
+
+        self.clients.is_idle().then(|| match &mut self.replicas {
+            Some(replicas) => {
+                replicas.exclude(|node| self.nodes.has_failed(node));
+                replicas.begin(now, self.workload.replica_keys());
+                Phase::Comparing
+            }
+            None => self.begin_stop(now, Ending::Completed, out),
+        })
+    }
+
+    fn await_exits(
+        &mut self,
+        now: Nanos,
+        until: Nanos,
+        killing: bool,
+        out: &mut Vec<Action>,
+    ) -> Option<Phase> {
+        if self.nodes.are_all_down() {
+            return Some(self.finish(self.ending.clone(), out));
+        }
+
+        (now >= until).then(|| match self.ending.clone() {
+            _ if !killing => {
+                self.nodes.stop_all(NodeSignal::Kill, out);
+                let until = now.saturating_add(nanos(limits::KILL_TIMEOUT));
+                Phase::Stopping { until, killing: true }
+            }
+            // Report the first failure.
+            first @ Ending::HarnessFailed(_) => self.finish(first, out),
+            _ => self.finish(Ending::HarnessFailed("nodes did not exit after SIGKILL".into()), out),
+        })
     }
 
     /// A running node that has not passed its health check since its start.
@@ -432,86 +410,6 @@ impl Coordinator {
         out.push(Action::Flush);
         out.push(Action::Finish(ending));
         Phase::Finished
-    }
-
-    /// Whether the cluster is ready. All nodes must answer, and a majority must name the same
-    /// leader. Without `status`, one node must have served a read instead. A family without a
-    /// stable leader needs only the answers.
-    fn serves(&self) -> bool {
-        let reports = || self.nodes.iter().map(|node| &node.report);
-        if reports().any(|report| *report == Report::Silent) || self.nodes.in_init().is_some() {
-            return false;
-        }
-        let offers_status = reports().any(|report| matches!(report, Report::Status(_)));
-        if offers_status && self.family.progress != Progress::Leader {
-            return true;
-        }
-        let Some(at) = self.nodes.leader() else {
-            let mut asked = self.nodes.iter().filter(|node| node.has_clients);
-            return !offers_status
-                && asked.any(|it| it.report == Report::NoStatus { serves: true });
-        };
-        let leader = self.nodes.iter().nth(at).map(|node| &node.id);
-        let named = || self.nodes.statuses().filter_map(|(_, status)| status.leader.as_ref());
-        // Naming the leader is optional. If no node does, the leader's own report suffices.
-        let followers = named().filter(|&named| Some(named) == leader).count();
-        named().next().is_none() || followers * 2 > self.nodes.statuses().count()
-    }
-
-    /// The error message for a node that implements another version of the node contract.
-    fn version_mismatch(&self) -> Option<String> {
-        self.nodes.iter().find_map(|node| match node.report {
-            Report::OtherVersion(version) => Some(format!(
-                "node {} speaks version {version} of the node contract, this program version {}",
-                node.id,
-                protocol::PROTOCOL_VERSION
-            )),
-            _ => None,
-        })
-    }
-
-    /// The nodes that have not answered since their start. If every node has answered, all nodes.
-    pub(super) fn unready(&self) -> Vec<NodeId> {
-        let is_silent = |node: &&Node| node.report == Report::Silent;
-        let silent = self.nodes.iter().filter(is_silent).map(|node| node.id.clone());
-        let silent: Vec<NodeId> = silent.collect();
-        match silent.is_empty() {
-            true => self.nodes.iter().map(|node| node.id.clone()).collect(),
-            false => silent,
-        }
-    }
-
-    /// Why the cluster does not serve yet.
-    pub(super) fn why_not_serving(&self) -> String {
-        if let Some(node) = self.nodes.in_init() {
-            return format!("{node} has not completed `init` (nodes/{node}/supervisor/init.log)");
-        }
-        let problem = |node: &Node| match node.problem.as_str() {
-            "" => format!("{} has not answered yet", node.id),
-            problem => format!("{} {problem}", node.id),
-        };
-        if let Some(first) = self.nodes.iter().find(|node| node.report == Report::Silent) {
-            let silent: Vec<String> = self.unready().iter().map(NodeId::to_string).collect();
-            return format!("no answer from {}: {}", silent.join(", "), problem(first));
-        }
-        let statuses: Vec<(&Node, &Status)> = self.nodes.statuses().collect();
-        if statuses.is_empty() {
-            let problems: Vec<String> = self.nodes.iter().map(problem).collect();
-            return format!("no node has served a read: {}", problems.join("; "));
-        }
-        let leader = self.nodes.leader().and_then(|at| self.nodes.iter().nth(at));
-        let views = statuses.iter().map(|(node, status)| match (leader, &status.leader) {
-            (None, _) => format!("{} is {} in term {}", node.id, status.role, status.term),
-            (_, Some(named)) => format!("{} names {named}", node.id),
-            (_, None) => format!("{} names no leader", node.id),
-        });
-        let views = views.collect::<Vec<String>>().join(", ");
-        match leader {
-            None => format!("no node reports being the leader: {views}"),
-            Some(leader) => {
-                format!("{} reports being the leader, but most do not agree: {views}", leader.id)
-            }
-        }
     }
 
     /// Ends the run: with SIGTERM if it completed, else with SIGKILL.

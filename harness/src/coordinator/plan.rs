@@ -1,146 +1,217 @@
-//! The coordinator's configuration.
+//! The policy of a run. `run::plan` decides it once, and each part goes whole to its owner.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use checker::families::{Confirmation, Family};
+use checker::families::{Confirmation, Family, Progress};
 use protocol::NodeId;
 use protocol::any::AnyRequest;
 use protocol::launch::Timing;
+use results::Settings;
+use results::scenario::Episode;
 use results::script::{EventTrigger, ScriptedFault, ScriptedOp};
 use workloads::Operation;
 use workloads::generator::Generators;
 
 use super::event::Nanos;
-use super::replicas::{Replicas, Versioned};
+use crate::manifest::Quirks;
 use crate::nemesis::availability::Terms;
 use crate::nemesis::heuristics::Heuristics;
 use crate::nemesis::moments::Moment;
 use crate::nemesis::schedule::Pace;
 use crate::nemesis::{FaultKind, stage};
-use crate::system::{Byzantine, Membership};
+use crate::system::{Byzantine, Membership, System};
 
 /// The parameters of a run.
 pub struct Plan {
+    /// Seed of every random choice.
+    pub seed: u64,
     /// The members, then the twins.
     pub nodes: Vec<NodeId>,
     pub byzantine: Byzantine,
     /// The process names of each node that consists of several processes.
     pub processes: BTreeMap<NodeId, Vec<String>>,
-    /// The nodes that serve client requests.
-    pub client_nodes: Vec<NodeId>,
     /// The number of nodes, counted from the last, that are exempt from faults.
     pub spared: usize,
-    pub exit_rules: BTreeMap<NodeId, super::ExitRule>,
-    /// The hosts of test services, which get network faults only.
-    pub test_hosts: Vec<NodeId>,
-    /// Seed of every random choice.
-    pub seed: u64,
-    /// Number of clients.
-    pub clients: usize,
-    /// Operations per second over all clients; `None`: closed loop.
-    pub rate: Option<f64>,
-    /// The timeout after which an operation is indeterminate.
-    pub op_timeout: Duration,
-    /// Kinds of faults to draw from.
-    pub faults: Vec<&'static FaultKind>,
-    /// Whether the scenario names `stall`, and does not only select it through `all`.
-    pub names_stalls: bool,
-    /// The predefined triggers that the backend can report, for drawn faults to wait for.
-    pub moments: Vec<&'static Moment>,
     /// The protocol family of the system.
     pub family: &'static Family,
-    /// When a block is final, if the system declares it.
-    pub confirmation: Option<Confirmation>,
-    /// Whether a run uses only a few fault kinds and moments. Suits lockstep, where runs are cheap.
-    pub is_focused: bool,
-    /// Whether runs are long enough for rolling crashes (`nemesis::relay`).
-    pub has_rolling_crashes: bool,
-    pub heuristics: Heuristics,
-    /// A run with fewer successful operations is vacuous.
-    pub min_ok: u64,
-    /// The fault tolerance and outage limit of a run with `availability`.
-    pub availability: Option<Terms>,
-    /// Whether nodes can be killed between two effects of a step.
-    pub can_halt: bool,
+    pub timing: Timing,
     /// Whether the seed determines the whole run.
     pub is_deterministic: bool,
-    /// The protocol knowledge of the `adversary` fault.
-    pub aim: crate::nemesis::adversary::Aim,
-    /// Scripted faults, with their kinds.
-    pub script: Vec<(ScriptedFault, &'static FaultKind)>,
-    /// The maximum clock offset of each fault kind that has a limit.
-    pub clock_errors_max: BTreeMap<&'static str, Nanos>,
-    /// Scripted operations. If there are any, they replace those of the workload.
-    pub operations: Vec<(ScriptedOp, Operation)>,
-    /// If there are any, they replace the drawn faults, and decide when clients invoke operations.
-    pub episodes: Vec<results::scenario::Episode>,
-    /// The duration of the fault phase, and the frequency and duration of faults.
-    pub pace: Pace,
     /// The time limit from the first start until the cluster serves.
     pub start_limit: Duration,
-    /// How long the healed cluster may take to make progress.
-    pub recovery_limit: Duration,
-    /// Whether the recovery lasts until the work that succeeded before succeeds again. It is false
-    /// only in replays of old runs.
-    pub awaits_service: bool,
-    /// How long final reads may lack an acknowledged write, if that is checked.
-    pub durable_within: Option<Duration>,
-    /// The extra time for final reads whose number grows with the length of the run.
-    pub verification_time: Duration,
-    /// Whether each attempt of a client starts a process.
-    pub has_command_lines: bool,
-    /// Whether killed nodes are never restarted.
-    pub stays_down: bool,
-    /// Whether the system promises that its state survives a crash. If not, a node that exits by
-    /// itself stays down: a restart would lose state that the system never promised to keep.
-    pub durable: bool,
-    /// Whether a node may forward a request to a peer that replies to the client.
-    pub forwards: bool,
-    /// A node that exits with one of these messages in its log is restarted.
-    pub transient_errors: Vec<String>,
+    pub latency: Option<crate::net::AddedLatency>,
+    /// Replaces the workload's readiness probe.
+    pub probe: Option<AnyRequest>,
+    pub workload: Generators,
+    /// Test commands, which replace the operations of `workload`.
+    pub commands: Option<super::Selection>,
+    pub faults: FaultPlan,
+    pub clients: ClientPlan,
+    pub recovery: RecoveryPlan,
+    pub exits: ExitPlan,
+    pub quirks: Quirks,
+}
+
+/// Which faults are injected, and when.
+#[derive(Default)]
+pub struct FaultPlan {
+    pub schedule: Schedule,
+    /// Kinds of faults to draw from.
+    pub kinds: Vec<&'static FaultKind>,
+    /// Scripted faults, with their kinds.
+    pub script: Vec<(ScriptedFault, &'static FaultKind)>,
+    /// The duration of the fault phase, and the frequency and duration of faults.
+    pub pace: Pace,
+    /// The predefined triggers that the backend can report, for drawn faults to wait for.
+    pub moments: Vec<&'static Moment>,
+    pub heuristics: Heuristics,
+    /// Whether the scenario names `stall`, and does not only select it through `all`.
+    pub names_stalls: bool,
+    /// Whether a run uses only a few fault kinds and moments. Suits lockstep, where runs are cheap.
+    pub is_focused: bool,
+    /// Whether the schedule has rolling crashes (`nemesis::relay`).
+    pub has_rolling_crashes: bool,
+    /// Whether nodes can be killed between two effects of a step.
+    pub can_halt: bool,
+    /// The protocol knowledge of the `adversary` fault.
+    pub aim: crate::nemesis::adversary::Aim,
+    /// The maximum clock offset of each fault kind that has a limit.
+    pub clock_errors_max: BTreeMap<&'static str, Nanos>,
+    /// The hosts of test services, which get network faults only.
+    pub test_hosts: Vec<NodeId>,
     /// How membership changes affect processes.
     pub membership: Option<Membership>,
     /// The initial and the target version, if the client program takes `prepare_upgrade`.
     pub upgrade_hook: Option<[Option<String>; 2]>,
+    /// Whether the run has a verdict even if a scripted fault waits in vain for its site.
+    pub optional_sites: bool,
+    /// Whether records name the leader, because a replay may elect another.
+    pub records_leaders: bool,
+}
+
+/// The kind of a run's fault schedule. Scripted faults are injected under each.
+#[derive(Default)]
+pub enum Schedule {
+    /// Faults are drawn independently, and may overlap.
+    #[default]
+    Random,
+    /// Faults last longer, and stay within the system's tolerance.
+    Availability(Terms, Option<Confirmation>),
+    /// Faults are short, and leave time for blocks to be confirmed.
+    Confirmation(Confirmation),
+    /// The director chooses the faults, and decides when clients invoke operations.
+    Episodes(Vec<Episode>),
+}
+
+/// How clients invoke and retry operations.
+#[derive(Default)]
+pub struct ClientPlan {
+    /// Number of clients.
+    pub count: usize,
+    /// The nodes that serve client requests.
+    pub nodes: Vec<NodeId>,
+    /// Operations per second over all clients; `None`: closed loop.
+    pub rate: Option<f64>,
+    /// The timeout after which an operation is indeterminate.
+    pub op_timeout: Duration,
+    /// Scripted operations. If there are any, they replace those of the workload.
+    pub script: Vec<(ScriptedOp, Operation)>,
+    /// A run with fewer successful operations is vacuous.
+    pub min_ok: u64,
+    /// Whether each attempt of a client starts a process.
+    pub has_command_lines: bool,
     /// Whether the system applies a duplicated client request at most once.
     pub retry_safe: bool,
     /// Scales the clients' back-off after a refusal. With `None`, they do not retry.
     pub backoff: Option<u64>,
-    pub latency: Option<crate::net::AddedLatency>,
-    /// Replaces the workload's readiness probe.
-    pub probe: Option<AnyRequest>,
-    pub timing: Timing,
+    /// The period of the lulls in the load, if there are any.
+    pub lull_period: Option<Duration>,
+    /// With the heuristic `reread`: how long clients write.
+    pub writing_time: Option<Duration>,
+    /// Whether faults take the node that acknowledges writes for the leader.
+    pub follows_writes: bool,
     /// Whether nodes support `local-read`, so that replicas can be compared.
     pub has_local_reads: bool,
     /// Whether `local-read` replies can carry a version, for comparison during the workload.
     pub has_versioned_reads: bool,
     /// The keys to compare in addition to the workload's.
     pub replica_keys: Vec<serde_json::Value>,
-    pub workload: Generators,
-    /// Test commands, which replace the operations of `workload`.
-    pub commands: Option<super::Selection>,
 }
 
-impl Plan {
-    /// The number of request senders: the clients, the operator, and one for versioned reads
-    /// or for killing commands.
-    pub fn senders(&self) -> usize {
-        self.clients + 1 + usize::from(self.has_versioned_reads || self.commands.is_some())
+/// What the cluster must do after the last heal.
+pub struct RecoveryPlan {
+    /// How long the healed cluster may take to make progress.
+    pub limit: Duration,
+    /// Whether a system that may only be slow gets more time.
+    pub may_extend: bool,
+    /// The protocol family's definition of progress.
+    pub progress: Progress,
+    /// When a block is final, if the system declares it.
+    pub confirmation: Option<Confirmation>,
+    /// Whether a node may forward a request to a peer that replies to the client.
+    pub forwards: bool,
+    /// How long final reads may lack an acknowledged write, if that is checked.
+    pub durable_within: Option<Duration>,
+    /// The extra time for final reads whose number grows with the length of the run.
+    pub verification_time: Duration,
+}
+
+/// Which exits of nodes are findings, and which nodes are restarted.
+#[derive(Default)]
+pub struct ExitPlan {
+    pub rules: BTreeMap<NodeId, super::ExitRule>,
+    /// A node that exits with one of these messages in its log is restarted.
+    pub transient_errors: Vec<String>,
+    /// Whether the system promises that its state survives a crash. If not, a node that exits by
+    /// itself stays down: a restart would lose state that the system never promised to keep.
+    pub durable: bool,
+    /// The nodes that are not restarted once the workload has begun.
+    pub doomed: Vec<NodeId>,
+}
+
+impl Schedule {
+    /// Episodes exclude the other kinds, which is checked when a scenario is prepared.
+    pub fn choose(availability: Option<Terms>, system: &System, scenario: &Settings) -> Schedule {
+        match (availability, system.promises.confirmation(), scenario.episodes()) {
+            (Some(terms), confirmation, _) => Schedule::Availability(terms, confirmation),
+            (None, Some(confirmation), _) => Schedule::Confirmation(confirmation),
+            (None, None, []) => Schedule::Random,
+            (None, None, episodes) => Schedule::Episodes(episodes.to_vec()),
+        }
     }
 
+    /// Whether checks rely on periods without faults, under a steady load.
+    pub fn has_quiet_times(&self) -> bool {
+        matches!(self, Schedule::Availability(..) | Schedule::Confirmation(_))
+    }
+
+    /// The system's promise that bounds the duration of a fault.
+    pub(super) fn confirmation(&self) -> Option<Confirmation> {
+        match *self {
+            Schedule::Availability(_, confirmation) => confirmation,
+            Schedule::Confirmation(confirmation) => Some(confirmation),
+            Schedule::Random | Schedule::Episodes(_) => None,
+        }
+    }
+}
+
+impl FaultPlan {
     /// Whether a fault is a disaster recovery. Such a fault would outlast a stall, so it is never
     /// injected during one.
     pub(super) fn is_recovery(&self, kind: &FaultKind) -> bool {
         let mut names = self.membership.iter().flat_map(|it| &it.recoveries);
         names.any(|name| name == crate::nemesis::operators::request(kind))
     }
+}
 
-    pub(super) fn replicas(&self) -> Option<Replicas> {
-        let nodes = || self.client_nodes.clone();
-        let versioned = || Versioned::new(self.clients + 1, nodes(), self.pace.length);
-        (self.has_local_reads || self.has_versioned_reads)
-            .then(|| Replicas::new(self.clients, nodes(), self.has_versioned_reads.then(versioned)))
+impl Plan {
+    /// The number of request senders: the clients, the operator, and one for versioned reads
+    /// or for killing commands.
+    pub fn senders(&self) -> usize {
+        self.clients.count
+            + 1
+            + usize::from(self.clients.has_versioned_reads || self.commands.is_some())
     }
 
     /// The readiness probe: a request without an effect on the checked state.
@@ -150,12 +221,12 @@ impl Plan {
 
     /// Whether any fault or operation may wait for a trace event or a message.
     pub fn has_triggers(&self) -> bool {
-        !self.moments.is_empty() || self.scripted_triggers().next().is_some()
+        !self.faults.moments.is_empty() || self.scripted_triggers().next().is_some()
     }
 
     /// The triggers of scripted faults and operations.
     pub fn scripted_triggers(&self) -> impl Iterator<Item = EventTrigger> {
-        let faults = self.script.iter().flat_map(|(script, _)| stage::triggers(script));
-        faults.chain(self.operations.iter().filter_map(|(script, _)| script.when.clone()))
+        let faults = self.faults.script.iter().flat_map(|(script, _)| stage::triggers(script));
+        faults.chain(self.clients.script.iter().filter_map(|(script, _)| script.when.clone()))
     }
 }

@@ -10,7 +10,6 @@ use std::collections::BTreeMap;
 
 use checker::families::Progress;
 use protocol::NodeId;
-use protocol::launch::Timing;
 use protocol::message::Status;
 
 use super::answers::AnswerTally;
@@ -18,6 +17,7 @@ use super::clients::Served;
 use super::event::{Nanos, Recovery, Report, nanos};
 use super::limits;
 use super::nodes::{Nodes, Process, highest_commit};
+use super::plan::RecoveryPlan;
 use crate::manifest::LivenessFailure;
 
 /// The wait for progress.
@@ -71,20 +71,21 @@ struct Unmet {
 
 impl RecoveryWait {
     /// Begins the wait, at the last heal.
-    pub fn begin(now: Nanos, limit: Nanos, timing: &Timing, nodes: &Nodes) -> Self {
+    pub fn begin(now: Nanos, plan: &RecoveryPlan, late_after: Nanos, nodes: &Nodes) -> Self {
+        let quiet = plan.confirmation.map(|it| it.quiet()).unwrap_or_default();
         let mut wait = RecoveryWait {
             since: now,
-            limit,
-            late_after: super::host_load::late_after(timing),
+            limit: nanos(plan.limit),
+            late_after,
             commit: highest_commit(nodes),
             served: 0,
             probes: 0,
             late_probes: 0,
             applied: BTreeMap::new(),
             read_only: ReadOnlyPhase::Over,
-            progress: Progress::Leader,
-            forwards: false,
-            earliest_end: now,
+            progress: plan.progress,
+            forwards: plan.forwards,
+            earliest_end: now.saturating_add(nanos(quiet.min(plan.limit))),
             is_extended: false,
         };
         // Entries applied before the heal do not count as progress.
@@ -92,24 +93,6 @@ impl RecoveryWait {
             wait.applied.insert(node.id.clone(), (status.applied, 0));
         }
         wait
-    }
-
-    /// Sets the family's definition of progress.
-    #[must_use]
-    pub fn with_progress(self, progress: Progress) -> RecoveryWait {
-        RecoveryWait { progress, ..self }
-    }
-
-    /// Sets whether nodes may forward requests to their leader.
-    #[must_use]
-    pub fn with_forwarding(self, forwards: bool) -> RecoveryWait {
-        RecoveryWait { forwards, ..self }
-    }
-
-    /// Keeps the workload running for at least this long, within the limit.
-    #[must_use]
-    pub fn at_least(self, time: Nanos) -> RecoveryWait {
-        RecoveryWait { earliest_end: self.since.saturating_add(time.min(self.limit)), ..self }
     }
 
     /// Requires no served operations.

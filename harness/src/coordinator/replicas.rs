@@ -15,6 +15,7 @@ use protocol::any::AnyReply;
 use serde_json::{Value as Json, json};
 
 use super::event::{Action, ClientIndex, Nanos, nanos};
+use super::plan::ClientPlan;
 use reader::{FIRST_MSG_ID, LOCAL_READ, Reader};
 pub use versioned::Versioned;
 
@@ -29,6 +30,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 pub struct Replicas {
     /// The comparison during the workload, if nodes support `versioned-read`.
     pub versioned: Option<Versioned>,
+    /// The keys to compare in addition to the workload's.
+    pub extra_keys: Vec<Json>,
     reader: Reader,
     nodes: Vec<NodeId>,
     /// An LRU set: `keys` maps the sequence number of a key's last use to the key, and `used` maps
@@ -49,11 +52,14 @@ pub struct Replicas {
 }
 
 impl Replicas {
-    pub fn new(client: ClientIndex, nodes: Vec<NodeId>, versioned: Option<Versioned>) -> Replicas {
-        Replicas {
-            versioned,
-            reader: Reader::new(client),
-            nodes,
+    /// `None` unless the nodes support `local-read`. `length` is the duration of the fault phase.
+    pub fn new(plan: &ClientPlan, length: Duration) -> Option<Replicas> {
+        let versioned = || Versioned::new(plan.count + 1, plan.nodes.clone(), length);
+        (plan.has_local_reads || plan.has_versioned_reads).then(|| Replicas {
+            versioned: plan.has_versioned_reads.then(versioned),
+            extra_keys: plan.replica_keys.clone(),
+            reader: Reader::new(plan.count),
+            nodes: plan.nodes.clone(),
             keys: BTreeMap::new(),
             used: BTreeMap::new(),
             next_use: 0,
@@ -64,7 +70,7 @@ impl Replicas {
             compared: 0,
             differing: Vec::new(),
             problem: None,
-        }
+        })
     }
 
     /// Records the use of a key.
@@ -93,6 +99,7 @@ impl Replicas {
 
     /// Starts the comparison of the workload's `replica_keys`, and then of the used keys.
     pub fn begin(&mut self, now: Nanos, mut replica_keys: Vec<Json>) {
+        replica_keys.extend(self.extra_keys.clone());
         replica_keys.retain(|key| self.used.insert(key.to_string(), 0).is_none());
         self.queue = replica_keys.into();
         self.queue.extend(std::mem::take(&mut self.keys).into_values());
@@ -191,7 +198,9 @@ mod tests {
 
     /// Runs a comparison. `answer` gives a node's value for a key at a time, or null for no replica.
     fn ask(keys: &[&str], answer: impl Fn(&str, &str, Nanos) -> Option<Json>) -> Json {
-        let mut replicas = Replicas::new(4, ["n1", "n2"].map(NodeId::new).to_vec(), None);
+        let nodes = ["n1", "n2"].map(NodeId::new).to_vec();
+        let plan = ClientPlan { count: 4, nodes, has_local_reads: true, ..ClientPlan::default() };
+        let mut replicas = Replicas::new(&plan, Duration::ZERO).unwrap();
         keys.iter().for_each(|key| replicas.used(&json!(key)));
         replicas.begin(0, vec![json!("a")]);
         loop {

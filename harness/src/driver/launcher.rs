@@ -9,6 +9,7 @@ use results::RunDir;
 
 use super::initialization::InitState;
 use crate::host::environment::BASIC;
+use crate::manifest::Quirks;
 use crate::system::options::Values;
 use crate::system::{Byzantine, Places, Portable, Restart, System, SystemError};
 
@@ -37,10 +38,7 @@ pub struct Launcher {
     pub places: Places,
     /// Present for a built-in system in traced lockstep.
     pub portable: Option<Portable>,
-    /// False for a recorded run whose stacks began wherever the environment ended.
-    pub aligns_stacks: bool,
-    /// False for a recorded run whose programs saw the machine's mounts, cgroups and `/sys`.
-    pub hides_computer: bool,
+    pub quirks: Quirks,
     /// Nodes' timing.
     pub timing: Timing,
     /// The run's seed.

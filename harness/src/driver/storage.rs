@@ -13,8 +13,6 @@ use crate::host::guardian::ExitStatus;
 /// The explanation of EFBIG.
 pub const FILE_SIZE_LIMIT: &str = "a file has reached the size limit (ulimit -f)";
 
-const DISK_UNDER: &str = "the disk under";
-
 /// Storage errnos and their explanations.
 const STORAGE_ERRORS: [(Errno, &str); 6] = [
     (Errno::ENOSPC, "the disk is full"),
@@ -71,17 +69,18 @@ pub fn explain(error: &results::Error) -> String {
     cause.map_or_else(|| error.to_string(), |cause| format!("{cause}: {error}"))
 }
 
-/// Whether the reason for a harness failure reports a full disk, in the wording of this module or
-/// of strerror(3).
-pub fn is_lack_of_space(reason: &str) -> bool {
-    let mut words = STORAGE_ERRORS[..3].iter().flat_map(|(errno, words)| [errno.desc(), *words]);
-    reason.contains(DISK_UNDER) || words.any(|it| reason.contains(it))
+/// The errno of a full disk, a quota or `RLIMIT_FSIZE`, if an error quotes its strerror(3) text.
+/// The error may come from another process, such as a compiler or a node.
+pub fn lack_of_space(error: &str) -> Option<Errno> {
+    let (error, errnos) = (error.to_lowercase(), [Errno::EFBIG, Errno::ENOSPC, Errno::EDQUOT]);
+    errnos.into_iter().find(|errno| error.contains(&errno.desc().to_lowercase()))
 }
 
 /// Why this directory is unwritable, ignoring permissions.
 pub fn problem(path: &Path) -> Option<String> {
     if let Some(free) = free_bytes(path).filter(|free| *free < limits::DISK_FREE_BYTES_MIN) {
-        return Some(format!("{DISK_UNDER} {} is full ({free} bytes are free)", path.display()));
+        let (path, errno) = (path.display(), Errno::ENOSPC.desc());
+        return Some(format!("the disk under {path} is full ({free} bytes are free): {errno}"));
     }
     // Only a write reveals a quota or a read-only remount.
     let written = tempfile::tempfile_in(path).and_then(|mut file| file.write_all(&[0; 4096]));
@@ -102,7 +101,7 @@ pub fn excuse(places: &[&Path], status: ExitStatus, log_tail: &[String]) -> Opti
     if matches!(status, ExitStatus::Signal { signal, .. } if signal == Signal::SIGXFSZ as i32)
         || log_tail.iter().any(names_signal)
     {
-        return Some(FILE_SIZE_LIMIT.to_owned());
+        return Some(format!("{FILE_SIZE_LIMIT}: {}", Errno::EFBIG.desc()));
     }
     // A node that exited on ENOSPC may have freed space during shutdown.
     let in_log = || {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::moments::Moment;
 
 /// The timing parameters of a schedule.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Pace {
     /// The length of the fault phase.
     pub length: Duration,

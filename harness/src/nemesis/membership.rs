@@ -5,10 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use protocol::NodeId;
 use results::fault_group::Group;
 pub use results::fault_log::Members;
-use serde_json::{Map, Value as Json, json};
+use serde_json::{Map, Value as Json};
 use workloads::random::Draw;
 
 use super::targets::{choose, minority, names};

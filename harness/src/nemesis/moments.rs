@@ -12,7 +12,6 @@ use results::fault_group::Group;
 use results::fault_log::{Cause, MatchedEvent};
 use results::link::Link;
 use results::script::{EventTrigger, Point};
-use serde::Serialize;
 use serde_json::{Map, Value as Json, json};
 use tracer::SiteWatch;
 

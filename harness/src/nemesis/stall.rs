@@ -13,7 +13,7 @@ use results::fault_group::Group;
 use results::fault_log::{Cause, FaultParams};
 use results::script::ScriptedFault;
 use serde::Deserialize as _;
-use serde_json::{Map, Value as Json, json};
+use serde_json::{Map, Value as Json};
 use tracer::SiteWatch;
 use workloads::random::{Draw, Stream};
 
@@ -38,8 +38,6 @@ pub const KIND: &FaultKind = &FaultKind {
 /// The parameter that lists when bursts of requests are sent to the stalled node, relative to the
 /// start of the stall.
 pub const BURSTS: &str = "bursts";
-/// The text that precedes the name of an unreached scripted site in the reason of `vacuity`.
-pub const UNREACHED_SITE: &str = "no thread reached the site";
 pub const UNREACHED: &str = "no thread reached its site";
 
 /// A site is drawn either from new sites or from counted sites (those that the workload has reached

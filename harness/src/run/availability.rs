@@ -7,6 +7,7 @@ use protocol::launch::Timing;
 use results::{PartialSettings, Settings, Span};
 
 use super::Prepared;
+use crate::coordinator::Schedule;
 use crate::judge::ELECTIONS_MIN;
 use crate::nemesis::availability::{OP_TIMEOUT_MIN, Terms, typical_impact};
 use crate::nemesis::{FaultKind, Need};
@@ -29,6 +30,11 @@ fn terms(scenario: &Settings, system: &System, timing: Timing) -> Option<Terms> 
         twins: 0,
         outage_limit: Span(elections.max(scenario.op_timeout.0.saturating_mul(OP_TIMEOUTS))),
     })
+}
+
+/// See [`Schedule::has_quiet_times`]. It is the same for all seeds.
+pub(super) fn has_quiet_times(scenario: &Settings, system: &System) -> bool {
+    Schedule::choose(terms(scenario, system, scenario.timing), system, scenario).has_quiet_times()
 }
 
 /// Raises `op_timeout` and `time_limit`, except where the user gave them.

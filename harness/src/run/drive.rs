@@ -2,19 +2,20 @@
 
 use std::time::{Duration, Instant};
 
-use results::RunDir;
 use results::manifest::RunOutcome;
+use results::{Error, RunDir};
 use tokio::sync::mpsc;
 
 use super::Prepared;
 use super::execute::Repeatable;
 use super::wall_limit::WallLimit;
 use crate::coordinator::event::Ending;
-use crate::coordinator::{Selection, end_of_log};
+use crate::coordinator::{Plan, Selection, end_of_log};
 use crate::driver::sim::lockstep::{Lockstep, LockstepSetup};
 use crate::driver::storage;
-use crate::driver::{RealTime, RealTransport, Recorder, Setup, Watcher};
+use crate::driver::{DriveError, Launcher, RealTime, RealTransport, Recorder, Setup, Watcher};
 use crate::host::machine;
+use crate::manifest::Manifest;
 use crate::net::Subnet;
 use crate::system::Backend;
 
@@ -33,95 +34,40 @@ impl Prepared {
         interrupts: mpsc::Receiver<()>,
         watcher: &mut dyn Watcher,
     ) -> Result<Ending, String> {
-        let fail = |error: &dyn std::fmt::Display| error.to_string();
-        let scenario = &self.scenario;
         let nodes = self.nodes();
         for node in &nodes {
             run_dir.create_node_dir(node).map_err(|e| storage::explain(&e))?;
         }
-        let backend = self.backend();
-        let on_loopback = backend == Backend::RealTimeTcp && !self.has_own_networks();
-        let subnet = on_loopback.then(|| Subnet::claim(machine::entropy()));
-        let subnet = subnet.transpose().map_err(|e| fail(&e))?;
+        let transport = self.real_transport()?;
         let workload = match self.workload(seed, &self.client_nodes(seed)) {
             Ok(workload) => workload,
             // Nothing was started yet.
             Err(why) => return Ok(Ending::NeverServed(why)),
         };
-        let subnet_name = subnet.as_ref().map(|subnet| format!("{}/24", subnet.ip(0)));
-        let mut manifest = self.manifest(seed, run_dir, epoch_ns, &nodes, subnet_name, &workload);
-        // Write the copies of the inputs before the manifest, so that it never lists an incomplete
-        // copy.
-        let snapshot = self.snapshot();
-        snapshot.write(run_dir).map_err(|e| storage::explain(&e))?;
-        manifest.internal.inputs = Some(snapshot.inputs.clone());
-        let recorder = Recorder::create(run_dir.clone(), manifest);
-        let recorder = recorder.map_err(|e| storage::explain(&e))?;
-        let plan = self.plan(seed, nodes, workload);
-        let launcher = self.launcher(seed, run_dir, epoch_ns).map_err(|e| fail(&e))?;
-        let transport = match backend {
-            Backend::RealTimeTcp => {
-                Some(subnet.map_or(RealTransport::OwnNetworks, RealTransport::Tcp))
-            }
-            Backend::RealTimeStdio => Some(RealTransport::Stdio(self.peers())),
-            Backend::ProtocolLockstep | Backend::TracedLockstep | Backend::TracedStdio => None,
+
+        let subnet = match &transport {
+            Some(RealTransport::Tcp(subnet)) => Some(format!("{}/24", subnet.ip(0))),
+            _ => None,
         };
-        let mut longer = self.recovery_limit().saturating_sub(scenario.recovery_limit.0);
-        longer =
-            plan.commands.iter().map(Selection::extra_time).fold(longer, Duration::saturating_add);
-        if !plan.verification_time.is_zero() {
-            longer = longer
-                .saturating_add(plan.verification_time)
-                .saturating_add(plan.durable_within.unwrap_or_default());
-        }
-        if backend.is_traced() {
-            // A cluster of JVMs runs slower than real time even on an idle machine.
-            longer = longer.saturating_add(scenario.time_limit.0.saturating_mul(TRACED_SLOWDOWN));
-        }
-        let longer = if scenario.wall_limit.is_none() { longer } else { Duration::ZERO };
-        let limit = scenario.wall_limit().saturating_add(longer);
+        let manifest = self.manifest(seed, run_dir, epoch_ns, &nodes, subnet, &workload);
+        let recorder = self.begin_recording(run_dir, manifest).map_err(|e| storage::explain(&e))?;
+        let plan = self.plan(seed, nodes, workload);
+        let launcher = self.launcher(seed, run_dir, epoch_ns).map_err(|e| e.to_string())?;
+
+        let limit = self.wall_limit(&plan);
         let (wall_limit, interrupts) = WallLimit::start(limit, interrupts);
-        let (mut ending, mut recorder, end) = match transport {
+        let driven = match transport {
             Some(transport) => {
                 let setup = Setup { plan, launcher, recorder, transport, began };
-                let (ending, recorder) =
-                    RealTime::run(setup, interrupts, watcher).await.map_err(|e| fail(&e))?;
-                (ending, recorder, began.elapsed().as_nanos() as u64)
+                let driven = RealTime::run(setup, interrupts, watcher).await;
+                driven.map(|(ending, recorder)| {
+                    (ending, recorder, crate::time::nanos(began.elapsed()))
+                })
             }
-            None => {
-                let setup = LockstepSetup {
-                    plan,
-                    launcher,
-                    recorder,
-                    peers: self.peers(),
-                    disk: self.disk(seed),
-                    disk_model: self.scenario.disk_model.unwrap_or_default(),
-                    draws: scenario.draws,
-                    branches: scenario.branch.clone(),
-                    can_halt: self.can_halt(),
-                    transcript: repeatable.transcript.take(),
-                    stops: self.compatibility.stops.clone(),
-                    digest_format: self.compatibility.digest_format,
-                };
-                let driven = match backend.is_traced() {
-                    #[cfg(target_arch = "x86_64")]
-                    true => {
-                        crate::driver::sim::traced::Traced::run(setup, interrupts, watcher).await
-                    }
-                    #[cfg(not(target_arch = "x86_64"))]
-                    true => {
-                        unreachable!("`check_mode` refuses unmodified binaries without the tracer")
-                    }
-                    false => Lockstep::run(setup, interrupts, watcher).await,
-                };
-                let driven = driven.map_err(|e| fail(&e))?;
-                repeatable.transcript = driven.transcript;
-                repeatable.stats = Some(driven.stats);
-                repeatable.digest = driven.digest;
-                repeatable.stopped = driven.stopped.unwrap_or_default();
-                (driven.ending, driven.recorder, driven.stats.virtual_ns)
-            }
+            None => self.simulate(plan, launcher, recorder, repeatable, interrupts, watcher).await,
         };
+
+        let (mut ending, mut recorder, end) = driven.map_err(|it| drive_error(&it, run_dir))?;
         let is_reached = wall_limit.end().await;
         if let Ending::NeverServed(why) = &mut ending {
             *why = start_error(why, &recorder);
@@ -137,6 +83,86 @@ impl Prepared {
             })
             .map_err(|e| format!("cannot record how the run ended: {}", storage::explain(&e)))?;
         Ok(ending)
+    }
+
+    /// How the nodes communicate; `None` in lockstep.
+    fn real_transport(&self) -> Result<Option<RealTransport>, String> {
+        Ok(Some(match self.backend() {
+            Backend::RealTimeTcp if self.has_own_networks() => RealTransport::OwnNetworks,
+            Backend::RealTimeTcp => {
+                RealTransport::Tcp(Subnet::claim(machine::entropy()).map_err(|e| e.to_string())?)
+            }
+            Backend::RealTimeStdio => RealTransport::Stdio(self.peers()),
+            Backend::ProtocolLockstep | Backend::TracedLockstep | Backend::TracedStdio => {
+                return Ok(None);
+            }
+        }))
+    }
+
+    /// Writes the copies of the inputs before the manifest, which must not list an incomplete copy.
+    fn begin_recording(&self, run_dir: &RunDir, mut manifest: Manifest) -> Result<Recorder, Error> {
+        let snapshot = self.snapshot();
+        snapshot.write(run_dir)?;
+        manifest.internal.inputs = Some(snapshot.inputs.clone());
+        Recorder::create(run_dir.clone(), manifest)
+    }
+
+    /// The scenario's `wall_limit`, or a default that allows for everything in the plan.
+    fn wall_limit(&self, plan: &Plan) -> Duration {
+        let (scenario, recovery) = (&self.scenario, &plan.recovery);
+        if scenario.wall_limit.is_some() {
+            return scenario.wall_limit();
+        }
+
+        let mut extra = vec![recovery.limit.saturating_sub(scenario.recovery_limit.0)];
+        extra.extend(plan.commands.iter().map(Selection::extra_time));
+        if !recovery.verification_time.is_zero() {
+            extra.extend([recovery.verification_time, recovery.durable_within.unwrap_or_default()]);
+        }
+        if self.backend().is_traced() {
+            // A cluster of JVMs runs slower than real time even on an idle machine.
+            extra.push(scenario.time_limit.0.saturating_mul(TRACED_SLOWDOWN));
+        }
+        extra.into_iter().fold(scenario.wall_limit(), Duration::saturating_add)
+    }
+
+    /// Runs in lockstep, and also returns the virtual time at the end.
+    async fn simulate(
+        &self,
+        plan: Plan,
+        launcher: Launcher,
+        recorder: Recorder,
+        repeatable: &mut Repeatable,
+        interrupts: mpsc::Receiver<()>,
+        watcher: &mut dyn Watcher,
+    ) -> Result<(Ending, Recorder, u64), DriveError> {
+        let setup = LockstepSetup {
+            disk: self.disk(plan.seed),
+            plan,
+            launcher,
+            recorder,
+            peers: self.peers(),
+            disk_model: self.scenario.disk_model.unwrap_or_default(),
+            draws: self.scenario.draws,
+            branches: self.scenario.branch.clone(),
+            can_halt: self.can_halt(),
+            transcript: repeatable.transcript.take(),
+            stops: self.stops.clone(),
+        };
+
+        let driven = match self.backend().is_traced() {
+            #[cfg(target_arch = "x86_64")]
+            true => crate::driver::sim::traced::Traced::run(setup, interrupts, watcher).await,
+            #[cfg(not(target_arch = "x86_64"))]
+            true => unreachable!("`check_mode` refuses unmodified binaries without the tracer"),
+            false => Lockstep::run(setup, interrupts, watcher).await,
+        }?;
+
+        repeatable.transcript = driven.transcript;
+        repeatable.stats = Some(driven.stats);
+        repeatable.digest = driven.digest;
+        repeatable.stopped = driven.stopped.unwrap_or_default();
+        Ok((driven.ending, driven.recorder, driven.stats.virtual_ns))
     }
 }
 
@@ -154,6 +180,16 @@ fn start_error(why: &str, recorder: &Recorder) -> String {
         error += &format!("\ncaveat: {}", manifest.name_services(caveat, &[]));
     }
     error
+}
+
+/// Describes the error, and records whether the client program is at fault.
+fn drive_error(error: &DriveError, run_dir: &RunDir) -> String {
+    let path = run_dir.manifest();
+    if let (DriveError::Client(_), Ok(mut manifest)) = (error, Manifest::read(&path)) {
+        manifest.internal.client_program_failed = true;
+        let _ = manifest.write(&path);
+    }
+    error.to_string()
 }
 
 fn outcome(ending: &Ending) -> RunOutcome {

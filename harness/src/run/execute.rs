@@ -223,7 +223,7 @@ pub fn storage_problem(repeated: Option<&Repeated>, out: &Path) -> Option<String
         RunResult::NeverServed(_) | RunResult::Unsupported(_) => Vec::new(),
     };
     let failures: Vec<HarnessFailure> = runs.iter().flat_map(failures).collect();
-    if failures.iter().any(|failure| failure.reason.contains(storage::FILE_SIZE_LIMIT)) {
+    if failures.iter().any(|it| storage::lack_of_space(&it.reason) == Some(nix::Error::EFBIG)) {
         // The disk has space, but the next run would reach RLIMIT_FSIZE too.
         return Some(storage::FILE_SIZE_LIMIT.to_owned());
     }

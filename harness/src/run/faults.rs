@@ -12,6 +12,7 @@ use results::scenario::Mode;
 use results::script::{EventTrigger, ScriptedFault, ScriptedOp};
 use workloads::Operation;
 
+use super::availability::has_quiet_times;
 use super::byzantine::{self, Quota};
 use super::{Prepared, UsageError};
 use crate::coordinator::event::Nanos;
@@ -93,9 +94,7 @@ pub fn choose(
             unsupported = Some(error);
             continue;
         }
-        let has_quiet_times =
-            scenario.availability == Some(true) || system.promises.confirmation().is_some();
-        if stall::is_stall(kind) && has_quiet_times {
+        if stall::is_stall(kind) && has_quiet_times(scenario, system) {
             if by_name {
                 let why = "--availability and a confirmation depth need periods without faults";
                 return Err(UsageError(format!("stalls can only be scripted here: {why}")));

@@ -16,6 +16,8 @@ pub struct Hooks {
     pub rewrite: Option<Rewrite>,
     /// Whether killed nodes are never restarted.
     pub stays_down: bool,
+    /// See [`crate::coordinator::FaultPlan::optional_sites`].
+    pub optional_sites: bool,
 }
 
 impl Prepared {

@@ -17,6 +17,7 @@ mod maelstrom;
 mod notes;
 mod pace;
 pub(crate) mod page;
+mod plan;
 mod prepared;
 mod profile;
 mod recorded;

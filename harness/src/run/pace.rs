@@ -10,6 +10,7 @@ use results::scenario::Mode;
 use results::{PartialSettings, Settings, Span};
 use workloads::random::Stream;
 
+use super::availability::has_quiet_times;
 use crate::nemesis::FaultKind;
 use crate::nemesis::finale::REREAD_KIND;
 use crate::nemesis::heuristics::{Heuristic, Heuristics};
@@ -34,9 +35,7 @@ pub fn add_heuristics(system: &System, given: &PartialSettings, run: &mut Settin
     // A scenario with a seed or a script describes one particular run.
     let is_random =
         given.seed.is_none() && run.fault.is_empty() && run.op.is_empty() && run.branch.is_empty();
-    let has_own_schedule = run.availability == Some(true)
-        || system.promises.confirmation().is_some()
-        || run.upgrade_to.is_some();
+    let has_own_schedule = has_quiet_times(run, system) || run.upgrade_to.is_some();
     if !is_random
         || has_own_schedule
         || !crate::nemesis::are_requested(run)

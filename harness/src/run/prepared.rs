@@ -5,13 +5,14 @@ use results::scenario::Mode;
 use results::script::ScriptedOp;
 use workloads::Operation;
 
+use super::availability::has_quiet_times;
 use super::built::{Built, check_mode};
 use super::faults::{self, Faults};
 use super::links::Links;
-use super::recorded::Compatibility;
 use super::workloads::Workloads;
 use super::{Hooks, SetupError, UsageError, maelstrom, service_names};
 use crate::host::command::Watch;
+use crate::manifest::Quirks;
 use crate::nemesis::heuristics::Heuristics;
 use crate::system::test_commands::TestCommands;
 use crate::system::{self, Backend, Options, System};
@@ -24,9 +25,11 @@ pub struct Prepared {
     pub(super) operations: Vec<(ScriptedOp, Operation)>,
     pub(super) faults: Faults,
     pub(crate) heuristics: Heuristics,
-    pub(super) hooks: Hooks,
+    pub(crate) hooks: Hooks,
     pub(super) links: Links,
-    pub(super) compatibility: Compatibility,
+    pub(super) quirks: Quirks,
+    /// The turns after which a lockstep run is interrupted.
+    pub(super) stops: Vec<u64>,
 }
 
 impl Prepared {
@@ -65,7 +68,8 @@ impl Prepared {
             workloads,
             hooks: Hooks::default(),
             links: Links::default(),
-            compatibility: Compatibility::default(),
+            quirks: Quirks::default(),
+            stops: Vec::new(),
         })
     }
 
@@ -86,8 +90,9 @@ impl Prepared {
             ));
         }
         let mut prepared = Prepared::with_system(scenario, self.built.clone())?;
-        prepared.compatibility.clone_from(&self.compatibility);
-        Ok(prepared.with_stalls(self.compatibility.may_draw_stalls))
+        prepared.hooks.optional_sites = self.hooks.optional_sites;
+        (prepared.quirks, prepared.stops) = (self.quirks, self.stops.clone());
+        Ok(prepared.with_stalls(!self.quirks.no_stalls))
     }
 
     /// Like [`Prepared::for_scenario`], for one run of a search. `latest` is not pointed at that
@@ -112,8 +117,7 @@ impl Prepared {
 
     /// Whether checks rely on the spacing of faults.
     pub(crate) fn promises_quiet_times(&self) -> bool {
-        self.scenario.availability == Some(true)
-            || self.built.system.promises.confirmation().is_some()
+        has_quiet_times(&self.scenario, &self.built.system)
     }
 
     /// The names of the system's seeded bugs.
@@ -201,11 +205,9 @@ fn check(scenario: &Settings, system: &System) -> Result<Workloads, UsageError> 
     check_mode(scenario.mode, system)?;
     check_roles(scenario, system)?;
     maelstrom::check(scenario, system)?;
-    let has_quiet_times =
-        scenario.availability == Some(true) || system.promises.confirmation().is_some();
     if scenario.episode.is_some()
         && (system.backend(scenario.mode) != Backend::TracedLockstep
-            || has_quiet_times
+            || has_quiet_times(scenario, system)
             || scenario.upgrade_to.is_some())
     {
         let why = "needs a product in traced lockstep, without an upgrade, `availability` or a confirmation depth";

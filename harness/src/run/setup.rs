@@ -1,5 +1,4 @@
-//! Assembles the parts of one run: the launcher, the workload, the coordinator's plan and the
-//! manifest.
+//! Assembles the parts of one run: the launcher, the workload and the manifest.
 
 use std::collections::BTreeMap;
 
@@ -10,17 +9,13 @@ use results::{RunDir, RunManifest};
 use workloads::Settings;
 use workloads::generator::Generators;
 
-use super::faults::clock_errors_max;
-use super::{Prepared, maelstrom};
-use crate::coordinator::{ExitRule, Plan, Selection};
+use super::Prepared;
 use crate::driver::Launcher;
 use crate::host::environment::BASIC;
 use crate::host::machine;
 use crate::judge::note_parts;
 use crate::manifest::Manifest;
-use crate::nemesis::schedule::Pace;
 use crate::nemesis::stall;
-use crate::net::AddedLatency;
 use crate::system::Portable;
 use crate::{observe, system};
 
@@ -58,8 +53,7 @@ impl Prepared {
             byzantine: self.byzantine(seed),
             places: self.built.places.clone(),
             portable: self.portable(),
-            aligns_stacks: self.compatibility.is_portable,
-            hides_computer: self.compatibility.hides_computer,
+            quirks: self.quirks,
             timing: scenario.timing,
             seed,
             // A deterministic run must not depend on the wall clock.
@@ -77,7 +71,7 @@ impl Prepared {
     /// A user's own binary may need the user's environment.
     fn portable(&self) -> Option<Portable> {
         let is_own = self.binary().is_some() || self.built.system.commands.is_some();
-        (self.backend().is_traced() && self.compatibility.is_portable && !is_own)
+        (self.backend().is_traced() && !self.quirks.host_paths && !is_own)
             .then(|| Portable::of(&self.scenario.system, &self.built.system, &self.built.places))?
     }
 
@@ -134,93 +128,6 @@ impl Prepared {
             Some(wrap) => Generators::new(vec![(self.scenario.workload.clone(), wrap(workload))]),
             None => workload,
         })
-    }
-
-    pub(super) fn plan(&self, seed: u64, nodes: Vec<NodeId>, workload: Generators) -> Plan {
-        let scenario = &self.scenario;
-        let can = self.backend().capabilities();
-        let byzantine = self.byzantine(seed);
-        let rollout = crate::nemesis::upgrade::rollout(scenario, seed, byzantine.members(&nodes));
-        let offers =
-            |feature| self.built.system.client.as_ref().is_some_and(|it| it.offers(feature));
-        let has_hook = offers("upgrade");
-        Plan {
-            processes: nodes
-                .iter()
-                .map(|it| (it.clone(), self.built.system.process_names(it, &nodes)))
-                .collect(),
-            exit_rules: ExitRule::of(&self.built.system, &nodes),
-            test_hosts: match self.compatibility.awaits_service {
-                true => self.built.system.test_hosts(&nodes),
-                false => Vec::new(),
-            },
-            client_nodes: self.client_nodes(seed),
-            spared: self.built.system.spared(&nodes),
-            probe: scenario
-                .topology
-                .and_then(|it| maelstrom::topology_request(it, &self.client_nodes(seed))),
-            backoff: maelstrom::backoff(scenario, self.backend()),
-            latency: AddedLatency::of(scenario, seed),
-            byzantine,
-            nodes,
-            seed,
-            clients: scenario.clients as usize,
-            rate: scenario.rate,
-            op_timeout: scenario.op_timeout.0,
-            faults: self.tolerated_kinds(seed),
-            names_stalls: self.is_named(stall::KIND),
-            availability: self.availability(seed),
-            moments: self.moments(),
-            aim: self.aim(),
-            family: self.built.system.family(),
-            confirmation: self.built.system.promises.confirmation(),
-            is_focused: can.virtual_time,
-            has_rolling_crashes: can.draws_rolling_crashes,
-            heuristics: self.heuristics,
-            min_ok: scenario.min_ok,
-            is_deterministic: can.virtual_time,
-            can_halt: self.can_halt(),
-            script: [self.faults.script.clone(), rollout].concat(),
-            upgrade_hook: self
-                .built
-                .system
-                .upgrade
-                .clone()
-                .filter(|_| has_hook)
-                .map(|it| it.versions),
-            clock_errors_max: clock_errors_max(scenario, &self.built.system),
-            operations: self.operations.clone(),
-            episodes: scenario.episodes().to_vec(),
-            pace: Pace {
-                length: scenario.time_limit.0,
-                interval: scenario.fault_interval.0,
-                duration: scenario.fault_duration.0,
-            },
-            start_limit: scenario.start_limit.0,
-            recovery_limit: self.recovery_limit(),
-            awaits_service: self.compatibility.awaits_service,
-            durable_within: self.workloads.final_time(self.recovery_limit()),
-            verification_time: self.workloads.verification_time(scenario.time_limit.0),
-            has_command_lines: self.built.system.command_lines().is_some(),
-            stays_down: self.hooks.stays_down,
-            durable: self.built.system.model.durable,
-            forwards: self.built.system.model.forwards && can.routes_messages,
-            transient_errors: self.built.system.transient_errors.clone(),
-            membership: self.built.system.membership.clone(),
-            retry_safe: self.built.system.model.retry_safe,
-            timing: self.timing(),
-            replica_keys: self
-                .built
-                .system
-                .client
-                .iter()
-                .flat_map(|it| it.replica_keys.clone())
-                .collect(),
-            commands: self.built.system.commands.as_ref().map(|it| Selection::draw(it, seed)),
-            has_local_reads: offers("local-read"),
-            has_versioned_reads: offers("versioned-read"),
-            workload,
-        }
     }
 
     pub(super) fn manifest(
@@ -284,9 +191,8 @@ impl Prepared {
         }));
         if self.backend().is_traced() {
             manifest.virtual_unix_ns = Some(begins_ns(self.scenario.date));
-            manifest.internal.repeats_with =
-                self.compatibility.is_portable.then(|| self.repeats_with());
-            manifest.internal.hides_computer = self.compatibility.hides_computer;
+            manifest.internal.repeats_with = (!self.quirks.host_paths).then(|| self.repeats_with());
+            manifest.internal.hides_computer = !self.quirks.host_mounts;
         }
         manifest.internal.changed_options = self.changed_options(seed);
         manifest.internal.known_bugs = self.known_bugs().map(Into::into).collect();
@@ -299,7 +205,7 @@ impl Prepared {
             manifest.internal.commands = Some(Default::default());
             manifest.internal.history_model = commands.history.clone();
         }
-        manifest.internal.service = self.compatibility.awaits_service.then(Default::default);
+        manifest.internal.service = (!self.quirks.no_service_evidence).then(Default::default);
         manifest.services = self.built.system.services(nodes);
         note_parts(&mut manifest, &parts);
         manifest

@@ -41,6 +41,8 @@ pub struct Launcher<'a> {
     /// A lockstep run is stopped as soon as it shows this failure. Real-time runs are not checked
     /// while they run, because the checks would delay the clients.
     pub question: Option<Question<'a>>,
+    /// See [`crate::coordinator::FaultPlan::optional_sites`].
+    pub optional_sites: bool,
 }
 
 /// Shows no progress.
@@ -62,6 +64,7 @@ impl<'a> Launcher<'a> {
             storage_problem: None,
             cpu: None,
             question: None,
+            optional_sites: false,
         }
     }
 
@@ -85,7 +88,7 @@ impl<'a> Launcher<'a> {
         };
         // The run may have freed disk space since it failed, so also check the reasons of its
         // failures.
-        let failure = failures.iter().find(|it| storage::is_lack_of_space(&it.reason));
+        let failure = failures.iter().find(|it| storage::lack_of_space(&it.reason).is_some());
         storage::problem_above(self.out).or(failure.map(|it| it.reason.clone()))
     }
 
@@ -120,7 +123,9 @@ impl<'a> Launcher<'a> {
             scenario.recovery_limit = Span(scenario.recovery_limit.0.min(most));
         }
         let seed = scenario.seed.unwrap_or(0);
-        let prepared = self.prepared.for_scenario(scenario).ok()?;
+        let mut prepared = self.prepared.for_scenario(scenario).ok()?;
+        prepared.hooks.optional_sites = self.optional_sites;
+
         let (interrupt, interrupts) = mpsc::channel(1);
         let question = self.question.filter(|_| prepared.backend().is_deterministic());
         let mut watcher = EarlyStop::new(question, interrupt.clone());

@@ -11,9 +11,7 @@ use std::time::Duration;
 use results::scenario::{Branch, Mode};
 use results::script::{Roles, SCRIPT_IDS, ScriptedFault, scripted_faults};
 use results::status_log::{StatusRecord, read_status_log};
-use results::{
-    Check, CheckVerdict, Error, RunDir, RunVerdict, Settings, Span, exit_code, fault_log,
-};
+use results::{CheckVerdict, Error, RunDir, RunVerdict, Settings, Span, exit_code, fault_log};
 use serde::Serialize;
 use workloads::random::Stream;
 
@@ -111,6 +109,9 @@ impl Variations {
     ) -> VariationResults {
         let is_parallel = launcher.prepared.backend().is_deterministic();
         let workers = if is_parallel { workers } else { 1 };
+        // Under another seed, a drawn stall may never fire. A site that the scenario scripts must.
+        let launcher = Launcher { optional_sites: !scripts_sites(&self.base), ..*launcher };
+
         let mut results = VariationResults::default();
         let run = |(kind, scenario): (Kind, Settings)| (kind, launcher.run(&scenario));
         executor::for_each((0..count).map(|it| self.get(it)), workers, run, |(kind, finished)| {
@@ -122,7 +123,7 @@ impl Variations {
             let mut is_kept = false;
             match &finished.result {
                 RunResult::Judged(verdict) => {
-                    results.add(kind, verdict, checks, scripts_sites(&self.base));
+                    results.add(kind, verdict, checks);
                     let violated = example_name(verdict, checks);
                     is_kept = !violated.is_empty()
                         && results.examples.entry(violated).or_insert(path.to_owned()) == path;
@@ -190,20 +191,14 @@ pub struct VariationResults {
 }
 
 impl VariationResults {
-    fn add(&mut self, kind: Kind, verdict: &RunVerdict, checks: &[Signature], needs_sites: bool) {
+    fn add(&mut self, kind: Kind, verdict: &RunVerdict, checks: &[Signature]) {
         let violated = violations(verdict);
         if violated.is_empty() {
             if let Some(failure) = verdict.harness_failures.first() {
                 return self.undecide(exit_code::HARNESS_FAILURE, failure.reason.clone());
             }
             let with = |wanted| verdict.checks.iter().filter(move |it| it.verdict == wanted);
-            // Under another seed, some of the recorded faults may not fire. That alone does not
-            // make the run undecided, unless the scenario itself scripts sites.
-            let is_unreached = |reason: &str| reason.contains(stall::UNREACHED_SITE);
-            let is_open = |it: &&Check| {
-                it.name != REGRESSION && (needs_sites || !it.reason.split("; ").all(is_unreached))
-            };
-            if let Some(open) = with(CheckVerdict::Unknown).find(is_open) {
+            if let Some(open) = with(CheckVerdict::Unknown).find(|it| it.name != REGRESSION) {
                 return self
                     .undecide(exit_code::UNKNOWN, format!("{}: {}", open.name, open.reason));
             }
@@ -260,12 +255,7 @@ mod tests {
         for (kind, it) in
             [(Kind::Unchanged, Valid), (Kind::Branch, Valid), (Kind::OtherSeed, Unknown)]
         {
-            results.add(
-                kind,
-                &RunVerdict::new("x", vec![Check::new("a", it, "")], vec![]),
-                &[],
-                false,
-            );
+            results.add(kind, &RunVerdict::new("x", vec![Check::new("a", it, "")], vec![]), &[]);
         }
         assert_eq!(results.exit_code(3), exit_code::UNKNOWN);
     }
@@ -285,26 +275,12 @@ mod tests {
     }
 
     #[test]
-    fn only_a_site_of_the_scenario_itself_must_be_reached() {
-        let undecided = |reason: &str, needs_sites| {
-            let verdict =
-                RunVerdict::new("x", vec![Check::new("vacuity", Unknown, reason)], vec![]);
-            let mut results = VariationResults::default();
-            results.add(Kind::OtherSeed, &verdict, &[], needs_sites);
-            results.undecided
-        };
-        let unreached = format!("{} `f` while fault stall waited", stall::UNREACHED_SITE);
-        assert_eq!([undecided(&unreached, false), undecided(&unreached, true)], [0, 1]);
-        assert_eq!(undecided(&format!("{unreached}; only 0 operations succeeded"), false), 1);
-    }
-
-    #[test]
     fn only_decided_runs_show_that_a_failure_is_gone() {
         let code = |runs: &[(&str, CheckVerdict)]| {
             let mut results = VariationResults::default();
             for (name, verdict) in runs {
                 let verdict = RunVerdict::new("x", vec![Check::new(name, *verdict, "")], vec![]);
-                results.add(Kind::OtherSeed, &verdict, &["a".into()], false);
+                results.add(Kind::OtherSeed, &verdict, &["a".into()]);
             }
             (results.exit_code(3), results.all.failed)
         };

@@ -254,6 +254,7 @@ pub fn send(
     let script = Arc::clone(&shared);
     let run = runs::until_stopped(subject, scenario, |stop| Hooks {
         stays_down: false,
+        optional_sites: false,
         workload: Some(Box::new(move |inner| {
             Box::new(Prober { script: Arc::clone(&script), inner, stop: stop.clone() })
         })),

@@ -9,9 +9,6 @@ use crate::driver::storage;
 use crate::manifest::Manifest;
 use crate::run::{Finished, RunResult};
 
-/// This phrase appears in the failure reason if the client program caused the run to end.
-const CLIENT_PROGRAM: &str = "the client program";
-
 /// A finished run.
 pub struct Run {
     pub dir: RunDir,
@@ -25,7 +22,7 @@ impl Run {
     pub fn read(finished: Finished) -> Result<Run> {
         let manifest = Manifest::read(&finished.run_dir.manifest())?;
         if let RunOutcome::Failed { reason } = &manifest.outcome
-            && !reason.contains(CLIENT_PROGRAM)
+            && !manifest.internal.client_program_failed
         {
             bail!("run {}: {reason}", finished.run_dir.path().display());
         }
@@ -36,7 +33,7 @@ impl Run {
         let checks = match finished.result {
             RunResult::Judged(verdict) => {
                 let mut reasons = verdict.harness_failures.iter().map(|it| &it.reason);
-                if let Some(reason) = reasons.find(|it| storage::is_lack_of_space(it)) {
+                if let Some(reason) = reasons.find(|it| storage::lack_of_space(it).is_some()) {
                     bail!("run {}: {reason}", finished.run_dir.path().display());
                 }
                 verdict.checks

@@ -50,7 +50,7 @@ impl Clients {
         current.stage = Stage::InFlight { abandoned: None };
         out.push(Action::Attempt {
             client: at,
-            node: self.nodes[current.node].clone(),
+            node: self.plan.nodes[current.node].clone(),
             msg_id,
             request: workload.request(at, &current.operation),
         });
@@ -89,7 +89,7 @@ impl Clients {
                 self.answers.answered(current.operation.f, invoked_at);
                 let served = matches!(outcome, Outcome::Ok(_)).then_some(Served { invoked_at });
                 if served.is_some() && is_write {
-                    self.writer = Some(self.nodes[node].clone());
+                    self.writer = self.plan.follows_writes.then(|| self.plan.nodes[node].clone());
                 }
                 let client = &mut self.clients[at];
                 if served.is_some() && client.home != node {
@@ -97,11 +97,11 @@ impl Clients {
                 }
                 // A backup's refusal is indeterminate unless the user has given its pattern. Try
                 // other nodes, so that the primary is found.
-                if self.has_command_lines
+                if self.plan.has_command_lines
                     && matches!(outcome, Outcome::Info(_))
                     && client.home == node
                 {
-                    client.home = client.next_draw().below(self.nodes.len() as u64) as usize;
+                    client.home = client.next_draw().below(self.plan.nodes.len() as u64) as usize;
                 }
                 self.complete(at, outcome, now, workload, out);
                 (served, None)
@@ -111,14 +111,14 @@ impl Clients {
                     AnyReply::Known(Reply::Error { leader, .. }) => leader.clone(),
                     _ => None,
                 };
-                let hint = self.nodes.iter().position(|id| Some(id) == leader.as_ref());
+                let hint = self.plan.nodes.iter().position(|id| Some(id) == leader.as_ref());
                 let hint = hint.filter(|&hint| hint != node);
                 self.answers.refusal = Some(Refusal { leader });
                 self.retry(at, hint, why, now, workload, out);
                 (None, None)
             }
             ReplyOutcome::Breach(what) => {
-                let node = self.nodes[node].clone();
+                let node = self.plan.nodes[node].clone();
                 let outcome = Outcome::Info(format!("node-contract: {what}"));
                 self.complete(at, outcome, now, workload, out);
                 (None, Some((node, what)))
@@ -148,7 +148,7 @@ impl Clients {
             let tried = self.clients[at].current.as_ref().map(|current| current.node);
             let mut draw = self.clients[at].next_draw();
             let (stays, any) =
-                (draw.chance(STAY_SHARE), draw.below(self.nodes.len() as u64) as usize);
+                (draw.chance(STAY_SHARE), draw.below(self.plan.nodes.len() as u64) as usize);
             self.clients[at].home = tried.filter(|_| stays).unwrap_or(any);
             if !self.resend(at, now, workload, out) {
                 self.complete(at, Outcome::Info(why.to_owned()), now, workload, out);
@@ -168,8 +168,8 @@ impl Clients {
         if let Some((nodes, current)) =
             self.answers.nodes.as_mut().zip(self.clients[at].current.as_ref())
         {
-            let is_bound = workload.home(at, self.nodes.len(), false).is_some();
-            nodes.record(&self.nodes[current.node], response, now >= self.healed_at, is_bound);
+            let is_bound = workload.home(at, self.plan.nodes.len(), false).is_some();
+            nodes.record(&self.plan.nodes[current.node], response, now >= self.healed_at, is_bound);
         }
     }
 
@@ -180,10 +180,10 @@ impl Clients {
         operation: &Operation,
         workload: &Generators,
     ) -> Option<usize> {
-        let position = |name| self.nodes.iter().position(|id| id.as_str() == name);
+        let position = |name| self.plan.nodes.iter().position(|id| id.as_str() == name);
         let named = workload.node(at, operation).and_then(position);
         named
-            .or_else(|| workload.home(at, self.nodes.len(), self.mode == Mode::Finishing))
+            .or_else(|| workload.home(at, self.plan.nodes.len(), self.mode == Mode::Finishing))
             .filter(|node| !self.excluded.contains(node) || workload.reads_replicas(at))
     }
 
@@ -200,7 +200,7 @@ impl Clients {
         workload: &Generators,
         out: &mut Vec<Action>,
     ) -> bool {
-        let may_resend = self.retry_safe && self.mode == Mode::Working;
+        let may_resend = self.plan.retry_safe && self.mode == Mode::Working;
         let home = self.current_home(at, workload);
         let client = &mut self.clients[at];
         let is_drawn = client.next_draw().chance(RESEND_SHARE);
@@ -238,12 +238,12 @@ impl Clients {
         workload: &mut Generators,
         out: &mut Vec<Action>,
     ) {
-        let nodes = self.nodes.len() as u64;
+        let nodes = self.plan.nodes.len() as u64;
         let home = self.current_home(at, workload);
         let client = &mut self.clients[at];
         let mut draw = client.next_draw();
         let Some(current) = &mut client.current else { return };
-        let Some(backoff) = self.backoff.filter(|_| now < current.deadline) else {
+        let Some(backoff) = self.plan.backoff.filter(|_| now < current.deadline) else {
             let outcome = current.refused(why);
             self.complete(at, outcome, now, workload, out);
             return;
@@ -261,7 +261,8 @@ impl Clients {
             let step = 1 + draw.below(nodes - 1);
             current.node = ((current.node as u64 + step) % nodes) as usize;
         }
-        let until = now.saturating_add(ms(draw.range(limits::RETRY_PAUSE_MS) * backoff));
+        let factor = if self.plan.has_command_lines { limits::COMMAND_BACKOFF } else { 1 };
+        let until = now.saturating_add(ms(draw.range(limits::RETRY_PAUSE_MS) * backoff * factor));
         current.stage = Stage::BackingOff { until, why };
     }
 }

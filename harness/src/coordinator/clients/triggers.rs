@@ -36,7 +36,7 @@ impl Clients {
         let mut idle = all.filter(|at| self.clients[*at].current.is_none());
         let (client, drawn) = idle.find_map(|at| Some((at, draw(workload, at)?)))?;
         workload.failure().is_none().then_some(())?;
-        let node = self.nodes.iter().position(|it| Some(it) == node);
+        let node = self.plan.nodes.iter().position(|it| Some(it) == node);
         let next =
             NextOp { operation: drawn.operation.clone(), at: self.source.since_begin(now), node };
         self.invoke(client, next, false, now, workload, out);
@@ -60,7 +60,7 @@ impl Clients {
     /// Schedules the operations that wait for this event, which happened `late` nanoseconds ago.
     pub fn seen(&mut self, now: Nanos, seen: &Seen<'_>, late: Nanos) {
         let (time, node) =
-            (now.saturating_sub(late), self.nodes.iter().position(|it| it == seen.actor()));
+            (now.saturating_sub(late), self.plan.nodes.iter().position(|it| it == seen.actor()));
         if self.source.script.as_mut().is_some_and(|script| script.seen(time, seen, node)) {
             self.follow_script(now);
         }

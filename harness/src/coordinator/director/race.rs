@@ -5,8 +5,6 @@ use std::time::Duration;
 use protocol::NodeId;
 use results::Span;
 use results::fault_log::Cause;
-use results::script::EventTrigger;
-use serde_json::{Value as Json, json};
 use workloads::Operation;
 use workloads::random::Draw;
 

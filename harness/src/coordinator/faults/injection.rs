@@ -5,7 +5,6 @@ use results::fault_log::{Cause, FaultEvent, FaultOp, SkipReason};
 use serde_json::Value as Json;
 
 use super::records::{event_of, skip};
-use super::stalls::unreached;
 use super::{ActiveFault, EffectState, Faults, storage};
 use crate::coordinator::event::{Action, Nanos, nanos};
 use crate::coordinator::limits;
@@ -32,7 +31,7 @@ impl Faults {
         out: &mut Vec<Action>,
     ) {
         if let Cause::Expired { when, .. } = &pending.cause {
-            out.extend(unreached(pending.kind, when.site.as_deref()));
+            out.extend(self.unreached(pending.kind, when.site.as_deref()));
         }
 
         let leader = nodes.leader().and_then(|at| nodes.iter().nth(at)).map(|it| it.id.clone());
@@ -48,7 +47,7 @@ impl Faults {
         out.push(Action::Flush);
 
         self.queue.injected(now, pending.id, main_target(&plan, leader));
-        self.triggers_rush |= self.source.heuristics.has(Heuristic::Rush)
+        self.triggers_rush |= self.plan.heuristics.has(Heuristic::Rush)
             && self.rushes.at(pending.id.0.into()).chance(RUSH_SHARE);
 
         let is_rival = stall::is_rival(&pending.cause)
@@ -89,7 +88,7 @@ impl Faults {
             pending.targets = nodes.next_in_turn(turn, &mut self.choices.at(pending.id.0.into()));
         }
 
-        let plan = self.plan(pending, &view, nodes)?;
+        let plan = self.resolve(pending, &view, nodes)?;
         let plan = self.admit_restart(plan, pending, nodes)?;
         let plan = self.limit_corruption(plan, pending, nodes)?;
         self.admit(pending.kind, &plan, nodes).map(|impact| (plan, impact))
@@ -116,7 +115,7 @@ impl Faults {
             targets: plan.targets.clone(),
             params: plan.params.clone(),
             lasts_ns: pending.lasts.filter(|_| !ends_early),
-            leader: leader.filter(|_| !self.is_deterministic && !has_fixed_targets),
+            leader: leader.filter(|_| self.plan.records_leaders && !has_fixed_targets),
             ..event_of(pending.id, now, FaultOp::Inject, pending.kind).with_cause(&pending.cause)
         }
     }

@@ -10,12 +10,8 @@ use crate::nemesis::heuristics::Heuristic;
 use crate::nemesis::{Context, NodeView, Plan, Skip, View};
 
 impl Faults {
-    pub fn with_test_hosts(self, test_hosts: Vec<NodeId>) -> Self {
-        Faults { test_hosts, ..self }
-    }
-
     /// The plan of a due fault. `views` is the current [`Nodes::view`].
-    pub(super) fn plan(
+    pub(super) fn resolve(
         &self,
         pending: &PendingFault,
         views: &[NodeView],
@@ -31,7 +27,7 @@ impl Faults {
             applied: 0,
             processes: Vec::new(),
         };
-        views.extend(self.test_hosts.iter().filter(|_| kind.reaches_test_hosts()).map(host));
+        views.extend(self.plan.test_hosts.iter().filter(|_| kind.reaches_test_hosts()).map(host));
         if views.is_empty() {
             return Err(Skip("none of its nodes is up".into()));
         }
@@ -41,7 +37,7 @@ impl Faults {
             let id = &nodes.iter().nth(at)?.id;
             views.iter().position(|it| it.id == *id)
         };
-        let (members, heuristics) = (nodes.byzantine.members(views), self.source.heuristics);
+        let (members, heuristics) = (nodes.byzantine.members(views), self.plan.heuristics);
         let is_target = |at: &usize| *at < members.len();
         let preferred = targets.first().or(pending.actor.as_ref());
         let mut trigger_node =
@@ -51,7 +47,8 @@ impl Faults {
             trigger_node.get_or_insert(any as usize);
         }
         // Scripted parameters are exempt from the limit on clock errors.
-        let clock_error_max = self.clock_errors_max.get(kind.name).filter(|_| params.is_empty());
+        let clock_error_max =
+            self.plan.clock_errors_max.get(kind.name).filter(|_| params.is_empty());
         let view = View {
             nodes: members,
             byzantine: &nodes.byzantine,
@@ -59,9 +56,7 @@ impl Faults {
             clients: &self.clients,
             // A fault that is triggered at a code site needs no crash point: the site already fixes
             // where the node is killed.
-            can_halt: self.can_halt
-                && heuristics.has(Heuristic::Halts)
-                && pending.cause.site().is_none(),
+            can_halt: self.plan.can_halt && pending.cause.site().is_none(),
             leader: nodes
                 .leader()
                 .or(nodes.presumed_leader.filter(|at| *at < members.len()))
@@ -70,7 +65,7 @@ impl Faults {
             previous_leader: nodes.previous_leader().and_then(position).filter(is_target),
             trigger_node,
             clock_error_max: clock_error_max.copied(),
-            aim: Aim { may_spare: !pending.is_scripted, ..self.aim },
+            aim: Aim { may_spare: !pending.is_scripted, ..self.plan.aim },
         };
         let context = Context {
             nodes: views,
@@ -78,7 +73,7 @@ impl Faults {
             params,
             lasts: pending.lasts,
             max_non_voters: self.operator.rejoin.as_ref().and_then(|it| it.rules.max_non_voters),
-            keeps_connections: self.source.confirmation.is_some(),
+            keeps_connections: self.plan.schedule.confirmation().is_some(),
             lying: &self.operator.lie_requests.nodes(),
         };
         kind.resolve(&view, &context, &mut self.choices.at(u64::from(id.0)))

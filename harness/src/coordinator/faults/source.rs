@@ -1,95 +1,74 @@
 //! The random faults of a run, as a function of the seed.
 
-use checker::families::Confirmation;
 use protocol::NodeId;
 use results::scenario::Branch;
 
-use super::Setup;
 use crate::coordinator::event::{Nanos, nanos};
 use crate::coordinator::pending_fault::PendingFault;
-use crate::nemesis::availability::Terms;
+use crate::coordinator::{FaultPlan, Schedule};
 use crate::nemesis::finale;
 use crate::nemesis::focus::{Focus, focus};
 use crate::nemesis::follow_up::{self, FaultPool};
-use crate::nemesis::heuristics::{Heuristic, Heuristics};
+use crate::nemesis::heuristics::Heuristic;
 use crate::nemesis::moments::Moment;
 use crate::nemesis::relay::Relay;
 use crate::nemesis::schedule::{Due, Pace, follow, schedule};
 use crate::nemesis::{FaultKind, HALT_KEYS, confirmation};
 
-/// The parameters of a fault schedule. They stay the same when a run branches.
+/// The part of the plan that a run focuses on. It stays the same when a run branches.
 pub(super) struct Source {
     pub kinds: Vec<&'static FaultKind>,
     /// The moments that independent faults wait for.
     pub awaited: Vec<&'static Moment>,
-    /// All moments that the backend reports.
-    pub moments: Vec<&'static Moment>,
     pub pace: Pace,
-    pub has_rolling_crashes: bool,
-    pub availability: Option<Terms>,
-    pub confirmation: Option<Confirmation>,
-    pub heuristics: Heuristics,
     pub pool: FaultPool,
 }
 
 /// The faults of `nemesis::finale`, each with its time.
-pub(super) fn fixed(setup: &Setup) -> Vec<(Nanos, PendingFault)> {
-    let all = finale::faults(setup.seed, &setup.kinds, setup.pace, setup.heuristics).into_iter();
-    all.map(|due| (nanos(due.at), PendingFault::drawn(due, &setup.kinds))).collect()
+pub(super) fn fixed(plan: &FaultPlan, seed: u64) -> Vec<(Nanos, PendingFault)> {
+    let all = finale::faults(seed, &plan.kinds, plan.pace, plan.heuristics).into_iter();
+    all.map(|due| (nanos(due.at), PendingFault::drawn(due, &plan.kinds))).collect()
 }
 
 impl Source {
-    pub fn new(setup: &Setup) -> Source {
-        let Setup { seed, pace, availability, confirmation, heuristics, .. } = *setup;
-        let pace = Pace { length: finale::writing_time(pace.length, heuristics), ..pace };
-        let (kinds, moments) = (setup.kinds.clone(), setup.moments.clone());
-        let Focus { kinds, moments: mut awaited } =
-            match setup.is_focused && heuristics.has(Heuristic::Focus) {
-                true => focus(seed, kinds, &moments, pace),
-                false => Focus { kinds, moments: moments.clone() },
-            };
-        awaited.retain(|_| heuristics.has(Heuristic::Moments));
-        // A rolling crash needs peers to catch up from, and more time than a short run has.
-        let has_rolling_crashes = setup.nodes > 2
-            && setup.has_rolling_crashes
-            && heuristics.has(Heuristic::RollingCrashes);
-        let pool = FaultPool::new(&setup.kinds, &kinds);
-        Source {
-            kinds,
-            awaited,
-            moments,
-            pace,
-            has_rolling_crashes,
-            availability,
-            confirmation,
-            heuristics,
-            pool,
-        }
+    pub fn new(plan: &FaultPlan, seed: u64) -> Source {
+        let length = finale::writing_time(plan.pace.length, plan.heuristics);
+        let pace = Pace { length, ..plan.pace };
+        let Focus { kinds, moments: mut awaited } = match plan.is_focused {
+            true => focus(seed, plan.kinds.clone(), &plan.moments, pace),
+            false => Focus { kinds: plan.kinds.clone(), moments: plan.moments.clone() },
+        };
+        awaited.retain(|_| plan.heuristics.has(Heuristic::Moments));
+        Source { pool: FaultPool::new(&plan.kinds, &kinds), kinds, awaited, pace }
     }
 
     /// The faults of a seed, in order of time.
-    pub fn draw(&self, seed: u64) -> impl Iterator<Item = PendingFault> + Send + use<> {
+    pub fn draw(&self, plan: &FaultPlan, seed: u64) -> impl Iterator<Item = PendingFault> + use<> {
         let kinds = self.kinds.clone();
-        let drawn: Box<dyn Iterator<Item = Due> + Send> = match self.availability {
-            Some(terms) => Box::new(terms.schedule(seed, kinds.len(), self.pace, &self.awaited)),
-            None if self.confirmation.is_some() => {
-                Box::new(confirmation::draw(seed, kinds.len(), self.pace))
+        let drawn: Box<dyn Iterator<Item = Due> + Send> = match plan.schedule {
+            Schedule::Availability(terms, _) => {
+                Box::new(terms.schedule(seed, kinds.len(), self.pace, &self.awaited))
             }
-            None => {
-                let relay = Relay::new(seed, &kinds).filter(|_| self.has_rolling_crashes);
+            Schedule::Confirmation(_) => Box::new(confirmation::draw(seed, kinds.len(), self.pace)),
+            Schedule::Episodes(_) => Box::new(std::iter::empty()),
+            Schedule::Random => {
+                let relay = Relay::new(seed, &kinds).filter(|_| plan.has_rolling_crashes);
                 let drawn = schedule(seed, kinds.len(), self.pace, &self.awaited).with_relay(relay);
-                Box::new(follow(drawn, seed, kinds.clone(), self.moments.clone(), self.heuristics))
+                Box::new(follow(drawn, seed, kinds.clone(), plan.moments.clone(), plan.heuristics))
             }
         };
         drawn.map(move |due| PendingFault::drawn(due, &kinds))
     }
 
-    /// The follow-up faults of a seed (`nemesis::follow_up`), in order of time. There are none with
-    /// `availability` or `confirmation`, whose schedules guarantee fault-free periods.
-    pub fn follow_ups(&self, seed: u64) -> impl Iterator<Item = PendingFault> + Send + use<> {
-        let is_free = self.availability.is_none() && self.confirmation.is_none();
-        let are_wanted = is_free && self.heuristics.has(Heuristic::FollowUps);
-        let moments = if are_wanted { &self.moments[..] } else { &[] };
+    /// The follow-up faults of a seed (`nemesis::follow_up`), in order of time.
+    pub fn follow_ups(
+        &self,
+        plan: &FaultPlan,
+        seed: u64,
+    ) -> impl Iterator<Item = PendingFault> + use<> {
+        let are_wanted =
+            !plan.schedule.has_quiet_times() && plan.heuristics.has(Heuristic::FollowUps);
+        let moments = if are_wanted { &plan.moments[..] } else { &[] };
         let kinds = self.pool.kinds.clone();
         follow_up::draw(seed, self.pool.clone(), moments, self.pace)
             .map(move |due| PendingFault::drawn(due, &kinds))

@@ -23,12 +23,6 @@ use crate::nemesis::stall::{self, Rival, Stalls, Trap};
 /// A stall is not injected if less than this remains until the time limit.
 const SHORTEST: Duration = Duration::from_millis(10);
 
-/// Makes the run `unknown`, if a scripted fault waited for a site that was never reached.
-pub(super) fn unreached(kind: &FaultKind, site: Option<&str>) -> Option<Action> {
-    let why = format!("{} `{}` while fault {} waited", stall::UNREACHED_SITE, site?, kind.name);
-    Some(Action::Note(Note::Unfired(why)))
-}
-
 /// The drawn stalls that wait for their time or their site.
 #[derive(Default)]
 pub(super) struct Traps {
@@ -82,6 +76,13 @@ impl Traps {
 }
 
 impl Faults {
+    /// Makes the run `unknown`, if a scripted fault waited for a site that was never reached.
+    pub(super) fn unreached(&self, kind: &FaultKind, site: Option<&str>) -> Option<Action> {
+        let why =
+            format!("no thread reached the site `{}` while fault {} waited", site?, kind.name);
+        (!self.plan.optional_sites).then_some(Action::Note(Note::Unfired(why)))
+    }
+
     /// The watches of the drawn stalls and of the armed triggers.
     pub fn watches(&self, nodes: &[NodeId]) -> impl Iterator<Item = SiteWatch> {
         let drawn = self.traps.armed.iter().map(|it| it.watch.clone());

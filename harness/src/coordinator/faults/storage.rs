@@ -112,8 +112,9 @@ mod tests {
 
     use serde_json::json;
 
-    use super::super::{Operator, Pace, Setup, Terms};
     use super::*;
+    use crate::coordinator::{FaultPlan, Schedule};
+    use crate::nemesis::availability::Terms;
 
     #[test]
     fn only_an_admitted_fault_marks_its_node_corrupt() {
@@ -123,31 +124,19 @@ mod tests {
         {
             let script = serde_json::from_value(json!({ "kind": name, "at": "0s" })).unwrap();
             let outage_limit = results::Span(day);
-            let mut faults = Faults::new(Setup {
-                stalls: None,
-                seed: 1,
-                kinds: Vec::new(),
-                pace: Pace { length: day, interval: day, duration: day },
-                moments: Vec::new(),
+            let terms = Terms {
+                tolerates,
+                partial_partitions: false,
+                outage_limit,
+                byzantine: 0,
+                twins: 0,
+            };
+            let plan = FaultPlan {
                 script: vec![(script, crate::nemesis::by_name(name).unwrap())],
-                nodes: 3,
-                clients: 1,
-                is_focused: false,
-                has_rolling_crashes: false,
-                heuristics: Default::default(),
-                availability: Some(Terms {
-                    tolerates,
-                    partial_partitions: false,
-                    outage_limit,
-                    byzantine: 0,
-                    twins: 0,
-                }),
-                confirmation: None,
-                clock_errors_max: Default::default(),
-                can_halt: false,
-                is_deterministic: true,
-                operator: Operator::new(1, ids.to_vec(), &Default::default()),
-            });
+                schedule: Schedule::Availability(terms, None),
+                ..FaultPlan::default()
+            };
+            let mut faults = Faults::new(plan, 1, &ids, &Default::default(), &Default::default());
             let (mut nodes, out) = (Nodes::new(&ids), &mut Vec::new());
             nodes.start_missing(out);
             for id in &ids {

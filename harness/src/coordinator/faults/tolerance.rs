@@ -5,6 +5,7 @@ use protocol::NodeId;
 use super::super::event::Report;
 use super::super::nodes::Nodes;
 use super::Faults;
+use crate::coordinator::Schedule;
 use crate::nemesis::impact::Impact;
 use crate::nemesis::{FaultKind, Plan, Skip};
 
@@ -17,7 +18,7 @@ impl Faults {
         plan: &Plan,
         nodes: &Nodes,
     ) -> Result<Option<Impact>, Skip> {
-        let Some(terms) = self.availability else { return Ok(None) };
+        let Schedule::Availability(terms, _) = self.plan.schedule else { return Ok(None) };
         let ids: Vec<NodeId> = nodes.iter().map(|node| node.id.clone()).collect();
         let impact = Impact::of(kind.name, &plan.targets, &plan.params, &ids);
         if impact.core(ids.len()) != 0 {

@@ -106,7 +106,7 @@ impl Node {
     pub(super) fn heal_disk(&mut self, fault: FaultId, out: &mut Vec<Action>) {
         if self.exposure.hits.remove(&fault) == Some(true) {
             self.exposure.healed = Some(fault);
-            if !self.is_terminating {
+            if !self.signals.is_terminating {
                 self.signal(NodeSignal::Kill, out);
             }
         }

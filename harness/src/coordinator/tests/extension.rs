@@ -11,10 +11,11 @@ use results::script::ScriptedFault;
 use serde_json::{Value as Json, json};
 
 use crate::coordinator::event::{Action, Nanos, nanos};
-use crate::coordinator::faults::{Faults, Setup};
+use crate::coordinator::faults::Faults;
 use crate::coordinator::limits::{EFFECT_POLL, EFFECT_TIMEOUT};
 use crate::coordinator::nodes::Nodes;
 use crate::coordinator::operator::Operator;
+use crate::coordinator::{ClientPlan, FaultPlan};
 use crate::nemesis::schedule::Pace;
 use crate::net::{FaultCounters, FaultId};
 
@@ -40,26 +41,10 @@ pub(super) fn scripted(scripts: &[Json], timing: &Timing) -> Faults {
         let kind = crate::nemesis::by_name(&script.kind).unwrap();
         (script, kind)
     };
-    let day = Duration::from_hours(24);
-    Faults::new(Setup {
-        stalls: None,
-        seed: 1,
-        kinds: Vec::new(),
-        pace: Pace { length: day, interval: day, duration: day },
-        moments: Vec::new(),
-        script: scripts.iter().map(with_kind).collect(),
-        nodes: 2,
-        clients: 1,
-        is_focused: false,
-        has_rolling_crashes: true,
-        heuristics: Default::default(),
-        availability: None,
-        confirmation: None,
-        clock_errors_max: BTreeMap::new(),
-        can_halt: false,
-        is_deterministic: true,
-        operator: Operator::new(1, ["n1", "n2"].map(NodeId::new).to_vec(), timing),
-    })
+    let plan =
+        FaultPlan { script: scripts.iter().map(with_kind).collect(), ..FaultPlan::default() };
+    let clients = ClientPlan { count: 1, ..ClientPlan::default() };
+    Faults::new(plan, 1, &["n1", "n2"].map(NodeId::new), &clients, timing)
 }
 
 fn all_in_force(scripts: &[Json], timing: &Timing) -> (Faults, Nodes) {
@@ -152,5 +137,16 @@ fn a_group_without_an_effect_outlasts_the_elections_of_a_slow_cluster() {
         assert!(!faults.is_healed());
         advance(&mut faults, &mut nodes, last);
         assert!(faults.is_healed());
+    }
+}
+
+#[test]
+fn an_unreached_site_is_noted_unless_sites_are_optional() {
+    for is_optional in [false, true] {
+        let stall = json!({ "kind": "stall", "when": { "site": "f" } });
+        let (mut faults, mut out) = (scripted(&[stall], &Timing::default()), Vec::new());
+        faults.plan.optional_sites = is_optional;
+        faults.close(0, &mut out);
+        assert_ne!(out.iter().any(|it| matches!(it, Action::Note(_))), is_optional);
     }
 }

@@ -8,6 +8,7 @@ use super::simulator::MS;
 use crate::coordinator::answers::AnswerTally;
 use crate::coordinator::clients::Served;
 use crate::coordinator::event::{Nanos, Recovery, Report};
+use crate::coordinator::host_load::HostLoad;
 use crate::coordinator::nodes::Nodes;
 use crate::coordinator::recovery::RecoveryWait;
 use crate::manifest::LivenessFailure;
@@ -36,7 +37,9 @@ fn nodes(reports: [Report; 3]) -> Nodes {
 }
 
 fn begin(nodes: &Nodes) -> RecoveryWait {
-    RecoveryWait::begin(BEGAN, LIMIT, &Timing::default(), nodes)
+    let mut plan = super::simulator::plan(0, 1, None);
+    plan.recovery.limit = std::time::Duration::from_nanos(LIMIT);
+    RecoveryWait::begin(BEGAN, &plan.recovery, HostLoad::new(&plan).late_after, nodes)
 }
 
 fn serve(wait: &mut RecoveryWait, count: u64, invoked_at: Nanos) {

@@ -10,6 +10,7 @@ use workloads::{Outcome, Settings};
 
 use super::register;
 use super::simulator::MS;
+use crate::coordinator::ClientPlan;
 use crate::coordinator::clients::Clients;
 use crate::coordinator::event::{Action, Nanos};
 use crate::coordinator::limits;
@@ -33,9 +34,18 @@ impl Fixture {
         let settings =
             Settings { seed: 1, clients: 1, keys: 2, ops_per_key: 1_000, unknowns_per_key: 9 };
         let nodes = (1..=3).map(|n| NodeId::new(format!("n{n}"))).collect();
-        let timeout = Duration::from_nanos(TIMEOUT);
+        let (op_timeout, backoff) = (Duration::from_nanos(TIMEOUT), Some(1));
+        let plan = ClientPlan {
+            count: 1,
+            nodes,
+            op_timeout,
+            rate,
+            retry_safe,
+            backoff,
+            ..Default::default()
+        };
         let mut fixture = Fixture {
-            clients: Clients::new(1, 1, nodes, timeout, rate).with_retries(retry_safe, Some(1)),
+            clients: Clients::new(plan, 1),
             workload: register(&settings),
             now: MS,
             out: Vec::new(),

@@ -31,7 +31,7 @@ fn a_correct_cluster_causes_no_false_alarm() {
         }
     }
     assert!(ok > 10_000, "{ok}");
-    for kind in super::simulator::plan(0, 1, None).faults {
+    for kind in super::simulator::plan(0, 1, None).faults.kinds {
         assert!(seen.contains_key(kind.name), "{} never took effect: {seen:?}", kind.name);
     }
 }

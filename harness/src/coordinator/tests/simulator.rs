@@ -17,7 +17,7 @@ use workloads::random::{Draw, Stream};
 use super::auditor::Auditor;
 use super::register;
 use crate::coordinator::event::{Action, BreachKind, Ending, Event, Nanos, Note, Report};
-use crate::coordinator::{Coordinator, Plan};
+use crate::coordinator::{ClientPlan, Coordinator, ExitPlan, FaultPlan, Plan, RecoveryPlan};
 use crate::host::guardian::{ExitStatus, NodeSignal};
 use crate::nemesis;
 use crate::nemesis::moments::SiteVisit;
@@ -149,66 +149,53 @@ pub fn plan(seed: u64, length_s: u64, rate: Option<f64>) -> Plan {
     let settings =
         Settings { seed, clients: CLIENTS, keys: 3, ops_per_key: 60, unknowns_per_key: 3 };
     let seconds = std::time::Duration::from_secs;
+    let millis = std::time::Duration::from_millis;
+    let nodes = Vec::from_iter((1..=NODES).map(|n| NodeId::new(format!("n{n}"))));
+    let mut kinds = nemesis::all();
+    kinds.retain(|it| {
+        !matches!(it.group_name(), "restart" | "upgrade" | "process" | "twins" | "lie")
+    });
+
     Plan {
-        episodes: Vec::new(),
-        names_stalls: false,
-        nodes: (1..=NODES).map(|n| NodeId::new(format!("n{n}"))).collect(),
+        seed,
+        nodes: nodes.clone(),
         byzantine: Default::default(),
         processes: BTreeMap::new(),
-        exit_rules: BTreeMap::new(),
-        test_hosts: Vec::new(),
-        client_nodes: (1..=NODES).map(|n| NodeId::new(format!("n{n}"))).collect(),
-        seed,
-        clients: CLIENTS,
-        rate,
-        op_timeout: std::time::Duration::from_millis(300),
-        faults: nemesis::all()
-            .into_iter()
-            .filter(|kind| {
-                !matches!(kind.group_name(), "restart" | "upgrade" | "process" | "twins" | "lie")
-            })
-            .collect(),
-        moments: nemesis::moments::of_family("raft"),
+        spared: 0,
         family: &checker::families::raft::FAMILY,
-        is_focused: false,
-        has_rolling_crashes: true,
-        heuristics: Default::default(),
-        min_ok: 0,
-        aim: Default::default(),
-        availability: None,
-        confirmation: None,
-        clock_errors_max: BTreeMap::new(),
-        can_halt: true,
+        timing: Timing::default(),
         is_deterministic: true,
-        script: Vec::new(),
-        operations: Vec::new(),
-        pace: Pace {
-            length: seconds(length_s),
-            interval: std::time::Duration::from_millis(400),
-            duration: std::time::Duration::from_millis(900),
-        },
         start_limit: seconds(60),
-        recovery_limit: seconds(20),
-        durable_within: None,
-        verification_time: std::time::Duration::ZERO,
-        has_command_lines: false,
-        stays_down: false,
-        durable: true,
-        forwards: false,
-        transient_errors: Vec::new(),
-        membership: None,
-        upgrade_hook: None,
-        retry_safe: false,
-        backoff: Some(1),
         latency: None,
         probe: None,
-        replica_keys: Vec::new(),
         commands: None,
-        spared: 0,
-        has_local_reads: false,
-        has_versioned_reads: false,
-        awaits_service: true,
-        timing: Timing::default(),
+        faults: FaultPlan {
+            kinds,
+            moments: nemesis::moments::of_family("raft"),
+            pace: Pace { length: seconds(length_s), interval: millis(400), duration: millis(900) },
+            has_rolling_crashes: true,
+            can_halt: true,
+            ..FaultPlan::default()
+        },
+        clients: ClientPlan {
+            count: CLIENTS,
+            nodes,
+            rate,
+            op_timeout: millis(300),
+            backoff: Some(1),
+            ..ClientPlan::default()
+        },
+        recovery: RecoveryPlan {
+            limit: seconds(20),
+            may_extend: true,
+            progress: checker::families::Progress::Leader,
+            confirmation: None,
+            forwards: false,
+            durable_within: None,
+            verification_time: seconds(0),
+        },
+        exits: ExitPlan { durable: true, ..ExitPlan::default() },
+        quirks: Default::default(),
         workload: register(&settings),
     }
 }
@@ -218,6 +205,7 @@ impl Simulator {
         let mut plan = plan(seed, length_s, options.rate);
         plan.family =
             options.leaderless.and_then(checker::families::by_name).unwrap_or(plan.family);
+        plan.recovery.progress = plan.family.progress;
         let simulator = Simulator {
             coordinator: Coordinator::new(plan),
             now: 0,

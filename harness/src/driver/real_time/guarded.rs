@@ -23,7 +23,8 @@ impl RealTime {
         match event {
             GuardianEvent::Started { node, .. } if is_helper(&node) => None,
             GuardianEvent::StartFailed { node, why, .. } if is_helper(&node) => {
-                Some(Event::HarnessFailed(format!("cannot start the {node}: {why}")))
+                let why = format!("cannot start the {node}: {why}");
+                Some(self.records.helper_failed(node.as_str(), why))
             }
             GuardianEvent::Exited(Exited { node, status, .. }) if is_helper(&node) => {
                 if self.coordinator.is_stopping() {
@@ -33,7 +34,8 @@ impl RealTime {
                     true => end_of_log(&log_tail(&self.launcher.run_dir.client_log())),
                     false => String::new(),
                 };
-                Some(Event::HarnessFailed(format!("the {node} ended: {status}; {said}")))
+                let why = format!("the {node} ended: {status}; {said}");
+                Some(self.records.helper_failed(node.as_str(), why))
             }
 
             GuardianEvent::Started { node, incarnation, pid, host_pid } => {

@@ -52,6 +52,13 @@ impl Records {
         self.failure.get_or_insert(why);
     }
 
+    /// The event that ends the run, because a helper process exited or could not be started.
+    pub fn helper_failed(&mut self, helper: &str, why: String) -> Event {
+        let is_client = helper == results::assertions::CLIENT_PROGRAM;
+        self.write(|recorder| recorder.update(|it| it.internal.client_program_failed |= is_client));
+        Event::HarnessFailed(why)
+    }
+
     pub fn has_failed(&self) -> bool {
         self.failure.is_some()
     }

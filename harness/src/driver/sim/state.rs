@@ -10,7 +10,7 @@ use protocol::launch::Disk;
 use results::assertions::{client_sdk_files, library_file, sdk_files};
 use results::fault_log::FaultEvent;
 use results::fault_log::FaultEvidence;
-use results::power_loss::{self, DiskModel, PowerLoss};
+use results::power_loss::{DiskModel, PowerLoss};
 use results::scenario::{Branch, Draws};
 use results::suppressed_output::SuppressedOutput;
 use tokio::sync::mpsc;
@@ -58,8 +58,6 @@ pub struct LockstepSetup {
     pub transcript: Option<Transcript>,
     /// The turns after which the recorded run was interrupted.
     pub stops: Vec<u64>,
-    /// The newest digest format that may be used. A replay must use the format of its recording.
-    pub digest_format: u32,
 }
 
 /// Performance counters of a run.
@@ -134,7 +132,6 @@ pub(super) struct Sim<T> {
     pub stops: Vec<u64>,
     /// Turns after which this run was interrupted; `None` if that happened mid-turn.
     pub stopped: Option<Vec<u64>>,
-    digest_format: u32,
     observer: Option<Observer>,
     pub(super) excuses: Excuses,
     /// Corruptions per node, oldest first.
@@ -185,7 +182,6 @@ impl<T> Sim<T> {
             stats: Stats::default(),
             turns: 0,
             stops: setup.stops,
-            digest_format: setup.digest_format,
             stopped: Some(Vec::new()),
             damages: BTreeMap::new(),
             excuses: Excuses::default(),
@@ -410,7 +406,7 @@ impl<T> Sim<T> {
         }
         drop(self.message_log);
         let mut digest = std::mem::take(&mut self.records.digest);
-        for path in events.iter().filter(|_| self.digest_format > 1) {
+        for path in events.iter().filter(|_| !self.launcher.quirks.digest_without_events) {
             if let Err(error) = digest.events(self.launcher.run_dir.path(), path) {
                 self.records.fail(format!("cannot read {}: {error}", path.display()));
             }

@@ -26,6 +26,13 @@ pub fn reason_contains(reason: &str, part: &str) -> bool {
             .any(|&to| translate(&REWORDINGS, reason, to).contains(part))
 }
 
+/// A check's own reason. `verdict.json` stores that of a finding outside the fault model only after
+/// the list of missing promises.
+pub(super) fn own_reason(check: &results::Check) -> &str {
+    let parts = check.reason.split_once("): ").filter(|_| check.outside_model);
+    parts.map_or(&check.reason, |(_, reason)| reason)
+}
+
 /// A finding's text in the current wording.
 pub(super) fn current_wording(text: &str) -> String {
     translate(&REWORDINGS, text, Wording::New)

@@ -213,7 +213,7 @@ fn may_be_explained(manifest: &Manifest, source: &HistorySource, check: &Check) 
     if is_completed && results.is_some_and(|it| it.killed == 0) {
         return false;
     }
-    if manifest.internal.service.is_none() {
+    if manifest.quirks().no_service_evidence {
         return true;
     }
     let evidence = Evidence::of(check);
@@ -256,7 +256,7 @@ pub fn tally(
     tally: Tally,
 ) -> Tally {
     let has_worked = results.worked.min(1);
-    let is_under_faults = activity.overlaps_faults || manifest.internal.service.is_none();
+    let is_under_faults = activity.overlaps_faults || manifest.quirks().no_service_evidence;
     Tally {
         ok: results.worked.max(tally.ok),
         ok_invoked_after_first_effect: tally.ok_under_faults.max(has_worked),

@@ -40,7 +40,7 @@ pub fn starved(manifest: &Manifest, faults: &[FaultEvent], ok: u64) -> Option<St
     let length = Duration::from_millis(to_ns.saturating_sub(from_ns) / 1_000_000);
     let effective =
         BTreeSet::from_iter(faults.iter().filter(|it| it.shows_effect()).map(|it| it.id));
-    let has_many = manifest.internal.service.is_some() && effective.len() >= FAULTS_MIN;
+    let has_many = !manifest.quirks().no_service_evidence && effective.len() >= FAULTS_MIN;
     (ok == 0 && (length >= SPAN_MIN || has_many)).then(|| {
         format!(
             "no operation succeeded in the {} between the first effective fault and the last heal",
@@ -73,9 +73,9 @@ fn beginning_ns<'a>(
     manifest: &Manifest,
     events: impl Iterator<Item = &'a FaultEvent> + Clone,
 ) -> Option<u64> {
-    match manifest.internal.service {
-        Some(_) => first_injection_ns(events),
-        None => results::vacuity::first_effect_ns(events),
+    match manifest.quirks().no_service_evidence {
+        false => first_injection_ns(events),
+        true => results::vacuity::first_effect_ns(events),
     }
 }
 

@@ -28,8 +28,7 @@ pub fn of(message: &str) -> String {
 /// Normalises the reason that a user's checker gave into the cause of a signature.
 pub fn of_verdict(check: &Check) -> String {
     static VALUES: LazyLock<Regex> = LazyLock::new(|| regex(r#""(?:[^"\\]|\\.)*""#));
-    let own = check.reason.split_once("): ").filter(|_| check.outside_model);
-    let reason = own.map_or(check.reason.as_str(), |(_, reason)| reason);
+    let reason = crate::judge::compat::own_reason(check);
     of(&VALUES.replace_all(&reason[..reason.floor_char_boundary(INPUT_BYTES_MAX)], "#"))
 }
 

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use results::calls::{ApiCall, ApiCalls};
 use results::fault_group::Group;
-use results::fault_log::{Cause, MatchedEvent};
+use results::fault_log::{Cause, FaultParams, MatchedEvent};
 use results::marks::RunTimes;
 use results::power_loss::PowerLoss;
 use results::timeline::{self, Op, Subject};
@@ -14,6 +14,7 @@ use results::{FaultEvent, FaultOp, RunDir, window};
 use super::{LINE_CHARS, seconds, setup};
 use crate::host::shell::quoted;
 use crate::manifest::{Manifest, Start};
+use crate::nemesis::HALT_KEYS;
 use crate::run::inputs;
 use crate::search::markdown::{block, code, escaped};
 use crate::words::{plural, truncate};
@@ -46,7 +47,8 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest, subject: &Subject) -> S
         _ => true,
     });
 
-    let mut steps = events(run, manifest, !calls.is_empty());
+    let faults = timeline::fault_steps(run);
+    let mut steps = events(run, manifest, &faults, !calls.is_empty());
     steps.retain(|it| it.0 <= subject.time);
     steps.extend(calls.iter().map(|it| of_call(it, subject.time)));
     let mut commands = None;
@@ -58,7 +60,7 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest, subject: &Subject) -> S
 
     let mut text = "\n## Steps\n\nTimes count from the start of the servers.".to_owned();
     text.extend(about.map(|it| format!(" {}", escaped(&it))));
-    if steps.iter().any(|it| it.1.contains(" loses unsynced writes:")) {
+    if faults.iter().any(|(it, _)| it.time <= subject.time && !lost_writes(it).is_empty()) {
         text += " A loss of unsynced writes simulates a power loss: undo those writes before the \
                  restart. The runs in real time below have no power loss.";
     }
@@ -192,11 +194,15 @@ fn of_operation(op: &Op) -> Step {
 }
 
 /// The faults, restarts and elections. Recorded calls replace the faults that request them.
-fn events(run: &RunDir, manifest: &Manifest, has_calls: bool) -> Vec<Step> {
+fn events(
+    run: &RunDir,
+    manifest: &Manifest,
+    faults: &[(FaultEvent, String)],
+    has_calls: bool,
+) -> Vec<Step> {
     let mut steps = Vec::new();
-    let faults = timeline::fault_steps(run);
-    for (event, text) in &faults {
-        let lost = PowerLoss::of(event).map(|it| it.lost).unwrap_or_default();
+    for (event, text) in faults {
+        let lost = lost_writes(event);
         let text = match (Group::of_fault(&event.fault), event.op) {
             (None | Some(Group::Membership | Group::Transfer), FaultOp::Inject | FaultOp::Heal)
                 if has_calls =>
@@ -209,15 +215,21 @@ fn events(run: &RunDir, manifest: &Manifest, has_calls: bool) -> Vec<Step> {
                 "Let the paused thread of {} continue.",
                 event.targets.iter().map(ToString::to_string).collect::<String>()
             )),
-            (Some(Group::Kill), FaultOp::Inject) => {
-                escaped(&match text.split_once(" within a step") {
-                    Some((killed, _)) => {
-                        format!("{killed} (SIGKILL), just before a file operation.")
-                    }
-                    None => format!("{text} (SIGKILL)."),
-                })
+            (Some(Group::Kill), FaultOp::Inject) => escaped(&match event.parameters() {
+                FaultParams::Kill { halt_after: Some(_), .. } => {
+                    let mut plain = event.clone();
+                    plain.params.retain(|key, _| !HALT_KEYS.contains(&key.as_str()));
+                    let killed = timeline::describe_fault(&plain);
+                    format!("{killed} (SIGKILL), just before a file operation.")
+                }
+
+                _ => format!("{text} (SIGKILL)."),
+            }),
+            _ if !lost.is_empty()
+                && let Some(node) = event.observed().signalled_node() =>
+            {
+                escaped(&format!("{node} loses unsynced writes")) + ":"
             }
-            _ if !lost.is_empty() => escaped(text.split_once(": ").map_or(text, |it| it.0)) + ":",
             (Some(Group::Pause), FaultOp::Inject) => escaped(&format!("{text} (SIGSTOP).")),
             _ => escaped(&format!("{text}.")),
         };
@@ -265,6 +277,10 @@ fn events(run: &RunDir, manifest: &Manifest, has_calls: bool) -> Vec<Step> {
     }
 
     steps
+}
+
+fn lost_writes(event: &FaultEvent) -> Vec<String> {
+    PowerLoss::of(event).map(|it| it.lost).unwrap_or_default()
 }
 
 fn stall(event: &FaultEvent, text: &str) -> String {

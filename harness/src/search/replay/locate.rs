@@ -50,7 +50,7 @@ pub fn locate(
 
 /// Reports the programs of a built system that are missing or differ from the recorded ones.
 pub fn compare_programs(manifest: &Manifest, prepared: &Prepared, frontend: &dyn Frontend) {
-    if prepared.backend().is_traced() && !manifest.internal.hides_computer {
+    if prepared.backend().is_traced() && manifest.quirks().host_mounts {
         frontend.note(
             "an earlier version recorded this run, which depended on the environment: a replay may \
              diverge, and a shrunk scenario may need another seed",

@@ -56,8 +56,7 @@ impl Replay {
             }
         };
         let prepared = frontend.prepare(scenario.clone())?;
-        let prepared = prepared.with_draws_of(&manifest).with_stops_of(&manifest);
-        let prepared = prepared.with_digest_format_of(&manifest);
+        let prepared = prepared.repeating(&manifest);
         if digest_format(&manifest) > DIGEST_FORMAT {
             frontend.note("the run's digest has a newer format, and is ignored");
             manifest.digest.clear();

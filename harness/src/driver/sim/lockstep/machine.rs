@@ -143,8 +143,11 @@ impl Lockstep {
             let identity = launcher.byzantine.identity(id).clone();
             Node::new(id.clone(), identity, launcher.health_check(id, &read))
         };
-        let triggers =
-            plan.script.iter().flat_map(|(script, _)| crate::nemesis::stage::triggers(script));
+        let triggers = plan
+            .faults
+            .script
+            .iter()
+            .flat_map(|(script, _)| crate::nemesis::stage::triggers(script));
         let sends = triggers.filter(|when| when.point != Some(Point::Arriving));
 
         let this = Lockstep {

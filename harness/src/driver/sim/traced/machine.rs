@@ -165,7 +165,8 @@ impl Traced {
     ) -> Result<Self, DriveError> {
         let (seed, draws, read) = (setup.plan.seed, setup.draws, setup.plan.probe());
         let disk_model = setup.disk_model;
-        let sightings = setup.plan.heuristics.has(Heuristic::Feedback).then(Sightings::default);
+        let sightings =
+            setup.plan.faults.heuristics.has(Heuristic::Feedback).then(Sightings::default);
         let sites = SiteRequests::new(&setup.plan);
         let stdio = Stdio::of(&setup);
         let sim = Sim::new(setup, messages, "programs")?;
@@ -191,10 +192,10 @@ impl Traced {
         machine.keep_roots_in(roots.path().to_owned());
 
         machine.begin_at(launcher.begins_ns);
-        if launcher.aligns_stacks {
+        if !launcher.quirks.host_paths {
             machine.align_stacks();
         }
-        if launcher.hides_computer {
+        if !launcher.quirks.host_mounts {
             machine.hide_computer();
         }
         machine
@@ -565,7 +566,8 @@ impl Traced {
             None if self.is_client(program) && !self.sim.coordinator.is_stopping() => {
                 let said = end_of_log(&log_tail(&self.sim.launcher.run_dir.client_log()));
                 let why = format!("the {CLIENT_PROGRAM} ended: {status}; {said}");
-                self.dispatch(Event::HarnessFailed(why));
+                let failure = self.sim.records.helper_failed(CLIENT_PROGRAM, why);
+                self.dispatch(failure);
             }
             None => {}
         }

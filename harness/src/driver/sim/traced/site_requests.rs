@@ -8,6 +8,7 @@ use tracer::SiteWatch;
 
 use super::limits::FOLDER;
 use crate::coordinator::Plan;
+use crate::coordinator::Schedule;
 use crate::nemesis::{episode, stall};
 
 /// The scenario's use of sites.
@@ -25,11 +26,11 @@ impl SiteRequests {
     pub(super) fn new(plan: &Plan) -> SiteRequests {
         let named = plan.scripted_triggers().filter_map(|it| it.site);
         let named = named.filter(|it| !tracer::is_file_site(it) && !episode::is_send_point(it));
-        let draws = plan.episodes.is_empty();
+        let draws = !matches!(plan.faults.schedule, Schedule::Episodes(_));
         SiteRequests {
             named: BTreeSet::from_iter(named).into_iter().collect(),
-            draws_stalls: draws && plan.faults.iter().any(|kind| stall::is_stall(kind)),
-            names_stalls: draws && plan.names_stalls,
+            draws_stalls: draws && plan.faults.kinds.iter().any(|kind| stall::is_stall(kind)),
+            names_stalls: draws && plan.faults.names_stalls,
             watches: Vec::new(),
             sent: None,
         }

@@ -1,0 +1,45 @@
+//! The ways in which earlier versions behaved differently, as in rr's `TraceQuirks`.
+//!
+//! A replay must repeat them, and a stored run is judged by the rules of its time. A change that
+//! moves the schedule of stored runs adds a field here, and a marker in `run.json`.
+
+use results::scenario::Mode;
+
+use super::Manifest;
+
+/// The quirks of a recorded run. A new run has none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Quirks {
+    /// `--faults all` draws no stalls.
+    pub no_stalls: bool,
+    /// Traced programs see the host's paths and environment, and their stacks are not aligned.
+    pub host_paths: bool,
+    /// Traced programs see the host's mounts, cgroups and `/sys`.
+    pub host_mounts: bool,
+    /// The digest has format 1, which omits the observers' events.
+    pub digest_without_events: bool,
+    /// The run has no [`super::Service`]: it makes no surveys, and a test command succeeds even if
+    /// no node answered it.
+    pub no_service_evidence: bool,
+    /// The recovery does not wait for earlier work to succeed again, and is never extended. Nor
+    /// does the run wait for a crash after its last test command.
+    pub short_recovery: bool,
+    /// Network faults spare the hosts of test services.
+    pub spared_test_hosts: bool,
+}
+
+impl Manifest {
+    pub fn quirks(&self) -> Quirks {
+        let is_lockstep = self.scenario.mode == Mode::Lockstep;
+        let predates_service = self.internal.service.is_none();
+        Quirks {
+            no_stalls: !self.internal.draws_stalls,
+            host_paths: is_lockstep && self.internal.repeats_with.is_none(),
+            host_mounts: is_lockstep && !self.internal.hides_computer,
+            digest_without_events: self.internal.digest_format.is_none_or(|it| it <= 1),
+            no_service_evidence: predates_service,
+            short_recovery: predates_service,
+            spared_test_hosts: predates_service,
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! Decides the policy of one run, from its scenario, its system and its backend.
+
+use protocol::NodeId;
+use workloads::generator::Generators;
+
+use super::faults::clock_errors_max;
+use super::{Prepared, maelstrom};
+use crate::coordinator::{
+    ClientPlan, ExitPlan, ExitRule, FaultPlan, Plan, RecoveryPlan, Schedule, Selection,
+};
+use crate::nemesis::heuristics::Heuristic;
+use crate::nemesis::schedule::Pace;
+use crate::nemesis::{finale, stall, upgrade};
+use crate::net::AddedLatency;
+
+impl Prepared {
+    pub(super) fn plan(&self, seed: u64, nodes: Vec<NodeId>, workload: Generators) -> Plan {
+        let (scenario, system) = (&self.scenario, &self.built.system);
+        let faults = self.fault_plan(seed, &nodes);
+        let clients = self.client_plan(seed, &faults);
+        let processes = nodes.iter().map(|it| (it.clone(), system.process_names(it, &nodes)));
+
+        Plan {
+            seed,
+            byzantine: self.byzantine(seed),
+            processes: processes.collect(),
+            spared: system.spared(&nodes),
+            family: system.family(),
+            timing: self.timing(),
+            is_deterministic: self.backend().capabilities().virtual_time,
+            start_limit: scenario.start_limit.0,
+            latency: AddedLatency::of(scenario, seed),
+            probe: scenario.topology.and_then(|it| maelstrom::topology_request(it, &clients.nodes)),
+            workload,
+            commands: system.commands.as_ref().map(|it| Selection::draw(it, seed)),
+            faults,
+            clients,
+            recovery: self.recovery_plan(),
+            exits: self.exit_plan(&nodes),
+            quirks: self.quirks,
+            nodes,
+        }
+    }
+
+    fn fault_plan(&self, seed: u64, nodes: &[NodeId]) -> FaultPlan {
+        let (scenario, system) = (&self.scenario, &self.built.system);
+        let (can, members) = (self.backend().capabilities(), self.byzantine(seed).members(nodes));
+        let schedule = Schedule::choose(self.availability(seed), system, scenario);
+        let heuristics = match schedule {
+            Schedule::Episodes(_) => self.heuristics.without(Heuristic::Rush),
+            _ => self.heuristics,
+        };
+        let test_hosts = (!self.quirks.spared_test_hosts).then(|| system.test_hosts(nodes));
+        let hooked_upgrade = system.upgrade.clone().filter(|_| self.client_offers("upgrade"));
+
+        FaultPlan {
+            schedule,
+            kinds: self.tolerated_kinds(seed),
+            script: [self.faults.script.clone(), upgrade::rollout(scenario, seed, members)]
+                .concat(),
+            pace: Pace {
+                length: scenario.time_limit.0,
+                interval: scenario.fault_interval.0,
+                duration: scenario.fault_duration.0,
+            },
+            moments: self.moments(),
+            heuristics,
+            names_stalls: self.is_named(stall::KIND),
+            is_focused: can.virtual_time && heuristics.has(Heuristic::Focus),
+            // A rolling crash needs peers to catch up from, and more time than a short run has.
+            has_rolling_crashes: members.len() - system.spared(nodes) > 2
+                && can.draws_rolling_crashes
+                && heuristics.has(Heuristic::RollingCrashes),
+            can_halt: self.can_halt() && heuristics.has(Heuristic::Halts),
+            aim: self.aim(),
+            clock_errors_max: clock_errors_max(scenario, system),
+            test_hosts: test_hosts.unwrap_or_default(),
+            membership: system.membership.clone(),
+            upgrade_hook: hooked_upgrade.map(|it| it.versions),
+            optional_sites: self.hooks.optional_sites,
+            records_leaders: !can.virtual_time,
+        }
+    }
+
+    fn client_plan(&self, seed: u64, faults: &FaultPlan) -> ClientPlan {
+        let (scenario, system) = (&self.scenario, &self.built.system);
+        let (nodes, pace, heuristics) = (self.client_nodes(seed), faults.pace, faults.heuristics);
+        let has_lulls = heuristics.has(Heuristic::Lulls) && !faults.schedule.has_quiet_times();
+        let rereads = heuristics.has(Heuristic::Reread);
+
+        ClientPlan {
+            count: scenario.clients as usize,
+            rate: scenario.rate,
+            op_timeout: scenario.op_timeout.0,
+            script: self.operations.clone(),
+            min_ok: scenario.min_ok,
+            has_command_lines: system.command_lines().is_some(),
+            retry_safe: system.model.retry_safe,
+            backoff: maelstrom::backoff(scenario, self.backend()),
+            lull_period: has_lulls.then(|| pace.interval.saturating_add(pace.duration)),
+            writing_time: rereads.then(|| finale::writing_time(pace.length, heuristics)),
+            follows_writes: heuristics.has(Heuristic::Recover) && nodes.len() > 1,
+            has_local_reads: self.client_offers("local-read"),
+            has_versioned_reads: self.client_offers("versioned-read"),
+            replica_keys: system.client.iter().flat_map(|it| it.replica_keys.clone()).collect(),
+            nodes,
+        }
+    }
+
+    fn recovery_plan(&self) -> RecoveryPlan {
+        let (system, can) = (&self.built.system, self.backend().capabilities());
+        RecoveryPlan {
+            limit: self.recovery_limit(),
+            may_extend: can.virtual_time && !self.hooks.stays_down && !self.quirks.short_recovery,
+            progress: system.family().progress,
+            confirmation: system.promises.confirmation(),
+            forwards: system.model.forwards && can.routes_messages,
+            durable_within: self.workloads.final_time(self.recovery_limit()),
+            verification_time: self.workloads.verification_time(self.scenario.time_limit.0),
+        }
+    }
+
+    fn exit_plan(&self, nodes: &[NodeId]) -> ExitPlan {
+        let system = &self.built.system;
+        let doomed = if self.hooks.stays_down { nodes.len() - system.spared(nodes) } else { 0 };
+        ExitPlan {
+            rules: ExitRule::of(system, nodes),
+            transient_errors: system.transient_errors.clone(),
+            durable: system.model.durable,
+            doomed: nodes[..doomed].to_vec(),
+        }
+    }
+
+    fn client_offers(&self, feature: &str) -> bool {
+        self.built.system.client.as_ref().is_some_and(|it| it.offers(feature))
+    }
+}
