@@ -382,6 +382,7 @@ impl Clients {
             }
             return;
         };
+
         match &mut current.stage {
             Stage::InFlight { abandoned } => {
                 let is_held =
@@ -395,6 +396,7 @@ impl Clients {
                     out.push(Action::Abandon { client: at, msg_id });
                 }
             }
+
             Stage::BackingOff { until, why } => {
                 if now >= current.deadline {
                     let why = std::mem::take(why);
@@ -421,6 +423,7 @@ impl Clients {
                 true,
             ));
         }
+
         if self.mode == Mode::Finishing && !self.clients[at].is_done {
             let last = workload.last(at);
             self.clients[at].is_done = last.is_none();
@@ -428,9 +431,11 @@ impl Clients {
             let at = self.source.since_begin(now);
             return last.map(|operation| (NextOp { operation, at, node: None }, true));
         }
+
         if self.mode != Mode::Working {
             return None;
         }
+
         let is_read_only = self.is_read_only();
         let is_lull =
             !is_read_only && self.lulls.as_ref().is_some_and(|it| it.skips(now, self.totals.ok));
@@ -446,6 +451,7 @@ impl Clients {
             _ => self.source.next(at, now, is_read_only, workload),
         };
         let next = next.map(|next| NextOp { node: node.or(next.node), ..next });
+
         match self.source.due(at, self.clients.len(), now) {
             Some(due) => self.clients[at].due = due,
             None => self.clients[at].schedule_next(now, self.interval),
@@ -468,6 +474,7 @@ impl Clients {
         let missing =
             self.missing_nodes().map(|(id, _)| self.plan.nodes.iter().position(|it| it == id));
         let missing = Vec::from_iter(missing.flatten());
+
         let client = &mut self.clients[at];
         client.begin_draws(due);
         let mut draw = client.next_draw();
@@ -478,6 +485,7 @@ impl Clients {
         let elsewhere = missing.get(any % missing.len().max(1)).copied().unwrap_or(elsewhere);
         let usual = if stray { elsewhere } else { client.home };
         let node = home.or(node).unwrap_or(usual);
+
         self.answers.invoked(operation.f);
         out.push(Action::Invoke(Invoke {
             client: at,
@@ -488,6 +496,7 @@ impl Clients {
             msg_id: client.next_msg_id,
             node: self.plan.nodes[node].clone(),
         }));
+
         client.current = Some(PendingOp {
             operation,
             deadline: now.saturating_add(self.timeout),
@@ -514,11 +523,13 @@ impl Clients {
         let client = &mut self.clients[at];
         let Some(current) = client.current.take() else { return };
         self.answers.ended(current.operation.f, current.invoked_at);
+
         if self.confirm_until.is_some_and(|until| current.invoked_at >= until) {
             workload.expire(at);
         }
         workload.completed(at, &current.operation, &outcome);
         self.source.script.iter_mut().for_each(|it| it.completed(at, &outcome));
+
         let period = match current.invoked_at < self.healed_at {
             true => Period::BeforeHeal,
             false if self.source.reads_only() => Period::ReadOnly,
@@ -533,6 +544,7 @@ impl Clients {
             &outcome,
             period,
         );
+
         let process = client.process;
         match outcome {
             Outcome::Ok(_) => self.totals.ok += 1,
@@ -542,6 +554,7 @@ impl Clients {
                 client.process += count;
             }
         }
+
         let is_answered = matches!(outcome, Outcome::Ok(_));
         if current.is_final && self.mode == Mode::Finishing {
             let is_early = |until| !is_answered || current.invoked_at < until;
@@ -560,6 +573,7 @@ impl Clients {
                 client.due = now.saturating_add(nanos(pause));
             }
         }
+
         let node = self.plan.nodes[current.node].clone();
         if matches!(outcome, Outcome::Info(_)) && !current.is_final {
             let (node, pending) = (node.clone(), current.clone());

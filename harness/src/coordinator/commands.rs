@@ -535,6 +535,7 @@ impl Scheduler {
                 out,
             );
         }
+
         let kill = kill.filter(|_| matches!(status, ExitStatus::Signal { signal: 9, .. }));
         let is_ok = status == ExitStatus::Code { code: 0 };
         self.service.assume_reply(now, &mut replies);
@@ -544,6 +545,7 @@ impl Scheduler {
             None if lost.is_some() => "killed with its node".to_owned(),
             None => status.to_string(),
         };
+
         let is_idle = !self.quirks.no_service_evidence
             && command.kind.runs_under_faults()
             && replies.are_none();
@@ -560,6 +562,7 @@ impl Scheduler {
             false => Outcome::Info(described.clone()),
         };
         self.complete(client, &command, invocation, outcome, out);
+
         if !self.quirks.short_recovery
             && command.kind.phase() == Kind::After.phase()
             && self.queue.is_empty()
@@ -571,6 +574,7 @@ impl Scheduler {
             let earliest = self.results.history_bytes_before_kill.get_or_insert(history_bytes);
             *earliest = history_bytes.min(*earliest);
         }
+
         let is_lost = lost.is_some() && command.kind.runs_under_faults();
         self.has_lost_driver |= is_lost && command.kind.is_driver();
         if is_ok || is_lost || kill == Some(Kill::Stop) {
@@ -583,6 +587,7 @@ impl Scheduler {
             }
             return;
         }
+
         self.service.failed(&command.name);
         let verdict = verdict(&command.violations, status, kill.is_some());
         if matches!(command.kind, Kind::Before | Kind::First) && verdict != CheckVerdict::Violation
@@ -596,6 +601,7 @@ impl Scheduler {
             // Only `eventually_` commands are designed to run after a driver that did not complete.
             self.queue.retain(|it| it.kind == Kind::Eventually);
         }
+
         let (name, status) = (command.name, described);
         let failure =
             CommandFailure { time: now, name, invocation, status, verdict, log_tail: tail };

@@ -322,6 +322,7 @@ impl Director {
     /// Takes the steps that are due. Returns false once no episode can follow.
     pub fn advance(&mut self, cluster: &mut Cluster<'_>) -> bool {
         self.race(cluster);
+
         let (now, is_due) = (cluster.now, cluster.now >= self.until);
         let is_racing = self.play.race.is_some();
         match self.stage {
@@ -343,6 +344,7 @@ impl Director {
                 self.disarm(cluster);
                 self.aftermath(cluster);
             }
+
             Stage::Idle if is_due && !self.play.is_surveying => {
                 self.arm(None, cluster);
                 self.enter(Stage::Idle, now, self.scales.idle());
@@ -352,6 +354,7 @@ impl Director {
                 self.settle(4, true, now);
             }
             Stage::Idle => {}
+
             Stage::Operation { .. } if self.play.record.is_reached => {
                 self.settle(self.owed(), false, now)
             }
@@ -368,6 +371,7 @@ impl Director {
                     }
                 }
             }
+
             Stage::Outage { fault, recovery, owed } => {
                 let is_done = match recovery.outage {
                     Outage::Request => self.effective.contains(&fault),
@@ -390,6 +394,7 @@ impl Director {
                 }
             }
         }
+
         true
     }
 

@@ -105,6 +105,7 @@ impl Coordinator {
         let Some(killed_by) = self.nodes.exited(&node, incarnation) else { return };
         self.faults.operator.lie_requests.exited(&node);
         self.faults.restarts.exited(&node, &status.to_string(), now, out);
+
         if by_us {
             self.faults.killed(&node, &killed_by, &status.to_string(), now, out);
             if !matches!(self.phase, Phase::Stopping { .. }) {
@@ -113,6 +114,7 @@ impl Coordinator {
             }
             return;
         }
+
         let is_memory_fault = !self.nodes.byzantine.contains(&node)
             && crash_log::is_memory_fault(status, &log_tail, self.nodes.has_corrupt_files(&node));
         if let Some(fault) = self.nodes.stopped_by_storage(&node, incarnation, out) {
@@ -130,6 +132,7 @@ impl Coordinator {
             }
             return;
         }
+
         // A node that has been ready and crashes under a test command is not misconfigured.
         let is_preparing = matches!(self.phase, Phase::Preparing);
         let is_tested = self.commands.as_ref().is_some_and(|it| it.has_begun());
@@ -157,11 +160,13 @@ impl Coordinator {
             Some(Culprit::Process(name)) => format!("{status} in process `{name}`"),
             Some(Culprit::Completed) | None => status.to_string(),
         };
+
         if let Some(rejoin) = &mut self.faults.operator.rejoin
             && rejoin.expects_exit(now, &node, status, &log_tail)
         {
             return self.nodes.retire(&node, out);
         }
+
         let lost_data = &mut self.faults.restarts.lost_data;
         if excuse.is_none()
             && (self.exits.transient.excuses(&node, incarnation, status, &log_tail)
@@ -172,6 +177,7 @@ impl Coordinator {
             }
             return;
         }
+
         if excuse.is_none()
             && !is_memory_fault
             && rule.is_some_and(|it| it.restarts(status, is_startup))
@@ -185,14 +191,17 @@ impl Coordinator {
             }
             return;
         }
+
         self.faults.restarts.crashed(&node);
         if !self.exits.plan.durable {
             self.nodes.stay_down(&node);
         }
+
         let foreign_kill = matches!(status, ExitStatus::Signal { signal: 9, .. }).then(|| {
             "it died of a SIGKILL that the harness did not send (out of memory?)".to_owned()
         });
         let excuse = excuse.or(foreign_kill);
+
         if is_startup {
             let is_one_shot =
                 status == ExitStatus::Code { code: 0 } && rule.is_some_and(|it| !it.is_job);
@@ -209,12 +218,14 @@ impl Coordinator {
             self.stop(now, ending, out);
             return;
         }
+
         if excuse.is_none() && self.nodes.byzantine.contains(&node) {
             if !self.is_stopping() {
                 self.nodes.revive(&node, out);
             }
             return;
         }
+
         self.support = None;
         out.push(Action::Note(Note::UnexpectedExit {
             node,

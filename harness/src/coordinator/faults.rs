@@ -248,16 +248,19 @@ impl Faults {
                 self.heal(id, now, nodes, out);
             }
         }
+
         let flaps = self.active.values_mut().filter_map(|fault| fault.flap.as_mut());
         if flaps.fold(false, |changed, flap| flap.advance(now) | changed) {
             out.push(Action::PublishLinks(self.table()));
         }
+
         let next_round = |fault: &mut ActiveFault| {
             fault.rounds.as_mut()?.advance(now).map(|links| fault.links = links)
         };
         if self.active.values_mut().filter_map(next_round).count() > 0 {
             out.push(Action::PublishLinks(self.table()));
         }
+
         self.advance_traps(now, out);
         while let Some(pending) = self.queue.pop_due(now) {
             if let Some(why) = self.why_withheld(&pending, now) {
@@ -271,6 +274,7 @@ impl Faults {
                 false => self.inject(pending, now, nodes, out),
             }
         }
+
         for id in self.restarts.advance(now, nodes, &mut self.operator, out) {
             self.heal(id, now, nodes, out);
         }
@@ -295,6 +299,7 @@ impl Faults {
             return true;
         }
         self.operator.lie_requests.request_counts(id);
+
         // The run is vacuous if no fault of a group takes effect. Until a fault of this group has
         // taken effect, extend for long enough that the cluster can recover.
         let extension = match self.effective.contains(fault.kind.group_name()) {
@@ -314,11 +319,13 @@ impl Faults {
             EffectState::Unobserved | EffectState::NoDiskHit => now.saturating_add(extension),
             EffectState::ExtendedUntil(last) => last,
         };
+
         let longest = self.plan.schedule.confirmation().map(nemesis::confirmation::extended_max);
-        let last = longest.map_or(last, |it| last.min(fault.since.saturating_add(nanos(it))));
+        let last = longest.map_or(last, |max| last.min(fault.since.saturating_add(nanos(max))));
         if now >= last {
             return false;
         }
+
         fault.effect_state = EffectState::ExtendedUntil(last);
         fault.until = now.saturating_add(nanos(limits::EFFECT_POLL)).min(last);
         if !fault.links.is_empty() {

@@ -301,20 +301,24 @@ impl Coordinator {
             }
             return out;
         }
+
         let is_late_reply = matches!(event, Event::AnsweredLate { .. });
         self.dispatch(now, event, &mut out);
         if is_late_reply {
             return out;
         }
+
         self.check_support(now, &mut out);
         if self.is_contract_unusable() {
             self.stop(now, Ending::ContractBroken, &mut out);
         }
+
         let followed = out.len();
         self.director.iter_mut().for_each(|it| it.follow(&out));
         self.advance(now, &mut out);
         self.director.iter_mut().for_each(|it| it.follow(&out[followed..]));
         self.publish_watches(&mut out);
+
         if let Some(aim) = &mut self.aim {
             aim.follow(&out, &mut self.clients);
         }
@@ -386,12 +390,14 @@ impl Coordinator {
             Event::Exited { node, incarnation, status, by_us, excuse, culprit, log_tail } => {
                 self.exited(now, node, incarnation, status, by_us, excuse, culprit, log_tail, out);
             }
+
             Event::Answered { client, msg_id, reply } if Replicas::is_own(msg_id) => {
                 self.replicas.iter_mut().for_each(|it| it.ended(now, client, msg_id, Ok(&reply)));
             }
             Event::AttemptEnded { client, msg_id, why, .. } if Replicas::is_own(msg_id) => {
                 self.replicas.iter_mut().for_each(|it| it.ended(now, client, msg_id, Err(&why)));
             }
+
             Event::Answered { client, msg_id, reply }
                 if client == self.faults.operator.client() =>
             {
@@ -408,6 +414,7 @@ impl Coordinator {
             {
                 self.faults.operator.attempt_ended(now, msg_id, sent, &why);
             }
+
             Event::Answered { client, msg_id, reply } => {
                 let is_stopping = self.is_stopping();
                 if let Some(commands) = self.commands.as_mut().filter(|_| !is_stopping) {
@@ -439,6 +446,7 @@ impl Coordinator {
                 let workload = &mut self.workload;
                 self.clients.attempt_ended(client, msg_id, sent, &why, now, workload, out);
             }
+
             Event::Polled { node, incarnation, report, .. } => {
                 if self.nodes.polled(&node, incarnation, &report)
                     && let Phase::Recovering(wait) = &mut self.phase
@@ -464,6 +472,7 @@ impl Coordinator {
                 self.startup.suspect = suspect.or(self.startup.suspect);
                 self.nodes.set_problem(&node, problem);
             }
+
             Event::Quiet(period) => self.faults.keep_quiet(now, period),
             Event::Counted { fault, counters } => self.faults.counted(fault, &counters, now, out),
             Event::Traced { node, event, late } => {
@@ -494,6 +503,7 @@ impl Coordinator {
                 }
                 self.faults.evidence(fault, now, &evidence, out);
             }
+
             Event::Probed { late } => {
                 self.host_load.probed(now, late);
                 if let Phase::Recovering(wait) = &mut self.phase {

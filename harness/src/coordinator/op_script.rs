@@ -60,6 +60,7 @@ impl Script {
         let mut seen = BTreeSet::new();
         let (mut first_accesses, mut triggered) = (Vec::new(), Vec::new());
         let mut positions = BTreeMap::new();
+
         for (script, operation) in list {
             positions.extend(script.position.map(|_| (key_of(&operation), Positions::default())));
             let accessed = match &operation.key {
@@ -69,6 +70,7 @@ impl Script {
             if seen.insert(accessed) {
                 first_accesses.push((script.client as ClientIndex, operation.clone()));
             }
+
             let follows_event = script.node.as_ref().is_some_and(|it| it.as_str() == "@node");
             let node = script.node.and_then(|node| nodes.iter().position(|id| *id == node));
             let scripted =
@@ -83,6 +85,7 @@ impl Script {
                 queue.push_back(scripted);
             }
         }
+
         for queue in &mut queues {
             queue.make_contiguous().sort_by_key(|scripted| scripted.at);
         }

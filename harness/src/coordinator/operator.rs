@@ -330,10 +330,12 @@ impl Operator {
         if now < self.due {
             return;
         }
+
         let Some((purpose, Outgoing { mut request, node: wanted })) = self.choose_request(now)
         else {
             return;
         };
+
         if let (Purpose::Members(fault, members), Some(rejoin)) = (&purpose, &mut self.rejoin) {
             rejoin.requested(now, &self.nodes, members);
             if rejoin.replaces() {
@@ -350,18 +352,22 @@ impl Operator {
                 request = AnyRequest::new(request.kind(), fields);
             }
         }
+
         if self.is_recovery(request.kind()) {
             // Whatever the outcome, `change_members` must follow, so that the client program learns
             // the membership.
             self.members = None;
         }
+
         let (msg_id, client) = (self.next_msg_id, self.client);
         self.next_msg_id += 1;
+
         // The reported leader may be stale or unreachable, so every third request ignores it.
         let any = self.sent % self.nodes.len();
         let known = self.hint.take().or(leader).filter(|_| self.sent % 3 != 2);
         self.sent += 1;
         let node = wanted.or(known).unwrap_or(any);
+
         let until = now.saturating_add(self.timeout);
         self.in_flight = Some(InFlight { msg_id, node, purpose, until, is_abandoned: false });
         let node = self.nodes[node].clone();
@@ -372,6 +378,7 @@ impl Operator {
     pub fn answered(&mut self, now: Nanos, msg_id: u64, reply: &Reply) -> Option<Evidence> {
         let in_flight = self.end_request(now, msg_id)?;
         let node = self.nodes[in_flight.node].clone();
+
         match (in_flight.purpose, reply) {
             (Purpose::Transfer(fault), Reply::TransferLeaderOk {}) => {
                 let admin = self.requests.iter_mut().find(|admin| admin.fault == fault)?;
@@ -388,11 +395,13 @@ impl Operator {
                     FaultEvidence::Transferred { leads: to.clone(), said_by: node.clone() },
                 ))
             }
+
             (Purpose::Members(fault, members), Reply::ChangeMembersOk {}) => {
                 self.members = Some((members.clone(), now));
                 if let Some(rejoin) = &mut self.rejoin {
                     rejoin.committed(now, &members, !self.has_indeterminate);
                 }
+
                 let fault = fault?;
                 let admin = self.requests.iter_mut().find(|admin| admin.fault == fault)?;
                 let Goal::Members { steps, at } = &mut admin.goal else { return None };
@@ -403,6 +412,7 @@ impl Operator {
                 }
                 Some((fault, FaultEvidence::MembersChanged { members, said_by: node.clone() }))
             }
+
             (purpose, Reply::Error { code, text, leader }) => {
                 self.refusal = Some(format!("{node} answered with error {code}: {text}"));
                 self.hint = self.nodes.iter().position(|node| Some(node) == leader.as_ref());
@@ -415,6 +425,7 @@ impl Operator {
                 }
                 None
             }
+
             (purpose, _) => {
                 self.refusal = Some(format!("{node} gave an answer to another question"));
                 self.mark_indeterminate(&purpose);

@@ -79,6 +79,7 @@ impl Coordinator {
             Phase::Comparing => self.replicas.as_ref().and_then(Replicas::next_wakeup),
             Phase::Preparing | Phase::Closing | Phase::Draining | Phase::Finished => None,
         };
+
         let faults = match self.phase {
             Phase::Running { .. } | Phase::Closing => self.faults.next_wakeup(),
             _ => None,
@@ -92,11 +93,13 @@ impl Coordinator {
                 self.commands.as_ref().map_or(self.clients.next_wakeup(), |it| it.next_wakeup(now))
             }
         };
+
         let arming = self.clients.next_arming().filter(|_| faults_may_act);
         let replicas = self.replicas.as_ref().filter(|_| !self.is_stopping());
         let versioned = replicas.and_then(|it| it.versioned.as_ref()?.next_wakeup());
         let director = self.director.as_ref().filter(|_| faults_may_act);
         let episode = director.and_then(|it| it.next_wakeup(now));
+
         [phase, faults, operator, clients, arming, versioned, episode].into_iter().flatten().min()
     }
 
@@ -130,11 +133,13 @@ impl Coordinator {
                 }
                 self.clients.fast_forward(now, saved);
             }
+
             if matches!(self.phase, Phase::Running { until } if now < until)
                 && self.direct(now, out, Director::advance) == Some(false)
             {
                 self.phase = Phase::Running { until: now };
             }
+
             // Do not inject a fault once the time limit is reached, because it would be healed at
             // once.
             let faults_act = match self.phase {
@@ -152,9 +157,11 @@ impl Coordinator {
                 self.faults.take_bursts(now).iter().for_each(|node| self.clients.burst(node));
                 self.clients.arm(now);
             }
+
             if let (Phase::Comparing, Some(replicas)) = (&self.phase, &mut self.replicas) {
                 replicas.advance(now, out);
             }
+
             if self.is_operator_active() {
                 if let Some(rejoin) = &mut self.faults.operator.rejoin {
                     rejoin.advance(now, &mut self.nodes, out);
@@ -165,6 +172,7 @@ impl Coordinator {
                     self.stop(now, Ending::HarnessFailed(why.to_owned()), out);
                 }
             }
+
             if !matches!(self.phase, Phase::Stopping { .. } | Phase::Finished) {
                 if let Phase::Recovering(wait) = &mut self.phase
                     && wait.ends_read_only(
@@ -175,9 +183,11 @@ impl Coordinator {
                 {
                     self.clients.end_read_only();
                 }
+
                 self.clients.advance(now, &mut self.workload, out);
                 self.compare_versions(now, out);
                 self.commands.iter_mut().for_each(|it| it.advance(now, out));
+
                 if let Some(ending) = self.commands.as_mut().and_then(|it| it.ending.take()) {
                     self.stop(now, ending, out);
                 }
@@ -192,6 +202,7 @@ impl Coordinator {
                     self.stop(now, Ending::HarnessFailed(why), out);
                 }
             }
+
             match self.next_phase(now, out) {
                 Some(next) => self.phase = next,
                 None => return,

@@ -224,6 +224,7 @@ impl RecoveryWait {
         use LivenessFailure::{
             LaggingReplica, NoLeader, NoProgress, UnansweredOperation, UnresponsiveNode,
         };
+
         let mut unmet = Unmet {
             stuck: answers.missing().into_iter().map(|why| (UnansweredOperation, why)).collect(),
             lagging: Vec::new(),
@@ -237,6 +238,7 @@ impl RecoveryWait {
             );
             unmet.stuck.push((NoProgress, why));
         }
+
         // A removed node does not learn of commits, so while the membership is incomplete, lag is
         // not reported as a separate condition.
         if let Some((failure, why)) = members {
@@ -263,6 +265,7 @@ impl RecoveryWait {
             }
             return unmet;
         }
+
         if nodes
             .iter()
             .any(|node| node.has_clients && matches!(node.report, Report::NoStatus { .. }))
@@ -272,6 +275,7 @@ impl RecoveryWait {
         if self.progress == Progress::Leader && nodes.leader().is_none() {
             unmet.stuck.push((NoLeader, "no node reports being the leader".into()));
         }
+
         // Skip nodes without a process: an unexpected exit is reported as a separate finding.
         for node in
             nodes.correct().filter(|node| node.process != Process::None && !node.is_damaged())
@@ -295,6 +299,7 @@ impl RecoveryWait {
             unmet.stuck.push((failure, format!("{} {problem}", node.id)));
             unmet.lagging.push(node.id.clone());
         }
+
         unmet
     }
 

@@ -220,16 +220,19 @@ impl Restarts {
                     break;
                 }
             }
+
             match it.steps.is_empty() {
                 true => complete.push(it.fault),
                 false => self.sequences.push(it),
             }
         }
+
         // Switch the version of removed members too. While a member is removed, the cluster may
         // finalise its version, and would then reject a member that runs the other version.
         for node in operator.rejoin.iter().flat_map(|rejoin| rejoin.stopped()) {
             self.switch(node, out);
         }
+
         complete.retain(|fault| !self.has_steps(*fault));
         complete
     }
@@ -259,8 +262,9 @@ impl Restarts {
         let (is_down, incarnation) = (node.process == Process::None, node.incarnation);
         let answers = node.report != Report::Silent;
         let is_due = it.timer().is_some_and(|at| now >= at);
+
         match step {
-            Step::AwaitTurn { .. } if self.sequences.iter().any(|it| it.is_upgrade) => {
+            Step::AwaitTurn { .. } if self.sequences.iter().any(|other| other.is_upgrade) => {
                 return false;
             }
             Step::AwaitTurn { upgraded } => {
@@ -275,6 +279,7 @@ impl Restarts {
             }
             Step::AwaitHook { .. } if operator.is_pending(it.fault) => return false,
             Step::AwaitHook { upgraded } => self.is_upgrading = upgraded,
+
             Step::Terminate => {
                 // The node still counts as up, so other faults can hit it while it shuts down.
                 nodes.hold(&it.node, it.fault);
@@ -289,6 +294,7 @@ impl Restarts {
             Step::Halt(count) => nodes.halt(&it.node, HaltPoint::Effects(count), it.fault, out),
             Step::AwaitExit => return is_down,
             Step::AwaitExpiry => return it.is_expired,
+
             Step::Backup => {
                 let change = Change::Data(DataChange::Backup);
                 out.push(Action::PrepareRestart { node: it.node.clone(), change });
@@ -297,6 +303,7 @@ impl Restarts {
                 self.lost_data.replace((it.fault, it.name), node, change, now, out)
             }
             Step::Switch => self.switch(&it.node, out),
+
             Step::Start => drop(nodes.release_at(Some(&it.node), it.fault, out)),
             Step::AwaitProcess => return node.process == Process::Running,
             Step::Recover(_) => return answers || is_due,
@@ -311,6 +318,7 @@ impl Restarts {
             Step::AwaitAnswer => return answers,
             Step::Sleep(_) => return is_due,
         }
+
         true
     }
 }

@@ -96,6 +96,7 @@ impl FaultAction {
         let Some(group) = kind.group else {
             return Ok(targets.first().cloned().map(FaultAction::Act));
         };
+
         Ok(match group {
             Group::Disk => disk::read(kind.name, params)?
                 .filter(|_| !targets.is_empty())
@@ -114,6 +115,7 @@ impl FaultAction {
                 targets.first().map(|node| FaultAction::Stall(node.clone(), bursts))
             }
             Group::Lie => lie::read(targets, params)?,
+
             _ if targets.is_empty() && !names_messages => None,
             Group::Kill => Some(match kill::read(params)? {
                 None => FaultAction::Kill(nodes()),

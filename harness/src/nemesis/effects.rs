@@ -111,6 +111,7 @@ fn effect(params: &Map<String, Json>) -> Result<Effect, String> {
         let value = params.get(key).and_then(Json::as_u64).filter(|value| *value > 0);
         value.ok_or_else(|| format!("`{key}` must be a positive integer"))
     };
+
     Ok(match params.get("effect").and_then(Json::as_str) {
         Some("block") => Effect::Block,
         Some("cut") => Effect::Cut,

@@ -47,12 +47,14 @@ pub fn focus(
     if fault_count >= kinds.len() as u128 || draw.chance(UNFOCUSED_SHARE) {
         return Focus { kinds, moments };
     }
+
     let (groups_kept, moments_kept) = (draw.range(GROUPS) as usize, draw.range(MOMENTS) as usize);
     let mut groups: Vec<Option<Group>> = kinds.iter().map(|kind| kind.group).collect();
     // The initial order affects the shuffle, so changing it would change every seed's focus.
     groups.sort_unstable_by_key(|group| group.map(Group::name));
     groups.dedup();
     draw.shuffle(&mut groups);
+
     let mut move_up = |to: usize, any_of: &[Group]| {
         let found = groups
             .iter()
@@ -67,9 +69,11 @@ pub fn focus(
         move_up(1, CHANGES);
     }
     groups.truncate(groups_kept);
+
     let mut moments_chosen = moments;
     draw.shuffle(&mut moments_chosen);
     moments_chosen.truncate(moments_kept);
+
     let mut kept: Vec<&'static FaultKind> = Vec::new();
     for group in groups {
         let of_group = kinds.iter().copied().filter(|kind| kind.group == group);

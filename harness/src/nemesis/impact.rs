@@ -51,6 +51,7 @@ impl Impact {
     ) -> Impact {
         let index = |id: &NodeId| nodes.iter().position(|node| node == id);
         let set = |ids: &[NodeId]| ids.iter().filter_map(index).fold(0, |set, at| set | (1 << at));
+
         let mut impact = Impact::none(nodes.len());
         let links = effects::read(params).ok().flatten().unwrap_or_default();
         let mut is_stable = !links.is_empty() && fault != flap::KIND.name;
@@ -62,6 +63,7 @@ impl Impact {
                 _ => is_stable = false,
             }
         }
+
         (impact.down, impact.excuse) = match Group::of_fault(fault) {
             Some(Group::Kill | Group::Pause | Group::Process) => (set(targets), Excuse::None),
             // A leader with one stalled thread may keep sending heartbeats.

@@ -99,6 +99,7 @@ pub fn restrict_to_live(mut plan: Plan, nodes: &[NodeView]) -> Result<Plan, Skip
     let of = |id: &NodeId| nodes.iter().find(|node| node.id == *id);
     let up = |id: &NodeId| of(id).is_some_and(|node| node.up);
     let awake = |id: &NodeId| of(id).is_some_and(|node| node.up && !node.paused);
+
     let affected = match &mut plan.action {
         // These faults also apply to nodes that are down.
         FaultAction::Links(_)
@@ -131,6 +132,7 @@ pub fn restrict_to_live(mut plan: Plan, nodes: &[NodeView]) -> Result<Plan, Skip
             affected
         }
     };
+
     affected.clone_from(&plan.targets);
     match plan.targets.is_empty() {
         true => Err(Skip("none of its nodes is up".into())),

@@ -149,6 +149,7 @@ pub fn follow(
     let ends = Stream::new(seed, "nemesis-ends");
     let pace = schedule.pace;
     let mut previous: Option<Due> = None;
+
     schedule.map(move |mut due| {
         if due.turn.is_some() {
             // The next fault is not correlated with a rolling crash either: the cluster must
@@ -156,6 +157,7 @@ pub fn follow(
             previous = None;
             return due;
         }
+
         if heuristics.has(Heuristic::EarlyHeal) {
             due.ends_with = end(kinds[due.kind], &moments, &mut ends.at(due.id));
         }
@@ -163,6 +165,7 @@ pub fn follow(
         let mut draw = draws.at(due.id);
         let healed_after = (previous.at + previous.lasts).saturating_sub(due.at);
         let left = pace.length.saturating_sub(due.at + SHORTEST);
+
         let names = consequences_of(kinds[previous.kind].group);
         let named = names.iter().filter_map(|name| moments.iter().find(|it| it.name == *name));
         let led_to: Vec<&'static Moment> = named.copied().collect();
@@ -174,6 +177,7 @@ pub fn follow(
             (wait.moment, wait.count) = (moment, 1);
             wait.patience = (healed_after + pace.interval).min(left);
         }
+
         let (joins, after) = (draw.chance(JOINED_SHARE), after(&mut draw));
         if kinds[previous.kind].group.is_none()
             && heuristics.has(Heuristic::ActionCrash)
@@ -184,6 +188,7 @@ pub fn follow(
             (due.kind, due.moment, due.joins_after) = (crash.0, None, Some(crash.1));
             return due;
         }
+
         if joins && heuristics.has(Heuristic::Joins) {
             let at = joined_at(kinds[previous.kind].group);
             let moment =

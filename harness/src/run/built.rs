@@ -32,6 +32,7 @@ impl Built {
         let system = System::load_for(&scenario.system, Some(&scenario.workload));
         let mut system = system.map_err(|e| usage(&e))?;
         check_mode(scenario.mode, &system)?;
+
         let mut places = Places::of_this_binary()
             .map_err(|e| UsageError(format!("cannot find the directory of this executable: {e}")))?
             .of_system(&scenario.system, &system)
@@ -43,6 +44,7 @@ impl Built {
         system.open_images(&places).map_err(UsageError)?;
         system.select_commands(&scenario.workload, &mut places).map_err(UsageError)?;
         system.check_requirements(&places).map_err(|e| usage(&e))?;
+
         before_build(&system)?;
         system.upgrade = system::Upgrade::prepare(scenario, watch).map_err(UsageError)?;
         system::build(&system, &places, watch).map_err(|e| usage(&e))?;
@@ -50,6 +52,7 @@ impl Built {
         if scenario.trace {
             system::build_decoder(&system, &places, watch).map_err(|e| usage(&e))?;
         }
+
         let description = system.description(&places).map_err(|error| match error {
             SystemError::Command { role: "describe", .. } => {
                 SetupError::Describe(error.to_string())
@@ -63,6 +66,7 @@ impl Built {
                 &"`observer` would replace the nodes' own traces: remove it, or the feature `trace`",
             ).into());
         }
+
         let options = Options::of(&system, describe.as_ref());
         system.check_launch(&places, &options).map_err(|e| usage(&e))?;
         Ok(Built { system, places, describe, described_timeouts, options, cache: Cache::default() })

@@ -93,10 +93,12 @@ impl Prepared {
     ) -> Result<Finished, UsageError> {
         let drawn = self.drawn_settings(seed).map(|it| self.for_scenario(it)).transpose()?;
         let drawn = drawn.as_ref().unwrap_or(self);
+
         let epoch_ns = machine::unix_ns();
         let began = Instant::now();
         let run_dir = self.links.create_run_dir(out, epoch_ns / 1_000_000)?;
         watcher.begin(&run_dir);
+
         // Lockstep runs may execute in parallel, each on its own thread.
         let (log, log_of_thread) = match self.backend().is_deterministic() {
             true => (None, logging::redirect_thread_to_file(&run_dir.harness_log()).ok()),
@@ -108,6 +110,7 @@ impl Prepared {
             .await;
         drop((log, log_of_thread));
         let driven_in = began.elapsed();
+
         let driven = driven.and_then(|ending| {
             // A user's checker could mistake the gaps of an incomplete history for a violation.
             if ending == Ending::Completed {
@@ -116,6 +119,7 @@ impl Prepared {
             }
             Ok(ending)
         });
+
         let result = match driven {
             Ok(Ending::NeverServed(why)) => RunResult::NeverServed(why),
             Ok(Ending::Unsupported(why)) => RunResult::Unsupported(why),
@@ -125,6 +129,7 @@ impl Prepared {
                 RunResult::Judged(Box::new(judge_and_keep(&run_dir, unrecorded)))
             }
         };
+
         let is_valid = matches!(&result, RunResult::Judged(it) if it.verdict == Overall::Valid);
         tidy_containers(&run_dir, &drawn.nodes(), is_valid);
         let Repeatable { transcript, stats, digest, .. } = repeatable;
@@ -147,16 +152,19 @@ impl Prepared {
         let mut transcript = (times > 1).then(Transcript::default);
         let mut runs: Vec<Finished> = Vec::new();
         let mut divergence = None;
+
         for _ in 0..times.max(1) {
             let interrupts = interrupts();
             if !runs.is_empty() && !interrupts.is_empty() {
                 break;
             }
+
             let mut finished =
                 self.run_compared(seed, out, transcript.take(), interrupts, watcher).await?;
             transcript = finished.transcript.take().map(Transcript::rewound);
             let diverged = transcript.as_ref().and_then(Transcript::divergence);
             divergence = divergence.or(diverged.map(str::to_owned));
+
             let outcome = Manifest::read(&finished.run_dir.manifest()).map(|it| it.outcome.clone());
             let was_interrupted = matches!(outcome, Ok(RunOutcome::Interrupted));
             let is_over = was_interrupted || !matches!(finished.result, RunResult::Judged(_));
@@ -169,6 +177,7 @@ impl Prepared {
                 break;
             }
         }
+
         // A run that ended early has no digest.
         let whole: Vec<&Finished> = runs.iter().filter(|run| !run.digest.is_empty()).collect();
         let differing = whole.iter().skip(1).find(|run| run.digest != whole[0].digest);
@@ -187,6 +196,7 @@ impl Prepared {
                 parts.join(", ")
             )
         });
+
         let difference = difference.or_else(|| {
             let checks = |run: &Finished| differing_verdicts(&whole[0].result, &run.result);
             let (run, checks) = whole.iter().find_map(|run| Some((run, checks(run)?)))?;
@@ -197,6 +207,7 @@ impl Prepared {
                 run.run_dir.id(),
             ))
         });
+
         let is_alike = whole.len() == times as usize && difference.is_none();
         Ok(Repeated { runs, difference, is_alike })
     }

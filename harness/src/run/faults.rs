@@ -65,6 +65,7 @@ pub fn choose(
                 .into(),
         ));
     }
+
     for (name, action) in &system.action {
         operators::declare(name, &action.summary);
     }
@@ -75,12 +76,14 @@ pub fn choose(
             "`promises.faults`: no fault or group called `{name}` (whitewater list faults)"
         )));
     }
+
     let kinds = nemesis::select(&scenario.faults).map_err(UsageError)?;
     if !system.backend(scenario.mode).capabilities().virtual_time && clocks_are_asked_for(scenario)
     {
         tracer::check_architecture()
             .map_err(|why| UsageError(format!("cannot inject clock faults in real time: {why}")))?;
     }
+
     let mut left_out = Vec::new();
     let mut outside = Vec::new();
     let mut chosen = Vec::new();
@@ -94,6 +97,7 @@ pub fn choose(
             unsupported = Some(error);
             continue;
         }
+
         if stall::is_stall(kind) && has_quiet_times(scenario, system) {
             if by_name {
                 let why = "--availability and a confirmation depth need periods without faults";
@@ -109,6 +113,7 @@ pub fn choose(
             left_out.push(format!("{} (needs `byzantine` above 0)", kind.name));
             continue;
         }
+
         let is_bounded = !by_name;
         match broken(kind, is_bounded, scenario, system, describe) {
             None => chosen.push(kind),
@@ -123,11 +128,13 @@ pub fn choose(
             }
         }
     }
+
     let quota = Quota::new(scenario, system, &chosen)?;
     if quota.count > model::tolerated_byzantine(&system.model, scenario.nodes) {
         outside.push(byzantine::TOLERATES.to_owned());
     }
     let script = script(scenario, system, describe, &quota, &mut outside)?;
+
     if chosen.is_empty() && script.is_empty() {
         if !left_out.is_empty() {
             return Err(UsageError(format!(
@@ -141,6 +148,7 @@ pub fn choose(
             return Err(error);
         }
     }
+
     outside.sort_unstable();
     outside.dedup();
     Ok(Faults { chosen, script, outside, left_out, quota })
@@ -172,6 +180,7 @@ fn script(
     let nodes = quota.nodes(scenario, system);
     let mut ids = std::collections::BTreeSet::new();
     let mut list = Vec::new();
+
     for script in &scenario.fault {
         let wrong = |why: String| UsageError(format!("fault {}: {why}", script.kind));
         let kind = nemesis::by_name(&script.kind).ok_or_else(|| {
@@ -179,6 +188,7 @@ fn script(
             UsageError(format!("no fault called `{}`: there are {}", script.kind, known.join(", ")))
         })?;
         check_fault(kind, scenario, system, describe)?;
+
         if let Some(key) = nemesis::HALT_KEYS.iter().find(|key| script.params.contains_key(**key))
             && !offers(Need::Halt, scenario, system, describe)
         {
@@ -187,6 +197,7 @@ fn script(
         if script.id.is_some_and(|id| !ids.insert(id)) {
             return Err(wrong("duplicate fault `id`".into()));
         }
+
         nemesis::stage::check(script, &nodes).map_err(wrong)?;
         for trigger in nemesis::stage::triggers(script) {
             check_trigger(&trigger, scenario, system, &nodes).map_err(wrong)?;
@@ -195,6 +206,7 @@ fn script(
             stall::check(script).map_err(wrong)?;
         }
         nemesis::plan_from_params(kind, &script.targets, &script.params).map_err(wrong)?;
+
         let test_hosts = system.test_hosts(&nodes);
         if !kind.reaches_test_hosts() && script.targets.iter().any(|it| test_hosts.contains(it)) {
             return Err(wrong("a test service gets only partitions and delays".into()));
@@ -207,6 +219,7 @@ fn script(
         }
         quota.check_script(script, &nodes).map_err(wrong)?;
         check_process(script, kind, system, &nodes).map_err(wrong)?;
+
         let bound =
             system.model.clock_bound.filter(|_| kind.assumes == Some(Assumption::ClockBound));
         let bounded = bound.and_then(|bound| {
@@ -216,9 +229,11 @@ fn script(
             refuse_stream(kind, assumption, system, scenario.mode)?;
             outside.push(assumption.name().to_owned());
         }
+
         let params = bounded.unwrap_or_else(|| script.params.clone());
         list.push((update!(ScriptedFault { params, ..script.clone() }), kind));
     }
+
     for op in &scenario.op {
         let wrong = |why: String| UsageError(format!("operation {}: {why}", op.f));
         match &op.when {
@@ -229,6 +244,7 @@ fn script(
             None => {}
         }
     }
+
     Ok(list)
 }
 
@@ -300,6 +316,7 @@ pub fn check_fault(
             "fault {name} is unsupported: it would split a shared volume"
         )));
     }
+
     let action = (kind.needs == Some(Need::Action)).then(|| operators::request(kind).to_owned());
     if let Some(since) = action.as_ref().and_then(|it| system.action.get(it)?.since.as_ref())
         && (!system.is_at_least(since)
@@ -317,6 +334,7 @@ pub fn check_fault(
             "fault {name} needs {tool}, which was not built (--rebuild)"
         )));
     }
+
     if let Some(rules) = &system.membership
         && (kind.needs == Some(Need::Membership)
             || action.is_some_and(|it| rules.recoveries.contains(&it)))
@@ -333,9 +351,11 @@ pub fn check_fault(
             )));
         }
     }
+
     if kind.group == Some(Group::Adversary) && scenario.nodes < 2 {
         return Err(UsageError(format!("fault {name} needs at least 2 nodes (--nodes)")));
     }
+
     let own_clients = kind.needs_client_links().then_some(Need::OwnClients);
     let missing = own_clients.into_iter().chain(kind.needs).find(|need| match need {
         Need::Action => !system.action.contains_key(operators::request(kind)),
@@ -406,6 +426,7 @@ pub fn offers(
     let of_client = |name| system.client.as_ref().is_some_and(|client| client.offers(name));
     let feature = |name: &str| system.offers(describe, name);
     let can = system.backend(scenario.mode).capabilities();
+
     match need {
         Need::RoutedClients => can.routes_messages,
         Need::Sockets => can.tcp_faults,

@@ -78,6 +78,7 @@ impl Prepared {
             }
         }
         snapshot.inputs.programs.extend(self.built.system.image_digests());
+
         let mut commands = self.host_commands();
         commands.extend(
             self.built
@@ -94,6 +95,7 @@ impl Prepared {
                 [&self.built.system.binary, &self.built.system.builds].map(|it| vec![it.clone()]),
             );
         }
+
         for name in self.scenario.workload.split(',').map(str::trim) {
             if OwnWorkload::is_path(name)
                 && let Ok(own) = OwnWorkload::load(name)
@@ -102,6 +104,7 @@ impl Prepared {
                 commands.extend([own.generator, own.checker]);
             }
         }
+
         if let Some(tests) = &self.built.system.commands {
             if Path::new(&self.scenario.workload).is_file() {
                 snapshot.add_bundle(&self.scenario.workload, "{dir}/");
@@ -115,6 +118,7 @@ impl Prepared {
                     .map(|it| it.argv.clone()),
             );
         }
+
         // These two programs are already listed in the manifest's `binaries`.
         let covered = [std::env::current_exe().ok(), self.binary().map(PathBuf::from)];
         let names =

@@ -43,6 +43,7 @@ pub fn add_heuristics(system: &System, given: &PartialSettings, run: &mut Settin
     {
         return;
     }
+
     let is_open = given.fault_duration.is_none();
     let mut added = Vec::new();
     if system.backend(run.mode) == Backend::TracedStdio && system.is_opaque_maelstrom() {
@@ -67,6 +68,7 @@ pub fn add_heuristics(system: &System, given: &PartialSettings, run: &mut Settin
             added.extend(given.faults.is_none().then_some(Heuristic::PlainFaults));
         }
     }
+
     if !added.is_empty() {
         // The user's changes come last, so they can switch these off.
         run.heuristics

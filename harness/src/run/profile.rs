@@ -100,6 +100,7 @@ fn draw(
     let of = |marker: Heuristic| open.has(marker).then(|| stream.at(marker as u64));
     let eighths = |all: &[u32], draw: &mut Draw| draw.pick(all).copied().unwrap_or(8);
     let mut added = Vec::new();
+
     if let Some(mut draw) = of(DrawnSize) {
         // The faults that a user has selected may need peers.
         let fits = |size: &&u32| **size > 2 || run.faults == Settings::default().faults;
@@ -107,6 +108,7 @@ fn draw(
             draw.pick(&Vec::from_iter(sizes.iter().filter(fits))).map_or(run.nodes, |it| **it);
         added.extend((run.nodes == 1).then_some(Heuristic::LocalFaults));
     }
+
     if run.episode.is_some() {
         if open.has(DrawnLength) {
             run.time_limit.0 = run.time_limit.0.saturating_mul(EPISODES_LENGTH_FACTOR);
@@ -116,6 +118,7 @@ fn draw(
             Span(Duration::from_millis((span.0 / 8 * by).as_millis().max(1) as u64))
         };
         let Settings { rate, time_limit, .. } = run;
+
         if let Some(mut draw) = of(DrawnPace) {
             run.fault_interval = scaled(run.fault_interval, eighths(&INTERVALS, &mut draw));
             run.fault_duration = scaled(run.fault_duration, eighths(&DURATIONS, &mut draw));
@@ -125,11 +128,13 @@ fn draw(
                 run.fault_duration = run.fault_interval;
             }
         }
+
         if let Some(mut draw) = of(DrawnLength) {
             let least = run.fault_interval.0.max(run.fault_duration.0).saturating_mul(FAULTS_MIN);
             run.time_limit =
                 scaled(time_limit, eighths(&LENGTHS, &mut draw)).max(Span(least)).min(time_limit);
         }
+
         if let Some((mut draw, rate)) = of(DrawnRate).zip(rate) {
             let least = MIN_OK_MARGIN * run.min_ok as f64 / run.time_limit.0.as_secs_f64();
             run.rate = Some(
@@ -137,6 +142,7 @@ fn draw(
                     .max(least.ceil().min(rate * 2.0)),
             );
         }
+
         if of(DrawnFaults).is_some_and(|mut draw| draw.chance(NARROW_SHARE)) {
             added.push(Heuristic::NarrowFaults);
             if run.nodes == 1 && !added.contains(&Heuristic::LocalFaults) {
@@ -144,6 +150,7 @@ fn draw(
             }
         }
     }
+
     let names = run.heuristics.get_or_insert_default();
     names.retain(|name| MARKERS.iter().all(|it| it.0.name() != name));
     // The user's changes come last, so they can switch these off.

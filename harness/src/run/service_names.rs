@@ -22,12 +22,14 @@ pub(super) fn resolve(mut scenario: Settings, system: &System) -> Result<Setting
         }
         _ => vec![name.clone()],
     };
+
     let one = |name: &mut NodeId| {
         let several =
             |_| UsageError(format!("`{name}` has several nodes: name one, as in `{name}-1`"));
         [*name] = <[NodeId; 1]>::try_from(all(name)).map_err(several)?;
         Ok::<_, UsageError>(())
     };
+
     let in_trigger = |trigger: &mut EventTrigger| {
         if let Some(mut link) = trigger.link.as_deref().and_then(Link::parse) {
             one(&mut link.from).and_then(|()| one(&mut link.to))?;
@@ -35,6 +37,7 @@ pub(super) fn resolve(mut scenario: Settings, system: &System) -> Result<Setting
         }
         trigger.node.iter_mut().try_for_each(one)
     };
+
     let links = |name: &Json| {
         let Some(Link { from, to }) =
             name.as_str().and_then(Link::parse).filter(|_| !system.roles.0.is_empty())
@@ -49,6 +52,7 @@ pub(super) fn resolve(mut scenario: Settings, system: &System) -> Result<Setting
             .map(|it| it.to_string().into())
             .collect()
     };
+
     for fault in &mut scenario.fault {
         fault.targets = fault.targets.iter().flat_map(all).collect();
         fault.when.iter_mut().try_for_each(in_trigger)?;
@@ -60,5 +64,6 @@ pub(super) fn resolve(mut scenario: Settings, system: &System) -> Result<Setting
         op.node.iter_mut().try_for_each(one)?;
         op.when.iter_mut().try_for_each(in_trigger)?;
     }
+
     Ok(scenario)
 }

@@ -149,6 +149,7 @@ impl Prepared {
         let describe = self.built.describe.as_ref();
         let model = WorkloadModel { name: first.model.clone(), init: first.init.clone() };
         let scenario = self.recorded_settings(seed);
+
         let mut manifest = Manifest::new(update!(RunManifest {
             started_at_unix_ns: epoch_ns,
             traces,
@@ -189,11 +190,13 @@ impl Prepared {
             several_leaders_a_term: self.built.system.terms == system::Terms::SeveralLeaders,
             ..RunManifest::new(run_dir.id(), scenario, model, self.built.system.model.clone())
         }));
+
         if self.backend().is_traced() {
             manifest.virtual_unix_ns = Some(begins_ns(self.scenario.date));
             manifest.internal.repeats_with = (!self.quirks.host_paths).then(|| self.repeats_with());
             manifest.internal.hides_computer = !self.quirks.host_mounts;
         }
+
         manifest.internal.changed_options = self.changed_options(seed);
         manifest.internal.known_bugs = self.known_bugs().map(Into::into).collect();
         manifest.internal.draws_stalls = self.draws(|name| name == stall::KIND.name);
@@ -201,6 +204,7 @@ impl Prepared {
             || self.disk(seed) == Disk::ForgetUnsynced && !self.promises_power_loss(seed);
         manifest.internal.keys = Some(self.built.system.keys());
         manifest.internal.availability = self.availability(seed);
+
         if let Some(commands) = &self.built.system.commands {
             manifest.internal.commands = Some(Default::default());
             manifest.internal.history_model = commands.history.clone();

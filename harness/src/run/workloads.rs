@@ -117,6 +117,7 @@ impl Workloads {
             check_commands(scenario)?;
             all.push(Chosen::Commands);
         }
+
         for name in
             scenario.workload.split(',').map(str::trim).filter(|_| system.commands.is_none())
         {
@@ -132,6 +133,7 @@ impl Workloads {
             }
             all.push(chosen);
         }
+
         let is_revisioned = |entry: &Entry| entry.description.name == revisioned::NAME;
         if all.len() > 1 && all.iter().filter_map(Chosen::entry).any(is_revisioned) {
             return Err(UsageError(format!(
@@ -139,6 +141,7 @@ impl Workloads {
                 revisioned::NAME
             )));
         }
+
         if all.len() > scenario.clients as usize {
             return Err(UsageError(format!(
                 "{} workloads need as many clients, and there are {} (--clients)",
@@ -146,6 +149,7 @@ impl Workloads {
                 scenario.clients
             )));
         }
+
         let needed = all.len() * scenario.nodes as usize;
         let copied = all.iter().find(|chosen| chosen.entry().is_some_and(|entry| entry.is_copied));
         if let Some(copied) = copied.filter(|_| needed > scenario.clients as usize) {
@@ -156,6 +160,7 @@ impl Workloads {
                 scenario.nodes
             )));
         }
+
         check_init(scenario, &all, &system.promises).map_err(UsageError)?;
         let mut promises = system.promises.clone();
         if !scenario.consistency.is_empty() {

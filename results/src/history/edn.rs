@@ -265,11 +265,13 @@ impl<R: BufRead> EdnReader<R> {
                 let name = self.token()?;
                 Form::Atom(Value::Other(format!("##{name}").into()))
             }
+
             // A var quote or a read-eval.
             Some(b'\'' | b'=') => {
                 self.bump()?;
                 Form::Tagged("'".to_owned(), Box::new(self.required_form(depth)?))
             }
+
             // A namespaced map.
             Some(b':') => {
                 let token = self.token()?;
@@ -288,6 +290,7 @@ impl<R: BufRead> EdnReader<R> {
                 }
                 Form::Map(entries)
             }
+
             Some(_) => {
                 let tag = self.token()?;
                 if tag.is_empty() {

@@ -70,6 +70,7 @@ impl Clients {
         let Some(current) = self.current_attempt(at, msg_id) else { return (None, None) };
         let (invoked_at, is_write) = (current.invoked_at, current.operation.f == "write");
         let node = current.node;
+
         let interpreted = workload.interpret(at, &current.operation, reply);
         let response = match &interpreted {
             ReplyOutcome::Done(Outcome::Ok(_)) => Response::Served,
@@ -79,6 +80,7 @@ impl Clients {
             ReplyOutcome::Done(Outcome::Info(_)) | ReplyOutcome::Breach(_) => Response::Silent,
         };
         self.record_response(at, response, now, workload);
+
         let Some(current) = self.current_attempt(at, msg_id) else { return (None, None) };
         match interpreted {
             ReplyOutcome::Done(outcome) => {
@@ -91,6 +93,7 @@ impl Clients {
                 if served.is_some() && is_write {
                     self.writer = self.plan.follows_writes.then(|| self.plan.nodes[node].clone());
                 }
+
                 let client = &mut self.clients[at];
                 if served.is_some() && client.home != node {
                     (client.home, client.former_home) = (node, client.home);
@@ -103,9 +106,11 @@ impl Clients {
                 {
                     client.home = client.next_draw().below(self.plan.nodes.len() as u64) as usize;
                 }
+
                 self.complete(at, outcome, now, workload, out);
                 (served, None)
             }
+
             ReplyOutcome::Retry(why) => {
                 let leader = match reply {
                     AnyReply::Known(Reply::Error { leader, .. }) => leader.clone(),
@@ -117,6 +122,7 @@ impl Clients {
                 self.retry(at, hint, why, now, workload, out);
                 (None, None)
             }
+
             ReplyOutcome::Breach(what) => {
                 let node = self.plan.nodes[node].clone();
                 let outcome = Outcome::Info(format!("node-contract: {what}"));

@@ -105,6 +105,7 @@ impl Race {
         let now = cluster.now;
         let own = usize::from(subject.is_some() && !is_answered);
         let is_idle = |cluster: &Cluster<'_>| cluster.pending() <= own;
+
         // A kind may first need other operations, such as a consumer and a fetch before an ack.
         while self.turns > 0
             && self.retries < RETRIES
@@ -115,17 +116,20 @@ impl Race {
             self.invoke(kind.clone(), FIRST_AIMED_SHARE, subject, draw, cluster);
             self.retries += 1;
         }
+
         let has_completed = self.turns > 0 && self.fault.map_or(is_idle(cluster), |_| has_effect);
         if self.is_awaited && has_completed {
             (self.is_awaited, self.until) = (false, self.until.min(now + nanos(LINGER)));
         }
-        if let Some((stall, _)) = self.stall.take_if(|it| now >= it.1.min(self.until)) {
+        if let Some((stall, _)) = self.stall.take_if(|&mut (_, end)| now >= end.min(self.until)) {
             cluster.faults.end(now, Some(stall));
         }
+
         if now >= self.until {
             self.fault.iter().for_each(|fault| cluster.faults.end(now, Some(*fault)));
             return true;
         }
+
         if now >= self.next_turn {
             // All kinds begin at once, and then take turns.
             let aimed_share = if self.turns == 0 { FIRST_AIMED_SHARE } else { self.aimed_share };
@@ -137,6 +141,7 @@ impl Race {
             }
             self.next_turn = now + self.interval;
         }
+
         false
     }
 

@@ -32,6 +32,7 @@ impl Faults {
             return Err(Skip("none of its nodes is up".into()));
         }
         let views = &views[..];
+
         // Positions among all nodes differ from those among the views.
         let position = |at: usize| {
             let id = &nodes.iter().nth(at)?.id;
@@ -46,6 +47,7 @@ impl Faults {
             let any = self.choices.at(!u64::from(id.0)).below(members.len() as u64);
             trigger_node.get_or_insert(any as usize);
         }
+
         // Scripted parameters are exempt from the limit on clock errors.
         let clock_error_max =
             self.plan.clock_errors_max.get(kind.name).filter(|_| params.is_empty());
@@ -67,6 +69,7 @@ impl Faults {
             clock_error_max: clock_error_max.copied(),
             aim: Aim { may_spare: !pending.is_scripted, ..self.plan.aim },
         };
+
         let context = Context {
             nodes: views,
             targets,

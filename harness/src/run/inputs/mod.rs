@@ -53,6 +53,7 @@ impl Snapshot {
         let (Some(base), Ok(main_file)) = (main.parent(), main.metadata()) else { return };
         let (mut root, first_copy) = (base.to_owned(), self.copies.len());
         let (mut seen, mut files) = (BTreeSet::new(), Vec::new());
+
         // Python resolves imports from the directory of the entry script.
         let mut queue = VecDeque::from([(main.clone(), None::<PathBuf>)]);
         while let Some((path, entry)) = queue.pop_front() {
@@ -63,6 +64,7 @@ impl Snapshot {
             }
             while !path.starts_with(&root) && root.pop() {}
             self.stamps.insert(path.clone(), stamp(&path));
+
             let executable = file.mode() & 0o100 != 0;
             let is_restricted = file.mode() & 0o044 == 0 && main_file.mode() & 0o044 != 0;
             let is_private = is_restricted || is_in_secret_directory(&path, base);
@@ -77,6 +79,7 @@ impl Snapshot {
             };
             let omitted = content.as_ref().err().map(|why| (*why).to_owned());
             files.push(Input { path: path.display().to_string(), digest, executable, omitted });
+
             let Ok(text) = content else { continue };
             if path == main
                 && let Ok(table) = toml::from_str(translated.map_or(&text, |it| it.0))
@@ -90,13 +93,14 @@ impl Snapshot {
                 let parent = path.parent().unwrap_or(base);
                 let entry = entry.as_deref().unwrap_or(parent);
                 for import in references::imported(&text).iter().filter(|it| it.is_relative()) {
-                    let found = [parent, entry].map(|it| it.join(import));
+                    let found = [parent, entry].map(|dir| dir.join(import));
                     let found = found.into_iter().find(|it| it.is_file());
                     queue.extend(found.map(|it| (it, Some(entry.to_owned()))));
                 }
             }
             self.copies.push((path, file.mode() & 0o777, text));
         }
+
         let relative = |path: &Path| path.strip_prefix(&root).unwrap_or(path).to_owned();
         for (path, ..) in &mut self.copies[first_copy..] {
             *path = directory(self.inputs.bundles.len()).join(relative(path));
@@ -104,6 +108,7 @@ impl Snapshot {
         for file in &mut files {
             file.path = relative(Path::new(&file.path)).display().to_string();
         }
+
         let (name, root) = (name.to_owned(), root.display().to_string());
         self.inputs.bundles.push(Bundle { name, root, files });
     }
