@@ -327,7 +327,9 @@ impl Versions for Registers<'_> {
     fn access_index(&self) -> AccessIndex<'_> {
         let (mut reads, mut writes) = (AccessTable::default(), AccessTable::default());
         for one in 0..self.took_effect.len() as u32 {
-            reads.push(self.reads(one).to_vec());
+            // A read of its own later write is reported as a future read instead.
+            let is_external = |read: &Access| self.writer(read.version) != Some(one);
+            reads.push(self.reads(one).iter().copied().filter(is_external).collect());
             writes.push(self.writes(one).to_vec());
         }
         let (record, took_effect) = (self.record, self.took_effect.clone());

@@ -224,3 +224,9 @@ fn a_cyclic_version_order_is_reported() {
     let found = registers(history, Isolation::ReadAtomic);
     assert_eq!((&found[0].0[..], found[0].1.len()), ("cyclic-versions", 4), "{found:?}");
 }
+
+#[test]
+fn a_future_read_does_not_make_a_transaction_visible_to_itself() {
+    let found = registers(&[(1, &[("r", "x", 1), ("w", "x", 1)])], Isolation::Causal);
+    assert_eq!((&found[0].0[..], found.len()), ("future-read", 1));
+}
