@@ -157,7 +157,14 @@ fn of_inferred(versions: &dyn Versions, cycle: &Cycle, order: Order) -> Finding 
     if let [(at, constraint, path)] = &stale[..]
         && constraint.reader != edges[*at].from
     {
-        let older = [&edges[at + 1..], &edges[..*at]].concat();
+        // A ww edge may have been inferred from a third transaction, which the finding must show.
+        let expand = |at: usize| match inferences[at].map(|it| it.basis) {
+            Some(Basis::Follows { earlier, kind, later }) if earlier != edges[at].from => {
+                Edge::path(edges[at].from, &[(Kind::Wr, earlier), (kind, later)])
+            }
+            _ => vec![edges[at]],
+        };
+        let older: Vec<Edge> = (at + 1..edges.len()).chain(0..*at).flat_map(expand).collect();
         let finding =
             of_stale_read(versions, &versions.access_index(), *constraint, path.clone(), &older);
         return Finding { name: format!("G-single-item{}", suffix(order)), ..finding };
@@ -236,23 +243,29 @@ pub(crate) fn of_stale_read(
     let mut named = Vec::new();
     let name = name(&edges, order(&edges).max(order(older)));
     let mut finding = Finding { name, ..of_cycle(versions, &Cycle { edges }, &why, &mut named) };
-    for edge in older {
-        let names = [edge.from, edge.to].map(|number| label_index(&mut named, number));
-        if let Some((reason, _)) = versions.reason(*edge) {
-            let words = Sentence { reason: &reason, from: 0, to: 1, names: &names };
-            finding.words.push(words.to_string());
-        }
-    }
+    finding.words.extend(explain_path(versions, older, &mut named));
     finding.transactions = named.iter().map(|number| describe(versions, *number)).collect();
     finding
 }
 
-/// The finding for a cyclic version order. `constraint` gives the source of each inferred ww edge.
+/// A sentence for each edge of a path outside the cycle. Adds its transactions to `named`.
+fn explain_path(versions: &dyn Versions, path: &[Edge], named: &mut Vec<u32>) -> Vec<String> {
+    let sentence = |edge: &Edge| {
+        let names = [edge.from, edge.to].map(|number| label_index(named, number));
+        let (reason, _) = versions.reason(*edge)?;
+        Some(Sentence { reason: &reason, from: 0, to: 1, names: &names }.to_string())
+    };
+    path.iter().filter_map(sentence).collect()
+}
+
+/// The finding for a cyclic version order. `constraint` gives the source of each inferred ww edge,
+/// and `path` shows why its writer was visible to its reader.
 pub(crate) fn of_versions(
     versions: &dyn Versions,
     index: &AccessIndex<'_>,
     cycle: &Cycle,
     constraint: &dyn Fn(Edge) -> Option<Constraint>,
+    path: &dyn Fn(Constraint) -> Vec<Edge>,
 ) -> Finding {
     let why = |edge: Edge| match constraint(edge) {
         Some(Constraint { read, other, .. }) => {
@@ -272,6 +285,12 @@ pub(crate) fn of_versions(
             "T{reader} read {newer} in {key}, and had observed T{from}, which wrote {older}"
         ));
     }
+
+    let paths = cycle.edges.iter().filter_map(|edge| constraint(*edge)).map(path);
+    for indirect in paths.filter(|path| path.len() > 1) {
+        finding.words.extend(explain_path(versions, &indirect, &mut named));
+    }
+
     finding.name = "cyclic-versions".to_owned();
     finding.transactions = named.iter().map(|number| describe(versions, *number)).collect();
     finding
@@ -299,17 +318,43 @@ fn of_cycle(versions: &dyn Versions, cycle: &Cycle, why: Why<'_>, named: &mut Ve
         }
         reasons.push(reason);
     }
+
+    // A cycle may visit a transaction twice. Repeat it, so that each reason keeps its source.
+    if named.is_empty() {
+        named.clone_from(&numbers);
+    }
     let names: Vec<usize> = numbers.iter().map(|number| label_index(named, *number)).collect();
     let words = reasons.iter().enumerate().map(|(from, reason)| {
         Sentence { reason, from, to: (from + 1) % length, names: &names }.to_string()
     });
+    let initial =
+        reasons.iter().zip(&numbers).filter_map(|(it, from)| initial_read(versions, it, *from));
+
     Finding {
         name: name(&cycle.edges, order(&cycle.edges)),
-        words: words.collect(),
+        words: words.chain(initial).collect(),
         transactions: numbers.iter().map(|number| describe(versions, *number)).collect(),
         reasons,
         otherwise: None,
     }
+}
+
+/// States that an rw edge starts at an initial value, unless that is a null that nobody wrote.
+fn initial_read(versions: &dyn Versions, reason: &Reason, reader: u32) -> Option<String> {
+    let Reason::ReadOlder { key, older, .. } = reason else { return None };
+    let record = versions.record();
+    let mut keys = record.steps_of(reader).iter().map(|step| &record.keys[step.key() as usize]);
+    let register = keys.find(|it| record.codes.value(it.code) == *key)?;
+
+    let is_older = |code: &_| record.codes.value(*code) == *older;
+    let is_obvious = *older == Value::Null && !register.appended.keys().any(is_older);
+    (!is_obvious && register.initial.iter().any(is_older))
+        .then(|| initial_value_sentence(key, older))
+}
+
+/// The verifier looks for this sentence, because [`Finding`] has no field for the initial state.
+pub(crate) fn initial_value_sentence(key: &Value, value: &Value) -> String {
+    format!("{value} is the initial value of {key}")
 }
 
 /// The finding for a non-cycle anomaly.

@@ -1,7 +1,9 @@
 //! Verifies a reported cycle independently of the checker, using only the transactions in the
-//! finding.
+//! finding. It trusts the finding to quote them and the initial values correctly.
 
-use super::findings::{Finding, Shown};
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use super::findings::{Finding, Shown, initial_value_sentence};
 use super::reason::Reason;
 use crate::value::Value;
 
@@ -21,6 +23,24 @@ fn writes(of: &Shown, key: &Value, value: &Value) -> bool {
     steps(of).contains(&(true, key, value))
 }
 
+/// The keys and values that a transaction read, other than its own earlier writes.
+fn external_reads(of: &Shown) -> impl Iterator<Item = (&Value, &Value)> {
+    let mut own = FxHashSet::default();
+    steps(of).into_iter().filter_map(move |(is_write, key, value)| {
+        own.extend(is_write.then_some((key, value)));
+        (!own.contains(&(key, value))).then_some((key, value))
+    })
+}
+
+/// Whether `writer` wrote the value, and `reader` read it: in a list if it was appended.
+fn reads_from(reader: &Shown, writer: &Shown, key: &Value, value: &Value) -> bool {
+    let append = Value::list(["append".into(), key.clone(), value.clone()]);
+    match writer.steps.as_list().unwrap_or_default().contains(&append) {
+        true => lists(reader, key).iter().any(|list| list.contains(value)),
+        false => writes(writer, key, value) && steps(reader).contains(&(false, key, value)),
+    }
+}
+
 /// The lists that a transaction read from a key.
 fn lists<'a>(of: &'a Shown, key: &Value) -> Vec<&'a [Value]> {
     let steps = steps(of).into_iter();
@@ -29,7 +49,8 @@ fn lists<'a>(of: &'a Shown, key: &Value) -> Vec<&'a [Value]> {
 }
 
 /// Checks that the transactions justify every edge of the cycle. An assumed write order needs a
-/// second cycle for the opposite order.
+/// second cycle for the opposite order. The version order of registers is derived anew, under the
+/// assumptions that the anomaly's name implies.
 ///
 /// # Errors
 /// A description of the first claim that the transactions do not support.
@@ -58,7 +79,7 @@ fn check_reasons(finding: &Finding) -> Result<Vec<Pair>, String> {
         let (Some(from), Some(to)) = (from, to) else {
             return Err("a transaction is missing".to_owned());
         };
-        if !follows(finding, from, to, reason) {
+        if from == to || !took_effect(finding, from) || !follows(finding, from, to, reason) {
             let to = (at + 1) % length + 1;
             return Err(format!("T{} does not have to come before T{to}: {reason:?}", at + 1));
         }
@@ -69,23 +90,15 @@ fn check_reasons(finding: &Finding) -> Result<Vec<Pair>, String> {
     Ok(supposed)
 }
 
-fn follows(finding: &Finding, from: &Shown, to: &Shown, reason: &Reason) -> bool {
-    // An indeterminate transaction committed if another transaction read its write.
-    let took_effect = |one: &Shown| {
-        let wrote = |key: &Value, read: &Value| match read.as_list() {
-            Some(list) => list.iter().any(|item| writes(one, key, item)),
-            None => writes(one, key, read),
-        };
-        let was_read = || {
-            finding.transactions.iter().any(|other| {
-                other != one
-                    && steps(other)
-                        .iter()
-                        .any(|(is_append, key, list)| !is_append && wrote(key, list))
-            })
-        };
-        one.is_committed.unwrap_or_else(was_read)
+/// An indeterminate transaction committed if another transaction read its write.
+fn took_effect(finding: &Finding, one: &Shown) -> bool {
+    let was_read = |(_, key, value)| {
+        finding.transactions.iter().any(|other| other != one && reads_from(other, one, key, value))
     };
+    one.is_committed.unwrap_or_else(|| steps(one).into_iter().any(was_read))
+}
+
+fn follows(finding: &Finding, from: &Shown, to: &Shown, reason: &Reason) -> bool {
     let ended_before = from.is_committed == Some(true) && from.span[1] < to.span[0];
     match reason {
         Reason::Wrote { key, earlier, later, reader } => {
@@ -96,31 +109,91 @@ fn follows(finding: &Finding, from: &Shown, to: &Shown, reason: &Reason) -> bool
             };
             writes(from, key, earlier)
                 && writes(to, key, later)
-                && took_effect(from)
-                && took_effect(to)
                 && reader.is_some_and(|reader| lists(reader, key).iter().any(shows))
         }
-        Reason::WasRead { key, value } => {
-            let is_read = || steps(to).contains(&(false, key, value));
-            let is_in_list = || lists(to, key).iter().any(|list| list.contains(value));
-            writes(from, key, value) && (is_read() || is_in_list())
-        }
+        Reason::WasRead { key, value } => reads_from(to, from, key, value),
         Reason::DidNotSee { key, value } => {
             let lacks = |list: &&[Value]| !list.contains(value);
             from.is_committed == Some(true)
                 && writes(to, key, value)
-                && took_effect(to)
                 && lists(from, key).iter().any(lacks)
         }
         Reason::CameFirst { key } => {
             let wrote = |one| steps(one).iter().any(|(is_append, of, _)| *is_append && *of == key);
-            wrote(from) && wrote(to) && took_effect(from) && took_effect(to)
+            wrote(from) && wrote(to)
         }
-        Reason::IsOlder { key, older, newer } => writes(from, key, older) && writes(to, key, newer),
+        Reason::IsOlder { key, older, newer } => {
+            writes(from, key, older)
+                && writes(to, key, newer)
+                && precedes(finding, key, (Some(from), older), (to, newer))
+        }
         Reason::ReadOlder { key, older, newer } => {
-            steps(from).contains(&(false, key, older)) && writes(to, key, newer)
+            let writer = finding.transactions.iter().find(|one| writes(one, key, older));
+            let is_initial = *older == Value::Null && writer.is_none()
+                || finding.words.contains(&initial_value_sentence(key, older));
+            external_reads(from).any(|read| read == (key, older))
+                && writes(to, key, newer)
+                && (is_initial || precedes(finding, key, (writer, older), (to, newer)))
         }
         Reason::SameProcess => from.process == to.process && ended_before,
         Reason::EndedBefore => ended_before,
     }
+}
+
+/// Whether one version of a register must precede another. Each is given with its writer.
+///
+/// The proof is a path from the older version's writer to the newer version's writer or reader. The
+/// opposite order would close that path into a G1c or G-single cycle, respectively. The search
+/// takes O(n log n) in the size of the finding.
+fn precedes(
+    finding: &Finding,
+    key: &Value,
+    (source, older): (Option<&Shown>, &Value),
+    (target, newer): (&Shown, &Value),
+) -> bool {
+    // A level that proscribes G0 or G1c may still allow stale reads.
+    let reads_are_fresh = !finding.name.starts_with("G0") && !finding.name.starts_with("G1c");
+    // Transactions on the same timeline are ordered unless they overlap. Two names lack a suffix
+    // even if they depend on process or real-time order.
+    let timeline = |one: &Shown| match &*finding.name {
+        name if name.ends_with("-realtime") || name == "lost-update" => Some(0),
+        name if name.ends_with("-process") || name == "cyclic-versions" => Some(one.process),
+        _ => None,
+    };
+
+    let mut readers: FxHashMap<_, Vec<&Shown>> = FxHashMap::default();
+    let mut timelines: FxHashMap<_, Vec<&Shown>> = FxHashMap::default();
+    for one in finding.transactions.iter().filter(|one| one.is_committed != Some(false)) {
+        external_reads(one).for_each(|read| readers.entry(read).or_default().push(one));
+        timelines.entry(timeline(one)).or_default().push(one);
+    }
+    timelines.remove(&None);
+    timelines.values_mut().for_each(|all| all.sort_by_key(|one| one.span[0]));
+
+    // Successors leave the indexes when they are reached, so no entry is scanned twice.
+    let mut open = readers.remove(&(key, older)).unwrap_or_default();
+    let mut successors = |one| {
+        let written = steps(one).into_iter().filter(|(is_write, ..)| *is_write);
+        let mut next: Vec<_> =
+            written.filter_map(|(_, key, it)| readers.remove(&(key, it))).flatten().collect();
+        if one.is_committed == Some(true)
+            && let Some(all) = timelines.get_mut(&timeline(one))
+        {
+            next.extend(all.drain(all.partition_point(|it| it.span[0] <= one.span[1])..));
+        }
+        next
+    };
+    open.extend(source.into_iter().flat_map(&mut successors));
+
+    let mut visited = FxHashSet::default();
+    while let Some(one) = open.pop() {
+        if !visited.insert(one.span) {
+            continue;
+        }
+        if one == target || reads_are_fresh && external_reads(one).any(|it| it == (key, newer)) {
+            return source != Some(target);
+        }
+        open.extend(successors(one));
+    }
+    false
 }

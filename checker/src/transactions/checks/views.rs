@@ -92,8 +92,12 @@ impl<'a> VisibilityChecks<'a> {
             }
             (Visibility::Atomic(_), Err(_)) => return CheckResult::Undecided,
         };
+
+        let path = |constraint| self.path(index, scope, constraint);
+        let finding =
+            |stale, older: &[Edge]| of_stale_read(versions, index, stale, path(stale), older);
         if let Some(constraint) = stale_read {
-            return CheckResult::Violated(self.finding(index, scope, constraint, &[]));
+            return CheckResult::Violated(finding(constraint, &[]));
         }
         if ended.is_break() {
             return CheckResult::Undecided;
@@ -123,24 +127,23 @@ impl<'a> VisibilityChecks<'a> {
         CheckResult::Violated(match known[..] {
             [(at, one)] => {
                 edges.rotate_left(at);
-                self.finding(index, scope, one, &edges[1..])
+                finding(one, &edges[1..])
             }
-            _ => of_versions(versions, index, &Cycle { edges }, &constraint),
+            _ => of_versions(versions, index, &Cycle { edges }, &constraint, &path),
         })
     }
 
-    fn finding(
+    /// The path by which `constraint.other` is visible to the reader.
+    fn path(
         &self,
         index: &AccessIndex<'_>,
         scope: Visibility,
         constraint: Constraint,
-        older: &[Edge],
-    ) -> Finding {
+    ) -> Vec<Edge> {
         let seen = index.writer(constraint.other).unwrap_or(constraint.reader);
-        let path = match scope {
+        match scope {
             Visibility::Atomic(scope) => path(index, scope, seen, constraint.reader),
             Visibility::Incremental(it) => guarantees::path(self.versions, index, it, constraint),
-        };
-        of_stale_read(self.versions, index, constraint, path, older)
+        }
     }
 }

@@ -6,5 +6,6 @@ mod lists;
 mod oracle;
 mod registers;
 mod snapshots;
+mod tampering;
 mod views;
 mod waivers;
