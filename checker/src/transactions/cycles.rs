@@ -207,10 +207,12 @@ pub(crate) fn components(
     let mut is_open = vec![false; states];
     let mut open: Vec<State> = Vec::new();
     let mut next_number = 0;
+
     for root in 0..states as State {
         if !is_wanted(root) || number[root as usize] != NEW {
             continue;
         }
+
         let mut path: Vec<(State, std::ops::Range<u32>)> = Vec::new();
         let mut entered = Some(root);
         while let Some((state, positions)) = match entered.take() {
@@ -239,6 +241,7 @@ pub(crate) fn components(
                 path.push((state, positions));
                 continue;
             }
+
             if let Some((parent, _)) = path.last() {
                 let parent = *parent as usize;
                 lowest[parent] = lowest[parent].min(lowest[at]);

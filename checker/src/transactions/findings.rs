@@ -142,6 +142,7 @@ pub(crate) fn of_cycles(versions: &dyn Versions, cycles: &[Cycle], class: CycleC
 fn of_inferred(versions: &dyn Versions, cycle: &Cycle, order: Order) -> Finding {
     let (record, edges) = (versions.record(), &cycle.edges);
     let inferences = versions.inferences(edges, order);
+
     let presumed_fresh = |at: usize| {
         let Inference { older, newer, basis } = inferences[at]?;
         let Basis::Follows { earlier, kind, later } = basis else { return None };
@@ -154,6 +155,7 @@ fn of_inferred(versions: &dyn Versions, cycle: &Cycle, order: Order) -> Finding 
         true => Vec::new(),
         false => (0..edges.len()).filter_map(presumed_fresh).collect(),
     };
+
     if let [(at, constraint, path)] = &stale[..]
         && constraint.reader != edges[*at].from
     {
@@ -169,6 +171,7 @@ fn of_inferred(versions: &dyn Versions, cycle: &Cycle, order: Order) -> Finding 
             of_stale_read(versions, &versions.access_index(), *constraint, path.clone(), &older);
         return Finding { name: format!("G-single-item{}", suffix(order)), ..finding };
     }
+
     let values = |Inference { older, newer, .. }| {
         let key = record.codes.value(record.keys[older.key as usize].code);
         [key, record.value(older.key, older.version), record.value(older.key, newer)]
@@ -183,6 +186,7 @@ fn of_inferred(versions: &dyn Versions, cycle: &Cycle, order: Order) -> Finding 
     };
     let mut named = Vec::new();
     let mut finding = of_cycle(versions, cycle, &why, &mut named);
+
     for (edge, inference) in edges.iter().zip(&inferences) {
         let Some(inference) = *inference else { continue };
         let (earlier, kind, later) = match (inference.basis, record.writer(inference.older.version))
@@ -191,6 +195,7 @@ fn of_inferred(versions: &dyn Versions, cycle: &Cycle, order: Order) -> Finding 
             (Basis::Overwritten { .. }, Some(writer)) => (writer, Kind::RealTime, edge.to),
             _ => continue,
         };
+
         let verb =
             |one, version| if record.writer(version) == Some(one) { "wrote" } else { "read" };
         let (first, then) = (verb(earlier, inference.older.version), verb(later, inference.newer));
@@ -205,6 +210,7 @@ fn of_inferred(versions: &dyn Versions, cycle: &Cycle, order: Order) -> Finding 
             "in {key}, T{earlier} {first} {older}, and T{later}, which {follows}, {then} {newer}"
         ));
     }
+
     finding.name = if stale.is_empty() {
         name(edges, order)
     } else {
@@ -364,6 +370,7 @@ pub(crate) fn of_anomaly(versions: &dyn Versions, occurrence: Occurrence) -> Fin
     let element = occurrence.element.map(|element| record.elements[element as usize].code);
     let value = element.or(occurrence.value).map_or(Value::Null, |code| record.codes.value(code));
     let is_list = !record.has_registers;
+
     let words = match occurrence.anomaly {
         Anomaly::GarbageRead => {
             let written = record.keys[occurrence.key as usize].appended.keys();
@@ -404,6 +411,7 @@ pub(crate) fn of_anomaly(versions: &dyn Versions, occurrence: Occurrence) -> Fin
             format!("T1 and T2 read the same version of {key}, and then both wrote the next one")
         }
     };
+
     let numbers = [Some(occurrence.transaction), occurrence.other];
     Finding {
         name: occurrence.anomaly.name().to_owned(),

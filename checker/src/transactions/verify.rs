@@ -100,6 +100,7 @@ fn took_effect(finding: &Finding, one: &Shown) -> bool {
 
 fn follows(finding: &Finding, from: &Shown, to: &Shown, reason: &Reason) -> bool {
     let ended_before = from.is_committed == Some(true) && from.span[1] < to.span[0];
+
     match reason {
         Reason::Wrote { key, earlier, later, reader } => {
             let reader = finding.transactions.get(*reader);

@@ -71,18 +71,21 @@ pub(crate) fn each_constraint(
     // By reading process, then by writing process: the latest transaction of the writer that the
     // reader has observed, and the transaction that observed it.
     let mut frontiers: FxHashMap<i64, BTreeMap<i64, (u32, u32)>> = FxHashMap::default();
+
     for reader in 0..index.took_effect.len() as u32 {
         let mut observed: Vec<u32> = Vec::new();
         for read in versions.all_reads(reader) {
             if should_stop() {
                 return ControlFlow::Break(());
             }
+
             let mut require = |other, hops: Hops<'_>| {
                 if index.is_no_newer(other, read.version) || index.writer(other) == Some(reader) {
                     return ControlFlow::Continue(());
                 }
                 emit(Constraint { reader, read, other }, hops)
             };
+
             let source = index.writer(read.version);
             match guarantee {
                 Guarantee::MonotonicAtomicView => {

@@ -129,6 +129,7 @@ impl<'a> Search<'a> {
         let steps_max = STEPS_MIN + STEPS_PER_TRANSACTION * self.is_on_path.len();
         let mut path: Vec<Edge> = Vec::new();
         let mut stack = vec![(start, self.next(start, filter.start(start)))];
+
         while let Some((from, untried)) = stack.last_mut() {
             let Some((kind, state)) = untried.pop() else {
                 self.is_on_path[*from as usize] = false;
@@ -139,6 +140,7 @@ impl<'a> Search<'a> {
             if self.steps > steps_max || should_stop() {
                 return Err(GaveUp);
             }
+
             let edge = Edge { from: *from, to: filter.node(state), kind };
             if state == filter.start(start) {
                 path.push(edge);

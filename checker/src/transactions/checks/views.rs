@@ -58,6 +58,7 @@ impl<'a> VisibilityChecks<'a> {
         let versions = self.versions;
         let index = self.index.get_or_init(|| versions.access_index());
         let class = (Dependencies::Reads, scope.order());
+
         let mut older: FxHashMap<(u32, u32), Constraint> = FxHashMap::default();
         let mut stale_read = None;
         let mut take = |constraint: Constraint| {
@@ -76,6 +77,7 @@ impl<'a> VisibilityChecks<'a> {
                 }
             }
         };
+
         let sorted = versions.graph(class).sorted(edge_filter(class));
         let ended = match (scope, &sorted) {
             (Visibility::Incremental(guarantee), _) => guarantees::each_constraint(
@@ -108,6 +110,7 @@ impl<'a> VisibilityChecks<'a> {
         if sorted.is_err() {
             return CheckResult::Undecided;
         }
+
         let edges = older.keys().map(|(from, to)| Edge { from: *from, to: *to, kind: Kind::Ww });
         let graph = versions.graph_with(class, &edges.collect::<Vec<Edge>>());
         let Err(unsorted) = graph.sorted(edge_filter(class)) else { return CheckResult::Holds };
@@ -115,6 +118,7 @@ impl<'a> VisibilityChecks<'a> {
         let closing = Closing::Edge(&unsorted);
         let cycle = shortest(&graph, edge_filter(class), closing, transactions, self.should_stop);
         let Some(Cycle { mut edges }) = cycle else { return CheckResult::Undecided };
+
         let constraint = |edge: Edge| match edge.kind {
             Kind::Ww => older.get(&(edge.from, edge.to)).copied(),
             _ => None,

@@ -60,11 +60,13 @@ pub(crate) fn each_constraint(
     if scope.transitive {
         return Causal::new(index, order, scope.session).run(should_stop, emit);
     }
+
     let mut last: FxHashMap<(i64, u32), Version> = FxHashMap::default();
     for (at, &reader) in order.iter().enumerate() {
         if at % POLL_INTERVAL == 0 && should_stop() {
             return ControlFlow::Break(());
         }
+
         let reads = index.reads.of(reader);
         for writer in reads.iter().filter_map(|read| index.writer(read.version)) {
             each_common(
@@ -78,6 +80,7 @@ pub(crate) fn each_constraint(
                 },
             )?;
         }
+
         if !scope.session {
             continue;
         }
@@ -89,6 +92,7 @@ pub(crate) fn each_constraint(
                 emit(Constraint { reader, read, other })?;
             }
         }
+
         if index.record.transactions[reader as usize].status == Status::Committed {
             let writes = index.writes.of(reader).iter();
             last.extend(writes.map(|write| ((process, write.key), write.version)));
@@ -172,6 +176,7 @@ impl<'a> Causal<'a> {
                 }
             };
         }
+
         let written = order.iter().flat_map(|one| {
             let (chain, position) = positions[*one as usize];
             let write = move |write: &Access| Written {
@@ -184,6 +189,7 @@ impl<'a> Causal<'a> {
         });
         let mut written: Vec<Written> = written.collect();
         written.sort_unstable();
+
         let keys = 0..=index.record.keys.len() as u32;
         let begins = keys.map(|key| written.partition_point(|write| write.key < key) as u32);
         let begins = begins.collect();
@@ -266,10 +272,12 @@ impl<'a> Causal<'a> {
                 true => emit(it),
                 false => ControlFlow::Continue(()),
             };
+
         let mut clocks: Vec<Clock> = vec![[0; GROUP]; index.took_effect.len()];
         // By element: the clock that a read of the list up to that element inherits.
         let lists = if index.list_order.is_some() { index.record.elements.len() } else { 0 };
         let mut lists: Vec<Clock> = vec![[0; GROUP]; lists];
+
         for (first, horizon) in (0_u32..).step_by(GROUP).zip(self.horizons(bound)) {
             let visited =
                 self.order.get(self.heads[first as usize]..horizon as usize).unwrap_or(&[]);
@@ -277,6 +285,7 @@ impl<'a> Causal<'a> {
                 if at % POLL_INTERVAL == 0 && should_stop() {
                     return ControlFlow::Break(());
                 }
+
                 let mut clock = [0; GROUP];
                 if let Some(before) = index.before[one as usize].filter(|_| self.with_sessions) {
                     join(&mut clock, &self.clock_including(&clocks, before, first));
@@ -291,6 +300,7 @@ impl<'a> Causal<'a> {
                     }
                 }
                 clocks[one as usize] = clock;
+
                 if let Some(list_order) = &index.list_order {
                     let itself = self.clock_including(&clocks, one, first);
                     for element in index.elements_of(one) {
@@ -300,10 +310,12 @@ impl<'a> Causal<'a> {
                         lists[element as usize] = list;
                     }
                 }
+
                 for &read in index.reads.of(one) {
                     self.constrain_read(one, read, first, &clocks, emit)?;
                 }
             }
+
             for &one in visited {
                 clocks[one as usize] = [0; GROUP];
                 index.elements_of(one).for_each(|element| lists[element as usize] = [0; GROUP]);
@@ -376,9 +388,11 @@ pub(crate) fn path(index: &AccessIndex<'_>, scope: Scope, from: u32, to: u32) ->
             < index.record.transactions[later as usize].began;
         scope.session && process(earlier) == process(later) && did_before
     };
+
     let mut next: FxHashMap<u32, Edge> = FxHashMap::default();
     let mut elements: FxHashSet<Version> = FxHashSet::default();
     let mut open = VecDeque::from([to]);
+
     while let Some(one) = open.pop_front() {
         let mut visible = Vec::new();
         if is_session(from, one) {
@@ -399,11 +413,13 @@ pub(crate) fn path(index: &AccessIndex<'_>, scope: Scope, from: u32, to: u32) ->
         if scope.transitive && scope.session {
             visible.extend(index.before[one as usize].map(|before| (before, Kind::Process)));
         }
+
         for (earlier, kind) in visible {
             if earlier == to || next.contains_key(&earlier) {
                 continue;
             }
             next.insert(earlier, Edge { from: earlier, to: one, kind });
+
             if earlier == from {
                 let mut path: Vec<Edge> = Vec::new();
                 let mut at = from;
@@ -420,6 +436,7 @@ pub(crate) fn path(index: &AccessIndex<'_>, scope: Scope, from: u32, to: u32) ->
                 }
                 return path;
             }
+
             if scope.transitive {
                 open.push_back(earlier);
             }

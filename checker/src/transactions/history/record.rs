@@ -258,6 +258,7 @@ impl Record {
                 self.open(*line, *process, Invoked::Plain(invoked))?;
                 continue;
             }
+
             let open = self.close(*line, *process, *kind)?;
             let completed = || steps.iter().map(argument);
             match open.steps {
@@ -268,6 +269,7 @@ impl Record {
                 }
                 _ => open.expect(&as_value(completed()), *line, *process)?,
             }
+
             for step in steps {
                 let read = match *step {
                     PlainStep::Read { length, .. } => items.split_off(..length as usize),
@@ -374,6 +376,7 @@ impl Record {
         {
             return Err(TransactionError::HasKey { line, key: key.clone() });
         }
+
         let no_transaction = || TransactionError::NoTransaction { line, found: value.clone() };
         for step in value.as_list().ok_or_else(no_transaction)? {
             let wanted = match self.has_registers {
@@ -386,6 +389,7 @@ impl Record {
                 Some([name, key, value]) => (name, key, value),
                 _ => return Err(no_step()),
             };
+
             let key = self.codes.of(key);
             match name.as_name() {
                 Some("w" | "write") if self.has_registers => {

@@ -94,6 +94,7 @@ impl Definition {
         use Visibility::{Atomic, Incremental};
         let committed = |visibility| Definition { visibility, ..COMMITTED };
         let atomic = |acyclic, visibility| Definition { acyclic, visibility, ..READ_ATOMIC };
+
         match level {
             Isolation::Level(level) => Definition::of_level(level),
             Isolation::ReadAtomic => READ_ATOMIC,

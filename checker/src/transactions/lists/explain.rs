@@ -18,6 +18,7 @@ pub(crate) fn of(lists: &Lists<'_>, edge: Edge) -> Option<(Reason, Option<u32>)>
             _ => None,
         })
     };
+
     match kind {
         Kind::Ww => {
             let position = |element: u32| lists.positions[element as usize];
@@ -41,6 +42,7 @@ pub(crate) fn of(lists: &Lists<'_>, edge: Edge) -> Option<(Reason, Option<u32>)>
             };
             appends(to).find_map(wrote).or_else(|| appends(to).find_map(came_first))
         }
+
         Kind::Wr => record.steps_of(to).iter().find_map(|step| {
             let Step::Read { key, length, branch } = *step else { return None };
             let known = &record.keys[key as usize];
@@ -49,6 +51,7 @@ pub(crate) fn of(lists: &Lists<'_>, edge: Edge) -> Option<(Reason, Option<u32>)>
             let written = written.find(|it| is_usable(record, **it) && lists.writer(**it) == from);
             Some((Reason::WasRead { key: name(key), value: value(*written?) }, None))
         }),
+
         Kind::Rw => record.steps_of(from).iter().find_map(|step| {
             let Step::Read { key, length, branch } = *step else { return None };
             lists.orders[key as usize].count(length, branch)?;
@@ -61,6 +64,7 @@ pub(crate) fn of(lists: &Lists<'_>, edge: Edge) -> Option<(Reason, Option<u32>)>
             let reason = Reason::DidNotSee { key: name(key), value: value(missing) };
             Some((reason, if is_known { None } else { lists.reader_of(to) }))
         }),
+
         Kind::Process => Some((Reason::SameProcess, None)),
         Kind::RealTime => Some((Reason::EndedBefore, None)),
         Kind::Virtual => None,

@@ -78,6 +78,7 @@ impl<'a> Lists<'a> {
         let mut took_effect: Vec<bool> =
             record.transactions.iter().map(|one| one.status == Status::Committed).collect();
         let mut orders = Vec::with_capacity(record.keys.len());
+
         for key in &record.keys {
             let longest = key.branches().max_by_key(|(branch, at)| {
                 // The first branch wins a tie.
@@ -87,11 +88,13 @@ impl<'a> Lists<'a> {
                 orders.push(Order::default());
                 continue;
             };
+
             let shares = |other: &Branch| {
                 let same = other.list.iter().zip(&longest.list).take_while(|(a, b)| a == b);
                 same.count() as u32
             };
             let shared = key.branches().map(|(branch, _)| shares(branch)).collect();
+
             let mut elements = Vec::with_capacity(longest.list.len());
             let mut counts: Option<Vec<u32>> = None;
             let (mut aborted, mut garbage, mut repeated) = (None, None, None);
@@ -105,6 +108,7 @@ impl<'a> Lists<'a> {
                         elements.push(element);
                     }
                 }
+
                 let anomaly = match element {
                     None if key.initial.get(position) == Some(code) => None,
                     None => Some(&mut garbage),
@@ -115,6 +119,7 @@ impl<'a> Lists<'a> {
                 if let Some(anomaly) = anomaly {
                     anomaly.get_or_insert(position as u32);
                 }
+
                 if elements.len() <= position && counts.is_none() {
                     // All earlier elements were usable.
                     counts = Some((0..=position as u32).collect::<Vec<u32>>());
@@ -123,6 +128,7 @@ impl<'a> Lists<'a> {
                     counts.push(elements.len() as u32);
                 }
             }
+
             orders.push(Order {
                 branch,
                 elements,
@@ -134,6 +140,7 @@ impl<'a> Lists<'a> {
                 ..Order::default()
             });
         }
+
         let mut lists = Lists {
             record,
             positions,
@@ -242,6 +249,7 @@ impl<'a> Lists<'a> {
                 }
             }
         }
+
         for order in &self.orders {
             if let Some(last) = order.elements.last() {
                 self.before_unread(self.writer(*last), order, Kind::Ww, emit);
@@ -249,6 +257,7 @@ impl<'a> Lists<'a> {
             if order.unread.len() < 2 {
                 continue;
             }
+
             // There is a virtual node for each suffix and each prefix of `unread`. A writer in
             // `unread` can then reach all the others with two edges.
             let count = order.unread.len() as Node;

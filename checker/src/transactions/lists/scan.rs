@@ -35,6 +35,7 @@ pub(crate) fn find(lists: &Lists<'_>) -> Vec<Occurrence> {
     let mut report = |occurrence: Occurrence| {
         first[occurrence.anomaly as usize].get_or_insert(occurrence);
     };
+
     let mut state = vec![KeyState::new(u32::MAX); record.keys.len()];
     for transaction in 0..record.transactions.len() as u32 {
         if record.transactions[transaction as usize].status != Status::Committed {
@@ -46,6 +47,7 @@ pub(crate) fn find(lists: &Lists<'_>) -> Vec<Occurrence> {
             if state.transaction != transaction {
                 *state = KeyState::new(transaction);
             }
+
             let base = |anomaly| Occurrence::new(anomaly, key, transaction);
             match *step {
                 Step::Append { element, .. } => {
@@ -58,11 +60,13 @@ pub(crate) fn find(lists: &Lists<'_>) -> Vec<Occurrence> {
                     state.appended += 1;
                     state.last = position;
                 }
+
                 Step::Read { length, branch, .. } => {
                     check_read(lists, transaction, key, length, branch, &mut report);
                     if lists.orders[key as usize].count(length, branch).is_none() {
                         continue;
                     }
+
                     let own = state.appended;
                     let ends_with_own = own == 0 || state.is_contiguous && state.last + 1 == length;
                     let is_same = state.read.is_none_or(|read| read + own == length);
@@ -76,6 +80,7 @@ pub(crate) fn find(lists: &Lists<'_>) -> Vec<Occurrence> {
             }
         }
     }
+
     check_keys(lists, &mut report);
     first.into_iter().flatten().collect()
 }
@@ -133,6 +138,7 @@ fn check_read(
     if branch == NO_BRANCH {
         return;
     }
+
     let known = &record.keys[key as usize];
     let list = known.branch(branch).map_or(&[][..], |it| &it.list[..length as usize]);
     if !list.starts_with(&known.initial) {
@@ -141,6 +147,7 @@ fn check_read(
     if list.is_empty() {
         return;
     }
+
     let (aborted, garbage) = match order.count(length, branch) {
         Some(_) => {
             let within = |position: Option<u32>| position.filter(|position| *position < length);
@@ -156,6 +163,7 @@ fn check_read(
             (find(&is_aborted), find(&|it| it.is_none()))
         }
     };
+
     if let Some(position) = garbage {
         report(Occurrence { value: Some(list[position as usize]), ..base(Anomaly::GarbageRead) });
     }
@@ -164,6 +172,7 @@ fn check_read(
         let other = Some(lists.writer(element));
         report(Occurrence { other, element: Some(element), ..base(Anomaly::G1a) });
     }
+
     if let Some(element) = at(length - 1) {
         let last = record.elements[element as usize];
         let is_other = last.transaction != transaction && !last.is_ambiguous;

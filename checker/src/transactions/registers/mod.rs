@@ -101,6 +101,7 @@ impl Registers<'_> {
                 last.insert(one.process, to);
             }
         }
+
         if dependencies < Dependencies::Snapshots {
             return;
         }
@@ -113,6 +114,7 @@ impl Registers<'_> {
                 }
             }
         }
+
         self.infer(order, &mut |older, newer, basis| match (basis, self.writer(newer)) {
             (Basis::Overwritten { reader }, Some(to)) => {
                 emit(Edge { from: reader, to, kind: Kind::Rw })
@@ -134,6 +136,7 @@ impl Registers<'_> {
                 }
             }))
         };
+
         let may_have_happened =
             |one: &u32| record.transactions[*one as usize].status != Status::Aborted;
         let mut numbers: Vec<u32> =
@@ -157,6 +160,7 @@ impl Registers<'_> {
             }
         });
         let history = History::from_operations(operations.collect());
+
         // The checker polls every few thousand steps.
         let polls = AtomicU32::new(0);
         let is_over = || should_stop() || polls.fetch_add(1, Ordering::Relaxed) > SEARCH_POLLS_MAX;
@@ -165,6 +169,7 @@ impl Registers<'_> {
             Value::list([record.codes.value(known.code), record.value(key, self.first(key))])
         });
         let model = ModelSpec { kind: ModelKind::MultiRegister, init: Some(Value::list(initial)) };
+
         match crate::check(&history, &model, &budget) {
             Ok(Verdict::Valid(_)) => Resolution::Holds,
             Ok(Verdict::Violation(found)) => {
@@ -194,6 +199,7 @@ impl Versions for Registers<'_> {
         let mut report = |occurrence: Occurrence| {
             first[occurrence.anomaly as usize].get_or_insert(occurrence);
         };
+
         // By key: the value that the transaction last wrote or read, and whether that access was a
         // read.
         let mut expected: FxHashMap<u32, (u64, bool)> = FxHashMap::default();
@@ -201,6 +207,7 @@ impl Versions for Registers<'_> {
             if record.transactions[transaction as usize].status != Status::Committed {
                 continue;
             }
+
             expected.clear();
             let mut last_written = None;
             for step in record.steps_of(transaction) {
@@ -223,6 +230,7 @@ impl Versions for Registers<'_> {
                             element,
                             value,
                         };
+
                         let is_known = expected.get(&key);
                         let is_own = element.is_some() && other.is_none();
                         if let Some((known, is_read)) = is_known
@@ -234,11 +242,13 @@ impl Versions for Registers<'_> {
                                 Anomaly::Internal
                             }));
                         }
+
                         let is_unique = |it: u32| !record.elements[it as usize].is_ambiguous;
                         if is_own && element > last_written && element.is_some_and(is_unique) {
                             report(occurrence(Anomaly::FutureRead));
                         }
                         expected.insert(key, (code, true));
+
                         match element.map(|element| record.elements[element as usize]) {
                             None if record.keys[key as usize].initial != [code] => {
                                 report(occurrence(Anomaly::GarbageRead))
@@ -258,6 +268,7 @@ impl Versions for Registers<'_> {
                 }
             }
         }
+
         // A fuzzy read is an internal anomaly, too.
         if let Some(fuzzy) = first[Anomaly::FuzzyRead as usize] {
             first[Anomaly::Internal as usize]

@@ -152,11 +152,13 @@ pub(crate) fn serial(registers: &Registers<'_>, graph: &Graph, order: Order) -> 
         (0..registers.versions() as Version).map(|it| registers.readers(it).len() as u32).collect();
     let mut for_version: Vec<Vec<u32>> = vec![Vec::new(); registers.versions()];
     let mut for_key = vec![BinaryHeap::new(); keys as usize];
+
     let priorities = priorities(registers);
     let ranked = |one: u32| Reverse((priorities[one as usize], one));
     let mut ready: BinaryHeap<Candidate> =
         frontier.begin(registers).into_iter().map(|one| (ranked(one), None)).collect();
     let mut left = registers.transactions().count();
+
     while let Some((Reverse((_, one)), woken_by)) = ready.pop() {
         let reads = registers.reads(one);
         let is_not_current = |read: &&Access| current[read.key as usize] != read.version;
@@ -167,6 +169,7 @@ pub(crate) fn serial(registers: &Registers<'_>, graph: &Graph, order: Order) -> 
             others > u32::from(is_update(write.key))
         };
         let needed = registers.writes(one).iter().find(is_needed);
+
         if premature.is_some() || needed.is_some() {
             let blocked_on = match (premature, needed) {
                 (Some(read), _) => {
@@ -185,6 +188,7 @@ pub(crate) fn serial(registers: &Registers<'_>, graph: &Graph, order: Order) -> 
             }
             continue;
         }
+
         left -= 1;
         for read in reads {
             readers[read.version as usize] -= 1;
@@ -194,6 +198,7 @@ pub(crate) fn serial(registers: &Registers<'_>, graph: &Graph, order: Order) -> 
             let waiting = std::mem::take(&mut for_version[write.version as usize]);
             ready.extend(waiting.into_iter().map(|one| (ranked(one), None)));
         }
+
         for access in reads.iter().chain(registers.writes(one)) {
             let next = for_key[access.key as usize].pop();
             ready.extend(next.map(|next| (next, Some(access.key))));
@@ -212,6 +217,7 @@ pub(crate) fn snapshots(registers: &Registers<'_>, graph: &Graph, class: CycleCl
     let mut frontier = Frontier::new(registers, graph, reads, class.1);
     let mut ready: ByEnd =
         frontier.begin(registers).into_iter().map(|one| by_end(registers, one)).collect();
+
     let mut positions = vec![u32::MAX; registers.took_effect.len()];
     let mut commits = Vec::new();
     while let Some(Reverse((_, one))) = ready.pop() {
@@ -223,6 +229,7 @@ pub(crate) fn snapshots(registers: &Registers<'_>, graph: &Graph, class: CycleCl
     if commits.len() != registers.transactions().count() {
         return false;
     }
+
     // By version: the position of the commit that wrote it (`written`), of the commit that
     // overwrote it (`replaced`), and of the commit that wrote its predecessor (`replaces`).
     let mut written = vec![0_u32; registers.versions()];
@@ -237,6 +244,7 @@ pub(crate) fn snapshots(registers: &Registers<'_>, graph: &Graph, class: CycleCl
             replaces[write.version as usize] = written[before as usize];
         }
     }
+
     let floors = SnapshotFloors::new(registers, graph, &positions, class.1);
     (1..).zip(&commits).all(|(position, one)| {
         let reads = registers.reads(*one).iter();
