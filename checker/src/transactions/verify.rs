@@ -58,7 +58,8 @@ pub fn check_cycle(finding: &Finding) -> Result<(), String> {
     let supposed = check_reasons(finding)?;
     let opposite = finding.otherwise.as_deref().map(check_reasons).transpose()?;
     match (&supposed[..], opposite.as_deref()) {
-        ([], None) => Ok(()),
+        // A cycle without assumptions is a proof by itself.
+        ([], _) | (_, Some([])) => Ok(()),
         ([(one, other)], Some([(from, to)])) if (from, to) == (other, one) => Ok(()),
         _ => Err("it is assumed which of two transactions came first".to_owned()),
     }

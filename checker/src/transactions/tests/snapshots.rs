@@ -122,7 +122,7 @@ fn draw(seed: u64) -> Draw {
 
 #[test]
 fn unread_appends_agree_with_brute_force() {
-    let (open, histories) = compare(Keys::Lists, 2_000, |_, draw| {
+    let (open, histories) = compare(Keys::Lists, 10_000, |_, draw| {
         let small = Store { transactions: 6, clients: 4, keys: KEYS, length: usize::MAX, ..USUAL };
         Store { indeterminate: 25, missed: 30, ..small }.history(draw)
     });
