@@ -15,7 +15,8 @@ const MARGIN: f64 = 130.0;
 
 /// The graph and the list of steps. Step n leads from transaction n to its successor.
 pub fn picture(steps: &[String], edges: &[String]) -> Markup {
-    let count = steps.len();
+    // The steps after the last edge explain its version orders.
+    let count = if edges.is_empty() { steps.len() } else { edges.len() };
     let radius = (count as f64 * 16.0).max(70.0);
     let middle = radius + RADIUS_NODE + 16.0;
     let place = |at: usize| {
@@ -80,5 +81,16 @@ fn arrow(from: (f64, f64), to: (f64, f64), text: &str) -> Markup {
     html! {
         path .arrow d=(path) marker-end="url(#arrow)" {}
         text .step x=(format!("{:.1}", label.0)) y=(format!("{:.1}", label.1)) text-anchor=(anchor) { (text) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_witness_is_no_node_of_the_cycle() {
+        let steps = ["a", "b", "witness"].map(String::from);
+        assert_eq!(picture(&steps, &steps[..2]).0.matches("<circle").count(), 2);
     }
 }
