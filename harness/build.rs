@@ -36,7 +36,27 @@ fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed=src/system/built_in.rs");
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
     compile_sdk_library(&out)?;
+    let reflog = reflog().map_or("&[]".to_owned(), |path| format!("include_bytes!({path:?})"));
+    fs::write(out.join("reflog.rs"), reflog)?;
     fs::write(out.join("files_in.rs"), code + "}\n")
+}
+
+/// The reflog of the checkout's `HEAD`. Only `main.rs` includes it: if this script watched it, each
+/// commit would rebuild the library.
+fn reflog() -> Option<PathBuf> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent()?;
+    let dot_git = root.join(".git");
+    // The second path exists as long as the repository does, and no commit changes it.
+    let (git_dir, constant) = match fs::read_to_string(&dot_git) {
+        Ok(link) => (root.join(link.strip_prefix("gitdir: ")?.trim_end()), "commondir"),
+        Err(_) => (dot_git, "description"),
+    };
+
+    let (reflog, constant) = (git_dir.join("logs/HEAD"), git_dir.join(constant));
+    (reflog.is_file() && constant.is_file()).then(|| {
+        println!("cargo::rerun-if-changed={}", constant.display());
+        reflog
+    })
 }
 
 /// Ignores `CFLAGS`, because the library is loaded into other people's programs.

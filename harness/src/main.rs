@@ -20,6 +20,9 @@ const HELPERS: &[fn() -> Option<ExitCode>] = &[
     programs::line_client::run_if_asked,
 ];
 
+/// `build.rs` writes the expression that includes the reflog.
+const REFLOG: &[u8] = include!(concat!(env!("OUT_DIR"), "/reflog.rs"));
+
 fn main() -> ExitCode {
     // Some helpers fork and unshare, so they must run before any thread is spawned.
     if let Some(code) = HELPERS.iter().find_map(|run_if_asked| run_if_asked()) {
@@ -28,6 +31,8 @@ fn main() -> ExitCode {
     if std::env::args_os().nth(1).is_some_and(|argument| argument == REFERENCE_NODE) {
         return whitewater_raft::program::main(std::env::args_os().skip(1));
     }
+
+    host::release::set_commit(const { host::release::last_commit(REFLOG) });
     driver::storage::fail_writes_beyond_size_limit();
     cli::main()
 }

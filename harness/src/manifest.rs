@@ -53,6 +53,12 @@ pub struct Manifest {
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Internal {
+    /// The commit of whitewater, if it was known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<String>,
+    /// The version of the schedule; absent in old runs, and in their replays.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<u32>,
     /// The type of the clients' keys; absent in old runs, which used strings.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<Keys>,

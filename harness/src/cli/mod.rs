@@ -56,7 +56,7 @@ const REBUILD: &str = "rebuild";
 
 /// Fault-injection testing for Raft and other replicated systems.
 #[derive(Parser)]
-#[command(name = "whitewater", version, after_long_help = help::program())]
+#[command(name = "whitewater", version = crate::host::release::name(), after_long_help = help::program())]
 struct Arguments {
     #[command(subcommand)]
     command: Command,

@@ -11,6 +11,7 @@ pub(crate) mod machine;
 pub(crate) mod netns;
 pub(crate) mod output_file;
 pub(crate) mod panics;
+pub mod release;
 pub(crate) mod scratch;
 pub(crate) mod shell;
 pub mod stop_signal;

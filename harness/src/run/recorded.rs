@@ -21,6 +21,13 @@ impl Prepared {
         self
     }
 
+    /// The version of the schedule that runs follow; `None` if quirks change it.
+    pub fn schedule_version(&self) -> Option<u32> {
+        let Quirks { host_paths, host_mounts, short_recovery, .. } = self.quirks;
+        let is_old = short_recovery || self.backend().is_traced() && (host_paths || host_mounts);
+        (!is_old).then_some(crate::host::release::SCHEDULE)
+    }
+
     /// Makes seeds draw as they did for a recorded run. Keys have the recorded type, options that
     /// were added since keep their defaults, and stalls are drawn only if the recorded run could
     /// draw them.

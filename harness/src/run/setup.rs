@@ -12,7 +12,7 @@ use workloads::generator::Generators;
 use super::Prepared;
 use crate::driver::Launcher;
 use crate::host::environment::BASIC;
-use crate::host::machine;
+use crate::host::{machine, release};
 use crate::judge::note_parts;
 use crate::manifest::Manifest;
 use crate::nemesis::stall;
@@ -156,7 +156,7 @@ impl Prepared {
             nodes: nodes.to_vec(),
             subnet,
             versions: Versions {
-                whitewater: env!("CARGO_PKG_VERSION").to_owned(),
+                whitewater: release::VERSION.to_owned(),
                 system: describe.map(|describe| describe.version.clone()),
                 protocol: describe.map(|describe| describe.protocol),
             },
@@ -197,6 +197,8 @@ impl Prepared {
             manifest.internal.hides_computer = !self.quirks.host_mounts;
         }
 
+        manifest.internal.commit = release::commit().map(str::to_owned);
+        manifest.internal.schedule = self.schedule_version();
         manifest.internal.changed_options = self.changed_options(seed);
         manifest.internal.known_bugs = self.known_bugs().map(Into::into).collect();
         manifest.internal.draws_stalls = self.draws(|name| name == stall::KIND.name);

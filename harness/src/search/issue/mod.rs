@@ -161,7 +161,7 @@ impl Issue {
              <details><summary>bug.toml</summary>\n\n{}\n</details>\n",
             self.text,
             trials.sentences(),
-            env!("CARGO_PKG_VERSION"),
+            crate::host::release::name(),
             code("whitewater run bug.toml"),
             terms.unwrap_or_default(),
             block("toml", &[toml]),

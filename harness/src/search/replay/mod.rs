@@ -20,6 +20,7 @@ use super::frontend::{Frontend, usage};
 use super::launcher::Launcher;
 use super::shrink::explicit;
 use crate::driver::{DIGEST_FORMAT, digest_format};
+use crate::host::release;
 use crate::judge;
 use crate::manifest::Manifest;
 use crate::run::{Finished, Prepared, UsageError};
@@ -127,24 +128,14 @@ fn with_recorded_version(name: &str, manifest: &Manifest) -> String {
 /// Describes the changes since the run was recorded.
 fn changes(manifest: &Manifest, is_deterministic: bool) -> Vec<String> {
     let mut notes = Vec::new();
-    let now = env!("CARGO_PKG_VERSION");
-    if manifest.versions.whitewater != now {
+    let then = release::name_of(&manifest.versions.whitewater, manifest.internal.commit.as_deref());
+    let now = release::name();
+    if then != now || manifest.internal.schedule.is_some_and(|it| it != release::SCHEDULE) {
         notes.push(format!(
-            "the run was recorded by version {}, this is {now}: the replay may diverge",
-            manifest.versions.whitewater
+            "the run was recorded by version {then}, this is {now}: the replay may diverge"
         ));
     }
-    let program = std::env::current_exe().ok().and_then(|path| file_digest(&path).ok());
-    let is_other_build =
-        program.is_some_and(|now| manifest.binaries.get("whitewater").is_some_and(|it| *it != now));
-    let draws_faults = manifest.scenario.faults.iter().any(|name| name != "none");
-    if manifest.versions.whitewater == now && is_other_build && draws_faults {
-        notes.push(
-            "the run was recorded by another build of whitewater: if the fault catalogue changed, \
-             the seed gives a different schedule"
-                .to_owned(),
-        );
-    }
+
     if is_deterministic && manifest.digest.is_empty() {
         notes.push("the run has no digest: comparing its records".to_owned());
     }
