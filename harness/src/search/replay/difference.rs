@@ -7,6 +7,7 @@ use results::{Error, RunDir, compressed};
 use serde_json::Value as Json;
 
 use crate::manifest::Manifest;
+use crate::search::without_empty_fields;
 
 /// The first line at which a replay differs from the recorded run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +44,14 @@ pub fn first_difference(
 
     let (faults, history) = (recorded.faults(), recorded.history());
     let lines_of_both = |one: &Path, other: &Path| Ok::<_, Error>((lines(one)?, lines(other)?));
-    let (one, other) = lines_of_both(&faults, &now.faults())?;
+    let (one, mut other) = lines_of_both(&faults, &now.faults())?;
+    // Versions differ in whether they write a fault's empty fields.
+    for (recorded, now) in one.iter().zip(&mut other) {
+        let meaning = |line| serde_json::from_str(line).ok().map(without_empty_fields);
+        if meaning(recorded).is_some_and(|it| Some(it) == meaning(now)) {
+            now.clone_from(recorded);
+        }
+    }
     compare("faults".into(), faults, one, other);
     let (one, other) = lines_of_both(&history, &now.history())?;
     compare("history".into(), history, one, other);
@@ -98,7 +106,7 @@ fn difference(
     recorded: &[String],
     now: &[String],
 ) -> Option<Difference> {
-    let same = recorded.iter().zip(now).take_while(|(one, other)| one == other).count();
+    let same = recorded.iter().zip(now).take_while(|(one, other)| is_same(one, other)).count();
     let (one, other) = (recorded.get(same), now.get(same));
     if one.is_none() && other.is_none() {
         return None;
@@ -106,6 +114,11 @@ fn difference(
     let time = [one, other].into_iter().flatten().filter_map(|line| time_of(line)).min();
     let (line, recorded, now) = (same + 1, one.cloned(), other.cloned());
     Some(Difference { of, file, line, time, recorded, now })
+}
+
+/// Whether two lines are equal, apart from white space, escapes and the order of keys.
+fn is_same(one: &str, other: &str) -> bool {
+    one == other || one.parse::<Json>().is_ok_and(|one| other.parse().ok() == Some(one))
 }
 
 fn time_of(line: &str) -> Option<u64> {
