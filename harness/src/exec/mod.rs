@@ -112,6 +112,7 @@ impl Setup<'_> {
         machine.begin_at(self.begins_ns);
         machine.align_stacks();
         machine.hide_computer();
+        machine.pass_descriptors();
         machine.delay_syncs();
         machine.limit_delays(self.max_stall.as_nanos().try_into().unwrap_or(u64::MAX));
         if self.keeps_journal {

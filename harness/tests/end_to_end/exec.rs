@@ -41,6 +41,8 @@ fn a_command_keeps_its_streams_environment_directory_and_exit_code() {
     );
     let merged = shell(&scene, &format!("{line} 2>&1")).finish();
     assert!(merged.stdout.starts_with("out\nerr\n50000\n"), "{merged}");
+    shell(&scene, "echo in >in; whitewater exec --seed 1 sh -c 'cat <&7 >&3' 3>log 7<in").finish();
+    assert_eq!(std::fs::read_to_string(scene.path("log")).unwrap(), "in\n");
     // This stdin never reaches EOF.
     shell(&scene, "mkfifo fifo; whitewater exec --seed 1 true <>fifo").finish().expect(VALID);
     shell(&scene, "whitewater exec --seed 1 sh -c 'kill $$'").finish().expect(143);

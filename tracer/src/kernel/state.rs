@@ -75,6 +75,7 @@ pub(crate) struct Kernel {
     pub(crate) has_fifos: bool,
     pub(crate) aligns_stacks: bool,
     pub(crate) hides_computer: bool,
+    pub(crate) passes_descriptors: bool,
     pub(crate) caveats: Vec<Caveat>,
     /// The first caveat about a busy loop.
     pub(crate) busy_loop: Option<Caveat>,
@@ -122,6 +123,7 @@ impl Kernel {
             has_fifos: false,
             aligns_stacks: false,
             hides_computer: false,
+            passes_descriptors: false,
             caveats: Vec::new(),
             busy_loop: None,
             is_page_ahead: false,

@@ -45,6 +45,16 @@ const DATAGRAMS: &str = "datagrams";
 /// The helper argument, in place of `RLIMIT_NOFILE`, with which a program inherits nothing from the
 /// tracer's parent.
 const ISOLATED: &str = "isolated";
+/// Like [`ISOLATED`], but descriptors are inherited.
+const DESCRIPTORS: &str = "descriptors";
+
+/// The state that a program inherits from the tracer's parent.
+#[derive(Clone, Copy)]
+pub(crate) enum Inherited {
+    Everything,
+    Descriptors,
+    Nothing,
+}
 
 /// Placeholder for an absent argument. A test binary would treat an empty one as a filter that
 /// matches all tests.
@@ -70,7 +80,7 @@ pub(crate) fn launch(
     folder: &Path,
     root: &Path,
     image: Option<&Rootfs>,
-    is_isolated: bool,
+    inherited: Inherited,
     program: Program,
 ) -> Result<Launched, TraceError> {
     let name = program.command.first().cloned().unwrap_or_default();
@@ -83,7 +93,11 @@ pub(crate) fn launch(
     let [input, output, errors] = program.descriptors.map(Stdio::from);
     let mut helper = Command::new("/proc/self/exe");
     helper.arg(SUBCOMMAND).arg(std::process::id().to_string());
-    helper.arg(if is_isolated { ISOLATED.to_owned() } else { open_files::raise().to_string() });
+    helper.arg(match inherited {
+        Inherited::Everything => open_files::raise().to_string(),
+        Inherited::Descriptors => DESCRIPTORS.to_owned(),
+        Inherited::Nothing => ISOLATED.to_owned(),
+    });
     helper.arg(if program.datagrams { DATAGRAMS } else { ABSENT });
     let root = if image.is_some() { ABSENT.as_ref() } else { root };
     helper.arg(address.to_string()).arg(hostname).arg(folder).arg(root).arg(&program.directory);
@@ -217,7 +231,7 @@ fn exit_now(status: i32) -> ! {
 struct HelperArgs<'a> {
     /// The tracer's PID.
     tracer: &'a CString,
-    /// `RLIMIT_NOFILE`, or [`ISOLATED`].
+    /// `RLIMIT_NOFILE`, [`ISOLATED`] or [`DESCRIPTORS`].
     open_files: &'a CString,
     /// [`DATAGRAMS`] or [`ABSENT`].
     datagrams: &'a CString,
@@ -268,7 +282,10 @@ fn exec_in_namespaces(
     fixed.and_then(personality::set).map_err(failed("disable ASLR"))?;
     let is_isolated = args.open_files.as_bytes() == ISOLATED.as_bytes();
     if is_isolated {
-        drop_inherited_state(command).map_err(failed("reset the inherited state"))?;
+        close_inherited(command);
+    }
+    if is_isolated || args.open_files.as_bytes() == DESCRIPTORS.as_bytes() {
+        drop_inherited_state().map_err(failed("reset the inherited state"))?;
     } else {
         let limit = args.open_files.to_string_lossy().parse();
         let limit = limit.map_err(|_| "invalid RLIMIT_NOFILE")?;
@@ -324,19 +341,18 @@ fn exec_in_namespaces(
     execvp(program, command).map_err(failed(&format!("start {}", program.to_string_lossy())))
 }
 
-/// Removes what differs between a terminal, a script and a CI job: leaked descriptors, which shift
-/// the numbers of all others, ignored signals, and `RLIMIT_NOFILE`.
-fn drop_inherited_state(command: &[CString]) -> nix::Result<()> {
+/// Removes what differs between a terminal, a script and a CI job: ignored signals, and
+/// `RLIMIT_NOFILE`.
+fn drop_inherited_state() -> nix::Result<()> {
     for number in Signal::iterator().filter(|it| ![Signal::SIGKILL, Signal::SIGSTOP].contains(it)) {
         // SAFETY: the action is not a handler.
         unsafe { signal(number, SigHandler::SigDfl) }?;
     }
-    close_inherited(command);
     open_files::fix()
 }
 
-/// Closes the descriptors above stderr, except those that the command names as `/dev/fd/N`. Does
-/// nothing while another thread could use them.
+/// Closes the descriptors above stderr, except those that the command names as `/dev/fd/N`. A
+/// leaked one would shift the numbers of all others. Does nothing while there are other threads.
 ///
 /// Close-on-exec would not hide them: PID 1 never execs, and `FDSize` in `/proc/PID/status` shows
 /// the highest descriptor that was open at the fork.

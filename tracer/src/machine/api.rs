@@ -23,6 +23,7 @@ use crate::kernel::caveat::Caveat;
 use crate::kernel::digest::hash;
 use crate::kernel::journal::Journal;
 use crate::kernel::state::{HostState, Kernel};
+use crate::launch::helper::Inherited;
 use crate::launch::helper::launch;
 use crate::launch::spawn::block_spawns;
 use crate::launch::{open_files, root};
@@ -173,9 +174,12 @@ impl Machine {
         let HostState { name: hostname, address, .. } = &self.kernel.hosts[host];
         let streams = program.descriptors.iter().filter_map(|it| inode_of(it).ok()).collect();
         let root = self.roots.join(host.to_string());
-        let is_isolated = self.kernel.hides_computer;
-        let launched =
-            launch(hostname, *address, &self.folder, &root, image, is_isolated, program)?;
+        let inherited = match self.kernel.hides_computer {
+            false => Inherited::Everything,
+            true if self.kernel.passes_descriptors => Inherited::Descriptors,
+            true => Inherited::Nothing,
+        };
+        let launched = launch(hostname, *address, &self.folder, &root, image, inherited, program)?;
 
         let storage = image.map(|_| open_folders(launched.program, &own)).transpose()?;
         let inherited = mounted_devices("self");

@@ -28,6 +28,11 @@ impl Machine {
         self.kernel.hides_computer = true;
     }
 
+    /// Lets programs inherit this process's descriptors, despite [`Machine::hide_computer`].
+    pub fn pass_descriptors(&mut self) {
+        self.kernel.passes_descriptors = true;
+    }
+
     /// The directory that stands for `/sys`. It is written on first use.
     pub(super) fn fixed_sys(&self) -> Result<PathBuf, TraceError> {
         let sys = self.folder.join(root::SYSFS);
