@@ -165,7 +165,11 @@ impl List {
             let given = [defaults.keys(), scenario.keys(), flags.keys()].concat();
             let scenario = resolved(scenario).map_err(|why| format!("{name}: {why}"))?;
             let ignore = ignore.unwrap_or_else(|| self.ignore.clone());
-            let own = own_checks(&[Cell { name: String::new(), scenario: scenario.clone() }]);
+            let own = own_checks(&[Cell {
+                name: String::new(),
+                scenario: scenario.clone(),
+                given: None,
+            }]);
             let pattern = FailurePattern { shown_by, may_violate: Vec::new(), contains };
             let ignored = ignore.iter().map(Signature::check);
             if let Some(unknown) = pattern.checks().chain(ignored).find(|it| !is_check(it, &own)) {

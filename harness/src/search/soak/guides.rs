@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use results::{Error, Settings, write_atomically};
 
 use super::merge;
-use super::plan::Plan;
+use super::plan::{Cell, Plan};
 use crate::search::frontend::Frontend;
 use crate::search::guide::ledger::Coverage;
 use crate::search::guide::{Corpus, Guide, guided};
@@ -38,7 +38,7 @@ impl Guides {
         let guide = |cell: &usize| {
             let scenario = plan.scenario(*cell);
             let file = file_of(&plan.cells[*cell].scenario);
-            let corpus = inherit(&soaks, &file, frontend);
+            let corpus = inherit(&soaks, &plan.cells[*cell], frontend);
             (*cell, (file, Guide::new(plan.search_of(*cell), &scenario, corpus)))
         };
         let cells =
@@ -88,12 +88,20 @@ fn file_of(scenario: &Settings) -> PathBuf {
     format!("corpus/{:.16}.json", digest.to_hex().as_str()).into()
 }
 
-fn inherit(soaks: &[PathBuf], file: &Path, frontend: &dyn Frontend) -> Corpus {
+fn inherit(soaks: &[PathBuf], cell: &Cell, frontend: &dyn Frontend) -> Corpus {
     let (mut corpus, mut shards) = (Corpus::default(), BTreeSet::new());
+    let mut misses = Vec::new();
     for soak in soaks {
-        let path = soak.join(file);
-        let Ok(size) = path.metadata().map(|it| it.len()) else { continue };
         let Ok(plan) = Plan::read(&soak.join("plan.json")) else { continue };
+        let earlier = plan.cells.iter().filter(|it| cell.inherits(it));
+        let mut paths =
+            [cell].into_iter().chain(earlier).map(|it| soak.join(file_of(&it.scenario)));
+        let Some((size, path)) = paths.find_map(|it| Some((it.metadata().ok()?.len(), it))) else {
+            let others = plan.cells.iter().filter(|it| soak.join(file_of(&it.scenario)).exists());
+            misses.extend(others.map(|it| cell.differences(it)));
+            continue;
+        };
+
         let shard = (plan.shard.number, plan.shard.of);
         if shards.contains(&shard) {
             continue;
@@ -109,6 +117,11 @@ fn inherit(soaks: &[PathBuf], file: &Path, frontend: &dyn Frontend) -> Corpus {
             }
             Err(why) => frontend.note(&format!("ignoring the corpus {}: {why}", shown(&path))),
         }
+    }
+
+    if let Some(keys) = misses.into_iter().min_by_key(BTreeSet::len).filter(|_| shards.is_empty()) {
+        let (name, keys) = (&cell.name, Vec::from_iter(keys).join(", "));
+        frontend.note(&format!("{name}: starting a new corpus; the nearest one differs in {keys}"));
     }
     corpus
 }

@@ -136,6 +136,13 @@ impl Soak {
             .context("cannot read earlier soaks")?;
         let next = interrupted.iter().position(|it| !it.is_over && !fresh);
         let next = next.map(|next| interrupted.remove(next));
+        if let Some(Interrupted { store, .. }) = interrupted.first().filter(|_| next.is_none())
+            && let Some(keys) = changed_keys(store.plan(), &requested).filter(|_| !fresh)
+        {
+            frontend
+                .note(&format!("{} cannot continue: it differs in {keys}", shown(store.folder())));
+        }
+
         // The other interrupted soaks are not resumed, but their results must still be reported.
         let unreported = interrupted.into_iter().filter(|it| !it.is_reported);
         let earlier: Vec<(Store, Summary)> =
@@ -154,8 +161,13 @@ impl Soak {
         let guides = Guides::load(store.plan(), &corpus, frontend);
         let interrupts = Interrupts::listen(runtime, frontend);
         let plan = store.plan();
-        let with_stalls = |it: Prepared| it.with_stalls(plan.may_draw_stalls);
-        let prepared: Vec<Prepared> = prepared.into_iter().map(with_stalls).collect();
+        let as_planned = |(prepared, cell): (&Prepared, &Cell)| {
+            let mut prepared = prepared.for_scenario(cell.scenario.clone())?;
+            prepared.link_first_run_only();
+            anyhow::Ok(prepared.with_stalls(plan.may_draw_stalls))
+        };
+        let prepared: Vec<Prepared> =
+            prepared.iter().zip(&plan.cells).map(as_planned).collect::<Result<_, _>>()?;
 
         let now = machine::unix_ns() / 1_000_000;
         let left = plan.ends_unix_ms().zip(plan.length).map(|(end, length)| {
@@ -205,12 +217,22 @@ fn open(
             "resuming {folder}, which was interrupted after {runs}; --fresh starts a new soak"
         );
         frontend.note(&text);
+        if let Some(keys) = changed_keys(store.plan(), &requested) {
+            frontend.note(&format!("defaults have changed since; the soak keeps its own {keys}"));
+        }
         store.link().map_err(|error| storage::explain(&error))?;
         return Ok((store, finished));
     }
     let store = Store::create(out, machine::entropy() as u32, requested, tally);
     let store = store.map_err(|error| storage::explain(&error))?;
     Ok((store, Progress { missing: Vec::new(), next: 0, count: 0 }))
+}
+
+/// The settings in which the cells of two plans differ, if any.
+fn changed_keys(earlier: &Plan, requested: &Plan) -> Option<String> {
+    let cells = earlier.cells.iter().zip(&requested.cells);
+    let keys = BTreeSet::from_iter(cells.flat_map(|(then, now)| now.differences(then)));
+    (!keys.is_empty()).then(|| Vec::from_iter(keys).join(", "))
 }
 
 /// Summarises an interrupted soak that is not resumed.

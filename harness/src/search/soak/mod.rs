@@ -8,6 +8,7 @@
 //! whether enough was tested ([`criteria`]). The [`summary`] states it, and [`reports`] writes it
 //! as JSON, [`markdown`] and [`junit`].
 
+mod cell;
 mod code_coverage;
 mod compat;
 pub mod criteria;

@@ -12,6 +12,8 @@ use results::{Error, PartialSettings, Settings, Span, write_atomically};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
+pub use super::cell::Cell;
+use super::cell::Given;
 use super::known::PlannedBug;
 use super::log::Record;
 use super::observe::Thresholds;
@@ -69,15 +71,6 @@ pub struct Plan {
     #[serde(skip)]
     pub is_search_given: bool,
     pub began_unix_ms: u64,
-}
-
-/// One combination of values: a cell of the matrix.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Cell {
-    /// The varied values, such as `nodes=3 faults=kill`; `default` if nothing is varied.
-    pub name: String,
-    /// The scenario of its runs, without a seed.
-    pub scenario: Settings,
 }
 
 /// One of several disjoint parts of a plan, such as `2/5`.
@@ -215,6 +208,7 @@ pub fn cells(
         // fault or operation.
         let is_default =
             scenario.time_limit.is_none() && scenario.fault.is_empty() && scenario.op.is_empty();
+        let given = Some(Given::of(&scenario));
         let mut scenario = resolve(scenario).map_err(|error| format!("{name}: {error}"))?;
 
         if let Some(fitting) = fitting.filter(|_| is_default) {
@@ -230,7 +224,7 @@ pub fn cells(
             }
             scenario.time_limit.0 = limit;
         }
-        Ok(Cell { name, scenario })
+        Ok(Cell { name, scenario, given })
     };
     combined.into_iter().map(cell).collect()
 }
@@ -327,7 +321,7 @@ impl Plan {
     /// Whether this plan of an interrupted soak tests the same subject as `requested`. Other
     /// settings may differ, because the `[defaults]` of a system file supply them.
     pub fn matches_request(&self, requested: &Plan) -> bool {
-        let subject = |Cell { name, scenario }: &Cell| {
+        let subject = |Cell { name, scenario, .. }: &Cell| {
             let system = (scenario.system.clone(), scenario.overrides());
             (name.clone(), system, scenario.mode, scenario.bug.clone())
         };
@@ -403,7 +397,8 @@ pub mod tests {
 
     /// A plan whose cells all have the default scenario.
     pub fn plan(cells: usize, runs: Option<u64>, shard: Shard) -> Plan {
-        let cell = |at| Cell { name: format!("cell={at}"), scenario: Settings::default() };
+        let cell =
+            |at| Cell { name: format!("cell={at}"), scenario: Settings::default(), given: None };
         Plan {
             format: PLAN_FORMAT,
             cells: (0..cells).map(cell).collect(),

@@ -136,16 +136,17 @@ impl Store {
         for folder in folders.into_iter().rev().filter(|folder| !folder.is_symlink()) {
             let Ok(plan) = Plan::read(&folder.join("plan.json")) else { continue };
             // A soak with other settings cannot resume, but its unreported failures still count.
-            let is_over = plan.cells != requested.cells
+            let has_ended = plan.ends_unix_ms().is_some_and(|end| end <= requested.began_unix_ms);
+            let is_over = has_ended
+                || !requested.cells.iter().zip(&plan.cells).all(|(now, it)| now.resumes(it))
                 || (requested.is_search_given
-                    && (&plan.guided, &plan.episodes) != (&requested.guided, &requested.episodes))
-                || plan.ends_unix_ms().is_some_and(|end| end <= requested.began_unix_ms);
-            // A stopped soak has reported its result, so it matters only if it can resume.
+                    && (&plan.guided, &plan.episodes) != (&requested.guided, &requested.episodes));
+            // A stopped soak has reported its result, so it matters only while it has time left.
             let state = Reported::read(&folder).map(|reported| reported.state);
             let is_reported = state.as_deref().is_some_and(|state| state != "running");
             let is_left = match state.as_deref() {
                 Some("running") | None => true,
-                Some("stopped") => plan.has_end() && !is_over,
+                Some("stopped") => plan.has_end() && !has_ended,
                 Some(_) => false,
             };
             if !plan.matches_request(requested) || !is_left {
