@@ -1,6 +1,7 @@
 //! `calls.jsonl`: the requests that a client program made in the product's own API.
 //!
 //! The client program writes the file, and no verdict depends on it, so malformed lines are skipped.
+//! [`ApiCalls::check`] reports them.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -9,8 +10,11 @@ use protocol::NodeId;
 use serde::Deserialize;
 
 use crate::assertions::SDK_DIR;
+use crate::json_log::{FormatOne, read_json_log};
 use crate::time_scan::{self, ALWAYS};
-use crate::{RunDir, RunManifest};
+use crate::{Error, RunDir, RunManifest};
+
+const FILE: &str = "0/calls.jsonl";
 
 /// A request, and its replies.
 #[derive(Clone, Debug, Deserialize)]
@@ -41,7 +45,7 @@ pub struct ApiCall {
 }
 
 #[derive(Deserialize)]
-#[serde(untagged)]
+#[serde(untagged, expecting = "it is no request, reply, error or `about`")]
 enum Line {
     Call(ApiCall),
     Reply { id: u64, time: u64, result: String },
@@ -60,10 +64,30 @@ pub struct ApiCalls {
 }
 
 impl ApiCalls {
+    /// Checks a run's file, if it has one. The client program may be killed within the last line.
+    ///
+    /// # Errors
+    /// The file is unreadable, or a line is malformed or has a newer format.
+    pub fn check(run: &RunDir) -> Result<(), Error> {
+        #[derive(Deserialize)]
+        struct Versioned {
+            #[serde(default, rename = "v")]
+            _format: FormatOne,
+            #[serde(flatten, deserialize_with = "discarded")]
+            _line: (),
+        }
+        fn discarded<'de, D: serde::Deserializer<'de>>(line: D) -> Result<(), D::Error> {
+            Line::deserialize(line).map(drop)
+        }
+
+        let path = run.path().join(SDK_DIR).join(FILE);
+        path.exists().then(|| read_json_log::<Versioned>(&path, "a call")).transpose().map(drop)
+    }
+
     /// The calls that `is_wanted` selects. It sees them without their results.
     pub fn read(run: &RunDir, is_wanted: impl Fn(&ApiCall) -> bool) -> ApiCalls {
         let (mut all, mut indexes) = (ApiCalls::default(), HashMap::new());
-        let path = run.path().join(SDK_DIR).join("0/calls.jsonl");
+        let path = run.path().join(SDK_DIR).join(FILE);
         let manifest = path.exists().then(|| RunManifest::read(&run.manifest()).ok()).flatten();
         let Some(manifest) = manifest else { return all };
         let origin = manifest.virtual_unix_ns.unwrap_or(manifest.started_at_unix_ns);

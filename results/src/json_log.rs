@@ -5,8 +5,8 @@ use std::io::{BufWriter, Write};
 use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
 
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
 use crate::Error;
 use crate::lines::{self, Lines};
@@ -49,6 +49,27 @@ impl<T: Serialize> JsonLogWriter<T> {
     /// [`Error::Io`].
     pub fn flush(&mut self) -> Result<(), Error> {
         self.out.flush().map_err(Error::io("write", &self.path))
+    }
+}
+
+/// The version field of a file that has only format 1. Any other version is rejected.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "u32", into = "u32")]
+#[non_exhaustive]
+pub struct FormatOne;
+
+impl TryFrom<u32> for FormatOne {
+    type Error = String;
+
+    fn try_from(found: u32) -> Result<FormatOne, String> {
+        let other = || format!("it has format {found}, but this version reads format 1");
+        (found == 1).then_some(FormatOne).ok_or_else(other)
+    }
+}
+
+impl From<FormatOne> for u32 {
+    fn from(_: FormatOne) -> u32 {
+        1
     }
 }
 

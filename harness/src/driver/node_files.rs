@@ -287,6 +287,7 @@ impl Launcher {
         let init = spec.init.iter().map(|it| places.fill_all(it)).collect::<Result<_, _>>()?;
         let has_empty_data = data.read_dir().is_ok_and(|mut it| it.next().is_none());
         Start {
+            v: Default::default(),
             node: node.clone(),
             incarnation,
             address,

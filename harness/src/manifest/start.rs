@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::path::PathBuf;
 
 use protocol::NodeId;
-use results::json_log::read_json_log;
+use results::json_log::{FormatOne, read_json_log};
 use results::{Error, RunDir};
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +15,8 @@ const OMITTED: &str = "OMITTED";
 /// The start of one incarnation.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Start {
+    #[serde(default)]
+    pub v: FormatOne,
     pub node: NodeId,
     pub incarnation: u32,
     /// Where clients connect; empty for a stdio node.
@@ -78,8 +80,14 @@ impl Start {
     }
 
     /// The starts of a run, in order. Old runs have none.
-    pub fn all(run: &RunDir) -> Vec<Start> {
-        read_json_log(&run.path().join(FILE), "a start").map(|it| it.records).unwrap_or_default()
+    pub fn all(run: &RunDir) -> Result<Vec<Start>, String> {
+        let path = run.path().join(FILE);
+        if !path.exists() {
+            return Ok(Vec::new());
+        }
+
+        let log = read_json_log(&path, "a start").map_err(|error| error.to_string())?;
+        log.torn_line.map_or(Ok(log.records), |line| Err(format!("line {line} is incomplete")))
     }
 }
 

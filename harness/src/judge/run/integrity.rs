@@ -4,12 +4,14 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 
+use results::calls::ApiCalls;
 use results::checkpoints::{Lengths, name_within};
 use results::manifest::RunOutcome;
 use results::{Check, CheckVerdict, RunDir};
 use serde::Deserialize;
 
-use crate::manifest::Manifest;
+use crate::manifest::{Manifest, Start};
+use crate::nemesis::episode;
 
 /// A reason names at most this many files, and counts the rest.
 const NAMED_MAX: usize = 3;
@@ -103,6 +105,17 @@ impl FileDamage {
         };
         Check::new(&completed.name, CheckVerdict::Unknown, reason)
     }
+}
+
+/// Describes the damaged files that only reports and searches read.
+pub fn damaged_side_files(run: &RunDir) -> Vec<String> {
+    let problems = [
+        ("starts.jsonl", Start::all(run).err()),
+        ("episodes.json", episode::Log::read(run).err().map(|it| it.to_string())),
+        ("calls.jsonl", ApiCalls::check(run).err().map(|it| it.to_string())),
+    ];
+    let describe = |(file, why): (_, Option<_>)| Some(format!("{file} is damaged ({})", why?));
+    problems.into_iter().filter_map(describe).collect()
 }
 
 /// The lengths at the last checkpoint, or why they are lost.

@@ -11,7 +11,7 @@ pub(super) mod disruption;
 mod family;
 mod fault_effects;
 mod gst;
-mod integrity;
+pub(super) mod integrity;
 pub(super) mod liveness;
 mod log_join;
 mod messages;
@@ -230,6 +230,7 @@ impl RunJudge<'_> {
         uncovered.extend(power_loss::not_covered(self.faults));
         uncovered.extend(availability::not_covered(self.manifest));
         uncovered.extend(assertions::not_covered(scanned));
+        uncovered.extend(integrity::damaged_side_files(self.run));
         checks.extend(Check::not_covered(&uncovered));
     }
 

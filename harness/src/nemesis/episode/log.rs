@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use results::json_log::FormatOne;
 use results::scenario::{Aftermath, Episode};
 use serde::{Deserialize, Serialize};
 
@@ -11,14 +12,17 @@ pub const FILE_NAME: &str = "episodes.json";
 /// What a run could do, and what its episodes did.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Log {
+    #[serde(default)]
+    pub format: FormatOne,
     pub menu: Menu,
     pub played: Vec<Played>,
 }
 
 impl Log {
     /// `None` if the run had no episodes, or did not end.
-    pub fn read(run: &results::RunDir) -> Option<Log> {
-        serde_json::from_slice(&std::fs::read(run.path().join(FILE_NAME)).ok()?).ok()
+    pub fn read(run: &results::RunDir) -> std::io::Result<Option<Log>> {
+        let path = run.path().join(FILE_NAME);
+        path.exists().then(|| Ok(serde_json::from_slice(&std::fs::read(path)?)?)).transpose()
     }
 }
 

@@ -133,7 +133,7 @@ pub(super) fn read(run: &RunDir, verdict: &RunVerdict, heuristics: Heuristics) -
 
 /// The episodes of a run, whatever its verdict.
 pub(super) fn episodes(run: &RunDir) -> Option<Reached> {
-    let log = Log::read(run)?;
+    let log = Log::read(run).ok()??;
     let nodes = Manifest::read(&run.manifest()).ok()?.scenario.nodes;
     Some(Reached { episodes: Some(Box::new((log, nodes))), ..Reached::default() })
 }

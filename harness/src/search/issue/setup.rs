@@ -70,7 +70,7 @@ fn logged_versions(run: &RunDir, manifest: &Manifest) -> Vec<String> {
 }
 
 pub(super) fn section(run: &RunDir, manifest: &Manifest) -> String {
-    let mut starts = Start::all(run);
+    let (is_damaged, mut starts) = Start::all(run).map_or((true, Vec::new()), |it| (false, it));
     starts.retain(|it| it.incarnation == 0);
     let described = manifest.nodes.iter().map(|node| {
         let start = starts.iter().find(|it| it.node == *node && !it.address.is_empty());
@@ -91,8 +91,12 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest) -> String {
         text += "\n";
     }
 
+    for damage in crate::judge::damaged_side_files(run) {
+        let _ = writeln!(text, "\n**This report may be incomplete:** {}.", escaped(&damage));
+    }
     let Some((first, others)) = starts.split_first() else {
-        return text + "\nThis run did not record their command lines.\n";
+        return text
+            + if is_damaged { "" } else { "\nThis run did not record their command lines.\n" };
     };
     let _ = write!(
         text,

@@ -236,7 +236,7 @@ fn events(
         steps.push((event.time, text, lost.iter().map(|it| code(it)).collect()));
     }
 
-    let (clock, starts) = (RunTimes::read(run), Start::all(run));
+    let (clock, starts) = (RunTimes::read(run), Start::all(run).unwrap_or_default());
     for node in &manifest.nodes {
         let start = |number| starts.iter().find(|it| it.node == *node && it.incarnation == number);
         let name = escaped(&manifest.label(node));

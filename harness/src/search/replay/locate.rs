@@ -23,6 +23,7 @@ pub fn locate(
     overrides: &Overrides,
     frontend: &dyn Frontend,
 ) -> Result<Settings, UsageError> {
+    crate::judge::damaged_side_files(run).iter().for_each(|damage| frontend.note(damage));
     manifest.internal.inputs.iter().for_each(|it| crate::system::recall_images(&it.programs));
     let bundles = manifest.internal.inputs.clone().unwrap_or_default().bundles;
     let mut locator = Locator {

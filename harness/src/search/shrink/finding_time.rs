@@ -29,7 +29,7 @@ pub fn episodes_until(
     found_at: Option<Duration>,
 ) -> Option<Settings> {
     let is_early = |it: &Played| found_at.is_none_or(|at| u128::from(it.time) <= at.as_nanos());
-    let last = Log::read(run)?.played.into_iter().rfind(is_early)?.episode;
+    let last = Log::read(run).ok()??.played.into_iter().rfind(is_early)?.episode;
     let end = scenario.episodes().iter().rposition(|it| *it == last)?;
     let episode = Some(scenario.episodes()[..=end].to_vec());
     Some(update!(Settings { episode, ..scenario.clone() }))

@@ -15,7 +15,7 @@ fn log(played: Vec<Played>) -> Log {
         faults: names(["kill-one", "disk-stall"]),
         aftermaths: [Aftermath::Read, Aftermath::Restart].into(),
     };
-    Log { menu, played }
+    Log { menu, played, ..Log::default() }
 }
 
 /// What a product does. It never reaches `rare` again, and its disk cannot stall.
