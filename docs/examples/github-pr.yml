@@ -1,4 +1,4 @@
-# A five-minute check of pull requests on GitHub Actions: the stored regressions, then fresh seeds.
+# A check of pull requests on GitHub Actions: the stored regressions, then fresh seeds.
 # Set the repository variable WHITEWATER_URL to the URL of a release archive.
 name: whitewater
 on: pull_request
@@ -7,7 +7,7 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 15
+    timeout-minutes: 20
     steps:
       - uses: actions/checkout@v4
       - name: Install whitewater
@@ -23,7 +23,8 @@ jobs:
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - name: Run the stored regressions
         if: hashFiles('regressions/*.toml') != ''
-        run: whitewater run --regressions regressions --system ./system.toml
+        # On a changed build, a test needs other seeds. If the time runs out, it is undecided.
+        run: whitewater run --regressions regressions --for 5m --system ./system.toml
       - name: Search with fresh seeds
         # Shrinking can take minutes, so do that on the uploaded run.
         run: exec whitewater soak --for 4m --shrink 0s --system ./system.toml --mode lockstep

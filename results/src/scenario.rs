@@ -54,7 +54,7 @@ macro_rules! scenario_keys {
         optional { $($(#[doc = $text:literal])* $(#[serde($attribute:meta)])? $optional:ident: $value:ty,)* }
     ) => {
         /// The keys of a scenario file. Each is optional.
-        #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+        #[derive(Clone, Debug, Default, PartialEq, serde::Serialize, Deserialize)]
         #[serde(default, deny_unknown_fields)]
         #[non_exhaustive]
         pub struct PartialSettings {

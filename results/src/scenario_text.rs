@@ -114,6 +114,7 @@ fn with_keys(scenario: &Settings, comments: &[String], keys: &[&str]) -> String 
         out += "\n[expect]\n";
         line(&mut out, "violation", &json!(expect.violation));
         line(&mut out, "signature", &json!(expect.signature));
+        expect.evidence.iter().for_each(|it| table(&mut out, "[expect.evidence]", &json!(it)));
     }
     out
 }

@@ -109,6 +109,10 @@ pub struct ScriptedOp {
     /// that served the client's last operation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
+    /// The node that stands for the leader. If another node leads at the invocation, the two change
+    /// places in `node`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader: Option<NodeId>,
     /// The number by which later operations refer to the revision or sequence number that this one
     /// returns.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -128,6 +132,7 @@ struct RawOp {
     /// The argument as JSON text: TOML has no null.
     value_json: Option<String>,
     node: Option<NodeId>,
+    leader: Option<NodeId>,
     position: Option<u64>,
 }
 
@@ -135,7 +140,7 @@ impl TryFrom<RawOp> for ScriptedOp {
     type Error = String;
 
     fn try_from(raw: RawOp) -> Result<ScriptedOp, String> {
-        let RawOp { client, at, when, f, key, value, value_json, node, position } = raw;
+        let RawOp { client, at, when, f, key, value, value_json, node, leader, position } = raw;
         let at = at.or(when.as_ref().map(|_| Span::default())).ok_or("missing field `at`")?;
         let value = match (value, value_json) {
             (Some(_), Some(_)) => return Err("give `value` or `value_json`, not both".to_owned()),
@@ -143,7 +148,7 @@ impl TryFrom<RawOp> for ScriptedOp {
             (None, Some(text)) => serde_json::from_str(&text)
                 .map_err(|error| format!("`value_json` is not JSON: {error}: {text:.200}"))?,
         };
-        Ok(ScriptedOp { client, at, when, f, key, value, node, position })
+        Ok(ScriptedOp { client, at, when, f, key, value, node, leader, position })
     }
 }
 
@@ -157,12 +162,31 @@ pub struct Expectation {
     /// The signature of that failure, such as `linearizable: stale-read`; `None` accepts any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signature: Option<String>,
+    /// What `shrink` measured. Old and handwritten files have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub evidence: Option<FailureEvidence>,
+}
+
+/// The table `[expect.evidence]`: on which build a scenario failed, and how often.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct FailureEvidence {
+    /// How many of the `runs` had the failure.
+    pub failed: u32,
+    /// The runs under other seeds, or in real time.
+    pub runs: u32,
+    /// The version of whitewater's schedule.
+    pub schedule: Option<u32>,
+    /// The abbreviated digests of the system's programs and files, by name.
+    #[serde(default)]
+    pub binaries: BTreeMap<String, String>,
 }
 
 impl Expectation {
     /// The table with these keys.
     pub fn new(violation: String, signature: Option<String>) -> Expectation {
-        Expectation { violation, signature }
+        Expectation { violation, signature, evidence: None }
     }
 }
 

@@ -19,7 +19,7 @@ use crate::manifest::Manifest;
 use crate::run::page::verdict_of;
 use crate::search::executor;
 use crate::search::frontend::Frontend as _;
-use crate::search::issue::trials::Trials;
+use crate::search::issue::trials::{FEW_SEEDS, Trials};
 use crate::search::issue::{Issue, first_cause};
 use crate::search::launcher::Launcher;
 use crate::search::replay::Replay;
@@ -99,5 +99,6 @@ fn trials(run: &RunDir, signature: &Signature, budget: Span) -> anyhow::Result<T
     let should_stop = || stop.load(Ordering::Relaxed) || began.elapsed() >= budget.0;
     let launcher = Launcher::new(&replay.prepared, scratch.path(), runtime.handle());
     let launcher = Launcher { should_stop: &should_stop, ..launcher };
-    Ok(Trials::of(&launcher, &script, signature, executor::processors(), began + budget.0))
+    let jobs = executor::processors();
+    Ok(Trials::of(&launcher, &script, signature, FEW_SEEDS, jobs, began + budget.0))
 }

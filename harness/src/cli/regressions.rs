@@ -9,7 +9,7 @@ use results::scenario::Overrides;
 use super::output::{GREEN, RED};
 use super::verdict_text::{TEXT_AT, cpu_time, plural};
 use super::{Format, output};
-use crate::search::regressions::{Row, run};
+use crate::search::regressions::{Row, WEAK_EVIDENCE, run};
 
 /// The default directory of regression tests.
 pub const DEFAULT_DIR: &str = "results/corpus";
@@ -22,9 +22,16 @@ pub fn main(
     overrides: &Overrides,
     times: Option<u32>,
     jobs: Option<u32>,
+    budget: Option<Duration>,
     format: Format,
 ) -> anyhow::Result<u8> {
-    let (rows, cpu) = run(folder, system, overrides, times, jobs, super::runtime()?.handle())?;
+    let runtime = super::runtime()?;
+    let (rows, cpu) = run(folder, system, overrides, times, jobs, budget, runtime.handle())?;
+
+    let weak = Vec::from_iter(rows.iter().filter(|it| it.lacks_evidence).map(|it| &*it.name));
+    if !weak.is_empty() {
+        output::print_note(&format!("{}: {WEAK_EVIDENCE}", weak.join(", ")));
+    }
     match format {
         Format::Json => {
             output::print_json(&rows);

@@ -13,7 +13,7 @@ use super::reproduce::{self, HistoryFlags, OutputFlags};
 use super::terminal::Terminal;
 use super::verdict_text::{self, TEXT_AT, plural, shown};
 use super::{Format, help, output, runtime, variants};
-use crate::judge::signature::{causes, findings};
+use crate::judge::signature::{Signature, causes, findings};
 use crate::run::{Finished, RunResult};
 use crate::search::frontend::usage;
 use crate::search::launcher::{recurrences, violations};
@@ -37,6 +37,9 @@ pub struct Arguments {
     /// Run N variations around the failure, and report the failure rate.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..), conflicts_with = "times")]
     variants: Option<u32>,
+    /// With --variants: judge only the run's first failure, or this one, and merely list others.
+    #[arg(long, value_name = "SIGNATURE", require_equals = true, requires = "variants")]
+    same_failure: Option<Option<Signature>>,
     /// Keep a lockstep run identical up to TIME, and draw everything after it from SEED.
     #[arg(long, value_name = "TIME:SEED", conflicts_with_all = ["times", "variants"])]
     branch: Option<Branch>,
@@ -69,7 +72,9 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         &Terminal,
     )?;
     if let Some(count) = arguments.variants {
-        return variants::rate(replay, count, out, *format);
+        let trust_embedded = arguments.flags.scenario.overrides.get().trust_embedded;
+        let only = arguments.same_failure.clone();
+        return variants::rate(replay, count, only, trust_embedded, out, *format);
     }
     if let Some(branch) = arguments.branch {
         return variants::branch(replay, branch, out, *verbose, *format);

@@ -50,6 +50,11 @@ pub struct Arguments {
     #[arg(long, value_name = "DIR", num_args = 0..=1, default_missing_value = DEFAULT_DIR)]
     #[arg(help_heading = "Seeds", conflicts_with_all = ["corpus", "corpus_dir"])]
     regressions: Option<PathBuf>,
+    /// Time for the other seeds that regression tests need on a changed build. A test that runs out
+    /// of it is undecided [default: 10m for each test].
+    #[arg(long = "for", value_name = "DURATION", requires = "regressions")]
+    #[arg(help_heading = "Seeds", hide_short_help = true)]
+    length: Option<results::Span>,
     /// The old form of --regressions. Its directory is --corpus-dir, or takes the scenario's place.
     #[arg(long, hide = true)]
     corpus: bool,
@@ -92,6 +97,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         &arguments.flags.overrides.get(),
         times,
         arguments.jobs,
+        arguments.length.map(|it| it.0),
         arguments.format,
     )?;
     let is_done = scenario.is_none() && arguments.seed.is_none();

@@ -5,19 +5,21 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use results::scenario::Branch;
-use results::{Span, exit_code};
+use results::{RunVerdict, Span, exit_code};
 use serde_json::json;
 
 use super::output::{BOLD, GREEN, RED, YELLOW};
-use super::terminal::listen;
+use super::terminal::{Terminal, listen};
 use super::verdict_text::{self, TEXT_AT, plural, shown};
 use super::{Format, output, runtime};
-use crate::judge::signature::Signature;
-use crate::run::RunResult;
+use crate::host::scratch::Scratch;
+use crate::judge::signature::{Signature, causes};
+use crate::run::{RunResult, UsageError};
 use crate::search::executor::processors;
 use crate::search::explain::found_at;
-use crate::search::frontend::usage;
+use crate::search::frontend::{Frontend as _, usage};
 use crate::search::launcher::{Launcher, recurrences, violations};
+use crate::search::recurrence::{Presence, Recurrence, needed};
 use crate::search::replay::Replay;
 use crate::search::statistics::Rate;
 use crate::search::variants::{Kind, VariationResults, Variations};
@@ -60,13 +62,24 @@ pub fn branch(
     Ok(code)
 }
 
-/// Runs `count` variations and prints their failure rate.
-pub fn rate(replay: Replay, count: u32, out: &Path, format: Format) -> anyhow::Result<u8> {
+/// Runs `count` variations, and prints whether the recorded failure recurs. `only` is `--same-failure`.
+pub fn rate(
+    replay: Replay,
+    count: u32,
+    only: Option<Option<Signature>>,
+    trust_embedded: bool,
+    out: &Path,
+    format: Format,
+) -> anyhow::Result<u8> {
     let replay = replay.for_variations();
     let verdict = replay.verdict()?;
-    let checks = recurrences(&verdict);
-    let found = checks.iter().filter_map(|check| found_at(&replay.recorded, &verdict, check)).min();
-    let variations = Variations::of(&replay.scenario, &replay.recorded, found).map_err(usage)?;
+    let recorded = match &only {
+        Some(named) => vec![one_failure(&verdict, named.clone())?],
+        None => recurrences(&verdict),
+    };
+    let found = recorded.iter().filter_map(|it| found_at(&replay.recorded, &verdict, it)).min();
+    let mut variations =
+        Variations::of(&replay.scenario, &replay.recorded, found).map_err(usage)?;
 
     let runtime = runtime()?;
     let stop = listen(&runtime);
@@ -77,35 +90,90 @@ pub fn rate(replay: Replay, count: u32, out: &Path, format: Format) -> anyhow::R
         ..Launcher::new(&replay.prepared, &out, runtime.handle())
     };
 
+    // On the recorded build, variation 0 shows the failure, and the others only measure its rate.
+    let (mut before, mut checks) = (None, recorded.clone());
+    let faulty = (!recorded.is_empty()).then(|| replay.as_recorded(trust_embedded)).flatten();
+    if !recorded.is_empty() && faulty.as_ref().is_none_or(|it| it.scenario != replay.scenario) {
+        before = faulty.map(|it| earlier_rate(&it, count, &recorded, launcher)).transpose()?;
+        checks = recorded.iter().map(Signature::in_any_build).collect();
+        // Some of these variations may be undecided.
+        variations.unbranched = needed(before).map_or(0, |it| it.max(count - count / 4));
+    }
+
     let mut shown = Instant::now();
-    let results = variations.measure(count, processors(), &checks, &launcher, |results| {
+    let results = variations.measure(0..count, processors(), &checks, &launcher, |results| {
         if shown.elapsed() >= PROGRESS_INTERVAL {
             shown = Instant::now();
-            let done = results.all.runs + results.undecided;
-            output::print_progress(&format!(
-                "{done} of {count} done, {} failed",
-                results.all.failed
-            ));
+            let (done, failed) = (results.all.runs + results.undecided, results.all.failed);
+            output::print_progress(&format!("{done} of {count} done, {failed} failed"));
         }
+        true
     });
     let _ = std::fs::remove_file(out.join("latest"));
     let _ = std::fs::remove_dir(&out);
 
+    let recurrence = (!recorded.is_empty()).then(|| Recurrence::of(before, results.independent()));
+    let code = match recurrence.filter(|_| only.is_some() || results.other_violations == 0) {
+        Some(recurrence) => results.exit_code_for(recurrence.presence),
+        None => results.exit_code(count),
+    };
     let interrupted =
         if stop.load(Ordering::Relaxed) { exit_code::UNKNOWN } else { exit_code::VALID };
-    let code = exit_code::worst(results.exit_code(count), interrupted);
+    let code = exit_code::worst(code, interrupted);
+
     match format {
         Format::Json => output::print_json(&json!({
-            "of": replay.recorded.id(), "violated": violations(&verdict), "signatures": checks, "variants": results,
+            "of": replay.recorded.id(), "violated": violations(&verdict), "signatures": recorded, "variants": results,
             "rate": (results.all.runs > 0).then(|| results.all.share()),
-            "interval_95": results.all.interval(),
+            "interval_95": results.all.interval(), "recurrence": recurrence,
         })),
-        Format::Text => print(&results, &checks, code),
+        Format::Text => print(&results, &recorded, recurrence, code),
     }
     Ok(code)
 }
 
-fn print(results: &VariationResults, checks: &[Signature], code: u8) {
+/// The failure that `--same-failure` selects.
+fn one_failure(verdict: &RunVerdict, named: Option<Signature>) -> Result<Signature, UsageError> {
+    let all = Vec::from_iter(causes(verdict).iter().map(|it| it.signature.recurrence()));
+    let listed = Vec::from_iter(all.iter().map(|it| format!("`{it}`"))).join(", ");
+    let first = all.first().ok_or_else(|| usage("--same-failure needs a run with a failure"))?;
+
+    if named.is_none() && all.len() > 1 {
+        output::print_note(&format!(
+            "judging the first of {listed}; --same-failure=SIGNATURE selects another"
+        ));
+    }
+    let chosen = named.unwrap_or_else(|| first.clone());
+    chosen.find(verdict).ok_or_else(|| usage(format!("the run has {listed}, not `{chosen}`")))?;
+    Ok(chosen)
+}
+
+/// Measures the failure's rate under other seeds on the recorded build, in at most `count` runs.
+fn earlier_rate(
+    faulty: &Replay,
+    count: u32,
+    checks: &[Signature],
+    launcher: Launcher<'_>,
+) -> anyhow::Result<Rate> {
+    Terminal.step("measuring how often the recorded build fails");
+    let mut variations = Variations::of(&faulty.scenario, &faulty.recorded, None)?;
+    variations.unbranched = u32::MAX;
+
+    let scratch = Scratch::new("variants")?;
+    let launcher = Launcher { prepared: &faulty.prepared, out: scratch.path(), ..launcher };
+    let (numbers, goes_on) =
+        (1..count.saturating_add(1), |it: &VariationResults| !it.all.is_measured());
+    let results = variations.measure(numbers, processors(), checks, &launcher, goes_on);
+    // Undecided runs count as passes. Otherwise a build that decides more runs would need too few.
+    Ok(Rate { runs: results.all.runs + results.undecided, ..results.all })
+}
+
+fn print(
+    results: &VariationResults,
+    checks: &[Signature],
+    recurrence: Option<Recurrence>,
+    code: u8,
+) {
     let mut page = output::results_page();
     let label = match code {
         exit_code::VALID => (GREEN, "valid"),
@@ -125,9 +193,16 @@ fn print(results: &VariationResults, checks: &[Signature], code: u8) {
         };
         page.paragraph(TEXT_AT, &format!("{failed} of {runs}: {kind}"));
     }
-    if results.other_violations > 0 {
-        let count = plural(results.other_violations.into(), "variation");
-        page.item(0, (RED, "other"), TEXT_AT, &format!("{count} had only other failures"));
+
+    match recurrence.map(|it| (it.presence, format!("Under other seeds, {it}."))) {
+        Some((Presence::Gone, text)) => page.item(0, (GREEN, "gone"), TEXT_AT, &text),
+        Some((Presence::Undecided, text)) => page.item(0, (YELLOW, "too few"), TEXT_AT, &text),
+        Some((Presence::Present, _)) | None => {}
+    }
+
+    for (failure, count) in &results.other_failures {
+        let count = plural((*count).into(), "variation");
+        page.item(0, (RED, "other"), TEXT_AT, &format!("{count} had {failure}"));
     }
     if let Some(why) = &results.undecided_because {
         let count = plural(results.undecided.into(), "variation");

@@ -23,6 +23,8 @@ pub struct Script {
     began: Nanos,
     /// Set after the last heal, when reads are added to probe for progress.
     pub probing: bool,
+    /// The current leader, if it serves clients.
+    pub leader: Option<usize>,
     probes: usize,
     /// By key; empty unless an operation on that key has a `position`.
     positions: BTreeMap<String, Positions>,
@@ -40,6 +42,8 @@ pub struct Scripted {
     pub operation: Operation,
     /// The node of the first attempt.
     pub node: Option<usize>,
+    /// See [`ScriptedOp::leader`].
+    leader: Option<usize>,
     position: Option<u64>,
 }
 
@@ -72,9 +76,17 @@ impl Script {
             }
 
             let follows_event = script.node.as_ref().is_some_and(|it| it.as_str() == "@node");
-            let node = script.node.and_then(|node| nodes.iter().position(|id| *id == node));
-            let scripted =
-                Scripted { at: nanos(script.at.0), operation, node, position: script.position };
+            let index =
+                |node: Option<NodeId>| nodes.iter().position(|id| Some(id) == node.as_ref());
+            let (node, leader) =
+                (index(script.node), index(script.leader).filter(|_| !follows_event));
+            let scripted = Scripted {
+                at: nanos(script.at.0),
+                operation,
+                node,
+                leader,
+                position: script.position,
+            };
             let client = script.client as ClientIndex;
             if let Some(when) = &script.when {
                 let condition =
@@ -96,6 +108,7 @@ impl Script {
             first_accesses,
             began: 0,
             probing: false,
+            leader: None,
             probes: 0,
             positions,
             awaited,
@@ -159,6 +172,12 @@ impl Script {
     pub fn pop(&mut self, client: ClientIndex, now: Nanos) -> Option<Scripted> {
         self.due(client).filter(|due| now >= *due)?;
         let mut next = self.queues[client].pop_front()?;
+        next.node = match (next.node, next.leader, self.leader) {
+            (Some(node), Some(then), Some(now)) if node == then => Some(now),
+            (Some(node), Some(then), Some(now)) if node == now => Some(then),
+            (node, ..) => node,
+        };
+
         let key = key_of(&next.operation);
         self.positions.entry(key.clone()).and_modify(|it| it.translate(&mut next.operation.value));
         self.awaited.extend(next.position.map(|position| (client, (key, position))));

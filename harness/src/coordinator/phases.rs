@@ -155,7 +155,7 @@ impl Coordinator {
                     self.clients.rush();
                 }
                 self.faults.take_bursts(now).iter().for_each(|node| self.clients.burst(node));
-                self.clients.arm(now);
+                self.clients.arm(now, &self.nodes);
             }
 
             if let (Phase::Comparing, Some(replicas)) = (&self.phase, &mut self.replicas) {

@@ -27,6 +27,19 @@ pub struct Cache {
     snapshots: Arc<Mutex<BTreeMap<String, Arc<Snapshot>>>>,
 }
 
+impl inputs::Inputs {
+    /// Identifies a build of the system by abbreviated digests, given the manifest's `binaries`.
+    /// Users commit them, so variables, which may be secrets, are omitted.
+    pub fn build(&self, binaries: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+        let files = self.bundles.iter().flat_map(|it| &it.files).map(|it| (&it.path, &it.digest));
+        let known = files.chain(&self.programs).filter_map(|(name, it)| Some((name, it.as_ref()?)));
+        let all = known
+            .chain(binaries)
+            .filter(|it| it.0 != "whitewater" && !it.0.starts_with("variable "));
+        all.map(|(name, digest)| (name.clone(), format!("{digest:.24}"))).collect()
+    }
+}
+
 impl Prepared {
     /// Identifies the system's version: the one in `describe`, and a digest of the system file and
     /// of the files that its command names.
@@ -48,6 +61,11 @@ impl Prepared {
     /// system's version.
     pub fn system_stamps(&self) -> FileStamps {
         self.system_files().iter().map(|path| inputs::stamp(path)).collect()
+    }
+
+    /// The digests of the system's programs and files: see [`inputs::Inputs::build`].
+    pub fn build(&self) -> BTreeMap<String, String> {
+        self.snapshot().inputs.build(&self.program_digests())
     }
 
     /// A snapshot of the current inputs. The files are read again only after one of them has

@@ -226,6 +226,11 @@ fn check_roles(scenario: &Settings, system: &System) -> Result<(), UsageError> {
     }) {
         return Err(UsageError(format!("a `[[fault]]` names {node}, which is spared")));
     }
+    if let Some(node) = scenario.op.iter().flat_map(|it| &it.leader).find(|it| !nodes.contains(it))
+    {
+        return Err(UsageError(format!("the `leader` of an `[[op]]` is {node}, which is no node")));
+    }
+
     let serving = system.client_nodes(&nodes);
     let mut named = scenario.op.iter().filter_map(|op| op.node.as_ref());
     match named.find(|node| nodes.contains(node) && !serving.contains(node)) {

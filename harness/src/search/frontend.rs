@@ -19,6 +19,18 @@ pub trait Frontend: Sync {
     }
 }
 
+/// Discards all diagnostics.
+pub struct Silent;
+
+impl Frontend for Silent {
+    fn step(&self, _: &str) {}
+    fn note(&self, _: &str) {}
+    fn error(&self, _: &str) {}
+    fn set_up(&self, scenario: Settings) -> Result<Prepared, SetupError> {
+        Prepared::new_watched(scenario, &mut |_| ())
+    }
+}
+
 /// Classifies an error as a usage or configuration error.
 pub fn usage(error: impl ToString) -> UsageError {
     UsageError(error.to_string())

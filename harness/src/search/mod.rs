@@ -17,14 +17,17 @@ pub(crate) mod issue;
 pub(crate) mod junit;
 pub(crate) mod launcher;
 mod markdown;
+pub(crate) mod recurrence;
 pub(crate) mod regressions;
 pub(crate) mod replay;
 pub(crate) mod reproduce;
+mod roles;
 pub(crate) mod score;
 pub(crate) mod shrink;
 pub(crate) mod soak;
 pub(crate) mod statistics;
 pub(crate) mod tradeoff;
+mod undecided;
 pub(crate) mod variants;
 
 use serde_json::{Value as Json, json};

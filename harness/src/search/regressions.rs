@@ -2,29 +2,51 @@
 //!
 //! A scenario's `mark` says whether it must fail or stay fixed. An unmarked scenario must fail, and
 //! if it enables seeded bugs, it must violate nothing without them.
+//!
+//! On the recorded build, the recorded seed shows the failure. If it does not, something has
+//! changed, and [`super::recurrence`] decides from other seeds.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
 
 use results::scenario::{Mark, Overrides};
-use results::{Check, CheckVerdict, PartialSettings, RunDir, RunVerdict, Settings, exit_code};
+use results::{Check, CheckVerdict, Overall, PartialSettings, RunDir, Settings, exit_code};
 use serde::Serialize;
 use tokio::runtime::Handle;
 
 use super::cpu_meter::CpuMeter;
+use super::early_stop::Question;
 use super::executor;
+use super::recurrence::{Presence, Recurrence, needed};
 use super::statistics::Rate;
+use super::undecided::{Problem, undecided};
 use super::variants::Variations;
 use crate::host::scratch::Scratch;
 use crate::judge::REGRESSION;
 use crate::judge::signature::{Signature, causes};
 use crate::run::{Prepared, RunResult, UsageError};
 use crate::search::launcher::{Launcher, violations};
+use crate::words::plural;
 
 /// The default maximum number of runs of a marked real-time scenario, whose failure is
 /// intermittent.
 const REAL_TIME_RUNS_MAX: u32 = 10;
+/// The other seeds that a lockstep scenario without evidence gets.
+const SEEDS_WITHOUT_EVIDENCE: u32 = 8;
+/// The other seeds of a scenario that failed under none before. They can only show its presence.
+const SEEDS_WITHOUT_HOPE: u32 = 40;
+/// A test gives up after this many runs for each decided run that it needs.
+const ATTEMPTS_PER_RUN: u32 = 4;
+/// The default time for the other seeds of one scenario.
+const BUDGET: Duration = Duration::from_mins(10);
+
+/// The note about a scenario that passed without a usable rate.
+pub const WEAK_EVIDENCE: &str = "no failure rate is stored, so a pass may be chance: the file may \
+                                 come from another version of whitewater or of the system. To add \
+                                 the evidence, run `whitewater shrink FILE` on a build with the \
+                                 bug, and keep the result";
 
 /// The result of a regression test.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -46,20 +68,21 @@ pub struct Row {
     /// The failure rate of its variations, if it has `variants`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub variants: Option<Rate>,
+    /// What other seeds showed, if the recorded one did not fail.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recurrence: Option<Recurrence>,
+    /// The number of those seeds with each other failure.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub other_failures: BTreeMap<Signature, u32>,
+    /// Whether the expected failure occurred.
+    pub is_found: bool,
+    /// Whether [`WEAK_EVIDENCE`] applies.
+    pub lacks_evidence: bool,
     /// Whether the test passed.
     pub ok: bool,
     /// Why the test is undecided, if it is.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<Problem>,
-}
-
-/// The reason why a test is undecided.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Problem {
-    /// The corresponding exit code.
-    #[serde(skip)]
-    pub code: u8,
-    pub reason: String,
 }
 
 /// The combined findings of a scenario's runs.
@@ -73,6 +96,8 @@ struct Observed {
     problem: Option<Problem>,
     /// For a `must-stay-fixed` scenario: why no run followed its script.
     untested: Option<String>,
+    recurrence: Option<Recurrence>,
+    other_failures: BTreeMap<Signature, u32>,
 }
 
 impl Observed {
@@ -93,9 +118,11 @@ impl Observed {
                 Observed {
                     violated: violations(verdict),
                     signatures: causes(verdict).into_iter().map(|it| it.signature).collect(),
-                    is_found: expected.find(verdict).is_some(),
+                    is_found: expected.find(verdict).is_some()
+                        || expected.check().is_empty() && verdict.verdict == Overall::Violation,
                     problem: undecided(verdict, expected.check()),
                     untested: verdict.checks.iter().find(is_untested).map(|it| it.reason.clone()),
+                    ..Observed::default()
                 }
             }
         }
@@ -104,7 +131,8 @@ impl Observed {
     /// Adds the results of the scenario's variations, and returns their failure rate.
     fn vary(
         &mut self,
-        RegressionTest { scenario, expected, .. }: &RegressionTest,
+        scenario: &Settings,
+        checks: &[Signature],
         run: &RunDir,
         count: u32,
         workers: usize,
@@ -118,14 +146,10 @@ impl Observed {
                 return None;
             }
         };
-        let checks = Vec::from_iter(scenario.expect.iter().map(|_| expected.clone()));
-        let tally = variations.measure(count, workers, &checks, launcher, |_| ());
+        let tally = variations.measure(0..count, workers, checks, launcher, |_| true);
         self.is_found |= tally.all.failed > 0;
-        for check in tally.examples.keys().flat_map(|checks| checks.split(", ")) {
-            if !self.violated.iter().any(|known| known == check) {
-                self.violated.push(check.to_owned());
-            }
-        }
+        self.add_violations(&tally.violated);
+
         let code = tally.exit_code(count);
         if !matches!(code, exit_code::VALID | exit_code::VIOLATION) {
             let why = tally.undecided_because.unwrap_or_default();
@@ -133,6 +157,68 @@ impl Observed {
             self.problem.get_or_insert(Problem { code, reason });
         }
         Some(tally.all)
+    }
+
+    fn add_violations(&mut self, checks: &BTreeSet<String>) {
+        let known = BTreeSet::from_iter(self.violated.clone());
+        self.violated.extend(checks - &known);
+    }
+
+    /// Runs other seeds, until the failure recurs or is gone. Without the rate `before`, only a
+    /// recurrence changes the result.
+    fn try_other_seeds(
+        &mut self,
+        scenario: &Settings,
+        checks: &[Signature],
+        before: Option<Rate>,
+        workers: usize,
+        launcher: &Launcher<'_>,
+    ) {
+        let attempts = match before {
+            Some(_) => needed(before).map_or(SEEDS_WITHOUT_HOPE, |it| it * ATTEMPTS_PER_RUN),
+            None => SEEDS_WITHOUT_EVIDENCE,
+        };
+        let tally = Variations::of_test(scenario).measure(
+            1..attempts + 1,
+            workers,
+            checks,
+            launcher,
+            |it| Recurrence::of(before, it.all).presence == Presence::Undecided,
+        );
+        let recurrence = Recurrence::of(before, tally.all);
+
+        // A reworded message gives the same bug another signature.
+        let is_alike = |other: &&Signature| checks.iter().any(|it| it.check() == other.check());
+        let alike = self.signatures.iter().chain(tally.other_failures.keys()).find(is_alike);
+        let code = tally.exit_code_for(recurrence.presence);
+        let problem = match (code, &tally.undecided_because) {
+            (exit_code::VIOLATION, _) => None,
+            (exit_code::VALID, _) => {
+                alike.map(|it| format!("{recurrence}, but `{it}` may be the same bug"))
+            }
+            _ if recurrence.needed.is_none() => {
+                Some(format!("{recurrence}: shrink it again with a larger --budget"))
+            }
+            _ if (launcher.should_stop)() => {
+                Some(format!("{recurrence}, but the time ran out (--for)"))
+            }
+            (_, why) => Some(format!(
+                "{recurrence}, and {} were undecided: {}",
+                tally.undecided,
+                why.as_deref().unwrap_or_default()
+            )),
+        };
+
+        self.is_found = code == exit_code::VIOLATION;
+        if self.is_found {
+            self.add_violations(&tally.violated);
+            self.signatures.extend(checks.iter().cloned());
+        }
+        if self.is_found || before.is_some() {
+            let code = exit_code::worst(code, exit_code::UNKNOWN);
+            (self.problem, self.untested) = (problem.map(|reason| Problem { code, reason }), None);
+        }
+        (self.recurrence, self.other_failures) = (Some(recurrence), tally.other_failures);
     }
 
     /// The violated checks. If the system never served, returns a placeholder so that the test
@@ -145,39 +231,10 @@ impl Observed {
     }
 }
 
-/// Why the run leaves the expected check undecided, if it does.
-fn undecided(verdict: &RunVerdict, expected: &str) -> Option<Problem> {
-    if let Some(failure) = verdict.harness_failures.first() {
-        let reason = format!("harness failure while {}: {}", failure.during, failure.reason);
-        return Some(Problem { code: exit_code::HARNESS_FAILURE, reason });
-    }
-    let problem = |reason: String| Some(Problem { code: exit_code::UNKNOWN, reason });
-    let is_open = |name: &str, skipped: bool| {
-        let check = verdict.checks.iter().find(|check| check.name == name)?;
-        let is_open = check.verdict == CheckVerdict::Unknown
-            || (skipped && check.verdict == CheckVerdict::Skipped);
-        is_open.then(|| format!("{name} is undecided: {}", check.reason))
-    };
-    let has_check =
-        expected.is_empty() || verdict.checks.iter().any(|check| check.name == expected);
-    // Without an expected check, any undecided check may hide the failure. `vacuity` is ignored,
-    // because short scenarios are vacuous.
-    let mut names = verdict.checks.iter().map(|check| check.name.as_str());
-    let mut any = || {
-        names.find_map(|it| is_open(it, false).filter(|_| !["vacuity", REGRESSION].contains(&it)))
-    };
-    let own = if expected.is_empty() { any() } else { is_open(expected, true) };
-    match is_open("completed", false).or(own).or_else(|| is_open("outside-files", false)) {
-        Some(reason) => problem(reason),
-        None if !has_check => problem(format!("there is no check {expected}")),
-        None => None,
-    }
-}
-
 impl Row {
     fn new(case: &RegressionTest, observed: Observed, without: Option<Vec<String>>) -> Row {
         let RegressionTest { name, scenario, expected } = case;
-        let untested = observed.untested.map(|reason| Problem { code: exit_code::UNKNOWN, reason });
+        let untested = observed.untested.map(Problem::unknown);
         let problem = observed.problem.or(untested);
         let ok = match scenario.mark {
             Some(Mark::MustStayFixed) => observed.violated.is_empty() && problem.is_none(),
@@ -192,6 +249,12 @@ impl Row {
             signatures: observed.signatures,
             without_bug: without,
             variants: None,
+            recurrence: observed.recurrence,
+            other_failures: observed.other_failures,
+            is_found: observed.is_found,
+            lacks_evidence: !observed.is_found
+                && observed.recurrence.is_none_or(|it| it.before.is_none())
+                && problem.is_none(),
             ok,
             problem: problem.filter(|_| !ok),
         }
@@ -221,33 +284,37 @@ impl Row {
             false => Vec::from_iter(self.signatures.iter().map(Signature::to_string)).join("; "),
         };
 
-        let mut text = match (self.mark, self.ok, &self.problem) {
-            (Some(Mark::MustStayFixed), true, _) => "stays fixed".to_owned(),
-            (_, true, _) => format!("fails as expected ({})", self.signature),
-            (Some(Mark::MustStayFixed), false, None) => {
+        let (signature, must_pass) = (&self.signature, self.mark == Some(Mark::MustStayFixed));
+        let mut text = match &self.problem {
+            _ if self.ok && must_pass => "stays fixed".to_owned(),
+            _ if self.ok => format!("fails as expected ({signature})"),
+            _ if must_pass && self.is_found => {
                 format!("was fixed and fails again: it violates {found}")
             }
-            (_, false, Some(problem)) => {
-                format!(
-                    "must violate {}, but the run was inconclusive: {}",
-                    self.signature, problem.reason
-                )
+            _ if must_pass && !self.found.is_empty() => {
+                format!("its own failure did not recur, but it violates {found}")
             }
-            (Some(Mark::MustFail), false, None) => format!(
-                "does not violate {} any more (it violates {found}). If the bug is fixed, write \
-                 mark = \"must-stay-fixed\" into the file",
-                self.signature
+            Some(problem) if must_pass => format!("inconclusive: {}", problem.reason),
+            Some(problem) => format!(
+                "must violate {signature} (it violates {found}), but is inconclusive: {}",
+                problem.reason
             ),
-            (_, false, None) => format!("must violate {}, and violates {found}", self.signature),
+            None if self.mark.is_some() => {
+                format!("does not violate {signature} any more (it violates {found})")
+            }
+            None => format!("must violate {signature}, and violates {found}"),
         };
 
-        if let (Some(Mark::MustStayFixed), Some(problem)) = (self.mark, &self.problem) {
-            text = match self.found.is_empty() {
-                true => format!("inconclusive: {}", problem.reason),
-                false => format!("was fixed and fails again: it violates {found}"),
-            };
+        match self.recurrence.filter(|_| self.problem.is_none()) {
+            Some(it @ Recurrence { before: Some(_), .. }) => text += &format!("; {it}"),
+            Some(Recurrence { now, .. }) => {
+                text += &format!("; {} of {} other seeds fail", now.failed, now.runs)
+            }
+            None => {}
         }
-
+        for (failure, count) in &self.other_failures {
+            text += &format!("; another failure in {}: {failure}", plural((*count).into(), "run"));
+        }
         if let Some(Rate { failed, runs }) = self.variants {
             text += &format!("; {failed} of {runs} variations fail");
         }
@@ -256,6 +323,11 @@ impl Row {
                 format!(
                     "{text}. Without its seeded bug the system violates {}",
                     violated.join(", ")
+                )
+            }
+            _ if self.mark == Some(Mark::MustFail) && !self.ok && self.problem.is_none() => {
+                format!(
+                    "{text}. If the bug is fixed, write mark = \"must-stay-fixed\" into the file"
                 )
             }
             _ => text,
@@ -269,6 +341,13 @@ impl Row {
 /// The table's two keys contradict each other.
 pub fn expected(scenario: &Settings, path: &Path) -> Result<Option<Signature>, String> {
     let Some(expect) = &scenario.expect else { return Ok(None) };
+    if expect.evidence.as_ref().is_some_and(|it| it.failed > it.runs) {
+        return Err(format!(
+            "{}: `[expect.evidence]` has more `failed` than `runs`",
+            results::shown(path)
+        ));
+    }
+
     let signature = Signature::from(expect.signature.as_deref().unwrap_or(&expect.violation));
     match signature.is_of(&expect.violation) {
         true => Ok(Some(signature)),
@@ -323,6 +402,7 @@ pub fn read(folder: &Path) -> Result<Vec<RegressionTest>, UsageError> {
 }
 
 /// Runs all scenarios, `jobs` runs at a time. Returns their results and their total CPU time.
+/// `budget` limits the time of all runs under other seeds.
 ///
 /// # Errors
 /// [`UsageError`] as for [`read`], or a system cannot be prepared.
@@ -332,6 +412,7 @@ pub fn run(
     overrides: &Overrides,
     times: Option<u32>,
     jobs: Option<u32>,
+    budget: Option<Duration>,
     runtime: &Handle,
 ) -> Result<(Vec<Row>, Duration), UsageError> {
     let mut scenarios = read(folder)?;
@@ -363,21 +444,42 @@ pub fn run(
     // An explicit `jobs` limit is divided among the scenarios, whose variations run concurrently.
     let variation_workers = if jobs.is_some() { workers / scenarios.len() } else { workers };
     let cpu = CpuMeter::start();
+    let (began, waiting) = (Instant::now(), AtomicU32::new(scenarios.len() as u32));
     let rows = executor::map(scenarios.iter().zip(&prepared), workers, |(case, prepared)| {
+        // The scenarios that have yet to start share the rest of the budget equally.
+        let rounds = waiting.fetch_sub(1, Ordering::Relaxed).div_ceil(workers as u32);
+        let share = budget.map_or(BUDGET, |it| it.saturating_sub(began.elapsed()) / rounds);
         let launcher = Launcher::new(prepared, scratch.path(), runtime);
-        row(case, times, variation_workers.max(1), &Launcher { cpu: Some(&cpu), ..launcher })
+        row(case, times, share, variation_workers.max(1), &Launcher { cpu: Some(&cpu), ..launcher })
     });
     Ok((rows, cpu.elapsed()))
 }
 
-fn row(case: &RegressionTest, times: Option<u32>, workers: usize, launcher: &Launcher<'_>) -> Row {
-    let RegressionTest { scenario, expected, .. } = case;
+fn row(
+    case: &RegressionTest,
+    times: Option<u32>,
+    budget: Duration,
+    workers: usize,
+    launcher: &Launcher<'_>,
+) -> Row {
+    let (scenario, prepared, began) = (&case.scenario, launcher.prepared, Instant::now());
+    let is_lockstep = prepared.backend().is_deterministic();
+    let evidence = scenario.expect.as_ref().and_then(|it| it.evidence.as_ref());
+    let is_recorded_build = is_lockstep
+        && evidence.is_some_and(|it| {
+            it.schedule == prepared.schedule_version() && it.binaries == prepared.build()
+        });
+    let expected =
+        &if is_recorded_build { case.expected.clone() } else { case.expected.in_any_build() };
+    let checks = Vec::from_iter(scenario.expect.iter().map(|_| expected.clone()));
+
     let run = |scenario: &Settings| {
         let finished = launcher.run(scenario);
         Observed::of(finished.as_ref().map(|run| &run.result), expected)
     };
-    let is_once = scenario.mark.is_none() || launcher.prepared.backend().is_deterministic();
-    let times = if is_once { 1 } else { times.unwrap_or(REAL_TIME_RUNS_MAX) };
+    let is_once = scenario.mark.is_none() || is_lockstep;
+    let default = if evidence.is_some() { 1 } else { REAL_TIME_RUNS_MAX };
+    let times = if is_once { 1 } else { times.unwrap_or(default) };
     let first = launcher.run(scenario);
     let mut observed = Observed::of(first.as_ref().map(|run| &run.result), expected);
     for _ in 1..times {
@@ -390,10 +492,26 @@ fn row(case: &RegressionTest, times: Option<u32>, workers: usize, launcher: &Lau
         observed =
             Observed { problem: observed.problem.or(next.problem.clone()), untested, ..next };
     }
+
     let mut variants = None;
     if let (Some(count), Some(first)) = (scenario.variants.filter(|it| *it > 0), &first) {
-        variants = observed.vary(case, &first.run_dir, count, workers, launcher);
+        variants = observed.vary(scenario, &checks, &first.run_dir, count, workers, launcher);
     }
+
+    // Where no other seed ever failed, only the recorded seed on the recorded build can decide.
+    let usable = evidence.filter(|it| it.failed > 0 || !is_recorded_build);
+    let before = usable.map(|it| Rate { failed: it.failed, runs: it.runs });
+    let can_run = observed.problem.as_ref().is_none_or(|it| it.code == exit_code::UNKNOWN);
+    if !observed.is_found
+        && can_run
+        && (before.is_some() || is_lockstep && scenario.variants.is_none())
+    {
+        let should_stop = &|| began.elapsed() >= budget;
+        let question = Some(Question { failure: expected, is_cancelled: should_stop });
+        let launcher = Launcher { should_stop, question, ..*launcher };
+        observed.try_other_seeds(scenario, &checks, before, workers, &launcher);
+    }
+
     if scenario.mark.is_some() {
         return Row { variants, ..Row::new(case, observed, None) };
     }
@@ -463,25 +581,6 @@ mod tests {
             assert_eq!(row.exit_code(), code, "{row:?}");
             assert_eq!(row.ok, code == exit_code::VALID, "{row:?}");
             assert!(!row.words().is_empty());
-        }
-    }
-
-    #[test]
-    fn a_missing_or_skipped_check_is_undecided() {
-        use CheckVerdict::{Skipped, Unknown, Valid};
-        let code = |checks: &[(&str, CheckVerdict)]| {
-            let checks = checks.iter().map(|(name, it)| Check::new(name, *it, "")).collect();
-            undecided(&RunVerdict::new("x", checks, Vec::new()), "a").map(|it| it.code)
-        };
-        assert_eq!(code(&[("a", Valid), ("vacuity", Unknown)]), None, "a shrunk run shows little");
-        assert_eq!(code(&[("a", Skipped)]), Some(exit_code::UNKNOWN));
-        assert_eq!(code(&[("a", Unknown)]), Some(exit_code::UNKNOWN));
-        assert_eq!(code(&[("b", Valid)]), Some(exit_code::UNKNOWN));
-        assert_eq!(code(&[("a", Valid), ("completed", Unknown)]), Some(exit_code::UNKNOWN));
-        assert_eq!(code(&[("a", Valid), ("outside-files", Unknown)]), Some(exit_code::UNKNOWN));
-        for (open, is_decided) in [("vacuity", true), ("linearizable", false)] {
-            let verdict = RunVerdict::new("x", vec![Check::new(open, Unknown, "")], Vec::new());
-            assert_eq!(undecided(&verdict, "").is_none(), is_decided, "without [expect]");
         }
     }
 

@@ -48,6 +48,12 @@ impl Rate {
         self.runs += 1;
     }
 
+    /// Whether the sample is large enough to stop measuring. Its relative error depends on the number
+    /// of failures.
+    pub fn is_measured(self) -> bool {
+        self.failed >= 12
+    }
+
     /// Merges two samples.
     #[must_use]
     pub fn and(self, other: Rate) -> Rate {

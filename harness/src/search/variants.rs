@@ -4,24 +4,25 @@
 //! timing test that state. After a larger change the run takes another path from the start. For
 //! that case the recorded faults are repeated under other seeds, aimed at the same roles.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use results::scenario::{Branch, Mode};
-use results::script::{Roles, SCRIPT_IDS, ScriptedFault, scripted_faults};
-use results::status_log::{StatusRecord, read_status_log};
-use results::{CheckVerdict, Error, RunDir, RunVerdict, Settings, Span, exit_code, fault_log};
+use results::scenario::{Branch, Mark, Mode};
+use results::script::{SCRIPT_IDS, ScriptedFault};
+use results::{Error, RunDir, RunVerdict, Settings, Span, exit_code};
 use serde::Serialize;
 use workloads::random::Stream;
 
 use super::executor;
 use super::launcher::{Launcher, violations};
+use super::recurrence::Presence;
+use super::roles::{Casting, unpin_site};
 use super::statistics::Rate;
-use crate::judge::REGRESSION;
-use crate::judge::signature::Signature;
+use super::undecided;
+use crate::judge::signature::{Signature, causes};
 use crate::manifest::Manifest;
-use crate::nemesis::stall;
 use crate::run::RunResult;
 
 /// How a variation differs from the recorded run.
@@ -41,30 +42,18 @@ pub struct Variations {
     with_roles: Settings,
     /// Branches begin before this time of the run, in ns.
     horizon: u64,
+    /// The number of variations before the first branch. Branches share their start, so they are no
+    /// independent evidence that a failure is gone.
+    pub unbranched: u32,
+    /// Whether they repeat a regression test's script, which each must follow.
+    is_test: bool,
 }
 
 impl Variations {
     /// The variations of a scenario, given a run of it and the time of its finding.
     pub fn of(base: &Settings, run: &RunDir, found_at: Option<u64>) -> Result<Variations, Error> {
         let times = Manifest::read(&run.manifest())?.times;
-        let mut events = fault_log::read_fault_log(&run.faults())?.records;
-        if base.mode == Mode::Lockstep && base.upgrade_to.is_none() {
-            // The fault log of a deterministic run does not name the leader, so read it from the
-            // status log.
-            let mut samples = read_status_log(&run.statuses())?.into_iter().peekable();
-            let mut leader: Option<StatusRecord> = None;
-            for event in &mut events {
-                while let Some(sample) = samples.next_if(|it| it.time <= event.time) {
-                    let is_newest = leader.as_ref().is_none_or(|it| it.term <= sample.term);
-                    if sample.role == "leader" && is_newest {
-                        leader = Some(sample);
-                    }
-                }
-                event.leader = leader.as_ref().map(|it| it.node.clone());
-            }
-        }
-        let mut fault = scripted_faults(&events, times.ready.unwrap_or(0));
-        fault.iter_mut().for_each(pin_data_loss);
+        let mut fault = Casting::of(run)?.faults;
         if !scripts_sites(base) {
             fault.iter_mut().for_each(unpin_site);
         }
@@ -77,16 +66,26 @@ impl Variations {
         }
         let with_roles = update!(Settings { faults: vec!["none".into()], fault, ..base.clone() });
         let horizon = found_at.into_iter().chain(times.healed_at).min().or(times.end).unwrap_or(0);
-        Ok(Variations { base: base.clone(), with_roles: with_roles.unbranched(), horizon })
+        let (base, with_roles) = (base.clone(), with_roles.unbranched());
+        Ok(Variations { base, with_roles, horizon, unbranched: 0, is_test: false })
+    }
+
+    /// A regression test under other seeds, as `shrink` measures it. In real time the seed stays.
+    pub fn of_test(test: &Settings) -> Variations {
+        // With this mark, the judge checks that each scripted fault took effect.
+        let base = update!(Settings { mark: Some(Mark::MustStayFixed), ..test.clone() });
+        let with_roles = base.clone().unbranched();
+        Variations { base, with_roles, horizon: 0, unbranched: u32::MAX, is_test: true }
     }
 
     /// The variation with this number. Number 0 is the scenario itself.
     pub fn get(&self, number: u32) -> (Kind, Settings) {
         let mut draw = Stream::new(self.base.seed.unwrap_or(0), "variants").at(number.into());
         let seed = draw.below(1 << 32);
-        if number == 0 {
+        let is_lockstep = self.base.mode == Mode::Lockstep;
+        if number == 0 || self.is_test && !is_lockstep {
             (Kind::Unchanged, self.base.clone())
-        } else if self.base.mode == Mode::Lockstep && number % 2 == 1 {
+        } else if is_lockstep && number >= self.unbranched && number % 2 == 1 {
             let at = Duration::from_micros(draw.below(self.horizon / 1_000 + 1));
             let mut branch = Branch::new(Span(at), seed);
             branch.keep_faults = true;
@@ -96,16 +95,15 @@ impl Variations {
         }
     }
 
-    /// Runs the first `count` variations. Lockstep variations run `workers` at a time. Keeps one
-    /// run for each set of violated checks, and another if the same checks fail with a different
-    /// signature.
+    /// Runs these variations while `goes_on`, in lockstep `workers` at a time. Keeps one run for each
+    /// set of violated checks, and another if the same checks fail with a different signature.
     pub fn measure(
         &self,
-        count: u32,
+        numbers: Range<u32>,
         workers: usize,
         checks: &[Signature],
         launcher: &Launcher<'_>,
-        mut progress: impl FnMut(&VariationResults),
+        mut goes_on: impl FnMut(&VariationResults) -> bool,
     ) -> VariationResults {
         let is_parallel = launcher.prepared.backend().is_deterministic();
         let workers = if is_parallel { workers } else { 1 };
@@ -114,7 +112,8 @@ impl Variations {
 
         let mut results = VariationResults::default();
         let run = |(kind, scenario): (Kind, Settings)| (kind, launcher.run(&scenario));
-        executor::for_each((0..count).map(|it| self.get(it)), workers, run, |(kind, finished)| {
+        let numbers = numbers.take_while(|_| !(launcher.should_stop)());
+        executor::for_each(numbers.map(|it| self.get(it)), workers, run, |(kind, finished)| {
             let Some(finished) = finished else {
                 results.undecide(exit_code::USAGE, "the run could not be started".to_owned());
                 return false;
@@ -123,7 +122,7 @@ impl Variations {
             let mut is_kept = false;
             match &finished.result {
                 RunResult::Judged(verdict) => {
-                    results.add(kind, verdict, checks);
+                    results.add(kind, verdict, checks, self.is_test);
                     let violated = example_name(verdict, checks);
                     is_kept = !violated.is_empty()
                         && results.examples.entry(violated).or_insert(path.to_owned()) == path;
@@ -135,8 +134,7 @@ impl Variations {
             if !is_kept {
                 let _ = std::fs::remove_dir_all(path);
             }
-            progress(&results);
-            !(launcher.should_stop)()
+            goes_on(&results)
         });
         results
     }
@@ -155,23 +153,6 @@ fn scripts_sites(scenario: &Settings) -> bool {
     scenario.fault.iter().flat_map(|it| &it.when).any(|when| when.site.is_some())
 }
 
-/// Lets any node trigger a drawn stall and the faults injected during it, because the nodes' roles
-/// differ between seeds.
-fn unpin_site(script: &mut ScriptedFault) {
-    if let Some(when) = script.when.as_mut().filter(|it| it.site.is_some()) {
-        when.node = None;
-        script.targets.retain(|_| script.kind != stall::KIND.name);
-    }
-}
-
-/// Pins a fault that destroys data to its recorded node. If such faults followed the leader or the
-/// node of a trigger, a series of them could destroy the data of a majority.
-fn pin_data_loss(script: &mut ScriptedFault) {
-    if ["restart-empty", "restart-stale", "damage-"].iter().any(|it| script.kind.starts_with(it)) {
-        script.roles = Roles { leader: None, node: None };
-    }
-}
-
 /// The results of variations.
 #[derive(Debug, Default, Serialize)]
 pub struct VariationResults {
@@ -181,6 +162,11 @@ pub struct VariationResults {
     pub by_kind: BTreeMap<Kind, Rate>,
     /// Runs with only other failures.
     pub other_violations: u32,
+    /// The number of runs with each other failure.
+    pub other_failures: BTreeMap<Signature, u32>,
+    /// The checks that any run violated.
+    #[serde(skip)]
+    pub violated: BTreeSet<String>,
     pub undecided: u32,
     /// The reason of the worst undecided run.
     pub undecided_because: Option<String>,
@@ -191,33 +177,43 @@ pub struct VariationResults {
 }
 
 impl VariationResults {
-    fn add(&mut self, kind: Kind, verdict: &RunVerdict, checks: &[Signature]) {
+    fn add(&mut self, kind: Kind, verdict: &RunVerdict, checks: &[Signature], is_test: bool) {
         let violated = violations(verdict);
-        if violated.is_empty() {
-            if let Some(failure) = verdict.harness_failures.first() {
-                return self.undecide(exit_code::HARNESS_FAILURE, failure.reason.clone());
-            }
-            let with = |wanted| verdict.checks.iter().filter(move |it| it.verdict == wanted);
-            if let Some(open) = with(CheckVerdict::Unknown).find(|it| it.name != REGRESSION) {
-                return self
-                    .undecide(exit_code::UNKNOWN, format!("{}: {}", open.name, open.reason));
-            }
-            if let Some(skipped) = with(CheckVerdict::Skipped)
-                .find(|it| checks.iter().any(|wanted| wanted.is_of(&it.name)))
-            {
-                return self.undecide(exit_code::UNKNOWN, format!("{} was skipped", skipped.name));
-            }
-            if !verdict.faults.is_empty() && verdict.faults.iter().all(|it| it.effective == 0) {
-                return self.undecide(exit_code::UNKNOWN, "no fault took effect".to_owned());
-            }
-        }
         let has_failed = match checks.is_empty() {
             true => !violated.is_empty(),
             false => checks.iter().any(|wanted| wanted.find(verdict).is_some()),
         };
+
         self.other_violations += u32::from(!has_failed && !violated.is_empty());
+        self.violated.extend(violated);
+        for cause in causes(verdict) {
+            if !checks.is_empty() && !checks.iter().any(|wanted| wanted.describes(&cause)) {
+                *self.other_failures.entry(cause.signature).or_default() += 1;
+            }
+        }
+
+        if !has_failed && let Some(problem) = undecided::of_variation(verdict, checks, is_test) {
+            return self.undecide(problem.code, problem.reason);
+        }
         self.all.add(has_failed);
         self.by_kind.entry(kind).or_default().add(has_failed);
+    }
+
+    /// The evidence for [`super::recurrence`]. A branch can show a failure, but not its absence.
+    pub fn independent(&self) -> Rate {
+        let branches = self.by_kind.get(&Kind::Branch).filter(|_| self.all.failed == 0);
+        Rate { runs: self.all.runs - branches.map_or(0, |it| it.runs), ..self.all }
+    }
+
+    /// The exit code for the recorded failure alone.
+    pub fn exit_code_for(&self, presence: Presence) -> u8 {
+        match (presence, self.worst_undecided) {
+            (Presence::Present, _) => exit_code::VIOLATION,
+            (_, exit_code::HARNESS_FAILURE) => exit_code::HARNESS_FAILURE,
+            (Presence::Gone, _) => exit_code::VALID,
+            (Presence::Undecided, exit_code::USAGE) => exit_code::USAGE,
+            (Presence::Undecided, _) => exit_code::UNKNOWN,
+        }
     }
 
     fn undecide(&mut self, code: u8, reason: String) {
@@ -227,18 +223,15 @@ impl VariationResults {
         }
     }
 
-    /// The exit code. It is 0 only without violations and harness failures, and if most of the
-    /// `wanted` runs were decided. Decided branches alone do not suffice: they do not test a system
-    /// whose run diverges from the recorded one.
+    /// The exit code without a recorded failure. It is 0 only without violations and harness
+    /// failures, and if most of the `wanted` runs were decided, not all of them branches.
     pub fn exit_code(&self, wanted: u32) -> u8 {
         let is_varied = self.undecided == 0 || self.by_kind.contains_key(&Kind::OtherSeed);
-        match self.worst_undecided {
-            _ if self.all.failed + self.other_violations > 0 => exit_code::VIOLATION,
-            exit_code::HARNESS_FAILURE => exit_code::HARNESS_FAILURE,
-            _ if self.all.runs > wanted / 2 && is_varied => exit_code::VALID,
-            exit_code::USAGE => exit_code::USAGE,
-            _ => exit_code::UNKNOWN,
-        }
+        self.exit_code_for(match self.all.failed + self.other_violations {
+            0 if self.all.runs > wanted / 2 && is_varied => Presence::Gone,
+            0 => Presence::Undecided,
+            _ => Presence::Present,
+        })
     }
 }
 
@@ -255,7 +248,12 @@ mod tests {
         for (kind, it) in
             [(Kind::Unchanged, Valid), (Kind::Branch, Valid), (Kind::OtherSeed, Unknown)]
         {
-            results.add(kind, &RunVerdict::new("x", vec![Check::new("a", it, "")], vec![]), &[]);
+            results.add(
+                kind,
+                &RunVerdict::new("x", vec![Check::new("a", it, "")], vec![]),
+                &[],
+                false,
+            );
         }
         assert_eq!(results.exit_code(3), exit_code::UNKNOWN);
     }
@@ -280,7 +278,7 @@ mod tests {
             let mut results = VariationResults::default();
             for (name, verdict) in runs {
                 let verdict = RunVerdict::new("x", vec![Check::new(name, *verdict, "")], vec![]);
-                results.add(Kind::OtherSeed, &verdict, &["a".into()]);
+                results.add(Kind::OtherSeed, &verdict, &["a".into()], false);
             }
             (results.exit_code(3), results.all.failed)
         };

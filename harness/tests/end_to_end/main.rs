@@ -36,6 +36,8 @@ mod etcd_reports;
 #[cfg(target_arch = "x86_64")]
 mod exec;
 mod false_passes;
+#[cfg(target_arch = "x86_64")]
+mod fixes;
 mod foreign_workloads;
 mod formats;
 mod full_disk;
@@ -55,6 +57,7 @@ mod pbft;
 mod platforms;
 mod portable;
 mod raft_suite;
+mod releases;
 mod replay;
 mod reports;
 mod reproducing;

@@ -191,16 +191,19 @@ fn write_system(scene: &Scene, head: &str) {
 }
 
 #[test]
-fn a_resumed_soak_passes_only_after_its_failed_seeds_do() {
+fn a_resumed_soak_fails_until_its_seeds_pass_and_is_then_undecided() {
     let scene = Scene::new("soak-versions");
     let args = format!(
         "soak {SHORT} --system system.toml --faults none --runs 2 --seed 1 --shrink 0s --out out"
     );
     let broken = "alarms = [\"boom\"]";
     let commented = format!("# a comment\n{broken}");
-    for (head, code, reruns) in
-        [(broken, VIOLATION, 0), (&commented, VIOLATION, 2), ("", VALID, 4), (broken, VIOLATION, 4)]
-    {
+    for (head, code, reruns) in [
+        (broken, VIOLATION, 0),
+        (&commented, VIOLATION, 2),
+        ("", UNKNOWN, 4),
+        (broken, VIOLATION, 4),
+    ] {
         write_system(&scene, head);
         let done = scene.whitewater(&args).expect(code);
         assert_eq!(latest(&scene, "runs.jsonl").matches("\"rerun\"").count(), reruns, "{done}");

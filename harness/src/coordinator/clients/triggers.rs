@@ -7,6 +7,7 @@ use workloads::generator::{Drawn, Generators};
 use super::Clients;
 use crate::coordinator::client::TargetedOp;
 use crate::coordinator::event::{Action, ClientIndex, Nanos};
+use crate::coordinator::nodes::Nodes;
 use crate::coordinator::op_script::Script;
 use crate::coordinator::op_source::NextOp;
 use crate::nemesis::moments::{Condition, Seen};
@@ -53,8 +54,12 @@ impl Clients {
         self.source.script.as_ref()?.next_arming()
     }
 
-    pub fn arm(&mut self, now: Nanos) {
-        self.source.script.iter_mut().for_each(|script| script.arm(now));
+    /// Arms the script's due triggers, and tells it which node leads.
+    pub fn arm(&mut self, now: Nanos, nodes: &Nodes) {
+        let Some(script) = &mut self.source.script else { return };
+        let leader = nodes.leader().map(|at| &nodes.ids[at]);
+        script.leader = self.plan.nodes.iter().position(|it| Some(it) == leader).or(script.leader);
+        script.arm(now);
     }
 
     /// Schedules the operations that wait for this event, which happened `late` nanoseconds ago.

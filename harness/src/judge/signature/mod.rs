@@ -278,6 +278,20 @@ impl Signature {
         if is_unnamed { Signature::new(&self.check, "") } else { self.clone() }
     }
 
+    /// The pattern that matches this failure in another build, whose source lines may have moved.
+    #[must_use]
+    pub fn in_any_build(&self) -> Signature {
+        Signature::new(&self.check, text::with_any_line(&self.cause))
+    }
+
+    /// Whether this failure may keep a run from showing the `wanted` one: it takes a node or the
+    /// service down, or it is of the same check, which may stop at its first anomaly.
+    pub fn may_hide(&self, wanted: &Signature) -> bool {
+        self.check == CRASH
+            || self.is_about_progress()
+            || self.check == wanted.check && !self.is_message()
+    }
+
     /// Whether this pattern describes a finding with the signature `found`.
     pub fn matches(&self, found: &Signature) -> bool {
         if self.cause.is_empty() {

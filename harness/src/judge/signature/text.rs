@@ -32,6 +32,12 @@ pub fn of_verdict(check: &Check) -> String {
     of(&VALUES.replace_all(&reason[..reason.floor_char_boundary(INPUT_BYTES_MAX)], "#"))
 }
 
+/// Replaces the source line in a cause with a wildcard.
+pub fn with_any_line(cause: &str) -> String {
+    static LINE: LazyLock<Regex> = LazyLock::new(|| regex(r" \[line [0-9]+\]$"));
+    LINE.replace(cause, " [line *]").into_owned()
+}
+
 /// The same as [`of`], but keeps wildcards. It is idempotent.
 pub fn of_pattern(message: &str) -> String {
     // `crash_log` appends these suffixes. Their numbers identify the crash, and are kept.

@@ -12,8 +12,9 @@ use crate::search::launcher::Launcher;
 use crate::search::markdown::escaped;
 use crate::search::statistics::Rate;
 
-const OTHER_SEEDS: u64 = 8;
-const REAL_TIME_RUNS: u64 = 2;
+/// The seeds that are tried before real time, which is enough for a bug report.
+pub const FEW_SEEDS: u32 = 8;
+const REAL_TIME_RUNS: u32 = 2;
 /// The usual time of a run before and after its workload.
 const OVERHEAD: Duration = Duration::from_secs(15);
 
@@ -27,35 +28,46 @@ pub struct Trials {
 
 impl Trials {
     /// Runs the trials, until the launcher's `should_stop` holds. A run in real time is slow to
-    /// interrupt, so it starts only if it can end before `deadline`.
+    /// interrupt, so it starts only if it can end before `deadline`. Seeds are tried until
+    /// the rate is measured, or up to `seeds_max`.
     pub fn of(
         launcher: &Launcher<'_>,
         scenario: &Settings,
         check: &Signature,
+        seeds_max: u32,
         jobs: usize,
         deadline: Instant,
     ) -> Trials {
-        let rate = |scenario: &Settings, offsets: std::ops::Range<u64>, jobs| -> Rate {
-            let run = |offset: u64| {
-                let seed = Some(scenario.seed.unwrap_or_default().wrapping_add(offset));
+        let rate = |scenario: &Settings, offsets: std::ops::Range<u32>, jobs, mut rate: Rate| {
+            let run = |offset: u32| {
+                // Shrinking has selected the scenario with the seeds just above its own.
+                let seed =
+                    Some(scenario.seed.unwrap_or_default().wrapping_add(u64::from(offset) << 16));
                 let other = update!(Settings { seed, ..scenario.clone().unbranched() });
-                launcher.violates(&other, Question { failure: check, is_cancelled: &|| false })
+                launcher.violates(
+                    &other,
+                    Question { failure: check, is_cancelled: launcher.should_stop },
+                )
             };
             let is_real = scenario.mode != Mode::Lockstep;
             let length = if is_real { scenario.time_limit.0 + OVERHEAD } else { Duration::ZERO };
             let has_time = || Instant::now() + length < deadline && !(launcher.should_stop)();
             let offsets = offsets.take_while(|_| has_time());
-            executor::map(offsets, jobs, run).into_iter().flatten().collect()
+            executor::for_each(offsets, jobs, run, |has_failed| {
+                has_failed.into_iter().for_each(|it| rate.add(it));
+                !rate.is_measured()
+            });
+            rate
         };
 
         if scenario.mode != Mode::Lockstep {
-            let real_time = Some(Ok(rate(scenario, 0..REAL_TIME_RUNS, 1)));
+            let real_time = Some(Ok(rate(scenario, 0..REAL_TIME_RUNS, 1, Rate::default())));
             return Trials { other_seeds: None, real_time };
         }
 
-        // Half of the seeds come last, so that a short budget still reaches real time.
-        let half = 1 + OTHER_SEEDS / 2;
-        let first = rate(scenario, 1..half, jobs);
+        // Most seeds come last, so that a short budget still reaches real time.
+        let half = 1 + FEW_SEEDS.min(seeds_max / 2);
+        let first = rate(scenario, 1..half, jobs, Rate::default());
 
         // Real-time trials are slow, and a bug enabled by `--bug` is not reported upstream.
         let real_time = scenario.bug.is_empty().then(|| {
@@ -69,13 +81,10 @@ impl Trials {
                     .map_err(|it| it.to_string())
             };
             let real = in_mode(Mode::Tcp).or_else(|why| in_mode(Mode::Stdio).map_err(|_| why))?;
-            Ok(rate(&real, 0..REAL_TIME_RUNS, 1))
+            Ok(rate(&real, 0..REAL_TIME_RUNS, 1, Rate::default()))
         });
 
-        Trials {
-            other_seeds: Some(first.and(rate(scenario, half..OTHER_SEEDS + 1, jobs))),
-            real_time,
-        }
+        Trials { other_seeds: Some(rate(scenario, half..seeds_max + 1, jobs, first)), real_time }
     }
 
     /// The result in real time, as a sentence.

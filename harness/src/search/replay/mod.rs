@@ -9,14 +9,13 @@ mod locate;
 
 use std::path::Path;
 
-use results::manifest::file_digest;
 use results::scenario::{KEYS, Mode, Overrides};
 use results::{RunDir, RunVerdict, Settings};
 use serde_json::Value as Json;
 use tokio::runtime::Handle;
 
 use super::executor;
-use super::frontend::{Frontend, usage};
+use super::frontend::{Frontend, Silent, usage};
 use super::launcher::Launcher;
 use super::shrink::explicit;
 use crate::driver::{DIGEST_FORMAT, digest_format};
@@ -72,6 +71,19 @@ impl Replay {
     #[must_use]
     pub fn for_variations(self) -> Replay {
         Replay { prepared: self.prepared.without_stops(), ..self }
+    }
+
+    /// Whether the system's programs and files are the recorded ones.
+    pub fn has_recorded_build(&self) -> bool {
+        let recorded = self.manifest.internal.inputs.as_ref();
+        recorded.is_some_and(|it| it.build(&self.manifest.binaries) == self.prepared.build())
+    }
+
+    /// The same run without the user's overrides, if its build is still at hand.
+    pub fn as_recorded(&self, trust_embedded: bool) -> Option<Replay> {
+        let overrides = update!(Overrides { trust_embedded, ..Overrides::default() });
+        let recorded = Replay::open(self.recorded.path(), None, &overrides, &Silent).ok()?;
+        recorded.has_recorded_build().then(|| recorded.for_variations())
     }
 
     /// The verdict of the recorded run. If no verdict was stored, the run is judged again.

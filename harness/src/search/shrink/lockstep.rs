@@ -12,18 +12,19 @@ use results::scenario::Mode;
 use results::timeline::{Detail, Subject};
 use results::{RunDir, RunVerdict, Settings, Span};
 
-use super::explicit;
 use super::finding_time::{episodes_until, finding_time, truncate_after, workload_end};
 use super::job::{BUDGET, Job};
 use super::outcome::{Confirmation, Shrunk, checkpoint, confirm_once};
 use super::passes::reduce;
 use super::seed_search::{self, SmallRunSearch, first_failing_seed};
 use super::shrinker::{Oracle, Progress, Shrinker};
+use super::{explicit, robust};
 use crate::judge::signature::Signature;
 use crate::manifest::Manifest;
 use crate::search::early_stop::Question;
 use crate::search::issue::trials::Trials;
 use crate::search::launcher::Launcher;
+use crate::search::roles::Casting;
 use crate::search::statistics::Rate;
 
 /// The number of seeds to try for each subset of faults under the tracer, where any change alters
@@ -42,8 +43,12 @@ const SEARCH_MAX: Duration = Duration::from_mins(1);
 const RECORDED_FAULT_SEEDS: u64 = 24;
 /// Runs that check that the result fails every time.
 const CONFIRMATIONS: u32 = 3;
-/// The share of the budget that is left for those runs and the [`Trials`].
-const RESERVE_DIVISOR: u32 = 5;
+/// The share of the budget that is left for [`robust`], those runs and the [`Trials`].
+const RESERVE_DIVISOR: u32 = 3;
+/// The share of the budget after which [`robust`] ends.
+const ROBUST_UNTIL: f64 = 0.8;
+/// The most seeds with which the failure rate is measured.
+const RATE_SEEDS_MAX: u32 = 128;
 
 /// Restarts end once the best scenario is within both limits, because it is then small enough to
 /// read.
@@ -113,6 +118,14 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
     let clock = Clock::of(job);
     let mut reduced = minimise(job, &clock, start);
 
+    job.frontend.step("looking for a form that fails under more seeds");
+    let is_late = || clock.is_past(clock.limit.mul_f64(ROBUST_UNTIL));
+    let phase = Job { launcher: Launcher { should_stop: &is_late, ..job.launcher }, ..*job };
+    if let Some(better) = robust::choose(&phase, &reduced.smallest, &reduced.larger, &reduced.check)
+    {
+        reduced.larger.push(std::mem::replace(&mut reduced.smallest, better));
+    }
+
     job.frontend.step("confirming the result");
     let first = confirm_or_fall_back(job, &clock, &mut reduced);
     let Reduced { smallest, check, runs, is_minimal, .. } = reduced;
@@ -135,7 +148,8 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
     }
 
     job.frontend.step("trying the result with other seeds, and in real time");
-    let trials = Trials::of(&rest, &smallest, &check, job.workers(), job.began + clock.limit);
+    let deadline = job.began + clock.limit;
+    let trials = Trials::of(&rest, &smallest, &check, RATE_SEEDS_MAX, job.workers(), deadline);
 
     Ok(Some(Shrunk {
         path: job.out.to_owned(),
@@ -508,6 +522,11 @@ fn start_from_run(
             ));
         }
     };
+
+    // Under the tracer, removing anything changes who leads afterwards.
+    let tied =
+        Casting::of(run).ok().filter(|_| is_traced).map(|it| it.tie_faults(scenario.clone()));
+    let scenario = shrinker.improve(scenario, Vec::from_iter(tied));
 
     let small_runs = SmallRunSearch::of_run(job, run, manifest, check, found_at);
     Ok(Start { scenario, check: check.clone(), small_runs })

@@ -16,7 +16,8 @@
 //!    so that removing one of them does not redraw the others.
 //! 2. [`passes`] remove faults, operations, nodes and time until a fixed point. The [`shrinker`]
 //!    tests their candidates in parallel, with a deterministic or a statistical oracle.
-//! 3. Confirmation runs measure the result's failure rate and record its timeline ([`outcome`]).
+//! 3. [`robust`] prefers a result that fails under many seeds, and so on other builds.
+//! 4. Confirmation runs measure the result's failure rate and record its timeline ([`outcome`]).
 //!
 //! [`lockstep`] and [`real_time`] drive these steps and divide the budget among them.
 
@@ -28,6 +29,7 @@ mod lockstep;
 pub mod outcome;
 mod passes;
 mod real_time;
+mod robust;
 mod seed_search;
 mod shrinker;
 #[cfg(test)]
@@ -44,9 +46,9 @@ pub fn minimize(job: &Job<'_>) -> anyhow::Result<outcome::Shrunk> {
     let has_protocol = job.prepared.lockstep_backend().is_some_and(|it| !it.is_traced());
     if has_protocol || job.prepared.backend().is_deterministic() {
         if let Some(shrunk) = lockstep::shrink(job).map_err(NotReproduced)? {
-            return shrunk.save();
+            return shrunk.save(job);
         }
         job.frontend.note("not found in lockstep: shrinking in real time");
     }
-    real_time::shrink(job)?.save()
+    real_time::shrink(job)?.save(job)
 }

@@ -1,11 +1,11 @@
 //! The result of shrinking: its confirmation runs and its scenario file.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use results::Settings;
 use results::evidence::Evidence;
-use results::script::Expectation;
+use results::script::{Expectation, FailureEvidence};
 use results::timeline::{self, Detail, Op};
 
 use super::job::Job;
@@ -14,6 +14,7 @@ use crate::run::RunResult;
 use crate::search::issue::trials::Trials;
 use crate::search::issue::{self, Issue};
 use crate::search::launcher::{Launcher, shows_failure};
+use crate::search::recurrence::needed;
 use crate::search::statistics::Rate;
 use crate::words::truncate;
 
@@ -83,20 +84,25 @@ impl Shrunk {
     /// [`Shrunk::depends_on_seed`] as a sentence; `None` in real time.
     pub fn seed_dependence(&self) -> Option<String> {
         let Rate { runs, failed } = self.trials.other_seeds?;
-        Some(match self.depends_on_seed() {
-            Some(true) => format!(
-                "It depends on its seed: it fails with {failed} of {runs} other seeds, so another \
-                 build may pass by chance."
-            ),
+        let fix = match needed(self.trials.other_seeds) {
+            Some(needed) => format!("A fix must pass {needed} seeds."),
+            None => "It cannot show that another build is fixed: try a larger --budget.".to_owned(),
+        };
+
+        let rate = match self.depends_on_seed() {
+            Some(true) => {
+                format!("It depends on its seed: it fails with {failed} of {runs} other seeds.")
+            }
             Some(false) => format!("It also fails with {failed} of {runs} other seeds."),
             None => {
                 "It may depend on its seed: no run with another seed was conclusive.".to_owned()
             }
-        })
+        };
+        Some(format!("{rate} {fix}"))
     }
 
     /// Writes the final scenario file, and its bug report.
-    pub(super) fn save(self) -> anyhow::Result<Shrunk> {
+    pub(super) fn save(self, job: &Job<'_>) -> anyhow::Result<Shrunk> {
         let mut comments = vec![
             format!("Violates {}; {}.", self.check, self.reduction()),
             format!("It {}.", self.how_often()),
@@ -104,7 +110,8 @@ impl Shrunk {
         comments.extend(self.seed_dependence());
         comments.push(String::new());
         comments.extend(self.confirmation.steps.iter().map(Step::to_string));
-        write(&self.path, self.scenario.clone(), (self.violated(), &self.check), &comments)
+        let rate = self.trials.other_seeds.unwrap_or(self.confirmation.rate);
+        write(job, self.scenario.clone(), (self.violated(), &self.check), rate, &comments)
             .map_err(anyhow::Error::msg)?;
         if let Some(issue) = &self.confirmation.issue {
             let page = issue.page(
@@ -209,15 +216,21 @@ impl Confirmation {
 
 /// Writes a scenario file with a comment header and an `[expect]` table.
 fn write(
-    path: &Path,
+    job: &Job<'_>,
     scenario: Settings,
     (violated, check): (&str, &Signature),
+    Rate { failed, runs }: Rate,
     comments: &[String],
 ) -> Result<(), results::Error> {
     let signature = (!check.cause().is_empty()).then(|| check.to_string());
-    let expect = Some(Expectation::new(violated.to_owned(), signature));
+    let (schedule, binaries) = (job.prepared.schedule_version(), job.prepared.build());
+    let mut expect = Expectation::new(violated.to_owned(), signature);
+    expect.evidence =
+        Some(update!(FailureEvidence { failed, runs, schedule, binaries, ..Default::default() }));
+
+    let expect = Some(expect);
     let text = update!(Settings { expect, ..scenario }).to_toml_for(comments, &crate::run::resolve);
-    results::write_atomically(path, text.as_bytes())
+    results::write_atomically(job.out, text.as_bytes())
 }
 
 /// Writes the best scenario so far, so that it survives even SIGKILL.
@@ -226,7 +239,9 @@ pub fn checkpoint(job: &Job<'_>, best: &Settings, check: &Signature, rate: Rate)
         format!("Violates {check}; {} so far: shrinking has not ended.", size(best)),
         format!("It failed in {} of {} runs.", rate.failed, rate.runs),
     ];
-    if let Err(error) = write(job.out, job.marked(best), (check.check(), check), &comments) {
+    let unmeasured = Rate::default();
+    if let Err(error) = write(job, job.marked(best), (check.check(), check), unmeasured, &comments)
+    {
         job.frontend.note(&error.to_string());
     }
 }

@@ -4,6 +4,7 @@ use results::exit_code;
 
 use super::known::Day;
 use super::tally::Tally;
+use crate::search::recurrence::Presence;
 use crate::search::statistics::Counts;
 
 /// The fraction of runs that known failures may leave untested, unless `--max-undecided` is higher.
@@ -138,11 +139,12 @@ impl Criteria {
 impl Tally {
     /// The outcome on the given day. `is_complete` is as for [`Criteria::unmet`].
     pub fn outcome(&self, today: Day, criteria: Criteria, is_complete: bool) -> Outcome {
-        if self.groups.values().any(|group| self.counting(group, today) > 0) {
+        let has = |presence| self.groups.values().any(|it| self.presence(it, today) == presence);
+        if has(Presence::Present) {
             Outcome::Failed
         } else if self.counts.harness_failed > 0 {
             Outcome::HarnessFailed
-        } else if criteria.unmet(self, is_complete).is_some() {
+        } else if has(Presence::Undecided) || criteria.unmet(self, is_complete).is_some() {
             Outcome::Undecided
         } else {
             Outcome::Passed

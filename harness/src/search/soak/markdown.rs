@@ -412,8 +412,8 @@ pub fn versions(summary: &Summary, group: &GroupSummary) -> Option<String> {
     if passed > 0 {
         let _ = write!(text, "; seeds that pass on the current version: {passed}");
     }
-    if passed == group.count && group.counting > 0 {
-        text += ", but in real time so few runs may pass by chance (--fresh starts a new soak)";
+    if let Some(recurrence) = group.recurrence {
+        let _ = write!(text, "; {recurrence}");
     }
     (summary.systems.len() > 1 || pending > 0).then_some(text)
 }

@@ -33,7 +33,6 @@ use super::plan::Plan;
 use super::reports::{Reported, io, write_reports, write_scenarios};
 use super::summary::{State, Summary};
 use super::tally::Tally;
-use super::versions::Current;
 use crate::judge::signature::Signature;
 use crate::judge::unchecked_in;
 use crate::run::page;
@@ -186,8 +185,8 @@ impl Store {
     }
 
     /// Sets the version that each cell now tests, and drops the code coverage of other versions.
-    pub fn set_current(&mut self, current: Vec<Current>) {
-        let is_current = |version: &str| current.iter().any(|it| it.version == version);
+    pub fn set_current(&mut self, current: Vec<String>) {
+        let is_current = |version: &str| current.iter().any(|it| it == version);
         self.tally.code_coverage_mut().retain_versions(is_current);
         self.tally.versions.set_current(current);
     }

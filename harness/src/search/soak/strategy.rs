@@ -17,7 +17,6 @@ use super::shrinker::Shrinker;
 use super::store::{self, FirstFailure, Store};
 use super::summary::{Problem, State, Summary};
 use super::tally::Tally;
-use super::versions::Current;
 use crate::driver::storage;
 use crate::host::machine;
 use crate::judge::{self, UNEXPECTED_EXIT};
@@ -366,12 +365,7 @@ impl<D> Scheduler<'_, D> {
             let name = (prepared.system_name(), prepared.binary());
             self.systems.push(by_name.entry(name).or_insert_with(read).clone());
         }
-        let current =
-            self.systems.iter().zip(self.setup.prepared).map(|((_, version), prepared)| Current {
-                version: version.clone(),
-                is_deterministic: prepared.backend().is_deterministic(),
-            });
-        self.store.set_current(current.collect());
+        self.store.set_current(self.systems.iter().map(|it| it.1.clone()).collect());
         self.reruns = self.store.tally().pending_reruns(today());
     }
 

@@ -23,6 +23,7 @@ use crate::host::shell::quoted;
 use crate::judge::signature::Signature;
 use crate::search::failure_pattern::FailurePattern;
 use crate::search::issue;
+use crate::search::recurrence::Recurrence;
 use crate::search::statistics::wilson;
 use crate::words::shown;
 
@@ -175,6 +176,9 @@ pub struct GroupSummary {
     pub reruns_passed: u64,
     /// Failures of an earlier version without a decided rerun.
     pub reruns_pending: u64,
+    /// Whether it is gone, once all its seeds have passed on the current version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recurrence: Option<Recurrence>,
     /// Failures per run. `interval_95` is its 95% confidence interval.
     pub rate: f64,
     pub interval_95: (f64, f64),
@@ -354,6 +358,10 @@ impl Summary {
         for of_cell in tally.cells.iter().filter_map(|cell| cell.faults.as_ref()) {
             add_faults(faults.get_or_insert_default(), of_cell);
         }
+        let unproven = groups
+            .iter()
+            .filter(|it| it.counting > 0)
+            .find_map(|it| Some(format!("`{}` may not be fixed: {}", it.title, it.recurrence?)));
         let unchecked = tally.cells.iter().filter_map(|cell| cell.unchecked.clone());
 
         Summary {
@@ -380,8 +388,8 @@ impl Summary {
             fixed_runs: tally.runs_in(|key, it| !key.is_known && tally.counting(it, today) == 0),
             cpu_ms: tally.cpu_ms,
             undecided_max: criteria.undecided_max,
-            undecided_reason: criteria
-                .unmet(tally, is_complete)
+            undecided_reason: unproven
+                .or_else(|| criteria.unmet(tally, is_complete))
                 .filter(|_| outcome == Outcome::Undecided),
             stopped_early: stopped_early(plan, tally.counts.runs, state),
             problem: None,
@@ -527,6 +535,7 @@ impl Names<'_> {
             is_known: key.is_known,
             count: group.all.count,
             counting: tally.counting(group, today),
+            recurrence: versions.recurrence(&unaccepted),
             reruns_passed: unaccepted.iter().filter(|it| versions.has_passed(it)).count() as u64,
             reruns_pending: unaccepted.iter().filter(|it| versions.needs_rerun(it)).count() as u64,
             rate: group.all.count as f64 / runs.max(1) as f64,

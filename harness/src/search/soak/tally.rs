@@ -19,6 +19,7 @@ use crate::judge::Disruption;
 use crate::judge::keep_unchecked;
 use crate::nemesis;
 use crate::search::guide::Origin;
+use crate::search::recurrence::Presence;
 use crate::search::statistics::Counts;
 
 /// The totals of one cell.
@@ -385,8 +386,20 @@ impl Tally {
 
     /// How many failures of a group are neither accepted nor fixed.
     pub fn counting(&self, group: &Group, today: Day) -> u64 {
-        let unaccepted = self.unaccepted(group, today);
-        unaccepted.len() as u64 - self.versions.fixed(&unaccepted)
+        match self.presence(group, today) {
+            Presence::Gone => 0,
+            Presence::Present | Presence::Undecided => self.unaccepted(group, today).len() as u64,
+        }
+    }
+
+    /// Whether a group has failures that are not accepted, on the current version.
+    pub fn presence(&self, group: &Group, today: Day) -> Presence {
+        match &self.unaccepted(group, today)[..] {
+            [] => Presence::Gone,
+            failures => {
+                self.versions.recurrence(failures).map_or(Presence::Present, |it| it.presence)
+            }
+        }
     }
 
     /// Failed runs that must be repeated on the current version.
@@ -442,7 +455,6 @@ mod tests {
     use super::super::criteria::{Criteria, Outcome};
     use super::super::known::tests::known;
     use super::super::log::tests::{failed, record};
-    use super::super::versions::Current;
     use super::*;
 
     const KNOWN: &str = "[[failure]]\nchecks = [\"a\"]\nreason = \"bug 7\"\nuntil = 2027-01-31\n";
@@ -490,8 +502,8 @@ mod tests {
         Record { system: version.to_owned(), ..record(run, verdict, violated) }
     }
 
-    fn outcome_on(tally: &mut Tally, version: &str, is_deterministic: bool) -> Outcome {
-        tally.versions.set_current(vec![Current { version: version.to_owned(), is_deterministic }]);
+    fn outcome_on(tally: &mut Tally, version: &str) -> Outcome {
+        tally.versions.set_current(vec![version.to_owned()]);
         tally.outcome(Day::of(0), DEFAULTS, false)
     }
 
@@ -507,30 +519,31 @@ mod tests {
             (HarnessFailure, &[], Outcome::Failed, 1),
         ] {
             let mut tally = tally(&[on("old", 0, Violation, &["b"]), on("new", 1, Valid, &[])]);
-            assert_eq!(outcome_on(&mut tally, "new", true), Outcome::Failed);
+            (2..50).for_each(|run| tally.add(&on("new", run, Valid, &[]), "default"));
+            assert_eq!(outcome_on(&mut tally, "new"), Outcome::Failed);
             tally.add_rerun(&on("new", 0, verdict, violated), "default");
-            assert_eq!(outcome_on(&mut tally, "new", true), expected, "{verdict:?} {violated:?}");
+            assert_eq!(outcome_on(&mut tally, "new"), expected, "{verdict:?} {violated:?}");
             assert_eq!(tally.pending_reruns(Day::of(0)).len(), pending);
-            assert_eq!(tally.counts.runs, 2);
-            assert_eq!(outcome_on(&mut tally, "old", true), Outcome::Failed, "a revert");
-            assert_eq!(outcome_on(&mut tally, "newer", true), Outcome::Failed);
+            assert_eq!(tally.counts.runs, 50);
+            assert_eq!(outcome_on(&mut tally, "old"), Outcome::Failed, "a revert");
+            assert_eq!(outcome_on(&mut tally, "newer"), Outcome::Failed);
         }
     }
 
     #[test]
-    fn one_lucky_rerun_in_real_time_is_no_fix() {
+    fn one_lucky_rerun_is_no_fix() {
         use Overall::{Valid, Violation};
         let mut tally = tally(&[on("old", 0, Violation, &["b"]), on("old", 1, Valid, &[])]);
         tally.add_rerun(&on("new", 0, Valid, &[]), "default");
-        assert_eq!(outcome_on(&mut tally, "new", false), Outcome::Failed);
-        (2..42).for_each(|run| tally.add(&on("new", run, Valid, &[]), "default"));
-        assert_eq!(outcome_on(&mut tally, "new", false), Outcome::Passed);
+        assert_eq!(outcome_on(&mut tally, "new"), Outcome::Undecided);
+        (2..82).for_each(|run| tally.add(&on("new", run, Valid, &[]), "default"));
+        assert_eq!(outcome_on(&mut tally, "new"), Outcome::Passed);
     }
 
     #[test]
     fn runs_of_an_earlier_version_do_not_pass_the_current_one() {
         let mut tally = tally(&[on("old", 0, Overall::Valid, &[])]);
-        assert_eq!(outcome_on(&mut tally, "new", true), Outcome::Undecided);
+        assert_eq!(outcome_on(&mut tally, "new"), Outcome::Undecided);
         tally.add(&on("new", 1, Overall::Valid, &[]), "default");
         let with_min =
             |runs_min| tally.outcome(Day::of(0), Criteria { runs_min, ..DEFAULTS }, false);

@@ -1,25 +1,15 @@
 //! Decides whether failures of an earlier version of the system under test are fixed.
 //!
 //! A new digest proves nothing: a comment changes it, too. A failure counts until its seed has
-//! passed on the current version. In real time a seed does not determine the run, so a rare failure
-//! would pass its rerun by chance; there the failure rate must also have dropped significantly.
+//! passed on the current version, and [`crate::search::recurrence`] finds it gone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use results::Overall;
 
 use super::log::Record;
-
-/// Significance level for a drop in the failure rate.
-const SIGNIFICANCE: f64 = 0.05;
-
-/// The system that a cell tests now.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Current {
-    pub version: String,
-    /// Whether a seed determines the run.
-    pub is_deterministic: bool,
-}
+use crate::search::recurrence::Recurrence;
+use crate::search::statistics::Rate;
 
 /// A failed run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,8 +33,8 @@ enum Rerun {
 /// Runs and reruns by version.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Versions {
-    /// By cell. Empty in a merge, where every failure counts.
-    current: Vec<Current>,
+    /// The version that each cell tests now. Empty in a merge, where every failure counts.
+    current: Vec<String>,
     /// Decided runs and reruns, by cell and version.
     decided: BTreeMap<usize, BTreeMap<String, u64>>,
     /// By version and run.
@@ -52,13 +42,13 @@ pub struct Versions {
 }
 
 impl Versions {
-    pub fn set_current(&mut self, current: Vec<Current>) {
+    pub fn set_current(&mut self, current: Vec<String>) {
         self.current = current;
     }
 
     /// Whether a run tested the current version.
     pub fn is_current(&self, record: &Record) -> bool {
-        self.current.get(record.cell).is_none_or(|current| current.version == record.system)
+        self.current.get(record.cell).is_none_or(|current| *current == record.system)
     }
 
     pub fn add(&mut self, record: &Record) {
@@ -98,18 +88,21 @@ impl Versions {
         }
     }
 
-    /// The number of fixed failures among these, which must belong to one group.
-    pub fn fixed(&self, failures: &[&Failure]) -> u64 {
-        let passed = failures.iter().copied().filter(|failure| self.has_passed(failure));
-        let (exact, real_time): (Vec<&Failure>, Vec<&Failure>) =
-            passed.partition(|failure| self.current[failure.cell].is_deterministic);
-        let origins: BTreeSet<_> = real_time.iter().map(|it| (it.cell, &it.version)).collect();
+    /// Whether the failures of one group recur. `None` unless all their seeds have passed on a later
+    /// version.
+    pub fn recurrence(&self, failures: &[&Failure]) -> Option<Recurrence> {
+        if failures.is_empty() || !failures.iter().all(|failure| self.has_passed(failure)) {
+            return None;
+        }
+
+        let origins: BTreeSet<_> = failures.iter().map(|it| (it.cell, &it.version)).collect();
         let cells: BTreeSet<usize> = origins.iter().map(|(cell, _)| *cell).collect();
-        let before = origins.iter().map(|(cell, version)| self.decided(*cell, version)).sum();
-        let after = cells.iter().map(|cell| self.decided_now(*cell)).sum();
-        let failed = real_time.len() as u64;
-        let has_dropped = p_value(failed, before, after) <= SIGNIFICANCE;
-        exact.len() as u64 + if has_dropped { failed } else { 0 }
+        let before: u64 = origins.iter().map(|(cell, version)| self.decided(*cell, version)).sum();
+        let after: u64 = cells.iter().map(|cell| self.decided_now(*cell)).sum();
+
+        let failed = failures.len() as u32;
+        let before = Rate { failed, runs: failed.max(before as u32) };
+        Some(Recurrence::of(Some(before), Rate { failed: 0, runs: after as u32 }))
     }
 
     /// Decided runs and reruns of the current versions; `None` in a merge.
@@ -122,15 +115,15 @@ impl Versions {
     pub fn untested(&self) -> Option<&str> {
         let tested: BTreeSet<&String> = self.decided.values().flat_map(BTreeMap::keys).collect();
         let mut current = self.decided.keys().filter_map(|cell| self.current.get(*cell));
-        current.find(|it| !tested.contains(&it.version)).map(|it| it.version.as_str())
+        current.find(|it| !tested.contains(it)).map(String::as_str)
     }
 
-    fn successor(&self, failure: &Failure) -> Option<&Current> {
-        self.current.get(failure.cell).filter(|current| current.version != failure.version)
+    fn successor(&self, failure: &Failure) -> Option<&String> {
+        self.current.get(failure.cell).filter(|current| **current != failure.version)
     }
 
     fn rerun(&self, failure: &Failure) -> Option<Rerun> {
-        self.reruns.get(&self.successor(failure)?.version)?.get(&failure.run).copied()
+        self.reruns.get(self.successor(failure)?)?.get(&failure.run).copied()
     }
 
     fn decided(&self, cell: usize, version: &str) -> u64 {
@@ -138,30 +131,6 @@ impl Versions {
     }
 
     fn decided_now(&self, cell: usize) -> u64 {
-        self.decided(cell, &self.current[cell].version)
-    }
-}
-
-/// Fisher's exact test, one-sided: the probability that all `failed` failures fall among the
-/// `before` runs and none among the `after` runs, if both have the same failure rate.
-fn p_value(failed: u64, before: u64, after: u64) -> f64 {
-    (0..failed.min(before)).map(|at| (before - at) as f64 / (before + after - at) as f64).product()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_p_value_agrees_with_enumeration() {
-        for before in 1..=10_u32 {
-            for failed in 0..=before {
-                let ways =
-                    |runs: u32| (0..1_u32 << runs).filter(|it| it.count_ones() == failed).count();
-                let expected = ways(before) as f64 / ways(10) as f64;
-                let found = p_value(failed.into(), before.into(), (10 - before).into());
-                assert!((found - expected).abs() < 1e-12, "{failed} of {before}");
-            }
-        }
+        self.decided(cell, &self.current[cell])
     }
 }

@@ -100,6 +100,7 @@ fn resized(scenario: &Settings, nodes: u32) -> Settings {
     let mut op = scenario.op.clone();
     for op in &mut op {
         op.node = op.node.take().filter(|id| remains(id.as_str()));
+        op.leader = op.leader.take().filter(|id| remains(id.as_str()));
         if op.value["node"].as_str().is_some_and(|id| !remains(id)) {
             op.value["node"] = all[0].as_str().into();
         }

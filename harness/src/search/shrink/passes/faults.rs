@@ -5,15 +5,16 @@ use std::time::Duration;
 
 use protocol::NodeId;
 use protocol::launch::Disk;
+use results::fault_group::Group;
 use results::link::{Link, LinkMessage};
 use results::script::{EventTrigger, ScriptedFault};
 use results::{Settings, Span};
 use serde_json::{Map, Value as Json, json};
 
-use super::{ddmin_nonempty, reseeded, sweep_by_kind};
+use super::{ddmin_nonempty, first_failing_reseeded, remove_kinds, reseeded, sweep_items};
 use crate::nemesis;
 use crate::search::shrink::ddmin::ddmin;
-use crate::search::shrink::shrinker::{Oracle, Shrinker};
+use crate::search::shrink::shrinker::Shrinker;
 
 /// The maximum number of faults in one of the [`short_windows`].
 const WINDOW_MAX: usize = 3;
@@ -34,35 +35,39 @@ pub fn keep_unsynced_writes(shrinker: &Shrinker<'_>, best: Settings) -> Settings
     shrinker.improve(best, candidates)
 }
 
+/// Removes whole groups of faults. Each operator action is a group of its own.
+pub fn remove_fault_kinds(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
+    shrinker.report("removing kinds of fault", &best);
+    let with = |fault| update!(Settings { fault, ..best.clone() });
+    remove_kinds(
+        shrinker,
+        &best.fault,
+        |it| Group::of_fault(&it.kind).map_or(&it.kind, |group| group.name()),
+        with,
+    )
+}
+
 pub fn sweep_faults(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.report("removing fault events", &best);
     let with = |fault| update!(Settings { fault, ..best.clone() });
-    sweep_by_kind(shrinker, best.fault.clone(), |it| &it.kind, with)
+    sweep_items(shrinker, best.fault.clone(), with)
 }
 
 /// Runs ddmin on the faults. If each subset is tested with several seeds, the search continues with
 /// the seed that failed.
 pub fn remove_faults(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.report("removing fault events", &best);
-    let seed_count = match shrinker.oracle {
-        Oracle::Deterministic { seeds } => seeds,
-        Oracle::Statistical { .. } => 1,
-    };
     let mut seed = best.seed;
     let mut first_failing = |lists: &[Vec<ScriptedFault>]| {
-        let seeds = (0..seed_count).map(|offset| seed.map(|seed| seed.wrapping_add(offset)));
-        // Try every subset with one seed before moving to the next seed. A subset that fails often
-        // is then found early.
-        let candidates: Vec<Settings> = seeds
-            .flat_map(|seed| lists.iter().map(move |fault| (fault.clone(), seed)))
-            .map(|(fault, seed)| update!(Settings { fault, ..reseeded(&best, seed) }))
-            .collect();
-        let at = shrinker.first_failing(&candidates)?;
-        seed = candidates[at].seed;
-        Some(at % lists.len())
+        let with = |fault| update!(Settings { fault, ..best.clone() });
+        first_failing_reseeded(
+            shrinker,
+            &Vec::from_iter(lists.iter().cloned().map(with)),
+            &mut seed,
+        )
     };
     let mut fault = best.fault.clone();
-    if seed_count > 1 {
+    if shrinker.oracle.is_traced() {
         let windows = short_windows(&fault);
         fault = first_failing(&windows).map_or(fault, |at| windows[at].clone());
     }

@@ -12,7 +12,7 @@ mod workload;
 use results::Settings;
 
 use super::ddmin::{ddmin, sweep};
-use super::shrinker::Shrinker;
+use super::shrinker::{Oracle, Shrinker};
 
 type Pass = fn(&Shrinker<'_>, Settings) -> Settings;
 
@@ -34,9 +34,11 @@ const PASSES: &[(Scope, Pass)] = &[
     (Scope::Deterministic, remove_branches),
     (Scope::Traced, faults::remove_all_faults),
     (Scope::Traced, cluster::keep_one_node),
+    (Scope::Traced, faults::remove_fault_kinds),
     (Scope::Traced, time::truncate_if_long),
     (Scope::Traced, time::shorten_gaps),
     (Scope::Traced, workload::sweep_keys),
+    (Scope::Traced, workload::remove_operation_kinds),
     (Scope::Traced, faults::sweep_faults),
     (Scope::Traced, cluster::remove_nodes),
     (Scope::Protocol, cluster::lower_options),
@@ -120,31 +122,60 @@ fn ddmin_nonempty<T: Clone>(
     })
 }
 
-/// Removes whole kinds of item with [`sweep`], and then single items.
-fn sweep_by_kind<T: Clone>(
+/// Accepts the first candidate that fails with `seed` or with one of the oracle's further seeds, and
+/// sets `seed` to that one.
+fn first_failing_reseeded(
     shrinker: &Shrinker<'_>,
-    items: Vec<T>,
+    candidates: &[Settings],
+    seed: &mut Option<u64>,
+) -> Option<usize> {
+    let count = match shrinker.oracle {
+        Oracle::Deterministic { seeds } => seeds,
+        Oracle::Statistical { .. } => 1,
+    };
+    // Try every candidate with one seed before moving to the next seed. A candidate that fails often
+    // is then found early.
+    let seeds = (0..count).map(|offset| seed.map(|seed| seed.wrapping_add(offset)));
+    let all =
+        Vec::from_iter(seeds.flat_map(|seed| candidates.iter().map(move |it| reseeded(it, seed))));
+
+    let at = shrinker.first_failing(&all)?;
+    *seed = all[at].seed;
+    Some(at % candidates.len())
+}
+
+/// Removes whole kinds of item. Such a change moves the whole schedule, so it gets several seeds.
+fn remove_kinds<T: Clone>(
+    shrinker: &Shrinker<'_>,
+    items: &[T],
     kind_of: impl Fn(&T) -> &str,
     candidate: impl Fn(Vec<T>) -> Settings,
 ) -> Settings {
-    let should_stop = &|| shrinker.should_stop();
-    let first_failing = |lists: &mut dyn Iterator<Item = Vec<T>>| {
-        shrinker.first_failing(&Vec::from_iter(lists.map(&candidate)))
-    };
-    let of_kinds = |kinds: &[&str]| {
-        Vec::from_iter(items.iter().filter(|it| kinds.contains(&kind_of(it))).cloned())
+    let of_kinds = |kinds: &Vec<&str>| {
+        candidate(items.iter().filter(|it| kinds.contains(&kind_of(it))).cloned().collect())
     };
     let mut kinds = Vec::new();
     for kind in items.iter().map(&kind_of) {
         kinds.extend((!kinds.contains(&kind)).then_some(kind));
     }
-    // Kinds pay only if they have several items each.
-    if items.len() > 3 * kinds.len() {
-        kinds = sweep(kinds, should_stop, |lists| {
-            first_failing(&mut lists.iter().map(|it| of_kinds(it)))
+
+    let mut seed = of_kinds(&kinds).seed;
+    // Kinds pay only if many have several items.
+    if items.len() * 2 > kinds.len() * 3 {
+        kinds = sweep(kinds, &|| shrinker.should_stop(), |lists| {
+            first_failing_reseeded(shrinker, &Vec::from_iter(lists.iter().map(of_kinds)), &mut seed)
         });
     }
-    candidate(sweep(of_kinds(&kinds), should_stop, |lists| {
-        first_failing(&mut lists.iter().cloned())
+    reseeded(&of_kinds(&kinds), seed)
+}
+
+/// Removes single items with [`sweep`].
+fn sweep_items<T: Clone>(
+    shrinker: &Shrinker<'_>,
+    items: Vec<T>,
+    candidate: impl Fn(Vec<T>) -> Settings,
+) -> Settings {
+    candidate(sweep(items, &|| shrinker.should_stop(), |lists| {
+        shrinker.first_failing(&Vec::from_iter(lists.iter().cloned().map(&candidate)))
     }))
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use results::Settings;
 use results::script::ScriptedOp;
 
-use super::{Shrinker, ddmin_nonempty, sweep_by_kind};
+use super::{Shrinker, ddmin_nonempty, remove_kinds, sweep_items};
 use crate::search::shrink::ddmin::sweep;
 
 /// Clients and operations per second that [`reduce_load`] tests, lightest first.
@@ -38,10 +38,15 @@ pub fn sweep_keys(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     }))
 }
 
+pub fn remove_operation_kinds(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
+    shrinker.report("removing kinds of operation", &best);
+    remove_kinds(shrinker, &best.op, |it| &it.f, |op| update!(Settings { op, ..best.clone() }))
+}
+
 pub fn sweep_operations(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.report("removing operations", &best);
     let with = |op| update!(Settings { op, ..best.clone() });
-    sweep_by_kind(shrinker, best.op.clone(), |it| &it.f, with)
+    sweep_items(shrinker, best.op.clone(), with)
 }
 
 /// Runs ddmin on the clients of the scripted operations.

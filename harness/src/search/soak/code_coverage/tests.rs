@@ -9,7 +9,6 @@ use super::super::plan::Shard;
 use super::super::plan::tests::plan;
 use super::super::store::Store;
 use super::super::summary::State;
-use super::super::versions::Current;
 use super::*;
 
 const NAMES: [&str; 3] = ["put", "get", "a|<b>,\n\u{1b}"];
@@ -69,7 +68,7 @@ fn coverage_survives_a_kill_up_to_the_last_report() {
 fn a_new_version_starts_without_coverage() {
     let out = tempfile::tempdir().unwrap();
     let mut store = start(out.path(), 1, Shard::WHOLE);
-    let current = |version: &str| vec![Current { version: version.into(), is_deterministic: true }];
+    let current = |version: &str| vec![version.to_owned()];
     take(&mut store, 0, "put");
     store.set_current(current("1.0"));
     report(&store, State::Stopped);

@@ -1,0 +1,125 @@
+//! The one rule for "this failure is gone", which regression tests, resumed soaks and
+//! `replay --variants` share.
+//!
+//! Any change to a binary moves the schedule, so a failing seed may pass although the bug remains.
+//! One recurrence shows that the failure is present. It is gone only after so many passes that
+//! chance hardly explains them, given how often it occurred before.
+
+use serde::Serialize;
+
+use super::statistics::Rate;
+
+/// The tolerated probability of calling a failure gone that has become [`RARER`].
+const SIGNIFICANCE: f64 = 0.05;
+/// Another build may make a failure this many times rarer without fixing it.
+const RARER: u32 = 2;
+/// The passes that are needed even if every run failed before: 1 / 2^6 is below the significance.
+const NEEDED_MIN: u32 = 6;
+/// The passes that are needed if the earlier rate is unknown.
+const NEEDED_WITHOUT_RATE: u32 = 20;
+/// Bounds the search for the number of passes.
+const PASSES_MAX: u32 = 10_000_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Presence {
+    Present,
+    Gone,
+    Undecided,
+}
+
+/// Whether a failure recurs on the current build, and the evidence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct Recurrence {
+    pub presence: Presence,
+    /// Its rate on the faulty build, if that was measured.
+    pub before: Option<Rate>,
+    /// Its rate in the decided runs of the current build.
+    pub now: Rate,
+    /// The decided runs that must pass; `None` if no number suffices.
+    pub needed: Option<u32>,
+}
+
+impl Recurrence {
+    pub fn of(before: Option<Rate>, now: Rate) -> Recurrence {
+        let needed = needed(before);
+        let presence = match needed {
+            _ if now.failed > 0 => Presence::Present,
+            Some(needed) if now.runs >= needed => Presence::Gone,
+            _ => Presence::Undecided,
+        };
+        Recurrence { presence, before, now, needed }
+    }
+}
+
+/// The number of passes after which a failure of this rate is gone.
+///
+/// It rests on Fisher's exact test, one-sided, which allows for the size of the earlier sample: the
+/// p-value is the probability that all failures fall among the earlier runs, if the rate is the same.
+pub fn needed(before: Option<Rate>) -> Option<u32> {
+    let Some(Rate { failed, runs }) = before else { return Some(NEEDED_WITHOUT_RATE) };
+    let mut p_value = 1.0;
+    let passes = (1..PASSES_MAX).take_while(|_| failed > 0).find(|passes| {
+        p_value *= 1.0 - f64::from(failed) / (f64::from(runs) + f64::from(*passes));
+        p_value <= SIGNIFICANCE
+    })?;
+    Some((passes * RARER).max(NEEDED_MIN))
+}
+
+/// `it recurs in 0 of 40, and it failed 9 of 20 before`, and what is lacking for a decision.
+impl std::fmt::Display for Recurrence {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "it recurs in {} of {}", self.now.failed, self.now.runs)?;
+        match self.before {
+            Some(Rate { failed, runs }) => write!(f, ", and it failed {failed} of {runs} before")?,
+            None => write!(f, ", and its earlier rate is unknown")?,
+        }
+
+        match (self.presence, self.needed) {
+            (Presence::Undecided, Some(needed)) => write!(f, "; {needed} decided runs are needed"),
+            (Presence::Undecided, None) => write!(f, ", so no number of passes shows a fix"),
+            (Presence::Present | Presence::Gone, _) => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use workloads::random::Stream;
+
+    use super::*;
+
+    #[test]
+    fn the_rule_in_examples() {
+        use Presence::{Gone, Present, Undecided};
+        let rate = |(failed, runs)| Rate { failed, runs };
+        for (before, now, presence) in [
+            (Some((9, 20)), (0, 14), Gone),
+            (Some((9, 20)), (0, 13), Undecided),
+            (Some((9, 20)), (1, 1_000), Present),
+            (Some((100, 100)), (0, 5), Undecided),
+            (Some((0, 100)), (0, 1_000_000), Undecided),
+            (None, (0, 19), Undecided),
+            (None, (0, 20), Gone),
+        ] {
+            let found = Recurrence::of(before.map(rate), rate(now));
+            assert_eq!(found.presence, presence, "{found}");
+        }
+    }
+
+    #[test]
+    fn a_remaining_failure_is_rarely_called_gone() {
+        let mut draw = Stream::new(1, "recurrence").at(0);
+        for (share, runs) in
+            [0.03, 0.1, 0.25, 0.5, 0.9, 1.0].into_iter().flat_map(|it| [(it, 3), (it, 40)])
+        {
+            for (now, wrong_max) in [(share, 0.01), (share / 2.0, SIGNIFICANCE)] {
+                let wrong = (0..2_000).map(|_| {
+                    let before = Rate::from_iter((0..runs).map(|_| draw.chance(share)));
+                    needed(Some(before)).map_or(0.0, |it| f64::powi(1.0 - now, it as i32))
+                });
+                assert!(wrong.sum::<f64>() / 2_000.0 <= wrong_max, "{share} in {runs}, then {now}");
+            }
+        }
+    }
+}

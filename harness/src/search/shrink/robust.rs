@@ -1,0 +1,120 @@
+//! Chooses, among scenarios of similar size, the one that fails under the most seeds.
+//!
+//! A rebuild changes a run as much as another seed does. A test that fails under most seeds
+//! therefore survives rebuilds, and needs few runs to show a fix.
+
+use std::cmp::Reverse;
+
+use results::Settings;
+
+use super::job::Job;
+use super::passes::reseeded;
+use crate::judge::signature::Signature;
+use crate::search::early_stop::Question;
+use crate::search::executor;
+use crate::search::launcher::Launcher;
+use crate::search::roles::Casting;
+
+/// A scenario that fails with all of this many seeds needs no rival.
+const FIRST_SEEDS: u64 = 4;
+const SEEDS_MAX: u64 = 24;
+/// A candidate is dropped once it has this many failures fewer than the best.
+const LEAD: usize = 3;
+/// The distance from the scenario's own seed. The passes have used the nearer ones.
+const SEED_OFFSET: u64 = 1_000;
+
+/// A failing scenario that is more robust than `smallest`. `larger` has its predecessors, the
+/// smallest last.
+pub fn choose(
+    job: &Job<'_>,
+    smallest: &Settings,
+    larger: &[Settings],
+    failure: &Signature,
+) -> Option<Settings> {
+    let question = Question { failure, is_cancelled: job.launcher.should_stop };
+    let first = smallest.seed?.wrapping_add(SEED_OFFSET);
+    let failing = |scenario: &Settings, offset: u64| {
+        let other = reseeded(scenario, Some(first.wrapping_add(offset)));
+        (!(question.is_cancelled)() && job.launcher.violates(&other, question)?).then_some(other)
+    };
+
+    let probes =
+        executor::map(0..FIRST_SEEDS, job.workers(), |it| failing(smallest, SEEDS_MAX + it));
+    if probes.iter().all(Option::is_some) || (question.is_cancelled)() {
+        return None;
+    }
+
+    let run = Launcher { question: Some(question), ..job.launcher }.run(smallest)?.run_dir;
+    let casting = Casting::of(&run);
+    let _ = std::fs::remove_dir_all(run.path());
+    race(&candidates(smallest, larger, &casting.ok()?), job.workers(), failing)
+}
+
+/// `smallest`, and its rivals in order of preference.
+fn candidates(smallest: &Settings, larger: &[Settings], casting: &Casting) -> Vec<Settings> {
+    let events = |it: &Settings| it.fault.len() + it.op.len() + it.episodes().len();
+    let similar = events(smallest)..=events(smallest) * 5 / 4 + 2;
+    let is_similar = |it: &&Settings| {
+        similar.contains(&events(it)) && it.op.is_empty() == smallest.op.is_empty()
+    };
+
+    let tied = casting.tie_all(smallest.clone());
+    let rivals = [tied.clone(), casting.await_elections(tied.clone()), with_longer_faults(tied)];
+    let mut all = vec![smallest.clone()];
+    for rival in rivals.into_iter().chain(larger.iter().find(is_similar).cloned()) {
+        all.extend((!all.contains(&rival)).then_some(rival));
+    }
+    all
+}
+
+/// Doubles all times, so that a fault outlasts even a slow election.
+fn with_longer_faults(mut scenario: Settings) -> Settings {
+    if !scenario.fault.is_empty() {
+        let faults = scenario
+            .fault
+            .iter_mut()
+            .flat_map(|it| it.lasts.iter_mut().chain(&mut it.patience).chain([&mut it.at]));
+        let ops = scenario.op.iter_mut().map(|it| &mut it.at);
+        faults.chain(ops).chain([&mut scenario.time_limit]).for_each(|time| time.0 *= 2);
+    }
+    scenario
+}
+
+/// Runs all candidates with one seed after another, and drops those that fall behind. Returns the
+/// winner with a seed that fails, unless it is the first candidate.
+fn race<T: Send + Sync>(
+    candidates: &[T],
+    workers: usize,
+    failing: impl Fn(&T, u64) -> Option<T> + Sync,
+) -> Option<T> {
+    let mut field = Vec::from_iter((0..candidates.len()).map(|at| (at, Vec::new())));
+    for seed in 0..SEEDS_MAX {
+        let best = field.iter().map(|it| it.1.len()).max()?;
+        field.retain(|it| it.1.len() + LEAD > best);
+        if field.len() == 1 || best >= 2 * LEAD {
+            break;
+        }
+        executor::map(field.iter_mut(), workers, |(at, runs)| {
+            runs.extend(failing(&candidates[*at], seed))
+        });
+    }
+
+    let (at, mut runs) = field.into_iter().max_by_key(|(at, runs)| (runs.len(), Reverse(*at)))?;
+    runs.pop().filter(|_| at > 0)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_candidate_with_the_most_failing_seeds_wins_and_the_first_wins_a_tie() {
+        let winner = |periods: &[u64]| {
+            super::race(periods, 2, |period, seed| {
+                (seed + 1).is_multiple_of(*period).then_some(*period)
+            })
+        };
+        assert_eq!(
+            [winner(&[9, 5, 2, 99]), winner(&[2, 2, 3]), winner(&[99, 98])],
+            [Some(2), None, None]
+        );
+    }
+}

@@ -1,0 +1,144 @@
+//! A rebuild moves the schedule, and must not make a remaining bug look fixed. These tests are skipped
+//! without the tracer.
+
+use std::process::Command;
+
+use results::exit_code::{UNKNOWN, USAGE, VALID, VIOLATION};
+
+use crate::own_networks::allows_with;
+use crate::scene::Scene;
+
+const SYSTEM: &str = r#"
+name = "shards"
+command = ["{system_dir}/shards"]
+ports = { client = 7000 }
+timing = { election_timeout_ms_min = 100, election_timeout_ms_max = 200 }
+defaults = { mode = "lockstep", nodes = 1, time_limit = "1s", recovery_limit = "1s", faults = [] }
+model = { family = "none", durable = true, retry_safe = false, peer_delivery = "fifo" }
+alarms = ["CORRUPT "]
+"#;
+const TEST: &str = "--system system.toml --commands ./ask";
+
+fn shell(scene: &Scene, line: &str) -> String {
+    let folder = crate::support::whitewater().parent().unwrap().display();
+    let path = format!("{folder}:{}", std::env::var("PATH").unwrap());
+    let mut command = Command::new("sh");
+    command.args(["-ec", line]);
+    scene.spawn(command, line, &[("PATH", &path)]).finish().expect(0).stdout
+}
+
+fn build(scene: &Scene, flags: &str) {
+    shell(scene, &format!("cc -o shards shards.c {flags}"));
+}
+
+/// A scene whose run `found/latest` fails, with a seed that passes with `-DBANNER`.
+fn failure() -> Option<Scene> {
+    let scene =
+        Some(Scene::new("fixes")).filter(|it| allows_with(it, "traced-programs", Some("cc")))?;
+    scene.file("shards.c", include_str!("../fixtures/shards.c"));
+    scene.file("system.toml", SYSTEM);
+    scene.file("ask", format!("#!/bin/sh\nexec {} ask\n", scene.path("client").display()));
+    shell(&scene, "cc -o client shards.c; chmod +x ask");
+
+    let fails = |flags, seed| {
+        build(&scene, flags);
+        scene.whitewater(&format!("run {TEST} --seed {seed} --out found")).is_violation()
+    };
+    assert!((1..99).any(|seed| !fails("-DBANNER", seed) && fails("", seed)));
+    Some(scene)
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_shrunk_test_tells_a_rebuild_from_a_fix() {
+    let Some(scene) = failure() else { return };
+    scene.whitewater("shrink found/latest --mark must-stay-fixed --out tests/a.toml").expect(VALID);
+    let test = |flags, more: &str, code, words| {
+        build(&scene, flags);
+        let done = scene.whitewater(&format!("run --regressions tests {more}")).expect(code);
+        assert!(done.words().contains(words), "{done}");
+    };
+    test("-DBANNER", "", VIOLATION, "fails again");
+    test("-DFIXED", "", VALID, "stays fixed; it recurs in 0 of");
+    test("-DFIXED", "--for 0s", UNKNOWN, "decided runs are needed");
+    test("-DFIXED -DTWO", "", VIOLATION, "its own failure did not recur");
+
+    let text = std::fs::read_to_string(scene.path("tests/a.toml")).unwrap();
+    scene.file("tests/a.toml", text.replace("must-stay-fixed", "must-fail"));
+    test("-DBANNER", "", VALID, "fails as expected");
+    test("-DFIXED", "", UNKNOWN, "any more");
+    scene.file("tests/a.toml", text.split("[expect.evidence]").next().unwrap());
+    test("-DFIXED", "", VALID, "another version of whitewater");
+}
+
+#[test]
+#[ignore = "second tier"]
+fn variations_need_evidence_and_tell_failures_apart() {
+    let Some(scene) = failure() else { return };
+    let replay = |more: &str| scene.whitewater(&format!("replay found/latest --out out {more}"));
+    shell(&scene, "cc -o fixed shards.c -DFIXED");
+    let measured = replay("--variants 4 --binary ./fixed --format json").expect(UNKNOWN).json();
+    assert!(measured["recurrence"]["before"]["runs"].as_u64() >= Some(4), "{measured}");
+
+    for (flags, more, code) in [
+        ("-DFIXED", "--variants 19", UNKNOWN),
+        ("-DFIXED -DTWO", "--variants 20 --same-failure", VALID),
+        ("-DFIXED -DTWO", "--variants 2", VIOLATION),
+        ("-DFIXED -DOTHER", "--variants 20 --same-failure", UNKNOWN),
+        ("-DBANNER", "--variants 30 --same-failure", VIOLATION),
+        ("", "--variants 2 --same-failure=linearizable", USAGE),
+    ] {
+        build(&scene, flags);
+        replay(more).expect(code);
+    }
+}
+
+#[test]
+#[ignore = "second tier"]
+fn the_bisect_script_of_the_guide_ignores_an_unrelated_bug() {
+    let Some(scene) = failure().filter(|it| allows_with(it, "traced-programs", Some("git"))) else {
+        return;
+    };
+    let guide = include_str!("../../../docs/guide/failures.md");
+    let script = guide.split("```").find(|it| it.contains("exit 125")).unwrap();
+    let script =
+        script.replacen("sh\n", "", 1).replace("make build", "cc -o shards shards.c $(cat flags)");
+    scene.file(
+        "bisect",
+        script.replace("/path/to/failing-run", "found/latest").replace("bin/etcd", "shards"),
+    );
+
+    let first_bad = shell(
+        &scene,
+        r#"git init -q; git config user.name a; git config user.email a@example.org
+        for flags in -DFIXED '-DFIXED -DOTHER' '-DBANNER -DOTHER' -DOTHER; do
+          echo "$flags" >flags; git add flags; git commit -qm "$flags"
+        done
+        git bisect start HEAD HEAD~3 >&2; git bisect run sh bisect >&2; git log -1 --format=%s bisect/bad"#,
+    );
+    assert_eq!(first_bad, "-DBANNER -DOTHER\n");
+}
+
+#[test]
+fn an_empty_field_is_no_edit_and_a_damaged_side_file_is_named() {
+    let Some(scene) = failure() else { return };
+    for file in ["starts.jsonl", "episodes.json", "antithesis/0/calls.jsonl"] {
+        shell(
+            &scene,
+            &format!(
+                "rm -rf copy; cp -rL found/latest copy; cd copy; mkdir -p antithesis/0; echo '[]' >{file}"
+            ),
+        );
+        let damaged = format!("{} is damaged", file.rsplit('/').next().unwrap());
+        assert!(scene.whitewater("check copy").expect(VIOLATION).words().contains(&damaged));
+    }
+    assert!(!scene.whitewater("check found/latest").words().contains("damaged"));
+
+    scene
+        .whitewater("run --mode lockstep --nodes 3 --faults kill --seed 1 --out old")
+        .expect(VALID);
+    shell(&scene, r#"sed -i 's/"params":{},//' old/latest/faults.jsonl"#);
+    scene.whitewater("replay old/latest --out new").expect(VALID);
+    shell(&scene, "sed -i s/SIGKILL/SIGTERM/ old/latest/faults.jsonl");
+    scene.whitewater("replay old/latest --out new").expect(UNKNOWN);
+}

@@ -1,0 +1,58 @@
+//! A release names itself, and its schedule changes only with its version.
+
+use results::exit_code::VALID;
+use whitewater::host::release::{SCHEDULE, VERSION};
+
+use crate::scene::{Scene, read_json};
+
+/// For each version of the schedule, the hashes of runs in protocol lockstep and under the tracer.
+/// Never change a row: raise `SCHEDULE`, and add one.
+const SCHEDULES: [[&str; 2]; SCHEDULE as usize] = [["PROTOCOL", "TRACED"]];
+
+fn assert_unchanged(column: usize, record: &str) {
+    let hash = format!("{:.16}", blake3::hash(record.as_bytes()).to_hex().as_str());
+    assert_eq!(hash, SCHEDULES.last().unwrap()[column], "seeds give other runs: raise `SCHEDULE`");
+}
+
+#[test]
+fn the_schedule_of_protocol_lockstep_is_that_of_its_version() {
+    let scene = Scene::new("schedule");
+    for flags in ["--seed 1..5", "--seed 5..7 --heuristics all --workload list-append"] {
+        scene.whitewater(&format!("run --mode lockstep --nodes 3 {flags} --jobs 1 --out out"));
+    }
+    let runs = scene.runs("out").into_iter().map(|it| read_json(&it.join("run.json")));
+    assert_unchanged(0, &String::from_iter(runs.map(|it| it["digest"].to_string())));
+}
+
+#[test]
+#[cfg(target_arch = "x86_64")]
+fn the_schedule_of_the_tracer_is_that_of_its_version() {
+    let scene = Scene::new("traced-schedule");
+    if !crate::own_networks::allows_with(&scene, "traced-programs", Some("cc")) {
+        return;
+    }
+    scene.file("bare.c", include_str!("../fixtures/bare.c"));
+    let mut cc = std::process::Command::new("cc");
+    cc.args("-static -nostdlib -fno-stack-protector -o bare bare.c".split(' '));
+    scene.spawn(cc, "cc", &[]).finish().expect(0);
+
+    // Stalls depend on the compiler's code.
+    let done = scene.whitewater("exec --seed 1..9 --max-stall 0s ./bare").expect(VALID);
+    assert_unchanged(1, &done.stdout);
+}
+
+#[test]
+fn a_run_names_its_release_and_a_replay_warns_of_another() {
+    let scene = Scene::new("release");
+    scene.whitewater("run --mode lockstep --nodes 3 --seed 1 --out out").expect(VALID);
+    let mut run = read_json(&scene.path("out/latest/run.json"));
+    let commit = run["commit"].as_str().map(|it| format!(" ({it})")).unwrap_or_default();
+    assert_eq!(scene.whitewater("--version").stdout, format!("whitewater {VERSION}{commit}\n"));
+    assert_eq!(run["schedule"], SCHEDULE);
+
+    let warns = || scene.whitewater("replay out/latest --out new").words().contains("recorded by");
+    assert!(!warns());
+    run["versions"]["whitewater"] = "0.1.0".into();
+    scene.file("out/latest/run.json", run.to_string());
+    assert!(warns());
+}
