@@ -46,17 +46,15 @@ fn main() -> io::Result<()> {
 fn reflog() -> Option<PathBuf> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent()?;
     let dot_git = root.join(".git");
-    // The second path exists as long as the repository does, and no commit changes it.
-    let (git_dir, constant) = match fs::read_to_string(&dot_git) {
-        Ok(link) => (root.join(link.strip_prefix("gitdir: ")?.trim_end()), "commondir"),
-        Err(_) => (dot_git, "description"),
+    let git_dir = match fs::read_to_string(&dot_git) {
+        Ok(link) => root.join(link.strip_prefix("gitdir: ")?.trim_end()),
+        Err(_) => dot_git,
     };
 
-    let (reflog, constant) = (git_dir.join("logs/HEAD"), git_dir.join(constant));
-    (reflog.is_file() && constant.is_file()).then(|| {
-        println!("cargo::rerun-if-changed={}", constant.display());
-        reflog
-    })
+    // Notice the removal of the repository, by a file that commits leave alone.
+    let constants = ["commondir", "description", "config"].map(|name| git_dir.join(name));
+    println!("cargo::rerun-if-changed={}", constants.iter().find(|it| it.is_file())?.display());
+    Some(git_dir.join("logs/HEAD")).filter(|it| it.is_file())
 }
 
 /// Ignores `CFLAGS`, because the library is loaded into other people's programs.

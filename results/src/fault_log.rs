@@ -7,6 +7,7 @@
 //! versions survive. They are read and written as [`FaultParams`], [`Cause`] and [`FaultEvidence`].
 
 mod cause;
+mod compat;
 mod counters;
 mod evidence;
 mod params;
@@ -162,8 +163,13 @@ impl FaultEvent {
     }
 
     /// Whether this event proves that its fault took effect: see [`FaultEvidence::proves`].
+    /// Evidence of an unknown form counts, unless it is null or has `"effective": false`.
     pub fn shows_effect(&self) -> bool {
-        self.op == FaultOp::Evidence && self.observed().proves(self.group())
+        self.op == FaultOp::Evidence
+            && match self.observed() {
+                FaultEvidence::Unknown { .. } => compat::shows_effect(self),
+                known => known.proves(self.group()),
+            }
     }
 }
 
@@ -240,9 +246,9 @@ mod tests {
     }
 
     #[test]
-    fn unknown_evidence_needs_a_claim_and_unknown_keys_survive() {
+    fn unknown_evidence_keeps_its_meaning_and_unknown_keys_survive() {
         for (evidence, shows) in [
-            (r#"{"note":1}"#, false),
+            (r#"{"note":1}"#, true),
             (r#"{"effective":true,"note":1}"#, true),
             (r#"{"effective":false,"exit":"signal 9","node":"n1"}"#, false),
             (r#"{"effective":true,"exit":"signal 9","node":"n1","note":1}"#, true),

@@ -195,8 +195,8 @@ mod tests {
             event(1, FaultOp::Inject, "null"),
             event(1, FaultOp::Evidence, r#"{"effective":false}"#),
             event(2, FaultOp::Inject, "null"),
-            event(2, FaultOp::Evidence, r#"{"node":"n1","exit":"SIGKILL"}"#),
-            event(2, FaultOp::Evidence, r#"{"node":"n1","exit":"SIGKILL"}"#),
+            event(2, FaultOp::Evidence, r#"{"signal":9}"#),
+            event(2, FaultOp::Evidence, r#"{"signal":9}"#),
             event(3, FaultOp::Skip, "null"),
         ];
         let counts = count_faults(&events);

@@ -72,8 +72,9 @@ pub fn explain(error: &results::Error) -> String {
 /// The errno of a full disk, a quota or `RLIMIT_FSIZE`, if an error quotes its strerror(3) text.
 /// The error may come from another process, such as a compiler or a node.
 pub fn lack_of_space(error: &str) -> Option<Errno> {
-    let (error, errnos) = (error.to_lowercase(), [Errno::EFBIG, Errno::ENOSPC, Errno::EDQUOT]);
-    errnos.into_iter().find(|errno| error.contains(&errno.desc().to_lowercase()))
+    // glibc and musl word EDQUOT differently.
+    let error = error.replace("Disk quota", "Quota");
+    [Errno::EFBIG, Errno::ENOSPC, Errno::EDQUOT].into_iter().find(|it| error.contains(it.desc()))
 }
 
 /// Why this directory is unwritable, ignoring permissions.

@@ -23,6 +23,7 @@ use super::statistics::Rate;
 use super::undecided;
 use crate::judge::signature::{Signature, causes};
 use crate::manifest::Manifest;
+use crate::nemesis::stage;
 use crate::run::RunResult;
 
 /// How a variation differs from the recorded run.
@@ -150,7 +151,7 @@ fn example_name(verdict: &RunVerdict, recorded: &[Signature]) -> String {
 }
 
 fn scripts_sites(scenario: &Settings) -> bool {
-    scenario.fault.iter().flat_map(|it| &it.when).any(|when| when.site.is_some())
+    scenario.fault.iter().flat_map(stage::triggers).any(|when| when.site.is_some())
 }
 
 /// The results of variations.
@@ -237,8 +238,8 @@ impl VariationResults {
 
 #[cfg(test)]
 mod tests {
-    use CheckVerdict::{Skipped, Unknown, Valid, Violation};
     use results::Check;
+    use results::CheckVerdict::{self, Skipped, Unknown, Valid, Violation};
 
     use super::*;
 

@@ -192,3 +192,14 @@ fn an_upstream_bug_is_accepted_for_its_versions_and_counted() {
         soak(flags).expect(VIOLATION);
     }
 }
+
+#[test]
+fn evidence_of_an_unknown_form_shows_no_effect() {
+    let scene = Scene::new("unknown-evidence");
+    scene.whitewater(&format!("run {SHORT} --faults pause --seed 1 --out out")).expect(VALID);
+    let renamed = latest(&scene, "faults.jsonl").replace("\"effective\"", "\"attempted\"");
+    scene.file("out/latest/faults.jsonl", renamed.replace("\"state\"", "\"notes\""));
+    assert!(
+        scene.whitewater("check out/latest").expect(UNKNOWN).words().contains("never took effect")
+    );
+}

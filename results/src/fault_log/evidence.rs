@@ -102,7 +102,6 @@ impl FaultEvidence {
     pub fn proves(&self, group: Option<Group>) -> bool {
         use FaultEvidence::*;
         let is_its_purpose = match group {
-            _ if matches!(self, Unknown { .. }) => true,
             Some(Group::Kill) => matches!(self, Killed { .. }),
             Some(Group::Pause) => matches!(self, Stopped { .. }),
             Some(Group::Process) => matches!(self, Signalled { .. }),

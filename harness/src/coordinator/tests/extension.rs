@@ -1,8 +1,5 @@
 //! A fault without an effect so far is extended, up to a limit.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
-
 use protocol::NodeId;
 use protocol::launch::Timing;
 use protocol::message::Reply;
@@ -14,9 +11,7 @@ use crate::coordinator::event::{Action, Nanos, nanos};
 use crate::coordinator::faults::Faults;
 use crate::coordinator::limits::{EFFECT_POLL, EFFECT_TIMEOUT};
 use crate::coordinator::nodes::Nodes;
-use crate::coordinator::operator::Operator;
 use crate::coordinator::{ClientPlan, FaultPlan};
-use crate::nemesis::schedule::Pace;
 use crate::net::{FaultCounters, FaultId};
 
 const MS: Nanos = 1_000_000;

@@ -1,7 +1,6 @@
 //! When the wait for progress is over, and with which result.
 
 use protocol::NodeId;
-use protocol::launch::Timing;
 use protocol::message::Status;
 
 use super::simulator::MS;

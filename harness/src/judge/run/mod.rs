@@ -37,6 +37,7 @@ use checker::transactions::Requirement;
 use checker::verdict::Verdict;
 use results::coverage::{self, Scanned};
 use results::evidence::Evidence;
+use results::fault_log::{FaultEvidence, FaultOp};
 use results::history::{HistoryReader, HistorySource};
 use results::manifest::RunOutcome;
 use results::{BudgetLimits, Check, CheckVerdict, FaultEvent, HarnessFailure, RunDir, RunVerdict};
@@ -76,7 +77,12 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     let mut manifest = read_manifest(run, options)?;
     let limits = options.limits.unwrap_or(manifest.scenario.budget);
     let began = Instant::now();
-    let faults = run_checks::faults(run)?;
+    let mut faults = run_checks::faults(run)?;
+    // `shows_effect` gives unknown evidence the benefit of the doubt, but a verdict must not.
+    let is_mute =
+        |it: &FaultEvent| matches!(it.observed(), FaultEvidence::Unknown { effective: false, .. });
+    faults.retain(|it| it.op != FaultOp::Evidence || !is_mute(it));
+
     if let Some(promised) = results::trace_file::confirmation_of(&manifest)
         && !confirmation::are_tolerated(promised, &faults, manifest.times.end.unwrap_or(u64::MAX))
     {
@@ -168,9 +174,9 @@ impl RunJudge<'_> {
                         && lost_history.is_none()
                         && judged.extent == Extent::Whole;
                     // Old runs also count the operations of the recovery phase.
-                    let counts = match manifest.internal.service {
-                        Some(_) => (activity.ok_in_test, activity.invoked_in_test),
-                        None => (judged.tally.ok, judged.tally.invoked),
+                    let counts = match manifest.quirks().no_service_evidence {
+                        false => (activity.ok_in_test, activity.invoked_in_test),
+                        true => (judged.tally.ok, judged.tally.invoked),
                     };
                     checks.push(ok_fraction::check(min, counts, is_whole));
                 }

@@ -151,7 +151,11 @@ impl Records<'_> {
         let counts = vacuity::count_faults(self.faults);
         let has_none = !counts.is_empty()
             && counts.iter().all(|it| it.effective == 0 && !self.had_nothing_to_affect(it));
-        if has_none && self.service().is_some() && is_unreported && gaps.is_empty() {
+        if has_none
+            && !self.manifest.quirks().no_service_evidence
+            && is_unreported
+            && gaps.is_empty()
+        {
             let why =
                 fault_effects::all_skipped(self.faults).unwrap_or("no fault took effect".into());
             gaps.push((why, Some("Select faults that this cluster admits, or --faults none.")));
@@ -182,11 +186,11 @@ impl Records<'_> {
     fn unserved(&self, failures_min: u64) -> impl Iterator<Item = &Kind> {
         let (manifest, parts) = (self.manifest, parts::of(self.manifest));
         self.activity.kinds.iter().filter(move |kind| {
-            let is_exempt = match manifest.internal.service {
-                Some(_) => {
+            let is_exempt = match manifest.quirks().no_service_evidence {
+                false => {
                     manifest.internal.commands.is_some() || manifest.untested.contains(&kind.name)
                 }
-                None => {
+                true => {
                     manifest.internal.commands.is_some() || parts[kind.part].model == "cas-register"
                 }
             };
@@ -198,7 +202,8 @@ impl Records<'_> {
     /// operation never succeeded.
     fn unwritten(&self) -> Vec<Gap> {
         let mut gaps = Vec::from_iter(self.unserved(FAILURES_MIN).map(never_succeeded));
-        let is_judged = self.service().is_some() && self.manifest.internal.commands.is_none();
+        let is_judged = !self.manifest.quirks().no_service_evidence
+            && self.manifest.internal.commands.is_none();
         for (at, part) in parts::of(self.manifest).iter().enumerate() {
             let kinds = self.activity.kinds.iter();
             let mut writes = kinds.filter(|it| it.part == at && may_write(&it.name)).peekable();
