@@ -59,6 +59,9 @@ pub struct Internal {
     /// The version of the schedule; absent in old runs, and in their replays.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule: Option<u32>,
+    /// What `shrink` measured, if the scenario came from its file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub evidence: Option<results::script::FailureEvidence>,
     /// The type of the clients' keys; absent in old runs, which used strings.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<Keys>,

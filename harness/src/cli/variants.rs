@@ -1,5 +1,6 @@
 //! `whitewater replay --variants` and `--branch`.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -92,10 +93,21 @@ pub fn rate(
 
     // On the recorded build, variation 0 shows the failure, and the others only measure its rate.
     let (mut before, mut checks) = (None, recorded.clone());
+    let mut known = BTreeSet::from_iter(causes(&verdict).into_iter().map(|it| it.signature));
     let faulty = (!recorded.is_empty()).then(|| replay.as_recorded(trust_embedded)).flatten();
     if !recorded.is_empty() && faulty.as_ref().is_none_or(|it| it.scenario != replay.scenario) {
-        before = faulty.map(|it| earlier_rate(&it, count, &recorded, launcher)).transpose()?;
-        checks = recorded.iter().map(Signature::in_any_build).collect();
+        let stored = replay.manifest.internal.evidence.as_ref().filter(|_| known.len() == 1);
+        before = match faulty {
+            Some(faulty) => Some(earlier_rate(&faulty, count, &recorded, launcher, &mut known)?),
+            None => stored.map(|it| Rate { failed: it.failed, runs: it.runs }),
+        };
+        // The line must stay in the pattern if nothing else tells two known failures apart.
+        let is_distinct =
+            |pattern: &Signature| known.iter().filter(|it| pattern.matches(it)).count() <= 1;
+        checks = recorded
+            .iter()
+            .map(|it| Some(it.in_any_build()).filter(is_distinct).unwrap_or(it.clone()))
+            .collect();
         // Some of these variations may be undecided.
         variations.unbranched = needed(before).map_or(0, |it| it.max(count - count / 4));
     }
@@ -112,7 +124,11 @@ pub fn rate(
     let _ = std::fs::remove_file(out.join("latest"));
     let _ = std::fs::remove_dir(&out);
 
-    let recurrence = (!recorded.is_empty()).then(|| Recurrence::of(before, results.independent()));
+    let lookalikes = results.count_others(|other| {
+        !known.contains(other) && recorded.iter().any(|it| it.resembles(other))
+    });
+    let recurrence = Recurrence::of(before, results.independent()).despite_lookalikes(lookalikes);
+    let recurrence = (!recorded.is_empty()).then_some(recurrence);
     let code = match recurrence.filter(|_| only.is_some() || results.other_violations == 0) {
         Some(recurrence) => results.exit_code_for(recurrence.presence),
         None => results.exit_code(count),
@@ -149,11 +165,13 @@ fn one_failure(verdict: &RunVerdict, named: Option<Signature>) -> Result<Signatu
 }
 
 /// Measures the failure's rate under other seeds on the recorded build, in at most `count` runs.
+/// Adds the other failures of that build to `known`.
 fn earlier_rate(
     faulty: &Replay,
     count: u32,
     checks: &[Signature],
     launcher: Launcher<'_>,
+    known: &mut BTreeSet<Signature>,
 ) -> anyhow::Result<Rate> {
     Terminal.step("measuring how often the recorded build fails");
     let mut variations = Variations::of(&faulty.scenario, &faulty.recorded, None)?;
@@ -164,6 +182,8 @@ fn earlier_rate(
     let (numbers, goes_on) =
         (1..count.saturating_add(1), |it: &VariationResults| !it.all.is_measured());
     let results = variations.measure(numbers, processors(), checks, &launcher, goes_on);
+    known.extend(results.other_failures.into_keys());
+
     // Undecided runs count as passes. Otherwise a build that decides more runs would need too few.
     Ok(Rate { runs: results.all.runs + results.undecided, ..results.all })
 }
@@ -194,9 +214,9 @@ fn print(
         page.paragraph(TEXT_AT, &format!("{failed} of {runs}: {kind}"));
     }
 
-    match recurrence.map(|it| (it.presence, format!("Under other seeds, {it}."))) {
+    match recurrence.map(|it| (it.presence, format!("Without the branches, {it}."))) {
         Some((Presence::Gone, text)) => page.item(0, (GREEN, "gone"), TEXT_AT, &text),
-        Some((Presence::Undecided, text)) => page.item(0, (YELLOW, "too few"), TEXT_AT, &text),
+        Some((Presence::Undecided, text)) => page.item(0, (YELLOW, "unproven"), TEXT_AT, &text),
         Some((Presence::Present, _)) | None => {}
     }
 

@@ -30,13 +30,19 @@ pub struct Cache {
 impl inputs::Inputs {
     /// Identifies a build of the system by abbreviated digests, given the manifest's `binaries`.
     /// Users commit them, so variables, which may be secrets, are omitted.
-    pub fn build(&self, binaries: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    pub fn build(
+        &self,
+        binaries: &BTreeMap<String, String>,
+        version: Option<&String>,
+    ) -> BTreeMap<String, String> {
         let files = self.bundles.iter().flat_map(|it| &it.files).map(|it| (&it.path, &it.digest));
         let known = files.chain(&self.programs).filter_map(|(name, it)| Some((name, it.as_ref()?)));
         let all = known
             .chain(binaries)
             .filter(|it| it.0 != "whitewater" && !it.0.starts_with("variable "));
-        all.map(|(name, digest)| (name.clone(), format!("{digest:.24}"))).collect()
+        // The digests miss a product that a script imports.
+        let version = version.map(|it| ("version".to_owned(), it.clone()));
+        all.map(|(name, digest)| (name.clone(), format!("{digest:.24}"))).chain(version).collect()
     }
 }
 
@@ -65,7 +71,8 @@ impl Prepared {
 
     /// The digests of the system's programs and files: see [`inputs::Inputs::build`].
     pub fn build(&self) -> BTreeMap<String, String> {
-        self.snapshot().inputs.build(&self.program_digests())
+        let version = self.built.system.version.as_ref().filter(|_| self.binary().is_none());
+        self.snapshot().inputs.build(&self.program_digests(), version)
     }
 
     /// A snapshot of the current inputs. The files are read again only after one of them has

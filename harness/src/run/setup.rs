@@ -199,6 +199,8 @@ impl Prepared {
 
         manifest.internal.commit = release::commit().map(str::to_owned);
         manifest.internal.schedule = self.schedule_version();
+        manifest.internal.evidence =
+            self.scenario.expect.as_ref().and_then(|it| it.evidence.clone());
         manifest.internal.changed_options = self.changed_options(seed);
         manifest.internal.known_bugs = self.known_bugs().map(Into::into).collect();
         manifest.internal.draws_stalls = self.draws(|name| name == stall::KIND.name);

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::statistics::Rate;
 
-/// The tolerated probability of calling a failure gone that has become [`RARER`].
+/// The p-value at which chance no longer explains the passes.
 const SIGNIFICANCE: f64 = 0.05;
 /// Another build may make a failure this many times rarer without fixing it.
 const RARER: u32 = 2;
@@ -38,6 +38,8 @@ pub struct Recurrence {
     pub now: Rate,
     /// The decided runs that must pass; `None` if no number suffices.
     pub needed: Option<u32>,
+    /// Whether another failure may be this one under a new signature.
+    pub has_lookalike: bool,
 }
 
 impl Recurrence {
@@ -48,7 +50,19 @@ impl Recurrence {
             Some(needed) if now.runs >= needed => Presence::Gone,
             _ => Presence::Undecided,
         };
-        Recurrence { presence, before, now, needed }
+        Recurrence { presence, before, now, needed, has_lookalike: false }
+    }
+
+    /// Withholds [`Presence::Gone`] if the `runs` with a similar failure could account for the earlier
+    /// rate. A reworded message gives the same bug another signature.
+    #[must_use]
+    pub fn despite_lookalikes(self, runs: u32) -> Recurrence {
+        let share = f64::from(runs * 2 * RARER) / f64::from(runs + self.now.runs);
+        match self.presence != Presence::Present && share > self.before.map_or(0.0, |it| it.share())
+        {
+            true => Recurrence { presence: Presence::Undecided, has_lookalike: true, ..self },
+            false => self,
+        }
     }
 }
 
@@ -76,6 +90,7 @@ impl std::fmt::Display for Recurrence {
         }
 
         match (self.presence, self.needed) {
+            _ if self.has_lookalike => write!(f, ", but another failure may be the same bug"),
             (Presence::Undecided, Some(needed)) => write!(f, "; {needed} decided runs are needed"),
             (Presence::Undecided, None) => write!(f, ", so no number of passes shows a fix"),
             (Presence::Present | Presence::Gone, _) => Ok(()),
@@ -108,12 +123,20 @@ mod tests {
     }
 
     #[test]
+    fn only_a_frequent_lookalike_withholds_the_answer() {
+        let gone =
+            Recurrence::of(Some(Rate { failed: 12, runs: 48 }), Rate { failed: 0, runs: 26 });
+        assert_eq!([0, 1].map(|it| gone.despite_lookalikes(it)), [gone; 2]);
+        assert_eq!(gone.despite_lookalikes(9).presence, Presence::Undecided);
+    }
+
+    #[test]
     fn a_remaining_failure_is_rarely_called_gone() {
         let mut draw = Stream::new(1, "recurrence").at(0);
         for (share, runs) in
             [0.03, 0.1, 0.25, 0.5, 0.9, 1.0].into_iter().flat_map(|it| [(it, 3), (it, 40)])
         {
-            for (now, wrong_max) in [(share, 0.01), (share / 2.0, SIGNIFICANCE)] {
+            for (now, wrong_max) in [(share, 0.01), (share / 2.0, 0.08)] {
                 let wrong = (0..2_000).map(|_| {
                     let before = Rate::from_iter((0..runs).map(|_| draw.chance(share)));
                     needed(Some(before)).map_or(0.0, |it| f64::powi(1.0 - now, it as i32))

@@ -185,17 +185,14 @@ impl Observed {
             launcher,
             |it| Recurrence::of(before, it.all).presence == Presence::Undecided,
         );
-        let recurrence = Recurrence::of(before, tally.all);
+        let lookalikes =
+            tally.count_others(|other| checks.iter().any(|it| it.check() == other.check()));
+        let recurrence = Recurrence::of(before, tally.all).despite_lookalikes(lookalikes);
 
-        // A reworded message gives the same bug another signature.
-        let is_alike = |other: &&Signature| checks.iter().any(|it| it.check() == other.check());
-        let alike = self.signatures.iter().chain(tally.other_failures.keys()).find(is_alike);
         let code = tally.exit_code_for(recurrence.presence);
         let problem = match (code, &tally.undecided_because) {
-            (exit_code::VIOLATION, _) => None,
-            (exit_code::VALID, _) => {
-                alike.map(|it| format!("{recurrence}, but `{it}` may be the same bug"))
-            }
+            (exit_code::VIOLATION | exit_code::VALID, _) => None,
+            _ if recurrence.has_lookalike => Some(recurrence.to_string()),
             _ if recurrence.needed.is_none() => {
                 Some(format!("{recurrence}: shrink it again with a larger --budget"))
             }
@@ -214,7 +211,7 @@ impl Observed {
             self.add_violations(&tally.violated);
             self.signatures.extend(checks.iter().cloned());
         }
-        if self.is_found || before.is_some() {
+        if self.is_found || before.is_some() || recurrence.has_lookalike {
             let code = exit_code::worst(code, exit_code::UNKNOWN);
             (self.problem, self.untested) = (problem.map(|reason| Problem { code, reason }), None);
         }

@@ -206,6 +206,11 @@ impl VariationResults {
         Rate { runs: self.all.runs - branches.map_or(0, |it| it.runs), ..self.all }
     }
 
+    /// How often the other failures that satisfy `is_counted` occurred.
+    pub fn count_others(&self, is_counted: impl Fn(&Signature) -> bool) -> u32 {
+        self.other_failures.iter().filter(|it| is_counted(it.0)).map(|it| it.1).sum()
+    }
+
     /// The exit code for the recorded failure alone.
     pub fn exit_code_for(&self, presence: Presence) -> u8 {
         match (presence, self.worst_undecided) {

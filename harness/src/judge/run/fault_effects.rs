@@ -95,7 +95,8 @@ mod tests {
             let scenario =
                 update!(Settings { fault: vec![script.unwrap()], ..Settings::default() });
             let mut rival = FaultEvent::new(id.into(), 0, FaultOp::Inject, "transfer-leader");
-            rival.trigger = serde_json::json!({ "when": { "site": "f", "after": "1ms" } });
+            rival.trigger =
+                serde_json::json!({ "when": { "site": "f", "after": "1ms" }, "expired": true });
             required(&scenario, &[rival]).len()
         };
         assert_eq!([7, results::script::SCRIPT_IDS].map(required), [0, 1]);

@@ -62,7 +62,7 @@ mod tests {
     #[test]
     fn only_earlier_losses_decide_the_model() {
         let kill = |time, loss: Json| FaultEvent {
-            evidence: json!({ "node": "n1", "power_loss": loss }),
+            evidence: json!({ "node": "n1", "exit": "SIGKILL", "power_loss": loss }),
             ..FaultEvent::new(0, time, FaultOp::Evidence, "kill-one")
         };
         let faults = [

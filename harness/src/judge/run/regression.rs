@@ -81,7 +81,11 @@ mod tests {
             (&calm, &[], ""),
         ] {
             let event = |op: &FaultOp| FaultEvent {
-                evidence: json!({ "reason": "why" }),
+                evidence: if *op == Skip {
+                    json!({ "reason": "why" })
+                } else {
+                    json!({ "messages_dropped": 1 })
+                },
                 ..FaultEvent::new(SCRIPT_IDS.into(), 0, *op, "drop-all")
             };
             let found = check(scenario, &Vec::from_iter(ops.iter().map(event)), None).unwrap();

@@ -284,6 +284,14 @@ impl Signature {
         Signature::new(&self.check, text::with_any_line(&self.cause))
     }
 
+    /// Whether two failures of one check share at least half of the words of the shorter.
+    pub fn resembles(&self, other: &Signature) -> bool {
+        let [own, others] = [self, other]
+            .map(|it| std::collections::BTreeSet::from_iter(it.cause.split_whitespace()));
+        self.check == other.check
+            && 2 * own.intersection(&others).count() >= own.len().min(others.len())
+    }
+
     /// Whether this failure may keep a run from showing the `wanted` one: it takes a node or the
     /// service down, or it is of the same check, which may stop at its first anomaly.
     pub fn may_hide(&self, wanted: &Signature) -> bool {

@@ -76,7 +76,10 @@ impl Replay {
     /// Whether the system's programs and files are the recorded ones.
     pub fn has_recorded_build(&self) -> bool {
         let recorded = self.manifest.internal.inputs.as_ref();
-        recorded.is_some_and(|it| it.build(&self.manifest.binaries) == self.prepared.build())
+        recorded.is_some_and(|it| {
+            it.build(&self.manifest.binaries, self.manifest.system_version.as_ref())
+                == self.prepared.build()
+        })
     }
 
     /// The same run without the user's overrides, if its build is still at hand.

@@ -218,7 +218,8 @@ fn open(
         );
         frontend.note(&text);
         if let Some(keys) = changed_keys(store.plan(), &requested) {
-            frontend.note(&format!("defaults have changed since; the soak keeps its own {keys}"));
+            frontend
+                .note(&format!("the soak keeps its own {keys}, in place of the current defaults"));
         }
         store.link().map_err(|error| storage::explain(&error))?;
         return Ok((store, finished));

@@ -358,10 +358,12 @@ impl Summary {
         for of_cell in tally.cells.iter().filter_map(|cell| cell.faults.as_ref()) {
             add_faults(faults.get_or_insert_default(), of_cell);
         }
-        let unproven = groups
-            .iter()
-            .filter(|it| it.counting > 0)
-            .find_map(|it| Some(format!("`{}` may not be fixed: {}", it.title, it.recurrence?)));
+        let unproven = groups.iter().filter(|it| it.counting > 0).find_map(|it| {
+            Some(format!(
+                "`{}` may not be fixed: {}; `replay --variants` on its kept run can supply them",
+                it.title, it.recurrence?
+            ))
+        });
         let unchecked = tally.cells.iter().filter_map(|cell| cell.unchecked.clone());
 
         Summary {

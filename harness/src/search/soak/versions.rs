@@ -37,6 +37,8 @@ pub struct Versions {
     current: Vec<String>,
     /// Decided runs and reruns, by cell and version.
     decided: BTreeMap<usize, BTreeMap<String, u64>>,
+    /// Those of them that a crash cut short, which say nothing about other failures.
+    cut_short: BTreeMap<(usize, String), u64>,
     /// By version and run.
     reruns: BTreeMap<String, BTreeMap<u64, Rerun>>,
 }
@@ -55,6 +57,8 @@ impl Versions {
         if matches!(record.verdict, Overall::Valid | Overall::Violation) {
             let of_cell = self.decided.entry(record.cell).or_default();
             *of_cell.entry(record.system.clone()).or_default() += 1;
+            *self.cut_short.entry((record.cell, record.system.clone())).or_default() +=
+                u64::from(record.cut_short);
         }
     }
 
@@ -98,7 +102,9 @@ impl Versions {
         let origins: BTreeSet<_> = failures.iter().map(|it| (it.cell, &it.version)).collect();
         let cells: BTreeSet<usize> = origins.iter().map(|(cell, _)| *cell).collect();
         let before: u64 = origins.iter().map(|(cell, version)| self.decided(*cell, version)).sum();
-        let after: u64 = cells.iter().map(|cell| self.decided_now(*cell)).sum();
+        let cut_short =
+            |cell: usize| self.cut_short.get(&(cell, self.current[cell].clone())).unwrap_or(&0);
+        let after: u64 = cells.iter().map(|cell| self.decided_now(*cell) - cut_short(*cell)).sum();
 
         let failed = failures.len() as u32;
         let before = Rate { failed, runs: failed.max(before as u32) };

@@ -140,7 +140,7 @@ mod tests {
         ]
         .map(|(id, time, op, fault, node)| FaultEvent {
             targets: vec![node.into()],
-            evidence: json!({ "node": node }),
+            evidence: json!({ "node": node, "exit": "SIGKILL" }),
             ..FaultEvent::new(id, time, op, fault)
         });
         let terms = Terms {
