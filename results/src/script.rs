@@ -395,7 +395,7 @@ mod tests {
         let mut joined = FaultEvent::new(1, 9_000_000, FaultOp::Inject, "kill-one");
         joined.trigger = json!({
             "when": { "message": "timeout_now", "count": 2, "after": "3ms" },
-            "armed_ns": 50_000_000, "late_ns": 0, "event": {},
+            "armed_ns": 50_000_000, "late_ns": 0, "event": { "node": "n1" },
         });
         let scripts = scripted_faults(&[joined], 1_000_000);
         assert_eq!(scripts[0].at.0, Duration::from_nanos(5_000_000 - ARMED_BEFORE_NS));

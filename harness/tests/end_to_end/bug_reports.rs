@@ -71,9 +71,12 @@ fn a_traced_failure_shrinks_to_its_cause_and_gets_a_bug_report() {
     assert_eq!(shrunk["fault_events"], 0, "{shrunk}");
     assert!(shrunk["operations"].as_u64() <= Some(3), "{shrunk}");
     let page = std::fs::read_to_string(scene.path("small.issue.md")).unwrap();
-    for said in
-        ["# keeper 1.2: resurrected-message", "export MODE='a b'", "STREAM-DELETE 1 ", "8 of 8"]
-    {
+    for said in [
+        "# keeper 1.2: resurrected-message",
+        "export MODE='a b'",
+        "STREAM-DELETE 1 ",
+        "steps fail with 1",
+    ] {
         assert!(page.contains(said), "`{said}`: {page}");
     }
     // The client's text stays inside code spans, on their lines.

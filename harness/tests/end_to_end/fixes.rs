@@ -126,7 +126,7 @@ fn an_empty_field_is_no_edit_and_a_damaged_side_file_is_named() {
         shell(
             &scene,
             &format!(
-                "rm -rf copy; cp -rL found/latest copy; cd copy; mkdir -p antithesis/0; echo '[]' >{file}"
+                "rm -rf copy; cp -rL found/latest copy; cd copy; mkdir -p antithesis/0; echo 7 >{file}"
             ),
         );
         let damaged = format!("{} is damaged", file.rsplit('/').next().unwrap());

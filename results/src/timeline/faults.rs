@@ -312,11 +312,12 @@ mod tests {
     fn later_kills_lost_writes_and_restarts_are_steps() {
         let event =
             |op, evidence| FaultEvent { evidence, ..FaultEvent::new(0, 0, op, "restart-crash") };
-        let kill = |lost| json!({ "node": "n1", "power_loss": { "lost": lost } });
+        let kill =
+            |lost| json!({ "node": "n1", "exit": "SIGKILL", "power_loss": { "lost": lost } });
         let log = [
             event(FaultOp::Evidence, kill(json!(["create a"]))),
             event(FaultOp::Evidence, kill(json!([]))),
-            event(FaultOp::Evidence, json!({ "crashed": "n1" })),
+            event(FaultOp::Evidence, json!({ "crashed": "n1", "incarnation": 1 })),
             event(FaultOp::Heal, json!({ "restarted": ["n1"] })),
         ];
         let mut steps = Vec::new();
