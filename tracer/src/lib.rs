@@ -46,6 +46,8 @@
 //! }
 //! ```
 
+#[doc(hidden)]
+pub mod computer;
 mod disk_fault;
 pub mod inspect;
 pub mod limits;
@@ -135,4 +137,20 @@ pub struct Unsupported;
 /// [`Unsupported`] on every architecture but x86-64.
 pub fn check_architecture() -> Result<(), Unsupported> {
     if cfg!(target_arch = "x86_64") { Ok(()) } else { Err(Unsupported) }
+}
+
+/// Checks that the kernel has the syscalls with which the tracer examines a program's files.
+#[doc(hidden)]
+pub fn check_kernel() -> Result<(), &'static str> {
+    use nix::errno::Errno;
+    use nix::libc::{SYS_openat2, SYS_pidfd_getfd, syscall};
+
+    // SAFETY: the kernel rejects these arguments without touching memory.
+    let probe = |call| Errno::result(unsafe { syscall(call, -1_i64, 0_i64, 0_i64, 0_i64) });
+    match [SYS_openat2, SYS_pidfd_getfd].map(probe) {
+        [Err(Errno::ENOSYS | Errno::EPERM), _] | [_, Err(Errno::ENOSYS | Errno::EPERM)] => Err(
+            "the tracer needs openat2(2) and pidfd_getfd(2): use Linux 5.6 or later, and a seccomp profile that allows them",
+        ),
+        _ => Ok(()),
+    }
 }

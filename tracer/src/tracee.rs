@@ -340,6 +340,16 @@ pub(crate) fn read_u32(thread: Pid, address: u64) -> Option<u32> {
     read(thread, address).map(u32::from_le_bytes)
 }
 
+/// Sets a resource limit, or as much of it as the hard limit allows.
+pub(crate) fn set_limit(process: Pid, resource: usize, limit: [u64; 2]) {
+    let set = |limit| crate::computer::prlimit(process, resource, limit);
+    if set(Some(limit)).is_none()
+        && let Some([_, hard]) = set(None)
+    {
+        set(Some(limit.map(|it| it.min(hard))));
+    }
+}
+
 pub(crate) fn pidfd_of(process: Pid) -> Option<OwnedFd> {
     let id = rustix::process::Pid::from_raw(process.as_raw())?;
     pidfd_open(id, PidfdFlags::empty()).ok()

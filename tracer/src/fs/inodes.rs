@@ -50,6 +50,8 @@ pub(crate) struct Inodes {
     /// By real device number.
     devices: FxHashMap<u64, Device>,
     anonymous_devices: u32,
+    /// If present, all devices but these, which the run has mounted, appear as one.
+    own_devices: Option<Vec<u64>>,
     entries: FxHashMap<Inode, Entry>,
 }
 
@@ -58,12 +60,26 @@ impl Inodes {
         let now = clock_gettime(ClockId::CLOCK_REALTIME_COARSE)?;
         let began = (now.tv_sec(), now.tv_nsec() as u32);
         let (devices, entries) = Default::default();
-        Ok(Inodes { began, devices, anonymous_devices: 0, entries })
+        Ok(Inodes { began, devices, anonymous_devices: 0, own_devices: None, entries })
+    }
+
+    /// Hides how the computer's files are spread over file systems.
+    pub(crate) fn merge_devices(&mut self) {
+        self.own_devices = Some(Vec::new());
+    }
+
+    fn merged(&self, real: u64) -> u64 {
+        if self.own_devices.as_ref().is_none_or(|it| it.contains(&real)) {
+            real
+        } else {
+            libc::makedev(8, 1)
+        }
     }
 
     /// The virtual number of a device. Anonymous devices are renumbered, because the kernel
     /// allocates their numbers system-wide at mount time.
     pub(crate) fn device(&mut self, real: u64) -> u64 {
+        let real = self.merged(real);
         let device = self.devices.entry(real).or_insert_with(|| {
             let is_anonymous = libc::major(real) == 0;
             self.anonymous_devices += u32::from(is_anonymous);
@@ -75,6 +91,7 @@ impl Inodes {
 
     /// Records a new file system, which may reuse the device number of an unmounted one.
     pub(crate) fn mount(&mut self, real: u64) {
+        self.own_devices.iter_mut().for_each(|it| it.push(real));
         if self.devices.remove(&real).is_some() {
             self.entries.retain(|(device, _), _| *device != real);
         }
@@ -83,8 +100,11 @@ impl Inodes {
     /// The virtual device and inode number.
     pub(crate) fn identify(&mut self, inode: Inode) -> Inode {
         let device = self.device(inode.0);
-        let numbered =
-            &mut self.devices.get_mut(&inode.0).expect("it was just added").inodes_numbered;
+        let numbered = &mut self
+            .devices
+            .get_mut(&self.merged(inode.0))
+            .expect("it was just added")
+            .inodes_numbered;
         let number = self.entries.entry(inode).or_default().number.get_or_insert_with(|| {
             *numbered += 1;
             *numbered + 1

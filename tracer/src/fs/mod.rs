@@ -2,11 +2,13 @@
 
 pub(crate) mod directory;
 pub(crate) mod disk;
+pub(crate) mod etc;
 pub(crate) mod faults;
 pub(crate) mod file;
 pub(crate) mod in_flight;
 pub(crate) mod inodes;
 mod journal;
+pub(crate) mod lookups;
 pub(crate) mod loss;
 pub(crate) mod mappings;
 pub(crate) mod outside;

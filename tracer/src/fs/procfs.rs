@@ -149,6 +149,14 @@ pub(crate) fn fixed(path: &str) -> Option<&'static str> {
     }
 }
 
+/// Whether a file shows the hardware or a setting that no namespace covers.
+pub(crate) fn describes_computer(path: &str) -> bool {
+    const PREFIXES: &str = "cpuinfo version filesystems sys/vm/ sys/fs/file-max sys/fs/nr_open \
+        sys/kernel/osrelease sys/kernel/pid_max sys/kernel/threads-max sys/kernel/core_pattern";
+    path.strip_prefix("/proc/")
+        .is_some_and(|name| PREFIXES.split(' ').any(|it| name.starts_with(it)))
+}
+
 /// Whether a file without a replacement reads the same in every run on one computer, because it
 /// shows only configuration or the tracee's own state.
 pub(crate) fn is_stable(path: &str) -> bool {

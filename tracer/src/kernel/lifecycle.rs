@@ -92,6 +92,7 @@ impl Kernel {
             CloneKind::Fork | CloneKind::Vfork => {
                 let Process { host, program, .. } = self.processes[parent];
                 let process = self.processes.add(Process::new(child, host, program, Some(parent)));
+                self.processes[process].limits = self.processes[parent].limits;
                 self.patcher.inherit(parent, process, kind);
                 process
             }
@@ -137,6 +138,13 @@ impl Kernel {
                     // Hide the vDSO, so that the program falls back to syscalls.
                     tracee::write(process, cursor, &libc::AT_IGNORE.to_le_bytes());
                 }
+                libc::AT_EXECFN if self.view.computer.is_some() => {
+                    let (by, path) =
+                        (self.actor(thread), tracee::read_path(process, word(cursor + 8)));
+                    path.and_then(|it| {
+                        self.view.lookups.add_program((process, by.program, by.host), &it)
+                    });
+                }
                 libc::AT_RANDOM => {
                     let mut bytes = [0; 16];
                     self.random_of(thread).fill(&mut bytes);
@@ -147,7 +155,7 @@ impl Kernel {
             cursor += 16;
         }
 
-        if self.aligns_stacks {
+        if self.view.aligns_stacks {
             align_stack(process, cursor + 16)?;
         }
         if let Some(ids) = self.processes[index].deferred_ids.take()

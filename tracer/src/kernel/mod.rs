@@ -6,3 +6,4 @@ pub(crate) mod journal;
 pub(crate) mod lifecycle;
 mod signals;
 pub(crate) mod state;
+pub(crate) mod view;

@@ -22,6 +22,7 @@ use crate::fs::outside::{Actor, Outside};
 use crate::fs::watch::{CrashPoint, FileEvent, FileOp, Watch};
 use crate::kernel::caveat::Caveat;
 use crate::kernel::digest::{Digest, hash};
+use crate::kernel::view::View;
 use crate::limits;
 use crate::network::tcp::Network;
 use crate::network::unix::UnixSockets;
@@ -43,6 +44,8 @@ pub(crate) struct HostState {
     pub(crate) name: String,
     pub(crate) clock: HostClock,
 }
+
+type Observer = fn(&mut Kernel, usize) -> Result<bool, TraceError>;
 
 /// The context of syscall handlers.
 pub(crate) struct Kernel {
@@ -73,9 +76,9 @@ pub(crate) struct Kernel {
     pub(crate) proc_text: Option<(u32, PathBuf, String)>,
     /// A tracee has made a FIFO, so an `open` may block.
     pub(crate) has_fifos: bool,
-    pub(crate) aligns_stacks: bool,
-    pub(crate) hides_computer: bool,
-    pub(crate) passes_descriptors: bool,
+    pub(crate) view: View,
+    /// Handles a seccomp stop first, and returns whether that completes it.
+    observe: Observer,
     pub(crate) caveats: Vec<Caveat>,
     /// The first caveat about a busy loop.
     pub(crate) busy_loop: Option<Caveat>,
@@ -92,7 +95,12 @@ pub(crate) struct Kernel {
 }
 
 impl Kernel {
-    pub(crate) fn new(seed: u64, hosts: Vec<Host>, folder: &Path) -> std::io::Result<Kernel> {
+    pub(crate) fn new(
+        seed: u64,
+        hosts: Vec<Host>,
+        folder: &Path,
+        observe: Observer,
+    ) -> std::io::Result<Kernel> {
         let network = Network::new(folder, hosts.iter().map(|host| host.address).collect())?;
         let state =
             |Host { name, address }: Host| HostState { address, name, clock: HostClock::default() };
@@ -121,9 +129,8 @@ impl Kernel {
             hidden: Vec::new(),
             proc_text: None,
             has_fifos: false,
-            aligns_stacks: false,
-            hides_computer: false,
-            passes_descriptors: false,
+            view: View::default(),
+            observe,
             caveats: Vec::new(),
             busy_loop: None,
             is_page_ahead: false,
@@ -253,6 +260,15 @@ impl Kernel {
                         break Stop::SyscallExit;
                     }
                     tracee::resume(id, Until::SyscallExit, 0)?;
+                }
+                // The watchdog's slice goes on, so that it still finds a loop of these calls.
+                Some(Stop::Seccomp) if (self.observe)(self, at)? => {
+                    let until = match self.scheduler[at].is_stepping {
+                        true => Until::Step,
+                        false if logs => Until::SyscallExit,
+                        false => Until::Seccomp,
+                    };
+                    self.scheduler[at].resume(until, 0)?;
                 }
                 Some(stop) => break stop,
                 None => {}

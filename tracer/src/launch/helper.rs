@@ -19,16 +19,18 @@ use nix::sys::personality::{self, Persona};
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::ptrace::{self, Options};
 use nix::sys::signal::{SigHandler, Signal, kill, raise, signal};
+use nix::sys::stat::{Mode, umask};
 use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::{ForkResult, Pid, chdir, execvp, fork, getppid, sethostname};
 
 use crate::error::TraceError;
+use crate::kernel::view::View;
 use crate::launch::seccomp::install_filter;
 use crate::launch::spawn::lock_for_spawn;
 use crate::launch::{open_files, root};
 use crate::namespaces::mounts::{NamedPaths, entries};
 use crate::namespaces::rootfs::Rootfs;
-use crate::namespaces::unshare_as_allowed;
+use crate::namespaces::{own_ids, unshare_as, unshare_as_allowed};
 use crate::network::interface;
 use crate::network::udp;
 use crate::network::udp::UdpInjector;
@@ -47,14 +49,6 @@ const DATAGRAMS: &str = "datagrams";
 const ISOLATED: &str = "isolated";
 /// Like [`ISOLATED`], but descriptors are inherited.
 const DESCRIPTORS: &str = "descriptors";
-
-/// The state that a program inherits from the tracer's parent.
-#[derive(Clone, Copy)]
-pub(crate) enum Inherited {
-    Everything,
-    Descriptors,
-    Nothing,
-}
 
 /// Placeholder for an absent argument. A test binary would treat an empty one as a filter that
 /// matches all tests.
@@ -80,7 +74,7 @@ pub(crate) fn launch(
     folder: &Path,
     root: &Path,
     image: Option<&Rootfs>,
-    inherited: Inherited,
+    view: &View,
     program: Program,
 ) -> Result<Launched, TraceError> {
     let name = program.command.first().cloned().unwrap_or_default();
@@ -93,11 +87,13 @@ pub(crate) fn launch(
     let [input, output, errors] = program.descriptors.map(Stdio::from);
     let mut helper = Command::new("/proc/self/exe");
     helper.arg(SUBCOMMAND).arg(std::process::id().to_string());
-    helper.arg(match inherited {
-        Inherited::Everything => open_files::raise().to_string(),
-        Inherited::Descriptors => DESCRIPTORS.to_owned(),
-        Inherited::Nothing => ISOLATED.to_owned(),
+    helper.arg(match view.hides_computer {
+        false => open_files::raise().to_string(),
+        true if view.passes_descriptors => DESCRIPTORS.to_owned(),
+        true => ISOLATED.to_owned(),
     });
+    let user = view.computer.as_ref().map(|it| format!("{}:{}:{}", it.ids[0], it.ids[1], it.umask));
+    helper.arg(user.as_deref().unwrap_or(ABSENT)).arg(view.root.as_deref().unwrap_or("/".as_ref()));
     helper.arg(if program.datagrams { DATAGRAMS } else { ABSENT });
     let root = if image.is_some() { ABSENT.as_ref() } else { root };
     helper.arg(address.to_string()).arg(hostname).arg(folder).arg(root).arg(&program.directory);
@@ -127,6 +123,10 @@ pub(crate) fn launch(
     };
     drop(exclusive);
     stopped.map_err(|errno| failed(errno.desc().to_owned()))?;
+
+    for (resource, limit) in view.computer.iter().flat_map(|it| it.limits).enumerate() {
+        tracee::set_limit(outer, resource, limit);
+    }
 
     let launched = trace_until_exec(outer).and_then(|launched| {
         let why = "the process exited before execve";
@@ -233,6 +233,10 @@ struct HelperArgs<'a> {
     tracer: &'a CString,
     /// `RLIMIT_NOFILE`, [`ISOLATED`] or [`DESCRIPTORS`].
     open_files: &'a CString,
+    /// `UID:GID:UMASK`, or [`ABSENT`].
+    user: &'a CString,
+    /// The directory whose entries appear in the root.
+    base: &'a CString,
     /// [`DATAGRAMS`] or [`ABSENT`].
     datagrams: &'a CString,
     address: &'a CString,
@@ -251,6 +255,8 @@ impl<'a> HelperArgs<'a> {
         Some(HelperArgs {
             tracer: args.next()?,
             open_files: args.next()?,
+            user: args.next()?,
+            base: args.next()?,
             datagrams: args.next()?,
             address: args.next()?,
             host: args.next()?,
@@ -290,6 +296,14 @@ fn exec_in_namespaces(
         let limit = args.open_files.to_string_lossy().parse();
         let limit = limit.map_err(|_| "invalid RLIMIT_NOFILE")?;
         open_files::set(limit).map_err(failed("set RLIMIT_NOFILE"))?;
+    }
+
+    if let [Ok(uid), Ok(gid), Ok(mask)] =
+        Vec::from_iter(args.user.to_string_lossy().split(':').map(str::parse))[..]
+    {
+        umask(Mode::from_bits_truncate(mask));
+        // Where user namespaces are disabled, root keeps its ids.
+        let _ = ([uid, gid] != own_ids()).then(|| unshare_as([uid, gid], CloneFlags::empty()));
     }
 
     let spaces = CloneFlags::CLONE_NEWPID
@@ -394,7 +408,13 @@ fn set_up_namespaces(
         let words = words.map(|word| path(word).into());
         let named = NamedPaths::new(words.chain(std::env::vars_os().map(|(_, value)| value)));
         let folders = args.folders.chunks_exact(2).map(|pair| (path(&pair[0]), path(&pair[1])));
-        root::enter(path(args.root), path(args.machine), &folders.collect::<Vec<_>>(), &named)?;
+        root::enter(
+            path(args.root),
+            path(args.base),
+            path(args.machine),
+            &folders.collect::<Vec<_>>(),
+            &named,
+        )?;
         chdir(&**args.directory)
             .map_err(|errno| format!("cannot change to the working directory: {}", errno.desc()))?;
         sethostname(path(args.host))

@@ -8,9 +8,6 @@ use std::sync::OnceLock;
 
 use nix::sys::resource::{Resource, getrlimit, rlim_t, setrlimit};
 
-/// Below the usual hard limits, and low enough for programs that close every possible descriptor.
-const FIXED: rlim_t = 1 << 17;
-
 /// The limit that the user has set.
 static SET_BY_USER: OnceLock<rlim_t> = OnceLock::new();
 
@@ -33,6 +30,6 @@ pub(crate) fn set(soft: rlim_t) -> nix::Result<()> {
 /// Sets both limits to a value that databases accept, or to the hard limit if that is lower. Go
 /// takes another path at its start if they differ.
 pub(crate) fn fix() -> nix::Result<()> {
-    let limit = getrlimit(Resource::RLIMIT_NOFILE)?.1.min(FIXED);
+    let limit = getrlimit(Resource::RLIMIT_NOFILE)?.1.min(crate::computer::OPEN_FILES);
     setrlimit(Resource::RLIMIT_NOFILE, limit, limit)
 }

@@ -27,9 +27,11 @@ pub(crate) const SYSFS: &str = "sys";
 pub(crate) const REAL_TMP: &str = "/.whitewater/tmp";
 const TMP: &str = "/tmp";
 
-/// Changes the root of this mount namespace to `root`, and mounts `folders` (source, target).
+/// Changes the root of this mount namespace to `root`, with the entries of `base`, and mounts `folders`
+/// (source, target).
 pub(super) fn enter(
     root: &Path,
+    base: &Path,
     machine: &Path,
     folders: &[(&Path, &Path)],
     named: &NamedPaths,
@@ -42,8 +44,8 @@ pub(super) fn enter(
         let source = Source::open(source).map_err(failed(format!("open {}", source.display())))?;
         mounts.push((source, *target));
     }
-    let tmp = Source::open(TMP.as_ref()).ok();
-    change_root(root)?;
+    let tmp = Source::open(&base.join("tmp")).ok();
+    change_root(root, base)?;
     if let Some(tmp) = tmp {
         fill_tmp(&tmp, named).map_err(failed("create a private /tmp"))?;
     }
@@ -54,7 +56,7 @@ pub(super) fn enter(
         let bound = match is_own {
             true => source.bind_creating(target),
             false if target == Path::new(SDK_LIBRARY) => source.provide_sdk_library(),
-            false => source.bind(target),
+            false => graft(&source, target),
         };
         // All hosts share the fixed `/sys`.
         let bound = bound.and_then(|()| {
@@ -85,24 +87,48 @@ fn mount_proc() -> Result<(), String> {
 
 /// Unlike pivot_root(2), this also works on an initramfs. The new root is the top mount on `/`, so
 /// the kernel still allows nested user namespaces.
-fn change_root(root: &Path) -> Result<(), String> {
+fn change_root(root: &Path, base: &Path) -> Result<(), String> {
     fs::create_dir_all(root)
         .and_then(|()| Source::open(root)?.bind("/".as_ref()))
         .map_err(failed("mount the host's root directory"))?;
-    for name in entries("/".as_ref()) {
-        let (real, own) = (Path::new("/").join(&name), Path::new(NEW_ROOT).join(&name));
-        // An entry that cannot be examined cannot be used either.
-        let Ok(about) = real.symlink_metadata() else { continue };
-        let mirrored = match about.is_symlink() {
-            _ if real == Path::new(TMP) || Path::new(MACHINE).starts_with(&real) => Ok(()),
-            true => fs::read_link(&real).and_then(|target| link(&target, &own)),
-            false => Source::open(&real).and_then(|source| source.bind_creating(&own)),
-        };
-        mirrored.map_err(failed(format!("bind-mount {}", real.display())))?;
+    for name in entries(base).iter().filter(|it| *it != "tmp" && *it != ".whitewater") {
+        let is_kernels = ["dev", "proc", "sys"].iter().any(|it| name == it);
+        let real = if is_kernels { Path::new("/") } else { base }.join(name);
+        mirror(&real, &Path::new(NEW_ROOT).join(name))
+            .map_err(failed(format!("bind-mount {}", real.display())))?;
     }
     std::env::set_current_dir(NEW_ROOT)
         .and_then(|()| chroot("."))
         .map_err(failed("change the root"))
+}
+
+fn mirror(real: &Path, own: &Path) -> io::Result<()> {
+    match real.symlink_metadata() {
+        // An entry that cannot be examined cannot be used either.
+        Err(_) => Ok(()),
+        Ok(about) if about.is_symlink() => link(&fs::read_link(real)?, own),
+        Ok(_) => Source::open(real)?.bind_creating(own),
+    }
+}
+
+/// Mounts `source` at any path, without changing the computer's files. A missing mount point is
+/// created in a tmpfs that mirrors its nearest ancestor.
+fn graft(source: &Source, target: &Path) -> io::Result<()> {
+    if target.is_symlink() && source.path().is_file() {
+        // Cover the link itself. `/etc/localtime` would otherwise still name its zone.
+        return source.bind(&Source::open_link(target)?.path());
+    }
+
+    let ancestor = target.ancestors().find(|it| it.exists()).unwrap_or(target);
+    if ![target, "/".as_ref(), TMP.as_ref()].contains(&ancestor) {
+        let real = Source::open(ancestor)?;
+        mount(Some("tmpfs"), ancestor, Some("tmpfs"), MsFlags::MS_NOSUID, Some("mode=755"))?;
+        entries(&real.path())
+            .iter()
+            .try_for_each(|name| mirror(&real.path().join(name), &ancestor.join(name)))?;
+    }
+    target.parent().map_or(Ok(()), fs::create_dir_all)?;
+    source.bind_creating(target)
 }
 
 /// Makes the entries of the real `/tmp` visible in the host's own.

@@ -23,7 +23,6 @@ use crate::kernel::caveat::Caveat;
 use crate::kernel::digest::hash;
 use crate::kernel::journal::Journal;
 use crate::kernel::state::{HostState, Kernel};
-use crate::launch::helper::Inherited;
 use crate::launch::helper::launch;
 use crate::launch::spawn::block_spawns;
 use crate::launch::{open_files, root};
@@ -38,7 +37,7 @@ use crate::random::Random;
 use crate::skew::ClockError;
 use crate::strace::log::SyscallLog;
 use crate::strace::release::release;
-use crate::syscalls::{aio, timers};
+use crate::syscalls::{aio, observed, timers};
 use crate::time::Nanos;
 
 /// Simulated hosts and their programs. Tracees are attached to the calling thread, and are killed
@@ -60,13 +59,14 @@ impl Machine {
     /// # Errors
     /// The folder cannot be used.
     pub fn new(seed: u64, hosts: Vec<Host>, folder: &Path) -> std::io::Result<Machine> {
+        crate::check_kernel().map_err(std::io::Error::other)?;
         open_files::raise();
         let lines = hosts.iter().map(|host| format!("{} {}\n", host.address, host.name));
         let lines: String =
             ["127.0.0.1 localhost\n::1 localhost\n".to_owned()].into_iter().chain(lines).collect();
         std::fs::write(folder.join(root::HOSTS), lines)?;
         Ok(Machine {
-            kernel: Kernel::new(seed, hosts, folder)?,
+            kernel: Kernel::new(seed, hosts, folder, observed::observe)?,
             seed,
             folder: folder.to_owned(),
             roots: folder.join("roots"),
@@ -165,21 +165,20 @@ impl Machine {
         let forgets = program.forgets;
 
         let own: Vec<PathBuf> = program.folders.iter().map(|(_, seen)| seen.clone()).collect();
-        let hides_computer = self.kernel.hides_computer && image.is_none();
+        let hides_computer = self.kernel.view.hides_computer && image.is_none();
         if hides_computer && Path::new("/sys").is_dir() {
             program.folders.push((self.fixed_sys()?, "/sys".into()));
         }
         let mount_points = hides_computer.then(|| own.clone());
+        program.folders.extend_from_slice(&self.kernel.view.mounts);
+        let mounts = self.mounts_of(&program, image);
 
         let HostState { name: hostname, address, .. } = &self.kernel.hosts[host];
         let streams = program.descriptors.iter().filter_map(|it| inode_of(it).ok()).collect();
         let root = self.roots.join(host.to_string());
-        let inherited = match self.kernel.hides_computer {
-            false => Inherited::Everything,
-            true if self.kernel.passes_descriptors => Inherited::Descriptors,
-            true => Inherited::Nothing,
-        };
-        let launched = launch(hostname, *address, &self.folder, &root, image, inherited, program)?;
+        let launched =
+            launch(hostname, *address, &self.folder, &root, image, &self.kernel.view, program)?;
+        let hostname = image.map_or(hostname, |it| &it.hostname).clone();
 
         let storage = image.map(|_| open_folders(launched.program, &own)).transpose()?;
         let inherited = mounted_devices("self");
@@ -215,10 +214,14 @@ impl Machine {
         ));
         self.kernel.programs[id].image_mounts =
             storage.map(|it| it.iter().filter_map(mount_of).collect());
+        self.kernel.view.lookups.mounts.push(mounts);
+        self.kernel.programs[id].hostname = hostname;
         self.kernel.programs[id].mount_points = mount_points;
         self.kernel.programs[id].traces_mappings = forgets || self.kernel.watch.is_some();
 
         let process = self.kernel.processes.add(Process::new(launched.program, host, id, None));
+        self.kernel.processes[process].limits =
+            self.kernel.view.computer.as_ref().map(|it| it.limits).unwrap_or_default();
         let at = self.kernel.add_thread(launched.program, process);
         self.kernel.on_exec(at)?;
         Ok(id)

@@ -110,6 +110,11 @@ impl Source {
         Ok(Source(open(path, OFlag::O_PATH | OFlag::O_CLOEXEC, Mode::empty())?))
     }
 
+    #[cfg(target_arch = "x86_64")]
+    pub(crate) fn open_link(path: &Path) -> io::Result<Source> {
+        Ok(Source(open(path, OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC, Mode::empty())?))
+    }
+
     pub(crate) fn path(&self) -> PathBuf {
         format!("/proc/self/fd/{}", self.0.as_raw_fd()).into()
     }

@@ -32,6 +32,7 @@ pub(crate) struct Instance {
     pub(crate) image_mounts: Option<Vec<u64>>,
     /// If the computer's mounts are hidden from it, the mount points of its own folders.
     pub(crate) mount_points: Option<Vec<PathBuf>>,
+    pub(crate) hostname: String,
     random: Random,
 }
 
@@ -58,6 +59,7 @@ impl Instance {
             traces_mappings: false,
             image_mounts: None,
             mount_points: None,
+            hostname: String::new(),
             random,
         }
     }

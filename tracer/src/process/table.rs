@@ -27,6 +27,8 @@ pub(crate) struct Process {
     pub(crate) timers_created: i32,
     /// The uid and gid that it gets at its next exec.
     pub(crate) deferred_ids: Option<crate::users::Ids>,
+    /// The resource limits that it sees.
+    pub(crate) limits: crate::computer::Limits,
     /// Its real CPU time, as last measured.
     cpu_time: Duration,
     pidfd: Option<OwnedFd>,
@@ -48,6 +50,7 @@ impl Process {
             name: executable_name(id),
             timers_created: 0,
             deferred_ids: None,
+            limits: Default::default(),
             cpu_time: Duration::ZERO,
             host,
             program,

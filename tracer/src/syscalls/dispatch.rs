@@ -28,7 +28,7 @@ use crate::syscalls::time::{
     sys_adjtimex, sys_clock_gettime, sys_clock_nanosleep, sys_gettimeofday, sys_nanosleep, sys_time,
 };
 use crate::syscalls::write::{sys_copy, sys_splice, sys_write};
-use crate::syscalls::{aio, files, ipc, mmap, stat, sync, timers, users};
+use crate::syscalls::{aio, direct, files, ipc, mmap, stat, sync, timers, users};
 
 /// Whether the scheduler may preempt a thread at the entry of this syscall.
 pub(crate) fn is_preemption_point(r: &Registers) -> bool {
@@ -50,8 +50,8 @@ pub(crate) fn handle_syscall(kernel: &mut Kernel, at: usize) -> Result<bool, Tra
     let next = match class_of(r.number()) {
         Class::Unsupported(errno) => unsupported(kernel, at, &r, errno),
         // The program's own seccomp filter has asked for the stop.
-        Class::Native => Action::Passthrough,
-        Class::Emulated | Class::Filtered => dispatch(kernel, at, r)?,
+        Class::Native | Class::Observed => Action::Passthrough,
+        Class::Emulated | Class::Filtered => direct::substitute(kernel, at, r, dispatch)?,
     };
     kernel.scheduler[at].ready_in = None;
     let is_attempt = matches!(next, Action::Retry(..));

@@ -3,6 +3,7 @@
 mod action;
 pub(crate) mod aio;
 mod buffers;
+mod direct;
 mod disk_faults;
 pub(crate) mod dispatch;
 mod file_sites;
@@ -10,6 +11,8 @@ mod files;
 mod futex;
 mod ipc;
 mod mmap;
+mod netlink;
+pub(crate) mod observed;
 mod open_file;
 mod paths;
 mod poll;

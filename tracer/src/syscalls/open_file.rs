@@ -33,7 +33,7 @@ impl OpenFile {
     }
 
     pub(super) fn is_direct(&self) -> bool {
-        self.flags & libc::O_DIRECT != 0
+        self.flags & *super::direct::FLAG != 0
     }
 
     /// The start of a write with these `RWF_*` flags. On Linux, pwrite(2) appends too.

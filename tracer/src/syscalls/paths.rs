@@ -303,7 +303,12 @@ pub(super) fn open_at(
 }
 
 /// A path to resolve from the tracee's root, so that symlinks stay in its mount namespace.
-fn absolute_path(kernel: &Kernel, at: usize, dir: u64, path: u64) -> io::Result<PathBuf> {
+pub(super) fn absolute_path(
+    kernel: &Kernel,
+    at: usize,
+    dir: u64,
+    path: u64,
+) -> io::Result<PathBuf> {
     let id = kernel.scheduler[at].id;
     let path = tracee::read_path(id, path).ok_or(io::ErrorKind::InvalidInput)?;
     Ok(match (path.is_absolute(), dir as i32 == AT_FDCWD as i32) {

@@ -87,6 +87,12 @@ pub(super) fn sys_read(kernel: &mut Kernel, at: usize, r: Registers) -> Result<A
 
         // A positional read either fails with ESPIPE, or reads from a device that does not block.
         _ if offset(&r).is_some() => Ok(Action::Passthrough),
+        SFlag::S_IFSOCK
+            if let Some(done) =
+                super::netlink::receive(kernel, at, &r, (&descriptor, file.st_ino), flags(&r)) =>
+        {
+            Ok(done)
+        }
         _ => {
             kernel.pipes.before_read((file.st_dev, file.st_ino));
             if let Some(next) = pending_error(kernel, at, &descriptor, Timeout::Recv) {
@@ -143,7 +149,7 @@ fn read_proc(kernel: &mut Kernel, at: usize, r: &Registers, file: &OwnedFd) -> O
     let begun = kernel.proc_text.take_if(|it| from > 0 && (it.0, &it.1) == (number, &path));
 
     let read = || std::fs::read_to_string(proc_path(file)).ok();
-    let (hides, program) = (kernel.hides_computer, kernel.process(at).program);
+    let (hides, program) = (kernel.view.hides_computer, kernel.process(at).program);
     let text = match (begun, path.to_str()?) {
         (Some((.., text)), _) => text,
         (_, "/proc/sys/kernel/random/uuid") => procfs::uuid(kernel.random_of(at)),
@@ -166,6 +172,13 @@ fn read_proc(kernel: &mut Kernel, at: usize, r: &Registers, file: &OwnedFd) -> O
             if path.ends_with("/mounts") { procfs::as_fstab(&table) } else { table }
         }
         (_, path) if hides && let Some(text) = procfs::fixed(path) => text.to_owned(),
+        (_, path)
+            if procfs::describes_computer(path)
+                && let Some(computer) = &mut kernel.view.computer =>
+        {
+            let text = procfs::normalize(path, 0, read).or_else(read)?;
+            computer.procfs.entry(path.to_owned()).or_insert(text).clone()
+        }
         (_, path) => {
             let text = procfs::normalize(path, kernel.scheduler.now(), read);
             if hides && text.is_none() && !procfs::is_stable(path) {

@@ -20,16 +20,32 @@ use crate::tracee;
 struct Layout {
     mode: usize,
     inode: usize,
+    size: usize,
+    block_size: usize,
     blocks: usize,
     /// The offsets of the access, modification, change and birth times.
     times: [usize; 4],
     bytes: usize,
 }
 
-const STAT: Layout =
-    Layout { mode: 24, inode: 8, blocks: 64, times: [72, 88, 104, 104], bytes: 120 };
-const STATX: Layout =
-    Layout { mode: 28, inode: 32, blocks: 48, times: [64, 112, 96, 80], bytes: 152 };
+const STAT: Layout = Layout {
+    mode: 24,
+    inode: 8,
+    size: 48,
+    block_size: 56,
+    blocks: 64,
+    times: [72, 88, 104, 104],
+    bytes: 120,
+};
+const STATX: Layout = Layout {
+    mode: 28,
+    inode: 32,
+    size: 40,
+    block_size: 4,
+    blocks: 48,
+    times: [64, 112, 96, 80],
+    bytes: 152,
+};
 const STATX_DEVICE: usize = 136;
 const STATX_MOUNT: usize = 144;
 
@@ -100,8 +116,10 @@ fn virtualize(
     let now = kernel.file_time(at);
     let real = is_stored.then_some(Times { access, modify, change, birth });
     let Times { access, modify, change, birth } = *kernel.inodes.times(inode, real, now);
-    // For a file in a container image, these times only record when the image was unpacked.
-    let is_unpacked = is_in_image(kernel, at) && real.is_some_and(|it| it.change == change);
+    // These times only record when the file was installed or unpacked.
+    let is_fixed = kernel.view.computer.is_some();
+    let is_unpacked =
+        (is_fixed || is_in_image(kernel, at)) && real.is_some_and(|it| it.change == change);
     let (change, birth) = if is_unpacked { (modify, modify) } else { (change, birth) };
 
     // `struct stat` has no birth time, and its layout uses the ctime offset for both. Write in
@@ -111,6 +129,14 @@ fn virtualize(
     {
         put(bytes, at, seconds.cast_unsigned());
         put(bytes, at + 8, nanos.into());
+    }
+
+    // Programs size their buffers by these fields, which depend on the file system.
+    if is_fixed {
+        bytes[layout.block_size..][..4].copy_from_slice(&4096_u32.to_le_bytes());
+        if word(bytes, layout.mode) as u32 & libc::S_IFMT == libc::S_IFDIR {
+            put(bytes, layout.size, 4096);
+        }
     }
 
     let (device, number) = kernel.inodes.identify(inode);
@@ -176,6 +202,11 @@ fn virtualize_entries(kernel: &mut Kernel, at: usize, r: &Registers, mut rest: &
     if is_in_image(kernel, at) {
         // The order of a directory depends on the file system that holds the image.
         records.sort_unstable();
+    } else if kernel.view.computer.is_some() {
+        // Descending order still exposes a program that expects sorted names.
+        records.sort_unstable_by_key(|(name, _)| {
+            (*name != b".", *name != b"..", std::cmp::Reverse(*name))
+        });
     }
 
     for ((name, record), offset) in records.into_iter().zip(offsets) {
@@ -193,7 +224,7 @@ fn virtualize_entries(kernel: &mut Kernel, at: usize, r: &Registers, mut rest: &
         }
     }
 
-    if kernel.hides_computer && !is_in_image(kernel, at) && path.as_os_str() == "/tmp" {
+    if kernel.view.hides_computer && !is_in_image(kernel, at) && path.as_os_str() == "/tmp" {
         kernel.caveat(at, "listed /tmp, which shows the files of other programs".to_owned(), true);
     }
     kernel.note_input(at, &names, || ("listing", path));

@@ -44,6 +44,16 @@ pub(super) fn sys_socket(
         kernel.caveat(at, "used sock_diag(7), which is unsupported".to_owned(), false);
         return Ok(Action::error(Errno::EPROTONOSUPPORT));
     }
+    if (r.arg(0) as i32, r.arg(2) as i32) == (libc::AF_NETLINK, libc::NETLINK_ROUTE)
+        && kernel.view.computer.is_some()
+    {
+        let Some(made) = kernel.execute(at, &r, r)? else { return Ok(Action::Exited) };
+        let socket =
+            kernel.process(at).dup_fd(made as u64).and_then(|it| nix::sys::stat::fstat(it).ok());
+        kernel.view.netlink.extend(socket.map(|it| (it.st_ino, Default::default())));
+        return Ok(Action::Done);
+    }
+
     let is_v6 = r.arg(0) as i32 == libc::AF_INET6;
     let is_stream = r.arg(1) as i32 & 0xf == libc::SOCK_STREAM;
     if !is_stream || !(is_v6 || r.arg(0) as i32 == libc::AF_INET) {

@@ -17,6 +17,8 @@ pub(crate) enum Class {
     Emulated,
     /// Like `Emulated`, but not a preemption point: the call is frequent and seldom matters.
     Filtered,
+    /// The call stops, but neither the scheduler nor the clocks see that.
+    Observed,
     /// Deterministic while one thread runs at a time, so the filter lets it pass.
     Native,
     /// The call is reported as a caveat. It fails with this errno, or runs natively if `None`.
@@ -142,6 +144,16 @@ const GROUPS: &[Group] = &[
          fails with `EDEADLK`. `SIOCOUTQ` counts the simulated send queue",
     ),
     (
+        Class::Observed,
+        "access faccessat faccessat2 chdir readlink readlinkat",
+        "record the file that the run depends on, then run natively",
+    ),
+    (
+        Class::Observed,
+        "uname sethostname getrlimit setrlimit prlimit64",
+        "show the recorded kernel and limits; the real limits follow as far as the host allows",
+    ),
+    (
         Class::Native,
         "clone clone3 fork vfork execve execveat",
         "ptrace reports their events",
@@ -156,7 +168,7 @@ const GROUPS: &[Group] = &[
     ),
     (
         Class::Native,
-        "lseek access faccessat faccessat2 getcwd chdir fchdir chroot readlink readlinkat chmod fchmod
+        "lseek getcwd fchdir chroot chmod fchmod
          fchmodat fchmodat2 chown fchown lchown fchownat umask readahead fadvise64 setxattr lsetxattr
          fsetxattr getxattr lgetxattr fgetxattr listxattr llistxattr flistxattr removexattr
          lremovexattr fremovexattr setxattrat getxattrat listxattrat removexattrat io_setup io_cancel",
@@ -174,10 +186,10 @@ const GROUPS: &[Group] = &[
         "rt_sigaction rt_sigprocmask rt_sigreturn rt_sigpending sigaltstack restart_syscall getpid
          getppid gettid getpgrp getpgid setpgid getsid setsid getuid geteuid getgid getegid
          getresuid getresgid setfsuid setfsgid getgroups
-         setgroups capget capset getrlimit setrlimit prlimit64 prctl arch_prctl personality
+         setgroups capget capset prctl arch_prctl personality
          modify_ldt set_thread_area get_thread_area set_tid_address set_robust_list get_robust_list
-         seccomp landlock_create_ruleset landlock_add_rule landlock_restrict_self kcmp uname
-         sethostname setdomainname clock_getres",
+         seccomp landlock_create_ruleset landlock_add_rule landlock_restrict_self kcmp
+         setdomainname clock_getres",
         "the state of the process and of its namespaces",
     ),
     (
@@ -294,6 +306,7 @@ mod tests {
             let class = match class {
                 Class::Emulated => "emulated",
                 Class::Filtered => "emulated, no preemption",
+                Class::Observed => "observed",
                 Class::Native => "native",
                 Class::Unsupported(_) => "unsupported",
             };
