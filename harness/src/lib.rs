@@ -24,6 +24,7 @@ pub mod manifest;
 mod nemesis;
 pub mod net;
 mod observe;
+mod pack;
 pub mod programs;
 pub mod run;
 pub mod search;

@@ -4,6 +4,7 @@
 //! part of the `results` API. The methods of their types are in the modules that use them.
 
 mod breach;
+mod host;
 mod quirks;
 mod service;
 mod start;
@@ -19,6 +20,7 @@ use serde_json::{Map, Value as Json};
 use workloads::Keys;
 
 pub use breach::BreachKind;
+pub use host::{Entry, Host, Listing};
 pub use quirks::Quirks;
 pub use service::{
     BlindSpot, LivenessFailure, NodeAnswers, Outcomes, Periods, Response, Responses, Service,
@@ -138,6 +140,9 @@ pub struct Internal {
     /// In traced lockstep: whether programs saw a fixed mount table, cgroup and `/sys`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hides_computer: bool,
+    /// In traced lockstep; absent in old runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<Box<Host>>,
     /// The options that differ from their defaults, each as a sentence.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub changed_options: Vec<String>,

@@ -1,7 +1,7 @@
 //! `whitewater export`.
 
-use std::io::{BufWriter, Write};
-use std::path::PathBuf;
+use std::io::{BufWriter, IsTerminal as _, Write};
+use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
@@ -15,7 +15,7 @@ use crate::browse::export::{self, Format};
 use crate::host::output_file;
 use crate::host::scratch::Scratch;
 use crate::judge::signature::Signature;
-use crate::manifest::Manifest;
+use crate::manifest::{Entry, Listing, Manifest};
 use crate::run::page::verdict_of;
 use crate::search::executor;
 use crate::search::frontend::Frontend as _;
@@ -34,7 +34,7 @@ pub struct Arguments {
     /// Export format.
     #[arg(long, value_enum)]
     format: Format,
-    /// Output file [default: standard output].
+    /// Output file [default: standard output; for a pack on a terminal, RUN-ID.pack].
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     /// For `issue`: the time for running the same steps with other seeds and in real time. `0s` runs
@@ -60,11 +60,12 @@ fn export(arguments: &Arguments) -> Result<(), String> {
         Format::Lcov => export::lcov(&run)?,
         Format::Issue => issue(&run, &manifest, arguments.budget)?,
         Format::Perfetto | Format::Edn => String::new(),
+        Format::Pack => return write_pack(&run, arguments.out.as_deref()),
     };
     let write = |out: &mut dyn Write| match arguments.format {
         Format::Perfetto => export::perfetto::write(&run, &manifest, out),
         Format::Edn => export::edn::write(&run, out),
-        Format::Lcov | Format::Issue => out.write_all(text.as_bytes()),
+        _ => out.write_all(text.as_bytes()),
     };
     let Some(path) = &arguments.out else {
         let mut out = BufWriter::new(std::io::stdout().lock());
@@ -72,6 +73,38 @@ fn export(arguments: &Arguments) -> Result<(), String> {
         return Ok(());
     };
     output_file::write(path, run.path(), "", write)
+}
+
+/// Writes the archive, and lists its content on stderr.
+fn write_pack(run: &RunDir, out: Option<&Path>) -> Result<(), String> {
+    let default = if std::io::stdout().is_terminal() {
+        format!("{}.pack", run.id())
+    } else {
+        "/dev/stdout".into()
+    };
+    let (path, mut listing) = (out.unwrap_or(default.as_ref()), Listing::default());
+    output_file::write(path, run.path(), "", |out| {
+        crate::pack::archive(run, out)
+            .map(|it| listing = it)
+            .map_err(|it| std::io::Error::other(format!("{it:#}")))
+    })?;
+
+    let (mut count, mut bytes) = (0, 0);
+    for (path, entry) in &listing.files {
+        if let Entry::File { size, digest: Some(_), .. } = entry {
+            (count, bytes) = (count + 1, bytes + size);
+            anstream::eprintln!("{size:>11}  {}", path.to_string_lossy().escape_debug());
+        }
+    }
+    for (path, why) in listing.omitted() {
+        output::print_note(&format!("omitted {path:?}, which {}", why.escape_debug()));
+    }
+    output::print_step(&format!(
+        "packed the run and these {count} files ({} MiB) into {}; whoever gets it can read them all",
+        bytes >> 20,
+        results::shown(path)
+    ));
+    Ok(())
 }
 
 /// The bug report of the run's first cause.

@@ -17,7 +17,7 @@ use crate::judge::signature::{Signature, causes, findings};
 use crate::run::{Finished, RunResult};
 use crate::search::frontend::usage;
 use crate::search::launcher::{recurrences, violations};
-use crate::search::replay::{Difference, Replay, first_difference};
+use crate::search::replay::{self, Difference, Replay, first_difference};
 use crate::search::statistics::Rate;
 
 /// The default of `--repeat` in real time.
@@ -29,7 +29,7 @@ const TIMES_DEFAULT: u32 = 10;
 #[command(mut_arg("system", |arg| arg.help("Override the recorded system, for example if its file has moved")))]
 #[command(mut_args(HistoryFlags::hider()))]
 pub struct Arguments {
-    /// A run directory, such as `results/runs/latest`. For a history file, use `reproduce`.
+    /// A run directory, such as `results/runs/latest`, or a pack. For a history file, use `reproduce`.
     run: PathBuf,
     /// Number of replays [default: 10 in real time, 1 in lockstep].
     #[arg(long = "repeat", alias = "times", value_parser = clap::value_parser!(u32).range(1..))]
@@ -53,7 +53,9 @@ pub struct Arguments {
 pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let OutputFlags { out, verbose, format } = &arguments.output;
     // `replay HISTORY` is the old form of `reproduce`.
-    if let Some(history) = reproduce::history_at(&arguments.run)? {
+    if !crate::pack::is_archive(&arguments.run)
+        && let Some(history) = reproduce::history_at(&arguments.run)?
+    {
         if arguments.variants.is_some() || arguments.branch.is_some() {
             return Err(usage("--variants and --branch need a run directory").into());
         }
@@ -108,6 +110,8 @@ fn compare(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
             first_difference(recorded, &finished.run_dir, was_cut_off).map_err(usage)?;
         let digest_holds = manifest.digest.is_empty() || finished.digest == manifest.digest;
         let is_same = digest_holds && difference.is_none();
+        let has_diverged = !digest_holds || manifest.digest.is_empty() && !is_same;
+        let causes = has_diverged.then(|| replay::causes(recorded, &finished.run_dir));
 
         if *format == Format::Text {
             // A run without a digest is compared by its records alone.
@@ -115,13 +119,23 @@ fn compare(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
                 true => difference.is_none().then_some(true).filter(|_| !was_cut_off),
                 false => Some(digest_holds),
             };
-            print_comparison(&finished, verdict, by_digest, difference.as_ref(), *verbose);
+            let mut page = output::results_page();
+            verdict_text::write(&mut page, verdict, *verbose);
+            if let Some(causes) = &causes {
+                print_comparison(&finished, by_digest, difference.as_ref());
+                print_causes(causes, arguments);
+                output::print(page);
+            } else {
+                output::print(page);
+                print_comparison(&finished, by_digest, difference.as_ref());
+            }
         }
 
         rows.push(json!({
             "run": finished.run_dir.id(),
             "directory": finished.run_dir.path(),
             "same": is_same,
+            "causes": causes.unwrap_or_default(),
             "digest": finished.digest.get("run"),
             "recorded_digest": manifest.digest.get("run"),
             "difference": difference.map(|found| json!({
@@ -146,17 +160,34 @@ fn compare(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
     Ok(worst)
 }
 
+fn print_causes(causes: &[String], arguments: &Arguments) {
+    let mut page = output::results_page();
+    let unknown =
+        ["nothing that was recorded; `run --repeat 2` tests whether the system is deterministic"
+            .to_owned()];
+    for cause in if causes.is_empty() { &unknown } else { causes } {
+        page.item(0, (YELLOW, "differs"), TEXT_AT, cause);
+    }
+
+    let restore = match arguments.flags.scenario.overrides.get().trust_embedded {
+        true => "",
+        false => ", or --trust-embedded to restore the recorded paths, variables and packed files",
+    };
+    let next = format!(
+        "add --variants 40 to search for the failure here{restore}. The verdict below is that of a different execution."
+    );
+    page.item(0, (BOLD, "next"), TEXT_AT, &next);
+    output::print(page);
+}
+
 /// Prints the comparison. `digest_holds` is `None` if the recording was cut off, or if it has no
 /// digest and its records differ.
 fn print_comparison(
     finished: &Finished,
-    verdict: &RunVerdict,
     digest_holds: Option<bool>,
     difference: Option<&Difference>,
-    verbose: bool,
 ) {
     let mut page = output::results_page();
-    verdict_text::write(&mut page, verdict, verbose);
     let same = (GREEN, "replay");
     let other = (YELLOW, "replay");
     let digest = finished.digest.get("run").map_or("of the records", String::as_str);

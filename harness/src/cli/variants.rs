@@ -112,6 +112,9 @@ pub fn rate(
         variations.unbranched = needed(before).map_or(0, |it| it.max(count - count / 4));
     }
 
+    // A pack holds the faulty build, so passes cannot show a fix.
+    before = before.or(replay.prepared.is_packed().then(Rate::default));
+
     let mut shown = Instant::now();
     let results = variations.measure(0..count, processors(), &checks, &launcher, |results| {
         if shown.elapsed() >= PROGRESS_INTERVAL {

@@ -1,5 +1,6 @@
 //! The shell, gdb and core dumps of a frozen node.
 
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -41,10 +42,11 @@ pub fn main_process(node: &Stopped) -> Option<i32> {
     })
 }
 
-/// The root directory of a process that runs in an image.
+/// The root directory of a process that runs in an image or from a pack.
 fn image_root(pid: i32) -> Option<String> {
     let root = format!("/proc/{pid}/root");
-    Path::new(&format!("{root}{}", tracer::rootfs::OWN_PROGRAMS)).exists().then_some(root)
+    let inode = |path: &str| std::fs::metadata(path).map(|it| (it.dev(), it.ino())).ok();
+    (inode(&format!("{root}/usr")) != inode("/usr") || inode("/usr").is_none()).then_some(root)
 }
 
 pub fn executable(pid: i32) -> PathBuf {

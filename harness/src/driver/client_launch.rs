@@ -9,8 +9,8 @@ use protocol::NodeId;
 use results::assertions::{CLIENT_PROGRAM, SDK_DIR};
 use tracer::rootfs::{Access, Rootfs};
 
-use super::container::{NODE_FOLDER, complete_env, own_command};
-use super::node_files::{Launcher, PrepareError, anchored, prepare_supervisor, write_file};
+use super::container::{NODE_FOLDER, complete_env};
+use super::node_files::{Launcher, PrepareError, prepare_supervisor, write_file};
 use crate::coordinator::Selection;
 use crate::coordinator::event::Event;
 use crate::host::antithesis::{self, QUIET_REQUESTS, STOP_FAULTS, STOP_FAULTS_NAME};
@@ -40,8 +40,7 @@ pub struct ClientStart {
 
 impl Launcher {
     fn client_places(&self) -> Result<Places, PrepareError> {
-        let mut places = self.places.clone();
-        places.mount(self.mounts());
+        let mut places = self.seen(&self.places);
         for (name, value) in &self.options {
             places.set_option(name, value);
         }
@@ -128,7 +127,7 @@ impl Launcher {
                     spec.entrypoint.clear();
                 }
 
-                let command = own_command(runner::SUBCOMMAND, &folder.join(&path));
+                let command = self.own_command(runner::SUBCOMMAND, &folder.join(&path));
                 let supervision = supervisor::Spec {
                     user: Some(container.user),
                     init: Vec::new(),
@@ -182,7 +181,7 @@ impl Launcher {
         let path = Path::new(supervisor::DIRECTORY).join(runner::SPEC);
         let text = serde_json::to_vec_pretty(&spec).expect("a spec is JSON");
         write_file(&self.run_dir.node_dir(node).join(&path), &text)?;
-        Ok(own_command(runner::SUBCOMMAND, &Path::new(NODE_FOLDER).join(path)))
+        Ok(self.own_command(runner::SUBCOMMAND, &Path::new(NODE_FOLDER).join(path)))
     }
 
     /// Sets `ANTITHESIS_STOP_FAULTS` in a run with test commands. `folder` is the run directory as
@@ -209,7 +208,13 @@ impl Launcher {
         folder: &Path,
         mut places: Places,
     ) -> Result<runner::Spec, PrepareError> {
-        let anchored = |argv| if commands.container.is_some() { argv } else { anchored(argv) };
+        let anchored = |argv| {
+            if commands.container.is_some() {
+                argv
+            } else {
+                self.surroundings.relocation.anchored(argv)
+            }
+        };
         let cwd = folder.join(runner::DIRECTORY);
         let history = cwd.join(runner::HISTORY).display().to_string();
         places.set("history", &history);

@@ -33,7 +33,7 @@ const VOLUME_BYTES_MAX: u64 = 1 << 30;
 const READDRESSED_BYTES_MAX: u64 = 1 << 20;
 
 /// This executable's dynamic loader and libraries, as ldd(1) lists them; none if it is static.
-static LIBRARIES: LazyLock<Vec<PathBuf>> = LazyLock::new(|| {
+pub static LIBRARIES: LazyLock<Vec<PathBuf>> = LazyLock::new(|| {
     let mut ldd = Command::new("/proc/self/exe");
     ldd.arg("--version").env("LD_TRACE_LOADED_OBJECTS", "1").stdout(Stdio::piped());
     let output = tracer::spawn(&mut ldd).and_then(|it| it.wait_with_output());
@@ -44,16 +44,6 @@ static LIBRARIES: LazyLock<Vec<PathBuf>> = LazyLock::new(|| {
 
 fn in_image(file: &Path) -> PathBuf {
     Path::new(OWN_PROGRAMS).join(file.file_name().unwrap_or_default())
-}
-
-/// The command that runs a hidden subcommand of this executable in any image.
-pub(super) fn own_command(subcommand: &str, argument: &Path) -> Vec<String> {
-    let mut files = LIBRARIES.iter().map(|it| in_image(it).display().to_string());
-    let loader = files.find(|it| it.contains("/ld-"));
-    let loader =
-        loader.into_iter().flat_map(|it| [it, "--library-path".into(), OWN_PROGRAMS.into()]);
-    let program = format!("{OWN_PROGRAMS}/whitewater");
-    loader.chain([program, subcommand.to_owned(), argument.display().to_string()]).collect()
 }
 
 /// Adds the image's variables to `env`. Removes and returns the dynamic loader's variables
@@ -72,6 +62,37 @@ pub(super) fn complete_env(
 }
 
 impl Launcher {
+    fn libraries(&self) -> &[PathBuf] {
+        self.places.relocation.traced_pack().map_or_else(|| &*LIBRARIES, |it| &it.listing.libraries)
+    }
+
+    /// The command that runs a hidden subcommand of this executable in any image.
+    pub(super) fn own_command(&self, subcommand: &str, argument: &Path) -> Vec<String> {
+        let mut files = self.libraries().iter().map(|it| in_image(it).display().to_string());
+        let loader = files.find(|it| it.contains("/ld-"));
+        let loader =
+            loader.into_iter().flat_map(|it| [it, "--library-path".into(), OWN_PROGRAMS.into()]);
+        let program = format!("{OWN_PROGRAMS}/whitewater");
+        loader.chain([program, subcommand.to_owned(), argument.display().to_string()]).collect()
+    }
+
+    /// The copies of all volumes, and their sources.
+    #[cfg(target_arch = "x86_64")]
+    pub(super) fn volume_sources(&self) -> Vec<(PathBuf, PathBuf)> {
+        let mut all = Vec::new();
+        for node in self.nodes.iter().map(Some).chain([None]) {
+            if let Some(container) =
+                self.system.role_of_host(node, &self.nodes).and_then(|it| it.container.as_ref())
+            {
+                let pair = |it: &Volume| {
+                    Some((self.volume_path(node, it), container.host_path(it.target.as_ref())?))
+                };
+                all.extend(container.volumes.iter().filter_map(pair));
+            }
+        }
+        all
+    }
+
     /// A node's role and image, if it has an image.
     pub(super) fn container(&self, node: &NodeId) -> Option<(&Role, &Container)> {
         let role = self.system.role(node, &self.nodes)?;
@@ -169,7 +190,11 @@ impl Launcher {
 
         let own = crate::system::fill("{whitewater}", &self.places)?;
         mounts.push((Access::ReadOnly, own.into(), in_image("whitewater".as_ref())));
-        mounts.extend(LIBRARIES.iter().map(|it| (Access::ReadOnly, it.clone(), in_image(it))));
+        let source = |it: &PathBuf| {
+            self.places.relocation.traced_pack().map_or(it.clone(), |pack| pack.copy_of(it))
+        };
+        mounts
+            .extend(self.libraries().iter().map(|it| (Access::ReadOnly, source(it), in_image(it))));
         if self.system.antithesis || node.is_none() {
             mounts.push((Access::ReadOnly, sdk_library()?, SDK_LIBRARY.into()));
         }
@@ -276,7 +301,7 @@ impl Launcher {
         directory: &Path,
         env: &BTreeMap<String, String>,
     ) -> Result<Vec<String>, PrepareError> {
-        let supervisor = own_command(crate::host::supervisor::SUBCOMMAND, directory);
+        let supervisor = self.own_command(crate::host::supervisor::SUBCOMMAND, directory);
         if self.scratch.is_some() {
             return Ok(supervisor);
         }

@@ -8,10 +8,9 @@ use protocol::launch::Timing;
 use results::RunDir;
 
 use super::initialization::InitState;
-use crate::host::environment::BASIC;
-use crate::manifest::Quirks;
+use crate::manifest::{Host, Quirks};
 use crate::system::options::Values;
-use crate::system::{Byzantine, Places, Portable, Restart, System, SystemError};
+use crate::system::{Byzantine, Places, Relocation, Restart, System, SystemError};
 
 /// Launch settings shared by all nodes.
 pub struct Launcher {
@@ -36,8 +35,8 @@ pub struct Launcher {
     pub byzantine: Byzantine,
     /// Placeholders that hold for all nodes.
     pub places: Places,
-    /// Present for a built-in system in traced lockstep.
-    pub portable: Option<Portable>,
+    /// What traced programs see of the host.
+    pub surroundings: Surroundings,
     pub quirks: Quirks,
     /// Nodes' timing.
     pub timing: Timing,
@@ -61,21 +60,49 @@ pub struct Launcher {
     pub rewrite: Option<crate::net::Rewrite>,
 }
 
+/// The host of traced programs, which in a replay is the recorded one.
+#[derive(Clone, Default)]
+pub struct Surroundings {
+    /// `None` on other backends.
+    pub host: Option<Box<Host>>,
+    pub relocation: Relocation,
+}
+
 impl Launcher {
-    /// The bind mounts of [`Launcher::portable`].
-    pub(super) fn mounts(&self) -> &[(PathBuf, PathBuf)] {
-        self.portable.as_ref().map_or(&[], |it| &it.mounts)
+    fn fixed_paths(&self) -> &[(PathBuf, PathBuf)] {
+        self.surroundings.host.as_ref().map_or(&[], |it| &it.mounts)
     }
 
-    /// The variables of [`Launcher::portable`], which a program's own override.
+    /// The bind mounts that give a built-in system its fixed paths.
+    #[cfg(target_arch = "x86_64")]
+    pub(super) fn mounts(&self) -> Vec<(PathBuf, PathBuf)> {
+        self.fixed_paths()
+            .iter()
+            .map(|it| (self.places.relocation.packed(&it.0), it.1.clone()))
+            .collect()
+    }
+
+    /// The placeholders as programs see them.
+    pub(super) fn seen(&self, places: &Places) -> Places {
+        let mut places = places.relocated(&self.surroundings.relocation);
+        places.mount(self.fixed_paths());
+        places
+    }
+
+    /// The fixed variables of a built-in system, which a program's own override.
     pub(super) fn base_env(&self) -> BTreeMap<String, String> {
-        self.portable.as_ref().map(|it| it.env.clone()).unwrap_or_default()
+        let host = self.surroundings.host.as_ref().filter(|it| !it.mounts.is_empty());
+        host.map(|it| it.env.clone()).unwrap_or_default()
     }
 
     /// The environment of a tracee. It inherits few variables, and none that vary between runs.
     pub(super) fn traced_env(&self, own: BTreeMap<String, String>) -> BTreeMap<String, String> {
-        let inherited = BASIC.into_iter().filter(|_| self.portable.is_none());
-        let inherited = inherited.filter_map(|name| Some((name, std::env::var(name).ok()?)));
+        let inherited = self
+            .surroundings
+            .host
+            .iter()
+            .flat_map(|it| &it.env)
+            .map(|it| (it.0.as_str(), it.1.clone()));
         // Cached bytecode would make runs differ.
         let fixed = [("PYTHONDONTWRITEBYTECODE", "1".into()), ("TMPDIR", "/tmp".into())];
         inherited.chain(fixed).map(|(name, value)| (name.to_owned(), value)).chain(own).collect()

@@ -26,7 +26,9 @@ mod tries;
 mod twins;
 mod watcher;
 
+pub use container::LIBRARIES;
 pub use drive_error::DriveError;
+pub use launcher::Surroundings;
 pub use node_files::{Launcher, log_tail};
 pub use real_time::{RealTime, RealTransport, Setup};
 pub use record::digest::{DIGEST_FORMAT, digest_format};

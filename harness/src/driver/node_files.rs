@@ -326,7 +326,7 @@ impl Launcher {
             argv = self.enter_command(&rootfs, &folder.join(DIRECTORY), &env)?;
         } else {
             system.extend_path(&mut env, &places);
-            let user = system.user.as_ref().map(|user| user.account()).transpose();
+            let user = system.user.as_ref().map(|user| user.account_in(&places)).transpose();
             let user = user.map_err(SystemError::Malformed)?;
             if let Some(name) = user.as_ref().and_then(|user| user.name.as_ref()) {
                 for variable in ["USER", "LOGNAME"] {
@@ -336,7 +336,8 @@ impl Launcher {
 
             if user.is_some() || !spec.init.is_empty() || !spec.processes.is_empty() {
                 let user = user.map(|user| (user.uid, user.gid));
-                let supervision = self.supervision(&spec, argv, &places, anchored)?;
+                let supervision = self
+                    .supervision(&spec, argv, &places, |argv| places.relocation.anchored(argv))?;
                 let commands =
                     supervision.processes.iter().map(|it| &it.command).chain(&supervision.init);
                 let values = supervision.processes.iter().flat_map(|it| it.env.values());
@@ -411,7 +412,7 @@ impl Launcher {
         spec: &NodeSpec,
         main: Vec<String>,
         places: &Places,
-        anchored: fn(Vec<String>) -> Vec<String>,
+        anchored: impl Fn(Vec<String>) -> Vec<String> + Copy,
     ) -> Result<supervisor::Spec, SystemError> {
         let (name, command) = (MAIN_PROCESS.to_owned(), anchored(main));
         let mut processes = vec![supervisor::Process { name, command, env: BTreeMap::new() }];
@@ -438,8 +439,7 @@ impl Launcher {
     }
 
     fn node_places(&self, node: &NodeId, config: &NodeConfig, path: &Path, mode: &str) -> Places {
-        let mut places = self.upgrade(node).map_or(&self.places, |it| &it.places).clone();
-        places.mount(self.mounts());
+        let mut places = self.seen(self.upgrade(node).map_or(&self.places, |it| &it.places));
         places.set("config", path.display().to_string());
         places.set("id", config.id.as_str());
         places.set("data_dir", config.data_dir.display().to_string());
@@ -451,14 +451,6 @@ impl Launcher {
         }
         places
     }
-}
-
-/// Makes a relative program path absolute, because the command runs in another directory.
-pub(super) fn anchored(mut argv: Vec<String>) -> Vec<String> {
-    if let Some(path) = std::path::absolute(&argv[0]).ok().filter(|_| argv[0].contains('/')) {
-        argv[0] = path.display().to_string();
-    }
-    argv
 }
 
 /// Creates the supervisor's files for an incarnation. The supervisor does not create them itself,

@@ -27,6 +27,13 @@ pub fn describe() -> Machine {
     Machine { kernel: kernel.trim().to_owned(), cpus, memory_bytes: memory_kib * 1024 }
 }
 
+/// The vendor and the flags of the first processor.
+pub static CPU: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
+    let text = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
+    let value = |name| text.lines().find_map(|it| Some(it.strip_prefix(name)?.split_once(": ")?.1));
+    ["vendor_id", "flags"].map(|it| value(it).unwrap_or_default()).join(" ")
+});
+
 /// The values of [`RELEVANT`], for the manifest.
 pub fn environment() -> BTreeMap<String, String> {
     RELEVANT

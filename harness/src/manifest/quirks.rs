@@ -16,6 +16,8 @@ pub struct Quirks {
     pub host_paths: bool,
     /// Traced programs see the host's mounts, cgroups and `/sys`.
     pub host_mounts: bool,
+    /// Traced programs see the host's `/etc`, limits, kernel and file systems, and nothing records them.
+    pub host_settings: bool,
     /// The digest has format 1, which omits the observers' events.
     pub digest_without_events: bool,
     /// The run has no [`super::Service`]: it makes no surveys, and a test command succeeds even if
@@ -36,6 +38,7 @@ impl Manifest {
             no_stalls: !self.internal.draws_stalls,
             host_paths: is_lockstep && self.internal.repeats_with.is_none(),
             host_mounts: is_lockstep && !self.internal.hides_computer,
+            host_settings: is_lockstep && self.internal.host.is_none(),
             digest_without_events: self.internal.digest_format.is_none_or(|it| it <= 1),
             no_service_evidence: predates_service,
             short_recovery: predates_service,

@@ -81,7 +81,11 @@ impl Built {
 
 pub fn check_mode(mode: Mode, system: &System) -> Result<(), UsageError> {
     let is_traced = system.backend(mode).is_traced();
-    if is_traced && let Err(why) = tracer::check_architecture() {
+    if is_traced
+        && let Err(why) = tracer::check_architecture()
+            .map_err(|it| it.to_string())
+            .and_then(|()| Ok(tracer::check_kernel()?))
+    {
         let name = &system.name;
         let other = system.modes.first().map_or("tcp", String::as_str);
         return Err(UsageError(format!(

@@ -260,6 +260,7 @@ fn resolve_with(
     adapt: fn(System) -> System,
 ) -> Result<Resolution, Error> {
     let mut scenario = scenario.without_reserved_options()?;
+    crate::system::originals::fall_back(&mut scenario);
     let gst = gst::Request::take(&mut scenario);
     let name = scenario.system.clone().unwrap_or_else(|| Settings::default().system);
     let system = System::load_for(&name, scenario.workload.as_deref()).ok().map(adapt);
@@ -305,6 +306,7 @@ fn resolve_with(
 /// As for [`resolve`].
 pub fn resolve_standalone(scenario: PartialSettings) -> Result<Settings, Error> {
     let mut scenario = scenario.without_reserved_options()?;
+    crate::system::originals::fall_back(&mut scenario);
     let gst = gst::Request::take(&mut scenario).if_given();
     make_absolute(&mut scenario.binary, &mut scenario.upgrade_to);
     let mut resolved = scenario.resolve()?;

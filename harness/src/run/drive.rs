@@ -69,6 +69,13 @@ impl Prepared {
 
         let (mut ending, mut recorder, end) = driven.map_err(|it| drive_error(&it, run_dir))?;
         let is_reached = wall_limit.end().await;
+        if let Some(caveat) = self
+            .record_files(run_dir, &repeatable.used, epoch_ns)
+            .map_err(|e| storage::explain(&e))?
+        {
+            recorder.update(|it| it.caveats.push(caveat)).map_err(|e| storage::explain(&e))?;
+        }
+
         if let Ending::NeverServed(why) = &mut ending {
             *why = start_error(why, &recorder);
         }
@@ -160,6 +167,7 @@ impl Prepared {
 
         repeatable.transcript = driven.transcript;
         repeatable.stats = Some(driven.stats);
+        repeatable.used = driven.used;
         repeatable.digest = driven.digest;
         repeatable.stopped = driven.stopped.unwrap_or_default();
         Ok((driven.ending, driven.recorder, driven.stats.virtual_ns))

@@ -51,6 +51,8 @@ pub(super) struct Repeatable {
     pub digest: BTreeMap<String, String>,
     /// The lockstep turns after which the run was interrupted.
     pub stopped: Vec<u64>,
+    /// The files of the host that traced programs used.
+    pub used: BTreeMap<std::path::PathBuf, tracer::computer::Use>,
 }
 
 /// The verdict of a run, or the reason why it has none.

@@ -9,7 +9,7 @@ use results::manifest::file_digest;
 use results::scenario::Overrides;
 
 use super::Prepared;
-use super::inputs::{self, Digests, Snapshot};
+use super::inputs::{self, Snapshot};
 use crate::programs::OwnWorkload;
 use crate::system;
 
@@ -21,9 +21,7 @@ pub type FileStamps = Vec<Option<(u64, SystemTime)>>;
 pub struct Cache {
     /// The digests of the executables, which are the same for all runs of a scenario.
     programs: OnceLock<BTreeMap<String, String>>,
-    /// Shared by all scenarios of the system.
-    digests: Arc<Mutex<Digests>>,
-    /// The input snapshots by workload. They are also shared by all scenarios of the system.
+    /// The input snapshots by workload. They are shared by all scenarios of the system.
     snapshots: Arc<Mutex<BTreeMap<String, Arc<Snapshot>>>>,
 }
 
@@ -209,10 +207,9 @@ impl Prepared {
         if let Some(path) = self.scenario.upgrade_to.clone().filter(|it| Overrides::is_path(it)) {
             programs.push(("upgrade", path.into()));
         }
-        let mut digests = self.built.cache.digests.lock().unwrap_or_else(PoisonError::into_inner);
         programs
             .into_iter()
-            .filter_map(|(role, path)| Some((role.to_owned(), digests.of(&path)?)))
+            .filter_map(|(role, path)| Some((role.to_owned(), inputs::digest(&path)?)))
             .collect()
     }
 

@@ -23,6 +23,8 @@ mod profile;
 mod recorded;
 mod service_names;
 mod setup;
+mod surroundings;
+mod used_files;
 mod wall_limit;
 mod workloads;
 

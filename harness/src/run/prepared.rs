@@ -28,6 +28,8 @@ pub struct Prepared {
     pub(crate) hooks: Hooks,
     pub(super) links: Links,
     pub(super) quirks: Quirks,
+    /// The host of the run that is replayed, as far as it can be restored.
+    pub(super) restored: Option<crate::driver::Surroundings>,
     /// The turns after which a lockstep run is interrupted.
     pub(super) stops: Vec<u64>,
 }
@@ -69,6 +71,7 @@ impl Prepared {
             hooks: Hooks::default(),
             links: Links::default(),
             quirks: Quirks::default(),
+            restored: None,
             stops: Vec::new(),
         })
     }
@@ -91,6 +94,7 @@ impl Prepared {
         }
         let mut prepared = Prepared::with_system(scenario, self.built.clone())?;
         prepared.hooks.optional_sites = self.hooks.optional_sites;
+        prepared.restored.clone_from(&self.restored);
         (prepared.quirks, prepared.stops) = (self.quirks, self.stops.clone());
         Ok(prepared.with_stalls(!self.quirks.no_stalls))
     }

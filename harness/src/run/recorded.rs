@@ -14,6 +14,16 @@ impl Prepared {
         Prepared { stops, quirks: recorded.quirks(), ..self.with_draws_of(recorded) }
     }
 
+    /// Whether the system's programs and files are the recorded ones.
+    pub fn has_build_of(&self, recorded: &Manifest) -> bool {
+        let build = recorded
+            .internal
+            .inputs
+            .as_ref()
+            .map(|it| it.build(&recorded.binaries, recorded.system_version.as_ref()));
+        self.is_packed() || build == Some(self.build())
+    }
+
     /// Lets runs continue where the recorded run was interrupted.
     #[must_use]
     pub fn without_stops(mut self) -> Prepared {
@@ -21,10 +31,10 @@ impl Prepared {
         self
     }
 
-    /// The version of the schedule that runs follow; `None` if quirks change it.
+    /// The version of the schedule that runs follow; `None` if quirks or another host change it.
     pub fn schedule_version(&self) -> Option<u32> {
-        let Quirks { host_paths, host_mounts, short_recovery, .. } = self.quirks;
-        let is_old = short_recovery || self.backend().is_traced() && (host_paths || host_mounts);
+        let is_elsewhere = self.quirks.host_settings || self.restored.is_some() || self.is_packed();
+        let is_old = self.quirks.short_recovery || self.backend().is_traced() && is_elsewhere;
         (!is_old).then_some(crate::host::release::SCHEDULE)
     }
 
@@ -34,8 +44,8 @@ impl Prepared {
     #[must_use]
     pub fn with_draws_of(mut self, recorded: &Manifest) -> Prepared {
         self.built.system.keys = Some(recorded.internal.keys.unwrap_or(Keys::Text));
-        let Quirks { no_stalls, host_paths, host_mounts, .. } = recorded.quirks();
-        self.quirks = Quirks { host_paths, host_mounts, ..self.quirks };
+        let Quirks { no_stalls, host_paths, host_mounts, host_settings, .. } = recorded.quirks();
+        self.quirks = Quirks { host_paths, host_mounts, host_settings, ..self.quirks };
         if self.built.system.client.is_some() {
             self.built.options.draw_only(&recorded.scenario.options);
         }

@@ -52,7 +52,7 @@ impl Prepared {
             nodes: self.nodes(),
             byzantine: self.byzantine(seed),
             places: self.built.places.clone(),
-            portable: self.portable(),
+            surroundings: self.surroundings(),
             quirks: self.quirks,
             timing: scenario.timing,
             seed,
@@ -69,7 +69,7 @@ impl Prepared {
     }
 
     /// A user's own binary may need the user's environment.
-    fn portable(&self) -> Option<Portable> {
+    pub(super) fn portable(&self) -> Option<Portable> {
         let is_own = self.binary().is_some() || self.built.system.commands.is_some();
         (self.backend().is_traced() && !self.quirks.host_paths && !is_own)
             .then(|| Portable::of(&self.scenario.system, &self.built.system, &self.built.places))?
@@ -194,6 +194,8 @@ impl Prepared {
         if self.backend().is_traced() {
             manifest.virtual_unix_ns = Some(begins_ns(self.scenario.date));
             manifest.internal.repeats_with = (!self.quirks.host_paths).then(|| self.repeats_with());
+            manifest.internal.host =
+                self.surroundings().host.filter(|_| !self.quirks.host_settings);
             manifest.internal.hides_computer = !self.quirks.host_mounts;
         }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use results::manifest::file_digest;
 use results::scenario::Overrides;
 
-use super::{Places, System, cache, is_program};
+use super::{Places, System, is_program};
 use crate::host::shell::quoted;
 
 /// The placeholder for the path of `--binary`. It is undefined without that flag.
@@ -52,7 +52,7 @@ impl System {
         let generates = !self.builds.is_empty() && self.builds != self.binary;
         if generates && mark(&mut self.build, &self.binary) {
             let digest = file_digest(Path::new(path)).map_err(|error| error.to_string())?;
-            let folder = cache::folder(&self.name, &format!("own-{digest:.16}"));
+            let folder = places.relocation.cache_folder(&self.name, &format!("own-{digest:.16}"));
             places.set("cache_dir", folder.display().to_string());
         } else if !(generates && self.launch_texts().iter().any(|it| it.contains(&self.builds))) {
             self.build.clear();

@@ -36,7 +36,10 @@ pub fn force_rebuilds() {
 /// The command cannot be run, fails, or exceeds `build_limit`. The error quotes its stderr.
 pub fn build(system: &System, places: &Places, watch: Watch) -> Result<(), SystemError> {
     let needs_source = system.build.iter().any(|part| part.contains("{source_dir}"));
-    if system.build.is_empty() || (needs_source && !places.has_source()) {
+    if system.build.is_empty()
+        || places.relocation.pack.is_some()
+        || (needs_source && !places.has_source())
+    {
         return Ok(());
     }
     if !system.builds.is_empty() {
@@ -53,7 +56,7 @@ pub fn build(system: &System, places: &Places, watch: Watch) -> Result<(), Syste
 pub fn build_decoder(system: &System, places: &Places, watch: Watch) -> Result<(), SystemError> {
     let Some(decoder) = &system.observer.decoder else { return Ok(()) };
     places.fill_all(&decoder.command)?;
-    match decoder.build.is_empty() {
+    match decoder.build.is_empty() || places.relocation.pack.is_some() {
         true => Ok(()),
         false => run(system, places, &places.fill_all(&decoder.build)?, None, watch),
     }
@@ -64,7 +67,11 @@ pub fn build_decoder(system: &System, places: &Places, watch: Watch) -> Result<(
 /// # Errors
 /// As for [`build`].
 pub fn build_client(system: &System, places: &Places, watch: Watch) -> Result<(), SystemError> {
-    match system.client.as_ref().filter(|client| !client.build.is_empty()) {
+    match system
+        .client
+        .as_ref()
+        .filter(|client| !client.build.is_empty() && places.relocation.pack.is_none())
+    {
         Some(client) => run(system, places, &places.fill_all(&client.build)?, None, watch),
         None => Ok(()),
     }

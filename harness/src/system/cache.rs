@@ -7,7 +7,7 @@ use super::{SystemError, files_of};
 /// Overrides the default, `whitewater` in the user's cache directory.
 const VARIABLE: &str = "WHITEWATER_CACHE";
 
-pub(super) fn root() -> PathBuf {
+pub fn root() -> PathBuf {
     let of =
         |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let user = || of("XDG_CACHE_HOME").or_else(|| of("HOME").map(|home| home.join(".cache")));

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::image::{self, Image};
 use super::placeholder::literal;
 use super::roles::Role;
-use super::{Places, System, SystemError, User, cache, compose, fill};
+use super::{Places, System, SystemError, Unpacked, User, compose, fill};
 use crate::net::{CLIENTS_HOST, Port, Protocol, netns};
 
 /// The prefix of an image's entry among the programs in a run's manifest.
@@ -89,7 +89,15 @@ pub fn recall_images(programs: &BTreeMap<String, Option<String>>) {
 
 fn open(reference: &str, places: &Places) -> Result<Image, String> {
     let filled = fill(reference, places).map_err(|error| error.to_string())?;
-    let store = cache::folder("images", "1");
+    let store = places.relocation.cache_folder("images", "1");
+    if let Some(pack) = &places.relocation.pack {
+        let digest = pack.programs.get(&format!("{PROGRAM_PREFIX}{reference}")).cloned().flatten();
+        return image::open(
+            &digest.ok_or_else(|| format!("the pack has no image {reference:?}"))?,
+            &store,
+        );
+    }
+
     let mut opened = OPENED.lock().unwrap_or_else(PoisonError::into_inner);
     opened.entry(filled).or_insert_with_key(|it| image::open(it, &store)).clone().or_else(|why| {
         let recorded = RECORDED.lock().unwrap_or_else(PoisonError::into_inner);
@@ -115,6 +123,7 @@ impl System {
         let (mut places, file) = (Places::default(), path.canonicalize().unwrap_or_default());
         places.set("system_dir", file.parent().unwrap_or(path).display().to_string());
         places.set("brace", "{");
+        places.relocation.pack = Unpacked::of(&file);
         // A missing image is reported when the system is prepared.
         let inspect = |reference: &str| {
             let facts = open(reference, &places).map(|it| compose::ImageFacts {
@@ -238,7 +247,7 @@ impl System {
     }
 
     /// The role of a node, or of the clients' host.
-    fn role_of_host(&self, node: Option<&NodeId>, nodes: &[NodeId]) -> Option<&Role> {
+    pub fn role_of_host(&self, node: Option<&NodeId>, nodes: &[NodeId]) -> Option<&Role> {
         match node {
             Some(node) => self.role(node, nodes),
             None => match &self.commands {
@@ -365,7 +374,8 @@ impl Role {
         let mut volumes = self.volumes.clone();
         for volume in &mut volumes {
             volume.target = Path::new("/").join(filled(&volume.target)?).display().to_string();
-            volume.source = volume.source.as_ref().map(filled).transpose()?;
+            let source = volume.source.as_ref().map(filled).transpose()?;
+            volume.source = source.map(|it| places.relocation.packed(it).display().to_string());
         }
         for target in image.volumes.iter().map(|it| Path::new("/").join(it)) {
             if volumes.iter().all(|it| Path::new(&it.target) != target) {

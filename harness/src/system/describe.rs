@@ -37,6 +37,11 @@ impl System {
         if self.describe.is_empty() {
             return Ok(None);
         }
+        if let Some(pack) = &places.relocation.pack {
+            let recorded = serde_json::from_value(pack.listing.description.clone()).ok();
+            return Ok(recorded.map(|(describe, timing)| Description { describe, timing }));
+        }
+
         let mut argv = places.fill_all(&self.describe)?;
         if let Some(program) = self.find_program(&argv[0], places).filter(|_| !self.path.is_empty())
         {

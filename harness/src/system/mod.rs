@@ -18,7 +18,7 @@ mod container;
 mod describe;
 mod error;
 mod http;
-mod image;
+pub(crate) mod image;
 pub(crate) mod kit;
 mod known_bug;
 pub mod maelstrom;
@@ -26,9 +26,11 @@ mod membership;
 pub mod model;
 pub mod observer;
 pub mod options;
+pub mod originals;
 mod placeholder;
 mod portable;
 mod promises;
+mod relocation;
 mod requires;
 mod roles;
 mod sites;
@@ -36,6 +38,7 @@ mod stamp;
 mod templates;
 pub mod test_commands;
 mod timing;
+mod unpacked;
 mod upgrade;
 mod user;
 mod versions;
@@ -74,10 +77,12 @@ pub use options::Options;
 pub use placeholder::{Places, fill};
 pub use portable::Portable;
 pub use promises::{Promises, Reads};
+pub use relocation::{Relocation, rebased};
 pub use roles::{Commands, MAIN_PROCESS, NodeSpec, Process, RestartPolicy, Role, Roles, Tests};
 pub use sites::Sites;
 pub use templates::{FileTemplate, Join, file_path};
 pub use timing::{ElectionTimeouts, spread_rate};
+pub use unpacked::Unpacked;
 pub use upgrade::Upgrade;
 pub use user::User;
 
@@ -315,6 +320,11 @@ fn is_program(path: &Path) -> bool {
 fn is_outside_path(path: &str) -> bool {
     let is_own = path.contains("{data_dir}") || path.contains("{node_dir}");
     path.starts_with(['/', '{']) && !path.contains('*') && !is_own
+}
+
+/// The text of a built-in system's file.
+pub fn built_in_text(name: &str) -> Option<&'static str> {
+    BUILT_IN.iter().find(|it| it.0 == name).map(|it| it.1)
 }
 
 /// The embedded files of a built-in system.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value as Json;
 
-use super::{Options, System, SystemError, cache, split_version};
+use super::{Options, Relocation, System, SystemError, Unpacked, cache, split_version};
 use crate::host::stop_signal::StopSignal;
 
 /// Placeholders whose values differ between nodes, or that exist only for nodes.
@@ -27,10 +27,14 @@ const NODE_PLACEHOLDERS: [&str; 11] = [
 /// harness's built-in reference node runs instead.
 const LEGACY_REFERENCE_NODE: &str = "{bin_dir}/whitewater-raft";
 
+/// The placeholders that a pack replaces. That of an untraced run has only the first.
+const PACKED: [&str; 5] = ["system_dir", "whitewater", "bin_dir", "source_dir", "target_dir"];
+
 /// The values of placeholders, by name.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Places {
     values: BTreeMap<String, String>,
+    pub relocation: Relocation,
 }
 
 impl Places {
@@ -78,6 +82,16 @@ impl Places {
         } else if let Some(folder) = cache::write_files(name_or_path)? {
             self.set("system_dir", folder.display().to_string());
         }
+
+        self.relocation.pack = file.as_deref().and_then(Unpacked::of);
+        if let Some(pack) = self.relocation.pack.clone() {
+            let names = if pack.host.is_some() { &PACKED[..] } else { &PACKED[..1] };
+            for (name, path) in names.iter().filter_map(|it| pack.listing.places.get_key_value(*it))
+            {
+                self.set(name, pack.copy_of(path).display().to_string());
+            }
+        }
+
         if let Some(version) = &system.version {
             self.set("version", version.as_str());
         }
@@ -86,7 +100,10 @@ impl Places {
             self.set("block_interval_ms", promised.block_interval.as_millis().to_string());
         }
         let version = system.version.as_deref().unwrap_or("unversioned");
-        self.set("cache_dir", cache::folder(&system.name, version).display().to_string());
+        self.set(
+            "cache_dir",
+            self.relocation.cache_folder(&system.name, version).display().to_string(),
+        );
         Ok(self)
     }
 
@@ -103,6 +120,23 @@ impl Places {
             places.set_option(name, &option.default);
         }
         places
+    }
+
+    /// The placeholders that are absolute paths.
+    pub fn paths(&self) -> BTreeMap<String, PathBuf> {
+        self.values
+            .iter()
+            .filter(|it| it.1.starts_with('/'))
+            .map(|it| (it.0.clone(), it.1.into()))
+            .collect()
+    }
+
+    /// The placeholders as the programs of a replay see them.
+    pub fn relocated(&self, relocation: &Relocation) -> Places {
+        let seen = |(name, value): (&String, _)| {
+            (name.clone(), relocation.seen(value).display().to_string())
+        };
+        Places { values: self.values.iter().map(seen).collect(), relocation: relocation.clone() }
     }
 
     /// Replaces the paths below each source of a mount by those below its target.
@@ -193,8 +227,10 @@ impl System {
         places: &Places,
         mut base: BTreeMap<String, String>,
     ) -> Result<BTreeMap<String, String>, SystemError> {
-        let of_node =
-            Places { values: self.node_placeholders().map(|it| (it, String::new())).collect() };
+        let of_node = Places {
+            values: self.node_placeholders().map(|it| (it, String::new())).collect(),
+            ..Places::default()
+        };
         let (mut env, emptied) = (self.env.clone(), of_node.fill_env(&self.env));
         env.retain(|name, text| emptied[name] == *text);
         base.extend(places.fill_env(&env));
@@ -213,7 +249,7 @@ impl System {
     /// The first mistake.
     pub fn check_launch(&self, places: &Places, options: &Options) -> Result<(), SystemError> {
         if let Some(user) = self.user.as_ref().filter(|_| !self.has_images()) {
-            user.account().map_err(SystemError::Malformed)?;
+            user.account_in(places).map_err(SystemError::Malformed)?;
         }
         let mut places = places.with_a_node(self, options);
         for command in self

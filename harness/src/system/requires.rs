@@ -12,11 +12,16 @@ pub(super) fn search_path() -> Vec<PathBuf> {
 
 impl System {
     /// The existing directories of `path`, in search order.
-    fn directories(&self, places: &Places) -> Vec<PathBuf> {
+    pub fn directories(&self, places: &Places) -> Vec<PathBuf> {
+        let relocation = &places.relocation;
         let patterns = self.path.iter().filter_map(|pattern| fill(pattern, places).ok());
-        let found = patterns.flat_map(|pattern| expand(&pattern)).filter(|path| path.is_dir());
         // Make the paths absolute, because each node has its own working directory.
-        found.filter_map(|path| std::path::absolute(path).ok()).collect()
+        let patterns = patterns.filter_map(|it| relocation.absolute(&relocation.own(it)));
+        let found = patterns.flat_map(|pattern| expand(&pattern.to_string_lossy()));
+        found
+            .filter(|it| it.is_dir() || relocation.packed(it).is_dir())
+            .map(|it| relocation.seen(it))
+            .collect()
     }
 
     /// Prepends the directories of `path` to `PATH` in `env`, or to the inherited one.
@@ -24,7 +29,11 @@ impl System {
         let own = self.directories(places).into_iter().map(|it| it.display().to_string());
         let mut parts: Vec<String> = own.collect();
         if !parts.is_empty() {
-            parts.extend(env.remove("PATH").or_else(|| std::env::var("PATH").ok()));
+            parts.extend(
+                env.remove("PATH")
+                    .or(places.relocation.search_path.clone())
+                    .or_else(|| std::env::var("PATH").ok()),
+            );
             env.insert("PATH".to_owned(), parts.join(":"));
         }
     }
@@ -45,6 +54,10 @@ impl System {
     /// placeholder in `path`.
     pub fn check_requirements(&self, places: &Places) -> Result<(), SystemError> {
         places.fill_all(&self.path)?;
+        if places.relocation.traced_pack().is_some() {
+            return Ok(());
+        }
+
         let missing = self.requires.iter().filter(|it| self.find_program(it.0, places).is_none());
         let describe = |(name, advice): (&String, &String)| {
             let problem = match (name.starts_with('/'), self.path.is_empty()) {

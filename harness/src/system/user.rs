@@ -43,6 +43,16 @@ impl User {
             },
         }
     }
+
+    /// Like [`User::account`], but a pack knows the account of its own host.
+    pub fn account_in(&self, places: &super::Places) -> Result<Account, String> {
+        let packed = places
+            .relocation
+            .pack
+            .as_ref()
+            .and_then(|it| Account::deserialize(&it.listing.account).ok());
+        packed.map_or_else(|| self.account(), Ok)
+    }
 }
 
 #[cfg(test)]

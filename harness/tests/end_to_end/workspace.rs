@@ -53,6 +53,7 @@ const LAYERS: &[&str] = &[
     "judge",
     "driver",
     "run",
+    "pack",
     "search",
     "browse",
     "debug",

@@ -17,6 +17,8 @@ pub enum Format {
     Lcov,
     /// A bug report in Markdown, for a reader who does not know whitewater.
     Issue,
+    /// An archive with the run and the programs and files that it used, to replay on another machine.
+    Pack,
 }
 
 /// The tracefile of a run.

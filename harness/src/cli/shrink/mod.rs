@@ -20,7 +20,7 @@ use crate::host::scratch::Scratch;
 use crate::judge::signature::Signature;
 use crate::search::frontend::{Frontend as _, usage};
 use crate::search::launcher::Launcher;
-use crate::search::replay::{compare_programs, filled_in, locate};
+use crate::search::replay::{extracted, filled_in, locate, restore_host};
 use crate::search::shrink::job::{Job, target};
 use crate::search::shrink::minimize;
 
@@ -69,8 +69,8 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let path = arguments.target.canonicalize().unwrap_or_else(|_| arguments.target.clone());
     let out = arguments.out.clone().unwrap_or_else(|| default_out(&path));
 
-    let mut target = target(&path).map_err(usage)?;
     let (system, overrides) = (arguments.system.as_deref(), arguments.overrides.get());
+    let mut target = target(&extracted(&path, &overrides)?).map_err(usage)?;
     if let Some((run, manifest, _)) = &mut target.run {
         manifest.scenario = locate(run, manifest, system, &overrides, &Terminal)?;
         target.scenario =
@@ -90,7 +90,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let mut prepared = Terminal.prepare(target.scenario.clone())?;
     if let Some((_, manifest, _)) = &target.run {
         prepared = prepared.with_draws_of(manifest);
-        compare_programs(manifest, &prepared, &Terminal);
+        restore_host(manifest, &mut prepared, &overrides, &Terminal)?;
     }
 
     // Create the directory before the search, so that a failure to create it cannot lose the

@@ -93,6 +93,15 @@ pub struct Arguments {
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = units::parse_size,
           help_heading = "Output")]
     keep: u64,
+    /// The used files to keep with each failure, within --keep, so that it replays on any machine.
+    #[arg(
+        long,
+        value_enum,
+        value_name = "FILES",
+        default_value = "software",
+        help_heading = "Output"
+    )]
+    pack: crate::pack::Scope,
     /// Start a new soak instead of resuming an interrupted one, and without the corpus of --out.
     #[arg(long, help_heading = "Output")]
     fresh: bool,
@@ -247,6 +256,7 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
         corpus: arguments.corpus.clone(),
         fresh: arguments.fresh,
         keep: arguments.keep,
+        pack: arguments.pack,
         jobs: arguments.jobs,
         shrink: arguments.shrink,
     })

@@ -95,6 +95,8 @@ pub struct Driven {
     pub digest: BTreeMap<String, String>,
     /// Turns after which it was interrupted; `None` if that happened mid-turn.
     pub stopped: Option<Vec<u64>>,
+    /// The files of the host that traced programs used.
+    pub used: BTreeMap<std::path::PathBuf, tracer::computer::Use>,
 }
 
 /// An entry of the timer queue: an event for the coordinator, a change of seed, or a driver's own
@@ -421,6 +423,6 @@ impl<T> Sim<T> {
             tracing::error!(%error, "cannot record the digest");
         }
         let Sim { stats, transcript, stopped, .. } = self;
-        Driven { ending, recorder, stats, transcript, digest, stopped }
+        Driven { ending, recorder, stats, transcript, digest, stopped, used: BTreeMap::new() }
     }
 }

@@ -1,13 +1,14 @@
 //! The inputs of a run: copies of small text files, and digests of programs.
 
+pub mod listing;
 mod references;
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
 use std::io::{self, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 use std::time::SystemTime;
 
 use crate::manifest::suggests_secret;
@@ -140,6 +141,10 @@ impl Snapshot {
         }
     }
 
+    pub fn paths(&self) -> impl Iterator<Item = &PathBuf> {
+        self.stamps.keys()
+    }
+
     /// Whether all files still have their size and modification time.
     pub fn is_current(&self) -> bool {
         self.stamps.iter().all(|(path, then)| stamp(path) == *then)
@@ -168,22 +173,20 @@ pub fn create(path: &Path, mode: u32, bytes: &[u8]) -> io::Result<()> {
 /// The digest of a regular file. Devices, FIFOs and procfs files are not read, because they may
 /// never reach EOF.
 pub fn digest(path: &Path) -> Option<String> {
-    match path.metadata().ok().filter(fs::Metadata::is_file)?.len() {
+    /// The digests of large files, by device, inode, size and ctime. The runs of a search share them.
+    static KNOWN: Mutex<BTreeMap<[u64; 5], Option<String>>> = Mutex::new(BTreeMap::new());
+
+    let file = path.metadata().ok().filter(fs::Metadata::is_file)?;
+    let key = [file.dev(), file.ino(), file.len(), file.ctime() as u64, file.ctime_nsec() as u64];
+    match file.len() {
         0 => Some(blake3::hash(&[]).to_hex().to_string()),
-        _ => file_digest(path).ok(),
-    }
-}
-
-/// Digests of programs, shared by the runs of a search. A file is read again only after a change.
-#[derive(Default)]
-pub(super) struct Digests(BTreeMap<(PathBuf, (u64, SystemTime)), String>);
-
-impl Digests {
-    pub fn of(&mut self, path: &Path) -> Option<String> {
-        Some(match self.0.entry((path.to_owned(), stamp(path)?)) {
-            Entry::Occupied(known) => known.get().clone(),
-            Entry::Vacant(new) => new.insert(file_digest(path).ok()?).clone(),
-        })
+        1..=FILE_BYTES_MAX => file_digest(path).ok(),
+        _ => KNOWN
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .entry(key)
+            .or_insert_with(|| file_digest(path).ok())
+            .clone(),
     }
 }
 
@@ -192,7 +195,7 @@ pub(super) fn stamp(path: &Path) -> Option<(u64, SystemTime)> {
     Some((file.len(), file.modified().ok()?))
 }
 
-const SECRET: &str = "may hold a secret";
+pub const SECRET: &str = "may hold a secret";
 
 /// Whether the name of a file, or of a link's target, suggests credentials.
 fn is_secret(path: &Path) -> bool {

@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use results::scenario::Overrides;
 use results::{RunDir, Settings};
 
-use super::{embedded, with_recorded_version};
+use super::{embedded, packed, with_recorded_version};
 use crate::manifest::Manifest;
 use crate::programs::OwnWorkload;
 use crate::run::inputs::{self, Bundle, Input};
 use crate::run::{Prepared, UsageError, make_absolute};
 use crate::search::frontend::{Frontend, usage};
-use crate::system::{built_in_names, cache, maelstrom, split_version};
+use crate::system::{built_in_names, cache, maelstrom, originals, split_version};
 
 /// The recorded scenario with local paths, the recorded version and the user's overrides.
 /// Nothing is executed.
@@ -24,6 +24,18 @@ pub fn locate(
     frontend: &dyn Frontend,
 ) -> Result<Settings, UsageError> {
     crate::judge::damaged_side_files(run).iter().for_each(|damage| frontend.note(damage));
+    if overrides.trust_embedded
+        && system.is_none()
+        && overrides.binary.is_none()
+        && overrides.upgrade_to.is_none()
+        && let Some(mut scenario) = packed::scenario(run, manifest, frontend)
+            .map_err(|it| usage(format!("cannot unpack the run's files: {it:#}")))?
+    {
+        scenario.apply(overrides);
+        scenario.system = with_recorded_version(&scenario.system, manifest);
+        return Ok(scenario);
+    }
+
     manifest.internal.inputs.iter().for_each(|it| crate::system::recall_images(&it.programs));
     let bundles = manifest.internal.inputs.clone().unwrap_or_default().bundles;
     let mut locator = Locator {
@@ -49,15 +61,42 @@ pub fn locate(
     Ok(scenario)
 }
 
-/// Reports the programs of a built system that are missing or differ from the recorded ones.
-pub fn compare_programs(manifest: &Manifest, prepared: &Prepared, frontend: &dyn Frontend) {
+/// Gives a built system the recorded host, as far as possible, and reports what differs.
+pub fn restore_host(
+    manifest: &Manifest,
+    prepared: &mut Prepared,
+    overrides: &Overrides,
+    frontend: &dyn Frontend,
+) -> Result<(), UsageError> {
+    if prepared.is_packed() {
+        return Ok(());
+    }
+    if let Some(host) = &manifest.internal.host {
+        // Another build may need the user's paths and variables.
+        let names =
+            prepared.restore(host, overrides.trust_embedded && prepared.has_build_of(manifest));
+        if !names.is_empty() {
+            frontend.note(&format!(
+                "programs get the recorded {}; --env overrides that",
+                names.join(", ")
+            ));
+        }
+    }
+    compare_programs(manifest, prepared, frontend)
+}
+
+fn compare_programs(
+    manifest: &Manifest,
+    prepared: &Prepared,
+    frontend: &dyn Frontend,
+) -> Result<(), UsageError> {
     if prepared.backend().is_traced() && manifest.quirks().host_mounts {
         frontend.note(
             "an earlier version recorded this run, which depended on the environment: a replay may \
              diverge, and a shrunk scenario may need another seed",
         );
     }
-    let Some(recorded) = manifest.internal.inputs.clone() else { return };
+    let Some(recorded) = manifest.internal.inputs.clone() else { return Ok(()) };
     let programs = &prepared.snapshot().inputs.programs;
     let only_in = |a: &BTreeMap<String, _>, b: &BTreeMap<String, _>| {
         a.keys().find(|name| !b.contains_key(*name)).cloned()
@@ -70,11 +109,16 @@ pub fn compare_programs(manifest: &Manifest, prepared: &Prepared, frontend: &dyn
     }
     for (name, now) in programs {
         match (recorded.programs.get(name), now) {
-            (Some(Some(_)), None) => frontend.note(&format!("program {name} is missing")),
+            (Some(Some(_)), None) => {
+                return Err(usage(format!(
+                    "program {name} is missing: restore it, or replay a pack of the run"
+                )));
+            }
             (Some(Some(then)), Some(now)) if then != now => frontend.note(&differs(name)),
             _ => {}
         }
     }
+    Ok(())
 }
 
 fn differs(binary: &str) -> String {
@@ -154,6 +198,7 @@ impl Locator<'_> {
             match embedded::extract(bundle, &copies) {
                 Ok(root) => {
                     self.frontend.note(&format!("using the embedded {role} in {}", root.display()));
+                    originals::remember(&root.join(&main.path).to_string_lossy(), name);
                     found = Some(root.join(&main.path));
                 }
                 Err(problems) => {

@@ -3,9 +3,11 @@
 //! A deterministic run must repeat exactly: digests and records are compared. In real time the
 //! recorded faults are injected again several times, and the result is a reproduction rate.
 
+mod causes;
 mod difference;
 mod embedded;
 mod locate;
+mod packed;
 
 use std::path::Path;
 
@@ -24,8 +26,10 @@ use crate::judge;
 use crate::manifest::Manifest;
 use crate::run::{Finished, Prepared, UsageError};
 use crate::system::{System, split_version};
+pub use causes::causes;
 pub use difference::{Difference, first_difference};
-pub use locate::{compare_programs, locate};
+pub use locate::{locate, restore_host};
+pub use packed::extracted;
 
 /// A recorded run, ready to be replayed.
 pub struct Replay {
@@ -44,7 +48,7 @@ impl Replay {
         overrides: &Overrides,
         frontend: &dyn Frontend,
     ) -> Result<Replay, UsageError> {
-        let recorded = RunDir::open(run).map_err(usage)?;
+        let recorded = RunDir::open(&extracted(run, overrides)?).map_err(usage)?;
         let mut manifest = Manifest::read(&recorded.manifest()).map_err(usage)?;
         manifest.scenario = locate(&recorded, &manifest, system, overrides, frontend)?;
         let scenario = match manifest.scenario.mode {
@@ -56,12 +60,12 @@ impl Replay {
             }
         };
         let prepared = frontend.prepare(scenario.clone())?;
-        let prepared = prepared.repeating(&manifest);
+        let mut prepared = prepared.repeating(&manifest);
         if digest_format(&manifest) > DIGEST_FORMAT {
             frontend.note("the run's digest has a newer format, and is ignored");
             manifest.digest.clear();
         }
-        compare_programs(&manifest, &prepared, frontend);
+        restore_host(&manifest, &mut prepared, overrides, frontend)?;
         let changes = changes(&manifest, prepared.backend().is_deterministic());
         changes.into_iter().chain(filled_in(&recorded)).for_each(|note| frontend.note(&note));
         Ok(Replay { recorded, manifest, scenario, prepared })
@@ -73,20 +77,11 @@ impl Replay {
         Replay { prepared: self.prepared.without_stops(), ..self }
     }
 
-    /// Whether the system's programs and files are the recorded ones.
-    pub fn has_recorded_build(&self) -> bool {
-        let recorded = self.manifest.internal.inputs.as_ref();
-        recorded.is_some_and(|it| {
-            it.build(&self.manifest.binaries, self.manifest.system_version.as_ref())
-                == self.prepared.build()
-        })
-    }
-
     /// The same run without the user's overrides, if its build is still at hand.
     pub fn as_recorded(&self, trust_embedded: bool) -> Option<Replay> {
         let overrides = update!(Overrides { trust_embedded, ..Overrides::default() });
         let recorded = Replay::open(self.recorded.path(), None, &overrides, &Silent).ok()?;
-        recorded.has_recorded_build().then(|| recorded.for_variations())
+        recorded.prepared.has_build_of(&recorded.manifest).then(|| recorded.for_variations())
     }
 
     /// The verdict of the recorded run. If no verdict was stored, the run is judged again.

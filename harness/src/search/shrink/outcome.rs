@@ -16,6 +16,7 @@ use crate::search::issue::{self, Issue};
 use crate::search::launcher::{Launcher, shows_failure};
 use crate::search::recurrence::needed;
 use crate::search::statistics::Rate;
+use crate::system::originals;
 use crate::words::truncate;
 
 /// An outline also shows the scripted operations, if there are at most this many.
@@ -118,6 +119,7 @@ impl Shrunk {
                 &self.trials,
                 &update!(Settings { mark: None, expect: None, ..self.scenario.clone() }),
             );
+            let page = originals::restore(page, &self.scenario, &job.prepared.build());
             results::write_atomically(&issue::beside(&self.path), page.as_bytes())?;
         }
         Ok(self)
@@ -229,7 +231,12 @@ fn write(
         Some(update!(FailureEvidence { failed, runs, schedule, binaries, ..Default::default() }));
 
     let expect = Some(expect);
-    let text = update!(Settings { expect, ..scenario }).to_toml_for(comments, &crate::run::resolve);
+    let scenario = update!(Settings { expect, ..scenario });
+    let text = originals::restore(
+        scenario.to_toml_for(comments, &crate::run::resolve),
+        &scenario,
+        &job.prepared.build(),
+    );
     results::write_atomically(job.out, text.as_bytes())
 }
 

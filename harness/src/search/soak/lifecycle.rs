@@ -37,6 +37,7 @@ pub struct Soak {
     pub corpus: Vec<PathBuf>,
     pub fresh: bool,
     pub keep: u64,
+    pub pack: crate::pack::Scope,
     pub jobs: Option<u32>,
     pub shrink: Option<Duration>,
 }
@@ -116,6 +117,7 @@ impl Soak {
             mut corpus,
             fresh,
             keep,
+            pack,
             jobs,
             shrink,
         } = self;
@@ -155,7 +157,7 @@ impl Soak {
         // Leave half of the free space for runs in progress, the log, and other users of the disk.
         let free = storage::free_bytes(store.folder()).unwrap_or(u64::MAX);
         let disk_max = store.kept_bytes().saturating_add(free / 2);
-        let store = store.with_quotas(keep, disk_max);
+        let store = store.with_quotas(keep, disk_max).with_packs(pack);
 
         corpus.extend((!fresh).then_some(out));
         let guides = Guides::load(store.plan(), &corpus, frontend);

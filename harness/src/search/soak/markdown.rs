@@ -480,6 +480,12 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     if let Some(page) = group.issue_page(folder) {
         let _ = writeln!(out, "- bug report: {}", code(&results::shown(&page)));
     }
+    let packed =
+        group.kept.as_ref().filter(|it| crate::pack::contents_of(&folder.join(it)).is_some());
+    if let Some(kept) = packed {
+        let command = format!("whitewater replay {} --trust-embedded", shell_path(folder, kept));
+        let _ = writeln!(out, "- replay it with the packed programs: {}", code(&command));
+    }
     if let Some(command) = summary.command(first, folder).filter(|_| summary.is_searched) {
         let _ = writeln!(out, "- repeat it: {}", code(&command));
     }
@@ -517,8 +523,9 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
         && !is_shrunk(group)
         && !group.is_threshold()
     {
-        let _ =
-            writeln!(out, "- next: {}", code(&shrink_command(group, &shell_path(folder, kept))));
+        let command = shrink_command(group, &shell_path(folder, kept))
+            + packed.map_or("", |_| " --trust-embedded");
+        let _ = writeln!(out, "- next: {}", code(&command));
     }
     if let Some(kept) = &group.kept {
         let _ = writeln!(out, "- complete record: {}", code(&results::shown(&folder.join(kept))));

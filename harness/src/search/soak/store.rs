@@ -10,6 +10,7 @@
 //!            branches/<run>.toml the scenario of each branch that a report names
 //!            corpus/<key>.json   the guided search's saved states for a cell
 //!            failures/<checks>/  the first run of each signature
+//!            packed/             the programs and files that those runs used
 //!            samples/            one valid run, and one undecided run of each kind
 //!            running/            runs in progress
 //! ```
@@ -35,6 +36,7 @@ use super::summary::{State, Summary};
 use super::tally::Tally;
 use crate::judge::signature::Signature;
 use crate::judge::unchecked_in;
+use crate::pack;
 use crate::run::page;
 use crate::search::issue;
 
@@ -51,6 +53,7 @@ pub struct Store {
     /// The higher quota that applies to the first run of a signature.
     disk_max: u64,
     kept_bytes: u64,
+    pack: pack::Scope,
     /// The directories that already hold a kept run, or whose sample exceeded the quota.
     occupied: BTreeSet<PathBuf>,
     /// The folder of the kept run of each signature. Signatures of one run share it.
@@ -168,7 +171,8 @@ impl Store {
         }
         fs::create_dir_all(&running).map_err(io("create the directory", &running))?;
         let log = RunLog::open(&folder.join("runs.jsonl"))?;
-        let kept_bytes = ["failures", "known", "samples"].map(|name| size_of(&folder.join(name)));
+        let kept_bytes = ["failures", "known", "samples", pack::CONTENTS]
+            .map(|name| size_of(&folder.join(name)));
         Ok(Store {
             log,
             plan,
@@ -176,6 +180,7 @@ impl Store {
             _lock: lock,
             keep_max: u64::MAX,
             disk_max: u64::MAX,
+            pack: pack::Scope::None,
             kept_bytes: kept_bytes.iter().sum(),
             occupied: BTreeSet::new(),
             folders: BTreeMap::new(),
@@ -196,6 +201,11 @@ impl Store {
     #[must_use]
     pub fn with_quotas(self, keep_max: u64, disk_max: u64) -> Store {
         Store { keep_max: keep_max.min(disk_max), disk_max, ..self }
+    }
+
+    #[must_use]
+    pub fn with_packs(self, pack: pack::Scope) -> Store {
+        Store { pack, ..self }
     }
 
     fn read_log(&mut self) -> Result<Progress, String> {
@@ -476,6 +486,17 @@ impl Store {
             let _ = issue::keep(&run, &verdict);
             let pages = [report::FILE_NAME, issue::FILE_NAME];
             self.kept_bytes += pages.iter().map(|it| size_of(&target.join(it))).sum::<u64>();
+
+            let scope = if folder.starts_with("failures") { self.pack } else { pack::Scope::None };
+            match pack::keep(
+                &run,
+                &self.folder,
+                scope,
+                self.keep_max.saturating_sub(self.kept_bytes),
+            ) {
+                Ok(bytes) => self.kept_bytes += bytes,
+                Err(why) => _ = self.log_caveat(&format!("a failed run was not packed: {why:#}")),
+            }
         }
         Some(kept)
     }

@@ -27,10 +27,10 @@ impl<R: Read> Read for Hashed<'_, R> {
     }
 }
 
-/// Unpacks an archive into `tree`. Returns the hash of the uncompressed stream.
-pub(super) fn apply(tree: &mut Tree, source: impl Read) -> Result<String> {
+/// Undoes the compression of an archive, if it has any.
+pub fn decompressed<'a>(source: impl Read + 'a) -> Result<Box<dyn Read + 'a>> {
     let mut source = BufReader::with_capacity(1 << 16, source);
-    let source: Box<dyn Read> = match source.fill_buf()? {
+    Ok(match source.fill_buf()? {
         [0x1f, 0x8b, ..] => Box::new(flate2::bufread::MultiGzDecoder::new(source)),
         [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => {
             Box::new(zstd::Decoder::with_buffer(source)?)
@@ -39,7 +39,12 @@ pub(super) fn apply(tree: &mut Tree, source: impl Read) -> Result<String> {
             bail!("xz and bzip2 are not supported: use gzip or zstd")
         }
         _ => Box::new(source),
-    };
+    })
+}
+
+/// Unpacks an archive into `tree`. Returns the hash of the uncompressed stream.
+pub fn apply(tree: &mut Tree, source: impl Read) -> Result<String> {
+    let source = decompressed(source)?;
     tree.upper.clear();
     // Decompression errors have no errno, which distinguishes them from I/O errors.
     unpack(tree, source).map_err(|error| match error.downcast_ref().map(io::Error::raw_os_error) {

@@ -21,8 +21,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use sha2::{Digest, Sha256};
 
+pub use layer::{apply, decompressed};
 use manifest::Manifest;
-use tree::Tree;
+pub use tree::{Node, Tree, children, resolve};
 
 /// An unpacked image and its configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]

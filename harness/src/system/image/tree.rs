@@ -17,7 +17,7 @@ const ENTRIES_MAX: u64 = 1_000_000;
 const MAXSYMLINKS: u32 = 40;
 
 #[derive(Default)]
-pub(super) struct Quota {
+pub struct Quota {
     bytes: u64,
     entries: u64,
 }
@@ -26,13 +26,13 @@ impl Quota {
     /// Charges an entry against the limits, before the entry is read.
     pub fn charge(&mut self, bytes: u64) -> Result<()> {
         (self.bytes, self.entries) = (self.bytes.saturating_add(bytes), self.entries + 1);
-        ensure!(self.bytes <= BYTES_MAX, "the image exceeds the limit of {} GiB", BYTES_MAX >> 30);
-        ensure!(self.entries <= ENTRIES_MAX, "the image exceeds the limit of {ENTRIES_MAX} files");
+        ensure!(self.bytes <= BYTES_MAX, "it exceeds the limit of {} GiB", BYTES_MAX >> 30);
+        ensure!(self.entries <= ENTRIES_MAX, "it exceeds the limit of {ENTRIES_MAX} files");
         Ok(())
     }
 }
 
-pub(super) enum Node<'a> {
+pub enum Node<'a> {
     Directory,
     /// The data, the file's size, and the offset and length of each extent.
     File(&'a mut dyn Read, u64, Vec<(u64, u64)>),
@@ -44,7 +44,7 @@ pub(super) enum Node<'a> {
 }
 
 #[derive(Default)]
-pub(super) struct Tree {
+pub struct Tree {
     pub root: PathBuf,
     pub quota: Quota,
     /// The current layer's paths and their ancestors. The layer's own whiteouts do not remove them.
@@ -153,7 +153,7 @@ impl Tree {
 }
 
 /// Resolves `path` as after a chroot to `root`. The result has no symlinks, and need not exist.
-pub(super) fn resolve(root: &Path, path: &Path) -> Result<PathBuf> {
+pub fn resolve(root: &Path, path: &Path) -> Result<PathBuf> {
     let mut pending = Vec::from_iter(path.iter().rev().map(ToOwned::to_owned));
     let (mut at, mut links) = (root.to_owned(), 0);
     while let Some(part) = pending.pop() {
@@ -175,7 +175,7 @@ pub(super) fn resolve(root: &Path, path: &Path) -> Result<PathBuf> {
     Ok(at)
 }
 
-pub(super) fn children(path: &Path) -> io::Result<std::collections::BTreeSet<PathBuf>> {
+pub fn children(path: &Path) -> io::Result<std::collections::BTreeSet<PathBuf>> {
     fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect()
 }
 

@@ -249,7 +249,7 @@ impl Driver for Traced {
             folders.push((self.sim.launcher.run_dir.node_dir(id).join(name), folder.join(name)));
             self.machine.exempt_from_power_loss(folder.join(name));
         }
-        folders.extend_from_slice(self.sim.launcher.mounts());
+        folders.extend(self.sim.launcher.mounts());
         folders.extend(start.sdk_library.map(|it| (it, tracer::mounts::SDK_LIBRARY.into())));
 
         let program = start.program.to_string_lossy().into_owned();

@@ -192,12 +192,7 @@ impl Traced {
         machine.keep_roots_in(roots.path().to_owned());
 
         machine.begin_at(launcher.begins_ns);
-        if !launcher.quirks.host_paths {
-            machine.align_stacks();
-        }
-        if !launcher.quirks.host_mounts {
-            machine.hide_computer();
-        }
+        super::view::show(&mut machine, launcher).map_err(DriveError::Scratch)?;
         machine
             .set_hosts_file(&launcher.system.hosts_file(&launcher.nodes))
             .map_err(DriveError::Scratch)?;
@@ -634,7 +629,7 @@ impl Traced {
 
         self.sim.stats.steps = self.machine.calls();
         let writes_traces = self.sim.launcher.trace;
-        self.sim.finish(writes_traces)
+        Driven { used: self.record_view(), ..self.sim.finish(writes_traces) }
     }
 }
 
@@ -654,7 +649,7 @@ fn start_client(
     let (input, ours) = std::io::pipe().map_err(|error| failed(&error))?;
     let (printed, output) = std::io::pipe().map_err(|error| failed(&error))?;
     let log = open_log(&launcher.run_dir.client_log()).map_err(|error| failed(&error))?;
-    let mut folders = launcher.mounts().to_vec();
+    let mut folders = launcher.mounts();
     for name in start.directories {
         let seen_as = Path::new("/").join(name);
         machine.allow_outside(seen_as.clone());

@@ -28,6 +28,7 @@ mod sites;
 mod stdio;
 mod supervisors;
 mod tap;
+mod view;
 mod wire;
 
 pub use machine::Traced;

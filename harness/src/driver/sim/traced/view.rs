@@ -1,0 +1,64 @@
+//! Sets what traced programs see of the host, and records what they have used.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use tracer::Machine;
+use tracer::computer::Use;
+
+use super::machine::Traced;
+use crate::driver::{Launcher, Surroundings};
+use crate::system::rebased;
+
+pub(super) fn show(machine: &mut Machine, launcher: &Launcher) -> std::io::Result<()> {
+    if !launcher.quirks.host_paths {
+        machine.align_stacks();
+    }
+    if !launcher.quirks.host_mounts {
+        machine.hide_computer();
+    }
+
+    let Surroundings { host, relocation } = &launcher.surroundings;
+    let Some(host) = host.as_ref().filter(|_| !launcher.quirks.host_settings) else {
+        return Ok(());
+    };
+    let mounts = match relocation.traced_pack() {
+        // This host supplies what the pack omits, such as a key.
+        Some(pack) => pack
+            .listing
+            .omitted()
+            .filter(|it| it.0.is_file())
+            .map(|it| (it.0.clone(), it.0.clone()))
+            .collect(),
+        None => relocation.moved.iter().rev().cloned().collect(),
+    };
+    machine.show_computer(
+        host.computer.clone(),
+        relocation.traced_pack().map(|it| it.root.clone()),
+        mounts,
+    )
+}
+
+impl Traced {
+    /// Records what programs have read of `/proc`, and returns the files that they have used.
+    pub(super) fn record_view(&mut self) -> BTreeMap<PathBuf, Use> {
+        let mut used = BTreeMap::new();
+        let Some((computer, files)) = self.machine.seen_computer() else { return used };
+        self.sim.records.write(|recorder| {
+            recorder.update(|it| {
+                it.internal.host.iter_mut().for_each(|it| it.computer.clone_from(computer))
+            })
+        });
+
+        let volumes = self.sim.launcher.volume_sources();
+        for (path, how) in files {
+            let path = rebased(path, volumes.iter().map(|it| (&it.0, &it.1)));
+            if !path.starts_with(self.sim.scratch.path())
+                && !path.starts_with(self.sim.launcher.run_dir.path())
+            {
+                used.entry(path).and_modify(|it| *it = *how.max(it)).or_insert(*how);
+            }
+        }
+        used
+    }
+}

@@ -1,0 +1,96 @@
+//! What a run took from its host: the field `host` of `run.json`, and the listing of its files.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use results::json_log::FormatOne;
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
+use tracer::computer::Computer;
+
+const LISTING_BYTES_MAX: u64 = 256 << 20;
+
+/// The host of a traced run, as its programs saw it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Host {
+    pub computer: Computer,
+    /// The inherited variables.
+    pub env: BTreeMap<String, String>,
+    /// The fixed paths of a built-in system: a directory, and where programs saw it.
+    pub mounts: Vec<(PathBuf, PathBuf)>,
+    /// For another system: the paths in its commands, by placeholder, and its `checkout`.
+    pub paths: BTreeMap<String, PathBuf>,
+    /// The vendor and flags in `/proc/cpuinfo`. A replay cannot restore them.
+    pub cpu: String,
+}
+
+/// The files of the host that a run used, and what is needed to start its system from copies of them.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Listing {
+    pub v: FormatOne,
+    /// By path, without symbolic links.
+    pub files: BTreeMap<PathBuf, Entry>,
+    /// Directories in which an untraced run may have used any file.
+    pub trees: BTreeSet<PathBuf>,
+    /// The working directory.
+    pub directory: PathBuf,
+    pub cache: PathBuf,
+    /// The placeholders that are paths.
+    pub places: BTreeMap<String, PathBuf>,
+    /// The shared libraries of whitewater, which containers get.
+    pub libraries: Vec<PathBuf>,
+    /// The output of the system's `describe` command, and the account of its `user`.
+    pub description: Json,
+    pub account: Json,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Entry {
+    Directory,
+    Link(PathBuf),
+    /// A file that only appeared in the listing of a directory.
+    Name,
+    /// `digest` is absent unless the run opened the file.
+    File {
+        mode: u32,
+        size: u64,
+        mtime: (i64, i64),
+        digest: Option<String>,
+    },
+    /// A file that the run opened, and why nothing else is known about it.
+    Omitted(String),
+}
+
+impl Entry {
+    pub fn digest(&self) -> Option<&str> {
+        if let Entry::File { digest, .. } = self { digest.as_deref() } else { None }
+    }
+}
+
+impl Listing {
+    /// The listing that a run writes, and that of its pack.
+    pub const RECORDED: &str = "files.json";
+    pub const PACKED: &str = "pack.json";
+
+    pub fn read(path: &Path) -> Result<Listing, String> {
+        let read = || {
+            let is_small =
+                path.metadata().map(|it| it.is_file() && it.len() <= LISTING_BYTES_MAX)?;
+            anyhow::ensure!(is_small, "it is no file of at most {} MiB", LISTING_BYTES_MAX >> 20);
+            Ok(serde_json::from_slice(&std::fs::read(path)?)?)
+        };
+        read().map_err(|error| format!("cannot read {}: {error}", results::shown(path)))
+    }
+
+    /// Paths that are not UTF-8 are never listed.
+    pub fn to_json(&self) -> Vec<u8> {
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+
+    pub fn omitted(&self) -> impl Iterator<Item = (&PathBuf, &String)> {
+        self.files.iter().filter_map(|(path, it)| {
+            if let Entry::Omitted(why) = it { Some((path, why)) } else { None }
+        })
+    }
+}

@@ -1,0 +1,108 @@
+//! Lists what differs between a recorded run and a replay that diverged from it.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use results::RunDir;
+
+use crate::host::environment::BASIC;
+use crate::manifest::{Entry, Host, Listing, Manifest};
+use crate::system::Unpacked;
+
+const NAMES_MAX: usize = 8;
+/// Features that change a runtime's hash function, or the directories that the loader searches.
+const DECISIVE_FEATURES: [&str; 7] =
+    ["aes", "sse4_2", "avx", "avx2", "avx512f", "rdrand", "sha_ni"];
+
+/// Each difference as a sentence, the likeliest cause first.
+pub fn causes(recorded: &RunDir, replayed: &RunDir) -> Vec<String> {
+    let [Ok(then), Ok(now)] = [recorded, replayed].map(|it| Manifest::read(&it.manifest())) else {
+        return Vec::new();
+    };
+    let hosts = then.internal.host.as_deref().zip(now.internal.host.as_deref());
+    let [old, new] =
+        [recorded, replayed].map(|it| Listing::read(&it.path().join(Listing::RECORDED)).ok());
+    let [changed, missing, added, touched] =
+        old.as_ref().zip(new.as_ref()).map(files).unwrap_or_default();
+    let pack = Unpacked::of(now.scenario.system.as_ref());
+    let omitted =
+        pack.as_ref().map(|it| &it.listing).or(old.as_ref()).into_iter().flat_map(Listing::omitted);
+
+    let mut all = Vec::from_iter(sentence("these files have changed", changed));
+    all.extend(sentence("the recorded run read files that are missing here", missing));
+    all.extend(hosts.into_iter().flat_map(settings));
+    all.extend(sentence("these files were neither compared nor copied", omitted.map(|it| it.0)));
+    if then.binaries.get("whitewater") != now.binaries.get("whitewater") {
+        all.push("this is another build of whitewater".to_owned());
+    }
+
+    all.extend(hosts.into_iter().flat_map(processors));
+    if then.machine.kernel != now.machine.kernel {
+        all.push(format!(
+            "the kernel was {:?}, and is {:?}",
+            then.machine.kernel, now.machine.kernel
+        ));
+    }
+    all.extend(sentence("only the replay used", added));
+    all.extend(sentence("the modification time differs for", touched));
+    if then.quirks().host_settings && then.virtual_unix_ns.is_some() {
+        all.push("an earlier version made the run, and did not record the host's /etc, limits or libraries".to_owned());
+    }
+    all
+}
+
+fn sentence(what: &str, names: impl IntoIterator<Item = impl std::fmt::Debug>) -> Option<String> {
+    let mut names = Vec::from_iter(names.into_iter().map(|it| format!("{it:?}")));
+    if names.len() > NAMES_MAX {
+        names.splice(NAMES_MAX.., [format!("and {} more", names.len() - NAMES_MAX)]);
+    }
+    (!names.is_empty()).then(|| format!("{what}: {}", names.join(", ")))
+}
+
+/// The files that have changed, are missing, are new, and have other attributes. A file that has
+/// only moved keeps its digest.
+fn files<'a>((then, now): (&'a Listing, &'a Listing)) -> [Vec<&'a PathBuf>; 4] {
+    let only_in = |one: &'a Listing, other: &'a Listing| {
+        let digests = BTreeSet::from_iter(other.files.values().filter_map(Entry::digest));
+        let names = BTreeSet::from_iter(other.files.keys().map(|it| it.file_name()));
+        let is_own = |(path, entry): &(&PathBuf, &Entry)| match entry.digest() {
+            Some(digest) => !digests.contains(digest),
+            None => **entry != Entry::Directory && !names.contains(&path.file_name()),
+        };
+        Vec::from_iter(one.files.iter().filter(is_own).map(|it| it.0))
+    };
+    let (mut gone, new) = (only_in(then, now), only_in(now, then));
+
+    let [old_names, new_names] =
+        [&gone, &new].map(|all| BTreeSet::from_iter(all.iter().map(|&it| it.file_name())));
+    let (changed, added) = new.into_iter().partition(|it| old_names.contains(&it.file_name()));
+    gone.retain(|it| !new_names.contains(&it.file_name()) && !it.exists());
+
+    let is_touched = |(path, old): &(&PathBuf, &Entry)| {
+        now.files.get(*path).is_some_and(|it| it != *old && it.digest() == old.digest())
+    };
+    [changed, gone, added, then.files.iter().filter(is_touched).map(|it| it.0).collect()]
+}
+
+fn settings((then, now): (&Host, &Host)) -> Vec<String> {
+    let value = |host: &Host, name: &str| {
+        let found = host.env.get(name).map(PathBuf::from).or(host.paths.get(name).cloned());
+        found.map_or("unset".to_owned(), |it| format!("{it:?}"))
+    };
+    let names = BASIC.into_iter().chain(["system_dir", "binary", "cache_dir", "whitewater"]);
+    let differing = names.map(|it| (it, value(then, it), value(now, it))).filter(|it| it.1 != it.2);
+    differing.map(|(name, then, now)| format!("{name} was {then}, and is {now}")).collect()
+}
+
+fn processors((then, now): (&Host, &Host)) -> Vec<String> {
+    let [then, now] = [then, now].map(|it| BTreeSet::from_iter(it.cpu.split(' ')));
+    let side = |(what, features): (_, BTreeSet<&str>)| {
+        let mut features = Vec::from_iter(features);
+        features.sort_by_key(|it| !DECISIVE_FEATURES.contains(it));
+        sentence(what, features)
+    };
+    [("this CPU lacks", &then - &now), ("the recorded CPU lacked", &now - &then)]
+        .into_iter()
+        .filter_map(side)
+        .collect()
+}

@@ -1,0 +1,62 @@
+//! Links the copies of a run's files in the cache to the names that the run knew them by.
+//!
+//! A shrunk scenario has the original names, so that it tests the current build in the user's
+//! repository. Where those are missing, the machine that shrank it still runs it with the copies.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Once;
+
+use results::{PartialSettings, Settings};
+
+use super::{cache, split_version};
+
+fn file(key: impl std::fmt::Debug) -> PathBuf {
+    cache::folder("originals", "1")
+        .join(&blake3::hash(format!("{key:?}").as_bytes()).to_hex()[..32])
+}
+
+/// A failure only loses the link.
+fn store(file: &Path, value: &str) {
+    let _ = std::fs::create_dir_all(file.with_file_name(""));
+    let _ = results::write_atomically(file, value.as_bytes());
+}
+
+pub fn remember(copy: &str, original: &str) {
+    store(&file(copy), original);
+}
+
+/// Replaces the scenario's copies in a text about it. `build` is that of its `[expect.evidence]`.
+pub fn restore(mut text: String, scenario: &Settings, build: &BTreeMap<String, String>) -> String {
+    let binaries = scenario.binary.iter().chain(&scenario.upgrade_to).map(String::as_str);
+    for copy in
+        binaries.chain([split_version(&scenario.system).0]).chain(scenario.workload.split(','))
+    {
+        // The name must be valid in any kind of TOML string.
+        let is_plain =
+            |it: &String| !it.contains(|it: char| it.is_control() || "\"'\\".contains(it));
+        if let Some(original) = std::fs::read_to_string(file(copy)).ok().filter(is_plain) {
+            store(&file((&original, build)), copy);
+            text = text.replace(copy, &original);
+        }
+    }
+    text
+}
+
+/// Replaces the missing files of a shrunk scenario by their copies.
+pub fn fall_back(scenario: &mut PartialSettings) {
+    static NOTE: Once = Once::new();
+    let PartialSettings { expect, system, workload, binary, upgrade_to, .. } = scenario;
+    let Some(evidence) = expect.as_ref().and_then(|it| it.evidence.as_ref()) else { return };
+
+    for value in [system, workload, binary, upgrade_to].into_iter().flatten() {
+        let original = split_version(value).0;
+        if !Path::new(original).exists()
+            && !super::built_in_names().contains(&original)
+            && let Ok(copy) = std::fs::read_to_string(file((original, &evidence.binaries)))
+        {
+            NOTE.call_once(|| anstream::eprintln!("note: {original:?} is missing, so this tests the recorded copy, not your current one"));
+            *value = value.replacen(original, &copy, 1);
+        }
+    }
+}
