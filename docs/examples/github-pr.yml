@@ -28,8 +28,12 @@ jobs:
       - name: Search with fresh seeds
         # Shrinking can take minutes, so do that on the uploaded run.
         run: exec whitewater soak --for 4m --shrink 0s --system ./system.toml --mode lockstep
+      - name: Archive the results
+        # upload-artifact rejects a file name with a colon, which a node may create.
+        if: failure()
+        run: mkdir -p results && tar -czf results.tar.gz results
       - uses: actions/upload-artifact@v4
         if: failure()
         with:
           name: results
-          path: results
+          path: results.tar.gz

@@ -30,17 +30,12 @@ jobs:
       - name: Show the summary
         if: always()
         run: if [ -d soaks/latest ]; then cat soaks/latest/summary.md >> "$GITHUB_STEP_SUMMARY"; fi
+      - name: Archive the soak
+        # upload-artifact rejects a file name with a colon, which a node may create.
+        if: always()
+        run: mkdir -p soaks && tar -czf soak.tar.gz soaks
       - uses: actions/upload-artifact@v4
         if: always()
         with:
           name: soak
-          # Not `latest`, which is a link to the same files.
-          path: |
-            soaks/2*/summary.*
-            soaks/2*/failures
-            soaks/2*/known
-            soaks/2*/samples
-            soaks/2*/cells
-            soaks/2*/junit.xml
-            soaks/2*/plan.json
-            soaks/2*/runs.jsonl
+          path: soak.tar.gz

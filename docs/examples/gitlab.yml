@@ -17,17 +17,12 @@ soak:
         install whitewater /usr/local/bin/
       )
     - whitewater soak --for 2h --min-runs 50 --system ./system.toml --mode lockstep --out soaks
+  after_script:
+    - mkdir -p soaks && tar -czf soak.tar.gz soaks
   artifacts:
     when: always
     expire_in: 2 weeks
-    # Not `latest`, which is a link to the same files.
     paths:
-      - soaks/2*/summary.*
-      - soaks/2*/failures
-      - soaks/2*/known
-      - soaks/2*/samples
-      - soaks/2*/cells
-      - soaks/2*/plan.json
-      - soaks/2*/runs.jsonl
+      - soak.tar.gz
     reports:
       junit: soaks/2*/junit.xml

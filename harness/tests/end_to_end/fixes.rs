@@ -19,7 +19,7 @@ alarms = ["CORRUPT "]
 "#;
 const TEST: &str = "--system system.toml --commands ./ask";
 
-fn shell(scene: &Scene, line: &str) -> String {
+pub fn shell(scene: &Scene, line: &str) -> String {
     let folder = crate::support::whitewater().parent().unwrap().display();
     let path = format!("{folder}:{}", std::env::var("PATH").unwrap());
     let mut command = Command::new("sh");

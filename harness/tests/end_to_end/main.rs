@@ -53,6 +53,7 @@ mod members;
 #[cfg(target_arch = "x86_64")]
 mod observers;
 mod own_networks;
+mod packs;
 mod pbft;
 mod platforms;
 mod portable;

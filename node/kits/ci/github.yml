@@ -23,8 +23,12 @@ jobs:
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: whitewater conform system.toml
       - run: whitewater run --system system.toml --mode lockstep --seed 1..101 --until violation
+      - name: Archive the results
+        # upload-artifact rejects a file name with a colon, which a node may create.
+        if: failure()
+        run: mkdir -p results && tar -czf results.tar.gz results
       - uses: actions/upload-artifact@v4
         if: failure()
         with:
           name: runs
-          path: results
+          path: results.tar.gz

@@ -16,7 +16,9 @@ whitewater:
       )
     - whitewater conform system.toml
     - whitewater run --system system.toml --mode lockstep --seed 1..101 --until violation
+  after_script:
+    - mkdir -p results && tar -czf results.tar.gz results
   artifacts:
     when: on_failure
     paths:
-      - results
+      - results.tar.gz

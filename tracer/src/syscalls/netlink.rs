@@ -113,3 +113,20 @@ fn normalized(message: &[u8]) -> Vec<u8> {
     let rest = [&head[4..], &attributes.concat()].concat();
     [&(rest.len() as u32 + 4).to_le_bytes(), &rest[..]].concat()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kernels_with_other_attributes_give_one_message() {
+        let address = |kinds: &[u8]| {
+            let mut message = vec![0; HEADER_BYTES + 8];
+            message.extend(kinds.iter().flat_map(|it| [7, 0, *it, 0, 1, 2, 3, 0]));
+            (message[0], message[4]) = (message.len() as u8, libc::RTM_NEWADDR as u8);
+            message
+        };
+        let dump = [address(&[1, 6, 3]), address(&[3, 11, 1, 8])].concat();
+        assert_eq!(Vec::from_iter(records(&dump).map(normalized)), vec![address(&[1, 3]); 2]);
+    }
+}

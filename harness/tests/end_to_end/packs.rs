@@ -1,0 +1,114 @@
+//! A failure on its way to another machine. These tests are skipped without the tracer.
+
+use results::exit_code::{USAGE, VALID, VIOLATION};
+
+use crate::fixes::shell;
+use crate::own_networks::allows_with;
+use crate::scene::{Scene, read_json};
+
+const SYSTEM: &str = r#"
+name = "shards"
+command = ["{system_dir}/start"]
+ports = { client = 7000 }
+timing = { election_timeout_ms_min = 100, election_timeout_ms_max = 200 }
+defaults = { mode = "lockstep", nodes = 1, time_limit = "1s", recovery_limit = "1s", faults = [], workload = "commands" }
+model = { family = "none", durable = true, retry_safe = false, peer_delivery = "fifo" }
+alarms = ["CORRUPT "]
+commands.during = [["{system_dir}/shards", "ask"]]
+"#;
+
+/// The schedule depends on everything that this script sees.
+const START: &str = r#"#!/bin/sh
+cd "${0%/*}"
+seen=$(ulimit -s; ulimit -n; umask; uname -r; echo "$0 $LANG"; ls -f data; cat data/* /etc/resolv.conf)
+sleep "0.0$(echo "$seen" | cksum | cut -c 1-6)"
+exec ./shards
+"#;
+const RUN: &str = "run --system ci/system.toml --seed 1 --out out";
+
+fn project() -> Option<Scene> {
+    let scene = Some(Scene::new("packs")).filter(|it| allows_with(it, "traced-programs", Some("cc")))?;
+    shell(&scene, "mkdir -p ci/data; echo 1 >ci/data/a:b; echo 2 >ci/data/settings");
+    scene.file("shards.c", include_str!("../fixtures/shards.c"));
+    scene.file("ci/system.toml", SYSTEM);
+    scene.file("ci/start", START);
+    shell(&scene, "cc -o ci/shards shards.c -DFIXED -DTWO; chmod +x ci/start");
+    Some(scene)
+}
+
+/// Runs a shell line with a cache of its own, and checks the last command's exit code and output.
+fn expect(scene: &Scene, line: &str, code: u8, text: &str) -> String {
+    let line = format!("export WHITEWATER_CACHE=$PWD/cache; set +e; {{ {line}; }} 2>&1; echo exit $?");
+    let words = Vec::from_iter(shell(scene, &line).split_whitespace()).join(" ");
+    assert!(words.ends_with(&format!("exit {code}")) && words.contains(text), "{line}: {words}");
+    words
+}
+
+#[test]
+fn a_replay_restores_the_host_and_names_a_changed_file() {
+    let Some(scene) = project() else { return };
+    expect(&scene, &format!("ulimit -Ss 6000; LANG=C whitewater {RUN}"), VIOLATION, "CORRUPT");
+
+    let replay = "whitewater replay out/latest --out again --system desk/system.toml --trust-embedded";
+    let elsewhere = "mv ci desk; ulimit -s 4096; ulimit -n 900; umask 077; LANG=POSIX";
+    expect(&scene, &format!("{elsewhere} {replay}"), VIOLATION, "identical");
+
+    let words = expect(&scene, &format!("echo 3 >desk/data/settings; {replay}"), VIOLATION, "have changed");
+    let order = ["diverged", "data/settings", "--variants", "violation"].map(|it| words.find(it).unwrap());
+    assert!(order.is_sorted(), "{words}");
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_pack_replays_alone_and_shrinks_to_a_test_of_the_current_build() {
+    let Some(scene) = project() else { return };
+    scene.whitewater(RUN).expect(VIOLATION);
+    expect(&scene, "whitewater export out/latest --format pack >bug", VALID, "data/settings");
+    expect(&scene, "mv ci gone; whitewater export out/latest --format pack --out no", USAGE, "is missing");
+
+    expect(&scene, "whitewater replay bug", USAGE, "with your rights");
+    expect(&scene, "whitewater replay bug --trust-embedded", VIOLATION, "identical");
+    expect(&scene, "head -c -9 bug >cut; whitewater replay cut --trust-embedded", USAGE, "damaged");
+    expect(&scene, "whitewater shrink bug --trust-embedded --mark must-stay-fixed --out tests/a.toml", VALID, "a.toml");
+
+    let test = "whitewater run --regressions tests";
+    expect(&scene, test, VIOLATION, "tests the recorded copy");
+    expect(&scene, &format!("mv gone ci; cc -o ci/shards shards.c -DFIXED; {test}"), VALID, "stays fixed");
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_soak_packs_software_but_no_secrets_and_unpacking_is_confined() {
+    let Some(scene) = project() else { return };
+    shell(&scene, "echo hush >ci/data/tls.key; echo 5 >notes; ln -s ../../notes ci/data/link");
+    let soak = "whitewater soak --system ci/system.toml --seed 1 --runs 1 --shrink 0s --out";
+    expect(&scene, &format!("{soak} off --pack none"), VIOLATION, "CORRUPT");
+    expect(&scene, &format!("{soak} full --keep 100KiB"), VIOLATION, "was not packed");
+    assert!(["off", "full"].iter().all(|it| !scene.path(it).join("latest/packed").exists()));
+
+    expect(&scene, &format!("{soak} soaks"), VIOLATION, "CORRUPT");
+    let run = shell(&scene, "printf %s soaks/latest/failures/*/2*");
+    let listing = read_json(&scene.path(&run).join("pack.json"));
+    let entry = |name: &str| &listing["files"][scene.path(name).to_str().unwrap()];
+    assert!(entry("ci/data/settings")["file"]["digest"].is_string());
+    assert!(["ci/data/tls.key", "notes"].iter().all(|it| entry(it)["omitted"].is_string()));
+
+    let replay = format!("whitewater replay {run} --trust-embedded");
+    expect(&scene, &format!("rm ci/shards; {replay}"), VIOLATION, "identical");
+
+    let digest = &entry("ci/data/settings")["file"]["digest"];
+    let file = |size: u64| serde_json::json!({ "file": { "mode": 420, "size": size, "mtime": [0, 0], "digest": digest } });
+    for (path, size, code, text) in [
+        ("/link/escaped", 2, VIOLATION, "identical"),
+        ("/../../../../escaped", 2, USAGE, "contains `..`"),
+        ("/large", 1 << 40, USAGE, "exceeds the limit"),
+        ("/short", 1, USAGE, "damaged"),
+    ] {
+        let mut edited = listing.clone();
+        edited["files"]["/link"] = serde_json::json!({ "link": scene.path("") });
+        edited["files"][path] = file(size);
+        scene.file(&format!("{run}/pack.json"), edited.to_string());
+        expect(&scene, &replay, code, text);
+        assert!(!scene.path("escaped").exists());
+    }
+}
