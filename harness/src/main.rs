@@ -17,6 +17,7 @@ const HELPERS: &[fn() -> Option<ExitCode>] = &[
     host::doctor::run_probe_if_asked,
     programs::http_client::run_if_asked,
     programs::runner::run_if_asked,
+    programs::packed::run_if_asked,
     programs::line_client::run_if_asked,
 ];
 

@@ -60,7 +60,7 @@ fn export(arguments: &Arguments) -> Result<(), String> {
         Format::Lcov => export::lcov(&run)?,
         Format::Issue => issue(&run, &manifest, arguments.budget)?,
         Format::Perfetto | Format::Edn => String::new(),
-        Format::Pack => return write_pack(&run, arguments.out.as_deref()),
+        Format::Pack => return write_pack(&run, &manifest, arguments.out.as_deref()),
     };
     let write = |out: &mut dyn Write| match arguments.format {
         Format::Perfetto => export::perfetto::write(&run, &manifest, out),
@@ -76,7 +76,7 @@ fn export(arguments: &Arguments) -> Result<(), String> {
 }
 
 /// Writes the archive, and lists its content on stderr.
-fn write_pack(run: &RunDir, out: Option<&Path>) -> Result<(), String> {
+fn write_pack(run: &RunDir, manifest: &Manifest, out: Option<&Path>) -> Result<(), String> {
     let default = if std::io::stdout().is_terminal() {
         format!("{}.pack", run.id())
     } else {
@@ -99,7 +99,10 @@ fn write_pack(run: &RunDir, out: Option<&Path>) -> Result<(), String> {
     for (path, why) in listing.omitted() {
         output::print_note(&format!("omitted {path:?}, which {}", why.escape_debug()));
     }
-    output::print_step(&format!(
+    for name in manifest.scenario.env.keys().filter(|it| crate::manifest::suggests_secret(it)) {
+        output::print_note(&format!("the run's records hold the value of --env {name:?}"));
+    }
+    output::print_note(&format!(
         "packed the run and these {count} files ({} MiB) into {}; whoever gets it can read them all",
         bytes >> 20,
         results::shown(path)

@@ -8,6 +8,11 @@ pub const PASS_VARIABLE: &str = "WHITEWATER_PASS_ENV";
 /// The variables that every program inherits, also under the tracer.
 pub const BASIC: [&str; 5] = ["PATH", "HOME", "JAVA_HOME", "LD_LIBRARY_PATH", "LANG"];
 
+/// The values of [`BASIC`].
+pub fn basic() -> std::collections::BTreeMap<String, String> {
+    BASIC.into_iter().filter_map(|it| Some((it.to_owned(), std::env::var(it).ok()?))).collect()
+}
+
 /// A command with the filtered environment. Use it for programs whose output may be saved in a run
 /// directory.
 pub fn command(program: impl AsRef<std::ffi::OsStr>) -> Command {

@@ -30,7 +30,7 @@ pub struct Listing {
     pub v: FormatOne,
     /// By path, without symbolic links.
     pub files: BTreeMap<PathBuf, Entry>,
-    /// Directories in which an untraced run may have used any file.
+    /// Directories in which an untraced run may have used any file, and which are not listed.
     pub trees: BTreeSet<PathBuf>,
     /// The working directory.
     pub directory: PathBuf,
@@ -42,6 +42,8 @@ pub struct Listing {
     /// The output of the system's `describe` command, and the account of its `user`.
     pub description: Json,
     pub account: Json,
+    /// The command and environment of the decoder, if its files are listed.
+    pub decoder: Option<(Vec<String>, BTreeMap<String, String>)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
@@ -103,6 +104,7 @@ fn add(tree: &mut Tree, path: &Path, entry: &Entry, contents: &Path) -> Result<(
         .context("cannot extract its copy")?;
 
     let (copy, mtime) = (image::resolve(&tree.root, path)?, TimeSpec::new(mtime.0, mtime.1));
+    fs::set_permissions(&copy, PermissionsExt::from_mode(mode & 0o777 | 0o400))?;
     futimens(File::open(&copy)?, &mtime, &mtime)?;
     ensure!(digest.is_none() || inputs::digest(&copy).as_deref() == digest, "its copy is damaged");
     Ok(())
@@ -117,8 +119,11 @@ fn publish(digest: &str, fill: impl FnOnce(&mut Tree) -> Result<()>) -> Result<P
         .with_context(|| format!("cannot write to {store:?}"))?;
 
     let [folder, work] = [&digest[..16], "unpacking"].map(|it| store.join(it));
+    let _ = fs::remove_dir_all(&work);
+    if folder.join(Unpacked::CHANGED).exists() {
+        fs::rename(&folder, &work).and_then(|()| fs::remove_dir_all(&work))?;
+    }
     if !folder.exists() {
-        let _ = fs::remove_dir_all(&work);
         fill(&mut Tree::create(&work)?).inspect_err(|_| drop(fs::remove_dir_all(&work)))?;
         nix::unistd::syncfs(&lock)?;
         fs::rename(work, &folder)?;

@@ -5,12 +5,14 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use results::RunDir;
 
 use super::{CONTENTS, TOP, content_name, contents_of};
 use crate::host::scratch::Scratch;
+use crate::host::supervisor;
 use crate::manifest::{Entry, Listing, Manifest};
+use crate::programs::runner;
 use crate::run::inputs::listing::{Lister, looks_secret};
 use crate::run::inputs::{self, SECRET};
 use crate::system::image::children;
@@ -61,6 +63,8 @@ pub fn archive(run: &RunDir, out: &mut dyn Write) -> Result<Listing> {
     tar.append_path_with_name(scratch.path().join(Listing::PACKED), own.join(Listing::PACKED))?;
     for digest in BTreeSet::from_iter(listing.files.values().filter_map(Entry::digest)) {
         let name = content_name(digest)?;
+        verify(&contents.join(&name), digest)
+            .with_context(|| format!("{CONTENTS}/{name} is damaged"))?;
         tar.append_path_with_name(contents.join(&name), Path::new(TOP).join(CONTENTS).join(name))?;
     }
 
@@ -72,6 +76,12 @@ pub fn archive(run: &RunDir, out: &mut dyn Write) -> Result<Listing> {
         let (name, file) = (path.strip_prefix(run.path())?, path.symlink_metadata()?);
         let last =
             PathBuf::from(name.to_string_lossy().rsplit(['/', '%']).next().unwrap_or_default());
+        // Each run writes these again, and they may hold the values of a `.env` file.
+        if last.ends_with(runner::SPEC)
+            || name.ends_with(Path::new(supervisor::DIRECTORY).join(supervisor::SPEC))
+        {
+            continue;
+        }
         if file.is_dir() {
             pending.extend(children(&path).with_context(|| format!("cannot read {path:?}"))?);
         } else if file.is_file()
@@ -106,7 +116,11 @@ fn listing(run: &RunDir, scope: Scope) -> Result<Listing> {
     let recorded = Listing::read(&path).map_err(|it| anyhow!(it))?;
     let mut lister =
         Lister::new(recorded.clone(), recorded.files.keys(), manifest.started_at_unix_ns);
-    lister.add_trees();
+    if let Some(tree) = recorded.trees.first() {
+        bail!(
+            "the run did not list {tree:?}: an untraced run does that only for a violation, and up to 2 GiB"
+        );
+    }
 
     let bundles = manifest.internal.inputs.iter().flat_map(|it| &it.bundles);
     let named = BTreeSet::from_iter(
@@ -140,6 +154,15 @@ fn copy(listing: &Listing, contents: &Path, staging: &Path, room: u64) -> Result
         ensure!(bytes <= room, "its files exceed the disk quota (--keep)");
     }
     Ok(bytes)
+}
+
+/// A soak may be somebody else's, and its copy a link to a file of the user.
+fn verify(copy: &Path, digest: &str) -> Result<()> {
+    ensure!(copy.symlink_metadata()?.is_file(), "it is no regular file");
+    let found =
+        blake3::Hasher::new().update_reader(zstd::Decoder::new(File::open(copy)?)?)?.finalize();
+    ensure!(*found.to_hex() == *digest, "it does not match its digest");
+    Ok(())
 }
 
 fn encoder<W: Write>(out: W) -> io::Result<zstd::Encoder<'static, W>> {

@@ -10,6 +10,7 @@ mod generator;
 mod history_tally;
 pub mod http_client;
 pub mod line_client;
+pub mod packed;
 pub(crate) mod request_loop;
 pub mod runner;
 

@@ -69,10 +69,7 @@ impl Prepared {
 
         let (mut ending, mut recorder, end) = driven.map_err(|it| drive_error(&it, run_dir))?;
         let is_reached = wall_limit.end().await;
-        if let Some(caveat) = self
-            .record_files(run_dir, &repeatable.used, epoch_ns)
-            .map_err(|e| storage::explain(&e))?
-        {
+        if let Some(caveat) = self.inspect_pack(&repeatable.used, epoch_ns) {
             recorder.update(|it| it.caveats.push(caveat)).map_err(|e| storage::explain(&e))?;
         }
 

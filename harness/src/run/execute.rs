@@ -132,6 +132,11 @@ impl Prepared {
             }
         };
 
+        let has_failed =
+            matches!(&result, RunResult::Judged(it) if it.verdict == Overall::Violation);
+        // No verdict depends on the listing, and `export` says if it is missing.
+        let _ = drawn.record_files(&run_dir, &repeatable.used, epoch_ns, has_failed);
+
         let is_valid = matches!(&result, RunResult::Judged(it) if it.verdict == Overall::Valid);
         tidy_containers(&run_dir, &drawn.nodes(), is_valid);
         let Repeatable { transcript, stats, digest, .. } = repeatable;

@@ -21,6 +21,8 @@ pub type FileStamps = Vec<Option<(u64, SystemTime)>>;
 pub struct Cache {
     /// The digests of the executables, which are the same for all runs of a scenario.
     programs: OnceLock<BTreeMap<String, String>>,
+    /// The files of the decoder, if they can be traced.
+    pub(super) decoder: Arc<OnceLock<Option<BTreeMap<PathBuf, tracer::computer::Use>>>>,
     /// The input snapshots by workload. They are shared by all scenarios of the system.
     snapshots: Arc<Mutex<BTreeMap<String, Arc<Snapshot>>>>,
 }

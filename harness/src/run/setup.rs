@@ -100,7 +100,13 @@ impl Prepared {
         }
         let (mut observers, mut ports) = (self.built.system.observer.clone(), BTreeMap::new());
         if let Some(decoder) = &mut observers.decoder {
-            decoder.command = self.built.places.fill_all(&decoder.command)?;
+            let packed = self
+                .built
+                .places
+                .relocation
+                .traced_pack()
+                .and_then(crate::programs::packed::decoder);
+            decoder.command = packed.unwrap_or(self.built.places.fill_all(&decoder.command)?);
             let port = |name: &String| Some((self.built.system.ports.number(name)?, name.clone()));
             ports.extend(decoder.ports.iter().filter_map(port));
         }

@@ -6,7 +6,7 @@ use tracer::computer::Computer;
 
 use super::Prepared;
 use crate::driver::Surroundings;
-use crate::host::environment::BASIC;
+use crate::host::environment::{BASIC, basic};
 use crate::host::machine;
 use crate::manifest::Host;
 use crate::system::{Portable, Relocation, cache};
@@ -61,13 +61,17 @@ impl Prepared {
             );
         }
 
-        let env = BASIC.into_iter().filter_map(|it| Some((it.to_owned(), std::env::var(it).ok()?)));
-        Host { computer: Computer::current(), env: env.collect(), mounts: Vec::new(), paths, cpu }
+        Host { computer: Computer::current(), env: basic(), mounts: Vec::new(), paths, cpu }
     }
 
     /// Restores a recorded host. Its paths and most of its variables select code, so they need
-    /// `with_paths`. Returns the names of the variables that now differ from the user's.
-    pub fn restore(&mut self, recorded: &Host, with_paths: bool) -> Vec<&'static str> {
+    /// `with_paths` and `with_env`. Returns the variables that now differ from the user's.
+    pub fn restore(
+        &mut self,
+        recorded: &Host,
+        with_paths: bool,
+        with_env: bool,
+    ) -> Vec<&'static str> {
         let current = self.host();
         let mut host = Host { computer: recorded.computer.clone(), ..current.clone() };
         let is_own = recorded.mounts.is_empty() && host.mounts.is_empty();
@@ -78,11 +82,11 @@ impl Prepared {
             };
             match name {
                 "LANG" => true,
-                "HOME" => with_paths,
+                "HOME" => with_env,
                 "PATH" => {
-                    with_paths && self.searched_directories().iter().all(|it| listed().contains(it))
+                    with_env && self.searched_directories().iter().all(|it| listed().contains(it))
                 }
-                _ => with_paths && listed().iter().any(|it| it.exists()),
+                _ => with_env && listed().iter().any(|it| it.exists()),
             }
         };
         let differs = |name: &&str| is_own && current.env.get(*name) != recorded.env.get(*name);

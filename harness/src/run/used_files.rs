@@ -9,32 +9,52 @@ use serde_json::json;
 use tracer::computer::Use;
 
 use super::Prepared;
-use super::inputs::listing::Lister;
+use super::inputs::listing::{Lister, is_changed_since};
 use crate::driver::LIBRARIES;
+use crate::host::environment;
 use crate::manifest::{Entry, Listing};
+use crate::programs::packed;
 use crate::system::{Unpacked, cache, fill};
 
 impl Prepared {
-    /// Returns a caveat if the run has read a file that its pack lacks.
+    /// What is costly to list is listed only for a run that has failed.
     pub(super) fn record_files(
         &self,
         run: &RunDir,
         used: &BTreeMap<PathBuf, Use>,
         began_ns: u64,
-    ) -> Result<Option<String>, results::Error> {
+        has_failed: bool,
+    ) -> Result<(), results::Error> {
         let (system, places) = (&self.built.system, &self.built.places);
-        if let Some(pack) = &places.relocation.pack {
-            return Ok(lacking(pack, used));
-        }
         // Whitewater alone repeats the reference Raft. Replays of old runs record no lookups.
-        if used.is_empty()
-            && (self.backend().is_traced()
-                || self.snapshot().paths().next().is_none() && self.binary().is_none())
+        if self.is_packed()
+            || used.is_empty()
+                && (self.backend().is_traced()
+                    || self.snapshot().paths().next().is_none() && self.binary().is_none())
         {
-            return Ok(None);
+            return Ok(());
         }
 
+        let decoder = system
+            .observer
+            .decoder
+            .as_ref()
+            .filter(|_| has_failed && self.scenario.trace && !used.is_empty());
+        let (decoder, of_decoder) = decoder
+            .and_then(|it| {
+                let (argv, mut env) = (places.fill_all(&it.command).ok()?, environment::basic());
+                env.insert("PYTHONDONTWRITEBYTECODE".into(), "1".into());
+                let files = self
+                    .built
+                    .cache
+                    .decoder
+                    .get_or_init(|| packed::files_at_start(&argv, &env).ok());
+                Some(((argv, env), files.as_ref()?))
+            })
+            .unzip();
+
         let listing = Listing {
+            decoder,
             directory: std::env::current_dir().unwrap_or_default(),
             cache: std::path::absolute(cache::root()).unwrap_or_default(),
             places: places.paths(),
@@ -43,15 +63,32 @@ impl Prepared {
             account: json!(system.user.as_ref().and_then(|it| it.account().ok())),
             ..Listing::default()
         };
-        let mut lister = Lister::new(listing, used.keys(), began_ns);
-        used.iter().for_each(|(path, how)| lister.add(path, *how));
+        let all = used.iter().chain(of_decoder.into_iter().flatten());
+        let mut lister = Lister::new(listing, all.clone().map(|it| it.0), began_ns);
+        all.for_each(|(path, how)| lister.add(path, *how));
         for path in self.needed_files() {
             lister.add_needed(&path, used.is_empty());
         }
         system.directories(places).iter().for_each(|it| lister.add_needed(it, false));
+        if has_failed {
+            lister.add_trees();
+        }
 
         results::write_atomically(&run.path().join(Listing::RECORDED), &lister.listing.to_json())
-            .map(|()| None)
+    }
+
+    /// Marks a pack that the run has written to. Returns a caveat if it has read a file that the pack lacks.
+    pub(super) fn inspect_pack(
+        &self,
+        used: &BTreeMap<PathBuf, Use>,
+        began_ns: u64,
+    ) -> Option<String> {
+        let pack = self.built.places.relocation.traced_pack()?;
+        let files = used.keys().filter(|it| it.starts_with(&pack.root));
+        if files.flat_map(|it| it.symlink_metadata()).any(|it| is_changed_since(&it, began_ns)) {
+            let _ = std::fs::write(pack.root.with_file_name(Unpacked::CHANGED), "");
+        }
+        lacking(pack, used)
     }
 
     /// What the harness itself reads or runs.

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Once;
 
+use results::scenario::Mark;
 use results::{PartialSettings, Settings};
 
 use super::{cache, split_version};
@@ -43,11 +44,17 @@ pub fn restore(mut text: String, scenario: &Settings, build: &BTreeMap<String, S
     text
 }
 
-/// Replaces the missing files of a shrunk scenario by their copies.
+/// Replaces the missing files of a shrunk scenario by their copies, unless it tests a fix.
 pub fn fall_back(scenario: &mut PartialSettings) {
     static NOTE: Once = Once::new();
-    let PartialSettings { expect, system, workload, binary, upgrade_to, .. } = scenario;
-    let Some(evidence) = expect.as_ref().and_then(|it| it.evidence.as_ref()) else { return };
+    let PartialSettings { expect, mark, system, workload, binary, upgrade_to, .. } = scenario;
+    let Some(evidence) = expect
+        .as_ref()
+        .filter(|_| *mark != Some(Mark::MustStayFixed))
+        .and_then(|it| it.evidence.as_ref())
+    else {
+        return;
+    };
 
     for value in [system, workload, binary, upgrade_to].into_iter().flatten() {
         let original = split_version(value).0;

@@ -18,7 +18,23 @@ impl System {
         // Make the paths absolute, because each node has its own working directory.
         let patterns = patterns.filter_map(|it| relocation.absolute(&relocation.own(it)));
         let found = patterns.flat_map(|pattern| expand(&pattern.to_string_lossy()));
+
+        // Untraced programs need this host's libraries, so its own installation comes first.
+        let pack = relocation.pack.iter().filter(|it| it.host.is_none());
+        let packed =
+            pack.flat_map(|pack| {
+                let missing = pack
+                    .programs
+                    .keys()
+                    .filter(|name| !search_path().iter().any(|it| it.join(name).exists()));
+                missing.filter_map(|name| {
+                    Some(pack.copy_of(
+                        pack.listing.files.keys().rfind(|it| it.ends_with(name))?.parent()?,
+                    ))
+                })
+            });
         found
+            .chain(packed)
             .filter(|it| it.is_dir() || relocation.packed(it).is_dir())
             .map(|it| relocation.seen(it))
             .collect()

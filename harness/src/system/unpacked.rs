@@ -24,6 +24,8 @@ pub struct Unpacked {
 impl Unpacked {
     /// The file beside `root` that holds the other fields.
     pub const FILE: &str = "unpacked.json";
+    /// A file beside it, which says that a run has written to the root.
+    pub const CHANGED: &str = "changed";
 
     pub fn store() -> PathBuf {
         cache::folder("packs", "1")
@@ -33,9 +35,14 @@ impl Unpacked {
     pub fn of(path: &Path) -> Option<Arc<Unpacked>> {
         let store = Unpacked::store().canonicalize().ok()?;
         let folder = store.join(path.strip_prefix(&store).ok()?.iter().next()?);
+        Unpacked::at(&folder.join("root")).map(Arc::new)
+    }
+
+    pub fn at(root: &Path) -> Option<Unpacked> {
         let read =
-            serde_json::from_slice(&std::fs::read(folder.join(Unpacked::FILE)).ok()?).ok()?;
-        Some(Arc::new(Unpacked { root: folder.join("root"), ..read }))
+            serde_json::from_slice(&std::fs::read(root.with_file_name(Unpacked::FILE)).ok()?)
+                .ok()?;
+        Some(Unpacked { root: root.to_owned(), ..read })
     }
 
     /// The copy of a path of the recording host.

@@ -20,14 +20,15 @@ commands.during = [["{system_dir}/shards", "ask"]]
 /// The schedule depends on everything that this script sees.
 const START: &str = r#"#!/bin/sh
 cd "${0%/*}"
-seen=$(ulimit -s; ulimit -n; umask; uname -r; echo "$0 $LANG"; ls -f data; cat data/* /etc/resolv.conf)
+seen=$(ulimit -s; ulimit -n; umask; uname -r; echo "$0 $LANG"; ls -f data; stat -c %a /whitewater-node/data; cat data/* /etc/resolv.conf)
 sleep "0.0$(echo "$seen" | cksum | cut -c 1-6)"
 exec ./shards
 "#;
 const RUN: &str = "run --system ci/system.toml --seed 1 --out out";
 
 fn project() -> Option<Scene> {
-    let scene = Some(Scene::new("packs")).filter(|it| allows_with(it, "traced-programs", Some("cc")))?;
+    let scene =
+        Some(Scene::new("packs")).filter(|it| allows_with(it, "traced-programs", Some("cc")))?;
     shell(&scene, "mkdir -p ci/data; echo 1 >ci/data/a:b; echo 2 >ci/data/settings");
     scene.file("shards.c", include_str!("../fixtures/shards.c"));
     scene.file("ci/system.toml", SYSTEM);
@@ -38,7 +39,8 @@ fn project() -> Option<Scene> {
 
 /// Runs a shell line with a cache of its own, and checks the last command's exit code and output.
 fn expect(scene: &Scene, line: &str, code: u8, text: &str) -> String {
-    let line = format!("export WHITEWATER_CACHE=$PWD/cache; set +e; {{ {line}; }} 2>&1; echo exit $?");
+    let line =
+        format!("export WHITEWATER_CACHE=$PWD/cache; set +e; {{ {line}; }} 2>&1; echo exit $?");
     let words = Vec::from_iter(shell(scene, &line).split_whitespace()).join(" ");
     assert!(words.ends_with(&format!("exit {code}")) && words.contains(text), "{line}: {words}");
     words
@@ -49,12 +51,15 @@ fn a_replay_restores_the_host_and_names_a_changed_file() {
     let Some(scene) = project() else { return };
     expect(&scene, &format!("ulimit -Ss 6000; LANG=C whitewater {RUN}"), VIOLATION, "CORRUPT");
 
-    let replay = "whitewater replay out/latest --out again --system desk/system.toml --trust-embedded";
+    let replay =
+        "whitewater replay out/latest --out again --system desk/system.toml --trust-embedded";
     let elsewhere = "mv ci desk; ulimit -s 4096; ulimit -n 900; umask 077; LANG=POSIX";
     expect(&scene, &format!("{elsewhere} {replay}"), VIOLATION, "identical");
 
-    let words = expect(&scene, &format!("echo 3 >desk/data/settings; {replay}"), VIOLATION, "have changed");
-    let order = ["diverged", "data/settings", "--variants", "violation"].map(|it| words.find(it).unwrap());
+    let words =
+        expect(&scene, &format!("echo 3 >desk/data/settings; {replay}"), VIOLATION, "have changed");
+    let order =
+        ["diverged", "data/settings", "--variants", "violation"].map(|it| words.find(it).unwrap());
     assert!(order.is_sorted(), "{words}");
 }
 
@@ -64,16 +69,28 @@ fn a_pack_replays_alone_and_shrinks_to_a_test_of_the_current_build() {
     let Some(scene) = project() else { return };
     scene.whitewater(RUN).expect(VIOLATION);
     expect(&scene, "whitewater export out/latest --format pack >bug", VALID, "data/settings");
-    expect(&scene, "mv ci gone; whitewater export out/latest --format pack --out no", USAGE, "is missing");
+    expect(
+        &scene,
+        "mv ci gone; whitewater export out/latest --format pack --out no",
+        USAGE,
+        "is missing",
+    );
 
     expect(&scene, "whitewater replay bug", USAGE, "with your rights");
     expect(&scene, "whitewater replay bug --trust-embedded", VIOLATION, "identical");
     expect(&scene, "head -c -9 bug >cut; whitewater replay cut --trust-embedded", USAGE, "damaged");
-    expect(&scene, "whitewater shrink bug --trust-embedded --mark must-stay-fixed --out tests/a.toml", VALID, "a.toml");
+    expect(&scene, "whitewater shrink bug --trust-embedded --out tests/a.toml", VALID, "a.toml");
 
     let test = "whitewater run --regressions tests";
-    expect(&scene, test, VIOLATION, "tests the recorded copy");
-    expect(&scene, &format!("mv gone ci; cc -o ci/shards shards.c -DFIXED; {test}"), VALID, "stays fixed");
+    expect(&scene, test, VALID, "tests the recorded copy");
+    shell(&scene, "sed -i s/must-fail/must-stay-fixed/ tests/a.toml");
+    expect(&scene, test, USAGE, "ci/system.toml");
+    expect(
+        &scene,
+        &format!("mv gone ci; cc -o ci/shards shards.c -DFIXED; {test}"),
+        VALID,
+        "stays fixed",
+    );
 }
 
 #[test]

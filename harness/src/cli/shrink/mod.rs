@@ -90,7 +90,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let mut prepared = Terminal.prepare(target.scenario.clone())?;
     if let Some((_, manifest, _)) = &target.run {
         prepared = prepared.with_draws_of(manifest);
-        restore_host(manifest, &mut prepared, &overrides, &Terminal)?;
+        restore_host(manifest, &mut prepared, system, &overrides, &Terminal)?;
     }
 
     // Create the directory before the search, so that a failure to create it cannot lose the

@@ -13,6 +13,7 @@ use super::{FILE_BYTES_MAX, SECRET, digest, is_in_secret_directory, is_secret};
 use crate::manifest::{Entry, Listing};
 use crate::system::image::children;
 
+const TREE_BYTES_MAX: u64 = 2 << 30;
 const PREFIXES: [&str; 8] =
     ["/usr", "/lib", "/lib64", "/bin", "/sbin", "/opt", "/nix/store", "/snap"];
 const PACKAGE_DIRECTORIES: [&str; 4] = ["site-packages", "dist-packages", "node_modules", "gems"];
@@ -21,14 +22,16 @@ const PARTS: [&str; 8] =
     ["bin", "lib", "lib64", "libexec", "libs", "conf", "release", "pyvenv.cfg"];
 const CODE: [&str; 12] =
     ["py", "pyc", "js", "rb", "pm", "sh", "go", "lua", "jar", "class", "beam", "dll"];
-/// What libc reads. Despite its name, the first holds no password.
-const PUBLIC: [&str; 6] = [
+/// What libc and version managers read. Despite its name, the first holds no password.
+const PUBLIC: [&str; 8] = [
     "etc/passwd",
     "etc/group",
     "etc/ld.so.cache",
     "etc/services",
     "etc/protocols",
     "etc/os-release",
+    ".python-version",
+    ".tool-versions",
 ];
 
 /// The files in `/etc` that belong to Debian packages.
@@ -57,8 +60,15 @@ impl Lister {
     ) -> Lister {
         let homes = paths.clone().filter_map(|it| it.parent().filter(|it| it.ends_with("bin")));
         let parts = homes.flat_map(|bin| PARTS.map(|it| bin.with_file_name(it)));
-        let prefixes =
-            parts.chain(PREFIXES.map(PathBuf::from)).chain(listing.cache.canonicalize()).collect();
+        // A version manager, such as pyenv, reads its own files before it runs a program.
+        let managers = paths.clone().filter_map(|it| {
+            Some(it.parent().filter(|it| it.ends_with("shims"))?.parent()?.into())
+        });
+        let prefixes = parts
+            .chain(managers)
+            .chain(PREFIXES.map(PathBuf::from))
+            .chain(listing.cache.canonicalize())
+            .collect();
 
         let links = paths.filter(|it| it.is_symlink() && is_secret(it));
         Lister {
@@ -89,15 +99,19 @@ impl Lister {
         self.insert(path.clone(), if path.is_dir() { Use::Status } else { Use::Content });
     }
 
-    /// Adds everything in [`Listing::trees`].
+    /// Adds everything in [`Listing::trees`], up to [`TREE_BYTES_MAX`].
     pub fn add_trees(&mut self) {
-        while let Some(tree) = self.listing.trees.pop_first() {
+        let mut bytes = 0;
+        while bytes < TREE_BYTES_MAX
+            && let Some(tree) = self.listing.trees.pop_first()
+        {
             for path in
                 children(&tree).unwrap_or_default().into_iter().filter(|it| !it.ends_with(".git"))
             {
                 let is_tree =
                     path.is_dir() && !path.is_symlink() && !path.join("latest").is_symlink();
                 self.listing.trees.extend(is_tree.then(|| path.clone()));
+                bytes += path.symlink_metadata().map_or(0, |it| it.len().max(4096));
                 self.insert(path, Use::Content);
             }
         }
@@ -128,16 +142,15 @@ impl Lister {
     }
 
     fn regular(&self, path: &Path, file: &Metadata, used: Use) -> Option<Entry> {
-        let is_new =
-            (file.ctime() * 1_000_000_000 + file.ctime_nsec()).cast_unsigned() > self.began_ns;
+        let is_new = is_changed_since(file, self.began_ns);
         let digest = match used {
             Use::Status if is_new => return None,
             Use::Status => None,
             Use::Content if self.may_be_secret(path, file) => {
                 return Some(Entry::Omitted(SECRET.into()));
             }
-            // The harness extracts its own files into the cache when it needs them.
-            Use::Content if is_new && !path.starts_with(&self.listing.cache) => {
+            // The harness extracts its own files when it needs them, and a decoder may cache bytecode.
+            Use::Content if is_new && !path.starts_with(&self.listing.cache) && !is_code(path) => {
                 return Some(Entry::Omitted("changed after the run began".into()));
             }
             Use::Content => Some(digest(path)?),
@@ -181,18 +194,28 @@ impl Lister {
             self.installation(path),
             self.project(path).filter(|it| !it.starts_with(&self.listing.cache)),
         ];
-        if home[0] > home[1] && is_code(path) || is_public(path) || is_elf(path) {
+        if home[0] > home[1] && is_code(path)
+            || is_public(path) && file.mode() & 0o004 != 0
+            || is_elf(path)
+        {
             return false;
         }
 
         let base = home[0].max(home[1]);
         // Under a strict umask, every file of a project is private.
         let is_restricted = file.mode() & 0o004 == 0 && (base.is_none() || self.umask & 0o004 == 0);
-        let is_private = is_restricted
-            || is_in_secret_directory(path, base.unwrap_or(&self.listing.directory))
-                && !is_code(path);
-        is_private && file.mode() & 0o100 == 0 || self.hinted.contains(path) || looks_secret(path)
+        let is_script = file.mode() & 0o100 != 0 && head(path, 2) == b"#!";
+        // Maven and Gradle keep libraries in hidden directories.
+        let is_hidden = is_in_secret_directory(path, base.unwrap_or(&self.listing.directory))
+            && path.extension().is_none_or(|it| it != "jar");
+        (is_restricted || is_hidden) && !is_script
+            || self.hinted.contains(path)
+            || looks_secret(path)
     }
+}
+
+pub fn is_changed_since(file: &Metadata, unix_ns: u64) -> bool {
+    (file.ctime() * 1_000_000_000 + file.ctime_nsec()).cast_unsigned() > unix_ns
 }
 
 /// Whether a file's name suggests a secret, or it holds a private key.

@@ -65,16 +65,21 @@ pub fn locate(
 pub fn restore_host(
     manifest: &Manifest,
     prepared: &mut Prepared,
+    system: Option<&str>,
     overrides: &Overrides,
     frontend: &dyn Frontend,
 ) -> Result<(), UsageError> {
-    if prepared.is_packed() {
+    if prepared.is_packed() && manifest.internal.host.is_some() {
         return Ok(());
     }
     if let Some(host) = &manifest.internal.host {
         // Another build may need the user's paths and variables.
-        let names =
-            prepared.restore(host, overrides.trust_embedded && prepared.has_build_of(manifest));
+        let is_same = overrides.trust_embedded && prepared.has_build_of(manifest);
+        let names = prepared.restore(
+            host,
+            is_same,
+            is_same && system.is_none() && overrides.binary.is_none(),
+        );
         if !names.is_empty() {
             frontend.note(&format!(
                 "programs get the recorded {}; --env overrides that",
@@ -108,7 +113,10 @@ fn compare_programs(
             .note(&format!("the system now runs {now:?}, not {then:?}: the replay may diverge"));
     }
     for (name, now) in programs {
-        match (recorded.programs.get(name), now) {
+        let mut files = recorded.bundles.iter().flat_map(|it| &it.files);
+        let named =
+            files.find(|it| now.is_none() && it.executable && Path::new(&it.path).ends_with(name));
+        match (recorded.programs.get(name).or(named.map(|it| &it.digest)), now) {
             (Some(Some(_)), None) => {
                 return Err(usage(format!(
                     "program {name} is missing: restore it, or replay a pack of the run"

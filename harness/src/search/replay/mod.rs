@@ -65,7 +65,7 @@ impl Replay {
             frontend.note("the run's digest has a newer format, and is ignored");
             manifest.digest.clear();
         }
-        restore_host(&manifest, &mut prepared, overrides, frontend)?;
+        restore_host(&manifest, &mut prepared, system, overrides, frontend)?;
         let changes = changes(&manifest, prepared.backend().is_deterministic());
         changes.into_iter().chain(filled_in(&recorded)).for_each(|note| frontend.note(&note));
         Ok(Replay { recorded, manifest, scenario, prepared })

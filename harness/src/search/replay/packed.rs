@@ -6,7 +6,7 @@ use anyhow::anyhow;
 use results::scenario::Overrides;
 use results::{RunDir, Settings};
 
-use crate::manifest::{Listing, Manifest};
+use crate::manifest::{Entry, Listing, Manifest};
 use crate::pack;
 use crate::run::{UsageError, inputs};
 use crate::search::frontend::{Frontend, usage};
@@ -31,11 +31,22 @@ pub fn scenario(
 ) -> anyhow::Result<Option<Settings>> {
     let Some(contents) = pack::contents_of(run.path()) else { return Ok(None) };
     let listing = Listing::read(&run.path().join(Listing::PACKED)).map_err(|it| anyhow!(it))?;
-    let is_partial = listing.omitted().next().is_some() || manifest.internal.host.is_none();
-    if is_partial
-        && listing.files.iter().all(|(path, it)| {
-            it.digest().is_none_or(|it| inputs::digest(path).as_deref() == Some(it))
-        })
+    let differs = |(path, entry): &(&PathBuf, &Entry)| {
+        entry.digest().is_some_and(|it| inputs::digest(path).as_deref() != Some(it))
+    };
+    let differing = Vec::from_iter(listing.files.iter().filter(differs).map(|it| it.0.clone()));
+
+    // A container cannot take an omitted file from this host, and an untraced program may use unlisted ones.
+    let has_images = manifest
+        .internal
+        .inputs
+        .iter()
+        .flat_map(|it| it.programs.keys())
+        .any(|it| it.starts_with("image "));
+    let is_partial =
+        has_images && listing.omitted().next().is_some() || manifest.internal.host.is_none();
+    if listing.files.is_empty()
+        || is_partial && differing.is_empty() && std::env::current_dir()? == listing.directory
     {
         return Ok(None);
     }
@@ -44,6 +55,14 @@ pub fn scenario(
     frontend.note(
         "running the packed programs with your rights; --system or --binary selects your own build",
     );
+    if manifest.internal.host.is_none() {
+        frontend.note("the run was not traced, so it uses this host's libraries, and the programs in its PATH");
+    }
+    if let Some(path) =
+        differing.iter().find(|it| it.starts_with(&pack.listing.directory) && it.exists())
+    {
+        frontend.note(&format!("your {path:?} differs from the packed file, and is not tested"));
+    }
     for (path, why) in pack.listing.omitted().filter(|it| !pack.copy_of(it.0).exists()) {
         let remedy = if path.exists() {
             "programs see this host's".into()

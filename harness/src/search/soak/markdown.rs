@@ -15,6 +15,7 @@ use super::log::{FaultTally, ShrinkResult};
 use super::summary::{GroupSummary, KnownSummary, State, Summary};
 use crate::host::shell::quoted;
 use crate::judge::unchecked_text;
+use crate::manifest::Listing;
 use crate::search::markdown::{code, escaped};
 use crate::words::successes;
 
@@ -485,6 +486,15 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     if let Some(kept) = packed {
         let command = format!("whitewater replay {} --trust-embedded", shell_path(folder, kept));
         let _ = writeln!(out, "- replay it with the packed programs: {}", code(&command));
+        let listing = Listing::read(&folder.join(kept).join(Listing::PACKED)).unwrap_or_default();
+        for (path, why) in listing.omitted().take(10) {
+            let _ = writeln!(
+                out,
+                "  - omitted: {}, which {}",
+                code(&results::shown(path)),
+                escaped(why)
+            );
+        }
     }
     if let Some(command) = summary.command(first, folder).filter(|_| summary.is_searched) {
         let _ = writeln!(out, "- repeat it: {}", code(&command));

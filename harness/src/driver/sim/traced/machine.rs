@@ -118,8 +118,8 @@ pub struct Traced {
     /// One per node while a trace trigger is armed, else empty.
     tails: Vec<Tail>,
     pub(super) machine: Machine,
-    /// Holds each host's `/tmp`. It is dropped after the machine.
-    _roots: Scratch,
+    /// Each host's `/tmp`, and the run's umask. They are dropped after the machine.
+    _guards: (Scratch, Option<super::view::Umask>),
     pub(super) command_connections: BTreeMap<ConnectionId, CommandConnection>,
     /// Absent for stdio nodes.
     pub(super) client: Option<ClientProgram>,
@@ -192,7 +192,7 @@ impl Traced {
         machine.keep_roots_in(roots.path().to_owned());
 
         machine.begin_at(launcher.begins_ns);
-        super::view::show(&mut machine, launcher).map_err(DriveError::Scratch)?;
+        let umask = super::view::show(&mut machine, launcher).map_err(DriveError::Scratch)?;
         machine
             .set_hosts_file(&launcher.system.hosts_file(&launcher.nodes))
             .map_err(DriveError::Scratch)?;
@@ -252,7 +252,7 @@ impl Traced {
             nodes: launcher.nodes.iter().map(node).collect(),
             inspected: None,
             machine,
-            _roots: roots,
+            _guards: (roots, umask),
             client,
             stdio,
             router: Router::new(links),

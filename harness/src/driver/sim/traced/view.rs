@@ -1,8 +1,11 @@
 //! Sets what traced programs see of the host, and records what they have used.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
+use nix::sched::{CloneFlags, unshare};
+use nix::sys::stat::{Mode, umask};
 use tracer::Machine;
 use tracer::computer::Use;
 
@@ -10,7 +13,16 @@ use super::machine::Traced;
 use crate::driver::{Launcher, Surroundings};
 use crate::system::rebased;
 
-pub(super) fn show(machine: &mut Machine, launcher: &Launcher) -> std::io::Result<()> {
+/// Restores this thread's umask when it is dropped.
+pub(super) struct Umask(Mode);
+
+impl Drop for Umask {
+    fn drop(&mut self) {
+        umask(self.0);
+    }
+}
+
+pub(super) fn show(machine: &mut Machine, launcher: &Launcher) -> std::io::Result<Option<Umask>> {
     if !launcher.quirks.host_paths {
         machine.align_stacks();
     }
@@ -20,8 +32,21 @@ pub(super) fn show(machine: &mut Machine, launcher: &Launcher) -> std::io::Resul
 
     let Surroundings { host, relocation } = &launcher.surroundings;
     let Some(host) = host.as_ref().filter(|_| !launcher.quirks.host_settings) else {
-        return Ok(());
+        return Ok(None);
     };
+
+    // Programs see the modes of what the harness creates for them. The directories above keep the
+    // user's own umask.
+    let mask = host.computer.umask & 0o077 | 0o002;
+    let guard =
+        unshare(CloneFlags::CLONE_FS).ok().map(|()| Umask(umask(Mode::from_bits_truncate(mask))));
+    for node in &launcher.nodes {
+        let _ = std::fs::set_permissions(
+            launcher.run_dir.node_dir(node),
+            PermissionsExt::from_mode(0o777 & !mask),
+        );
+    }
+
     let mounts = match relocation.traced_pack() {
         // This host supplies what the pack omits, such as a key.
         Some(pack) => pack
@@ -36,7 +61,8 @@ pub(super) fn show(machine: &mut Machine, launcher: &Launcher) -> std::io::Resul
         host.computer.clone(),
         relocation.traced_pack().map(|it| it.root.clone()),
         mounts,
-    )
+    )?;
+    Ok(guard)
 }
 
 impl Traced {
