@@ -130,9 +130,9 @@ fn an_empty_field_is_no_edit_and_a_damaged_side_file_is_named() {
             ),
         );
         let damaged = format!("{} is damaged", file.rsplit('/').next().unwrap());
-        assert!(scene.whitewater("check copy").expect(VIOLATION).words().contains(&damaged));
+        assert!(scene.whitewater("check -v copy").expect(VIOLATION).words().contains(&damaged));
     }
-    assert!(!scene.whitewater("check found/latest").words().contains("damaged"));
+    assert!(!scene.whitewater("check -v found/latest").words().contains("damaged"));
 
     scene
         .whitewater("run --mode lockstep --nodes 3 --faults kill --seed 1 --out old")

@@ -21,7 +21,8 @@ commands.during = [["{system_dir}/shards", "ask"]]
 const START: &str = r#"#!/bin/sh
 cd "${0%/*}"
 seen=$(ulimit -s; ulimit -n; umask; uname -r; echo "$0 $LANG"; ls -f data; stat -c %a /whitewater-node/data; cat data/* /etc/resolv.conf)
-sleep "0.0$(echo "$seen" | cksum | cut -c 1-6)"
+sum=$(echo "$seen" | cksum | cut -d ' ' -f 1)
+for modulus in 97 101 103; do dd if=/dev/zero of=/dev/null bs=1 count=$((sum % modulus)) status=none; done
 exec ./shards
 "#;
 const RUN: &str = "run --system ci/system.toml --seed 1 --out out";

@@ -629,7 +629,10 @@ impl Traced {
 
         self.sim.stats.steps = self.machine.calls();
         let writes_traces = self.sim.launcher.trace;
-        Driven { used: self.record_view(), ..self.sim.finish(writes_traces) }
+        Driven {
+            used: super::view::record(&self.machine, &mut self.sim),
+            ..self.sim.finish(writes_traces)
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use nix::sys::stat::{Mode, umask};
 use tracer::Machine;
 use tracer::computer::Use;
 
-use super::machine::Traced;
+use crate::driver::sim::state::Sim;
 use crate::driver::{Launcher, Surroundings};
 use crate::system::rebased;
 
@@ -65,26 +65,22 @@ pub(super) fn show(machine: &mut Machine, launcher: &Launcher) -> std::io::Resul
     Ok(guard)
 }
 
-impl Traced {
-    /// Records what programs have read of `/proc`, and returns the files that they have used.
-    pub(super) fn record_view(&mut self) -> BTreeMap<PathBuf, Use> {
-        let mut used = BTreeMap::new();
-        let Some((computer, files)) = self.machine.seen_computer() else { return used };
-        self.sim.records.write(|recorder| {
-            recorder.update(|it| {
-                it.internal.host.iter_mut().for_each(|it| it.computer.clone_from(computer))
-            })
-        });
+/// Records what programs have read of `/proc`, and returns the files that they have used.
+pub(super) fn record<T>(machine: &Machine, sim: &mut Sim<T>) -> BTreeMap<PathBuf, Use> {
+    let mut used = BTreeMap::new();
+    let Some((computer, files)) = machine.seen_computer() else { return used };
+    sim.records.write(|recorder| {
+        recorder.update(|it| {
+            it.internal.host.iter_mut().for_each(|it| it.computer.clone_from(computer))
+        })
+    });
 
-        let volumes = self.sim.launcher.volume_sources();
-        for (path, how) in files {
-            let path = rebased(path, volumes.iter().map(|it| (&it.0, &it.1)));
-            if !path.starts_with(self.sim.scratch.path())
-                && !path.starts_with(self.sim.launcher.run_dir.path())
-            {
-                used.entry(path).and_modify(|it| *it = *how.max(it)).or_insert(*how);
-            }
+    let volumes = sim.launcher.volume_sources();
+    for (path, how) in files {
+        let path = rebased(path, volumes.iter().map(|it| (&it.0, &it.1)));
+        if !path.starts_with(sim.scratch.path()) && !path.starts_with(sim.launcher.run_dir.path()) {
+            used.entry(path).and_modify(|it| *it = *how.max(it)).or_insert(*how);
         }
-        used
     }
+    used
 }
