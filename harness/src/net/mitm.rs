@@ -72,7 +72,7 @@ impl Mitm {
         evidence.messages_decrypted += 1;
         evidence.plaintext.get_or_insert_with(|| {
             let text = format!("{link} {}", String::from_utf8_lossy(&plain));
-            text.chars().take(PLAINTEXT_CHARS_MAX).collect::<String>().into()
+            text.chars().take(PLAINTEXT_CHARS_MAX).collect()
         });
         let to = *self.keys.get(&link.to)?;
         let plain = Payload { msg: &plain, aad };
