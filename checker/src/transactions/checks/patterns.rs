@@ -178,12 +178,15 @@ impl Search<'_> {
     }
 
     /// The automaton's next state, or `None` if the pattern rejects the edge. For `Update`, the
-    /// state is whether a read-only transaction was visited. For `Prefix`, it is whether the last
-    /// edge was a read dependency.
+    /// state is whether a read-only transaction was visited. For `Prefix` and `Conflict`, it is
+    /// whether the last edge was a read dependency.
     fn transition(&self, state: bool, edge: Edge) -> Option<bool> {
         match self.pattern {
             Pattern::Single | Pattern::Monotonic => (edge.kind != Kind::Rw).then_some(false),
-            Pattern::Conflict => (edge.kind == Kind::Ww).then_some(false),
+            Pattern::Conflict => {
+                let may_close = edge.kind == Kind::Wr && self.matches == Matches::Possible;
+                (!state && (edge.kind == Kind::Ww || may_close)).then_some(may_close)
+            }
             Pattern::Prefix => (edge.kind != Kind::Rw || state).then_some(edge.kind == Kind::Wr),
             Pattern::Update => {
                 let record = self.versions.record();
@@ -199,6 +202,11 @@ impl Search<'_> {
         match self.pattern {
             Pattern::Single | Pattern::Update => true,
             Pattern::Prefix => last.kind == Kind::Wr,
+            // The same version order must also be free of fractured reads.
+            Pattern::Conflict if last.kind == Kind::Wr => {
+                let missed = self.steps(Edge { to: last.from, ..first });
+                self.steps(first).iter().any(|it| missed.contains(it))
+            }
             Pattern::Conflict => {
                 self.matches == Matches::Possible
                     || record.keys_written(first.from).any(|key| record.writes(first.to, key))

@@ -101,6 +101,31 @@ fn levels_with_atomic_visibility_agree_with_their_axioms() {
 }
 
 #[test]
+fn update_atomic_needs_one_version_order_for_both_of_its_axioms() {
+    use Step::{Append, Read};
+    let steps = [
+        vec![Append(1, 4), Append(0, 5)],
+        vec![Append(0, 1), Read(1, vec![]), Read(0, vec![1])],
+        vec![Read(0, vec![1]), Append(0, 7)],
+        vec![Append(0, 8), Read(1, vec![4]), Append(0, 10)],
+        vec![Read(0, vec![7]), Read(1, vec![4])],
+    ];
+    let history = Vec::from_iter((0..).zip(steps).map(|(at, steps)| Transaction {
+        process: at as i64,
+        kind: EventKind::Ok,
+        steps,
+        began: 2 * at,
+        ended: 2 * at + 1,
+    }));
+
+    assert!(!explains(&history, Isolation::UpdateAtomic, &[]));
+    assert_ne!(
+        super::oracle::judge(Keys::Registers, &history, Isolation::UpdateAtomic).holds,
+        Some(true)
+    );
+}
+
+#[test]
 fn verdicts_and_names_respect_the_hierarchy() {
     for keys in [Keys::Lists, Keys::Registers] {
         for history in stale_histories(keys) {
