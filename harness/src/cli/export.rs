@@ -99,6 +99,11 @@ fn write_pack(run: &RunDir, manifest: &Manifest, out: Option<&Path>) -> Result<(
     for (path, why) in listing.omitted() {
         output::print_note(&format!("omitted {path:?}, which {}", why.escape_debug()));
     }
+    if manifest.internal.host.is_none() && count > 0 {
+        output::print_note(
+            "the run was not traced, so a replay also needs its interpreters and shared libraries",
+        );
+    }
     for name in manifest.scenario.env.keys().filter(|it| crate::manifest::suggests_secret(it)) {
         output::print_note(&format!("the run's records hold the value of --env {name:?}"));
     }

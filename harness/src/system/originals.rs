@@ -56,6 +56,11 @@ pub fn fall_back(scenario: &mut PartialSettings) {
         return;
     };
 
+    // In the user's repository, a missing build is an error.
+    if system.as_ref().is_some_and(|it| Path::new(split_version(it).0).is_file()) {
+        return;
+    }
+
     for value in [system, workload, binary, upgrade_to].into_iter().flatten() {
         let original = split_version(value).0;
         if !Path::new(original).exists()

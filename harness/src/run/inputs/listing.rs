@@ -84,6 +84,13 @@ impl Lister {
     /// belong to an image.
     pub fn add(&mut self, path: &Path, used: Use) {
         let found = match path.parent().zip(path.file_name()) {
+            // Most paths come after their directory, which is resolved already.
+            Some((parent, _))
+                if self.listing.files.get(parent) == Some(&Entry::Directory)
+                    && !path.is_symlink() =>
+            {
+                Some(path.to_owned())
+            }
             Some((parent, name)) if used == Use::Status => {
                 self.resolve(parent).map(|it| it.join(name))
             }

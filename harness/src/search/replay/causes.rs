@@ -30,6 +30,13 @@ pub fn causes(recorded: &RunDir, replayed: &RunDir) -> Vec<String> {
 
     let mut all = Vec::from_iter(sentence("these files have changed", changed));
     all.extend(sentence("the recorded run read files that are missing here", missing));
+    let [before, after] =
+        [&then, &now].map(|it| it.internal.inputs.clone().unwrap_or_default().programs);
+    let variables = before
+        .iter()
+        .filter(|it| after.get(it.0) != Some(it.1))
+        .filter_map(|it| it.0.strip_prefix("variable "));
+    all.extend(sentence("the environment has other values for", variables));
     all.extend(hosts.into_iter().flat_map(settings));
     all.extend(sentence("these files were neither compared nor copied", omitted.map(|it| it.0)));
     if then.binaries.get("whitewater") != now.binaries.get("whitewater") {

@@ -64,7 +64,11 @@ pub fn scenario(
         frontend.note(&format!("your {path:?} differs from the packed file, and is not tested"));
     }
     for (path, why) in pack.listing.omitted().filter(|it| !pack.copy_of(it.0).exists()) {
-        let remedy = if path.exists() {
+        let variables =
+            Vec::from_iter(pack.programs.keys().filter_map(|it| it.strip_prefix("variable ")));
+        let remedy = if path.ends_with(".env") && !variables.is_empty() {
+            format!("export its values of {variables:?}, or the replay tests another configuration")
+        } else if path.exists() && !has_images {
             "programs see this host's".into()
         } else {
             format!("supply it as {:?}", pack.copy_of(path))
