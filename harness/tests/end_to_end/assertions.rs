@@ -48,7 +48,11 @@ fn a_failed_assertion_of_an_own_binary_is_replayed_and_shrunk() {
     assert_eq!(found["evidence"]["failures"][0]["details"], json!({ "term": 3 }));
     scene.whitewater("replay out/latest --out again").expect(VIOLATION);
     let fixed = scene.whitewater("replay out/latest --out again --env SAFE=true").expect(UNKNOWN);
-    assert!(fixed.stdout.starts_with("valid") && fixed.stdout.contains("diverged"), "{fixed}");
+    assert!(
+        fixed.words().starts_with("replay diverged") && fixed.stdout.contains("\nvalid"),
+        "{fixed}"
+    );
+    assert!(fixed.words().contains("--env changes: \"SAFE\""), "{fixed}");
     scene.whitewater("shrink out/latest --out small.toml --env MORE={id}").expect(VALID);
     let small = std::fs::read_to_string(scene.path("small.toml")).unwrap();
     assert!(small.contains("[env]\nMORE = \"{id}\"\nSAFE = \"false\""), "{small}");

@@ -219,12 +219,15 @@ fn check(case: &Case, moments: &Json) -> Result<(), String> {
         String::new()
     };
     let system = scene.file("probe.toml", system_file(case.backend) + &env);
-    let faults = case.faults.concat();
+    // The guardian sets one clock at a time, so dozens of faults need longer on a busy machine.
+    let is_crowded = case.faults.len() > 1 && !case.backend.is_deterministic();
+    let faults = case.faults.concat().replace("700ms", if is_crowded { "4s" } else { "700ms" });
     let target = if faults.contains("'upgrade-") { "upgrade_to = '2'\n" } else { "" };
     let scenario = scene.file("scenario.toml", format!("{target}{faults}"));
     let is_real_time = !case.backend.is_deterministic();
     // On a busy machine, nodes need longer to restart and to reach their triggers.
-    let limits = if is_real_time { "--time-limit 2s --recovery-limit 1m" } else { "" };
+    let limits = format!("--time-limit {}s --recovery-limit 1m", if is_crowded { 6 } else { 2 });
+    let limits = if is_real_time { &limits } else { "" };
     let done =
         scene.whitewater(&format!("run {scenario} --system {system} {limits} --seed 1 --out out"));
     let is_refused = done.code == Some(USAGE.into());

@@ -17,13 +17,11 @@ alarms = ["CORRUPT "]
 commands.during = [["{system_dir}/shards", "ask"]]
 "#;
 
-/// The schedule depends on everything that this script sees.
+/// The time of each answer depends on everything that this script sees.
 const START: &str = r#"#!/bin/sh
 cd "${0%/*}"
 seen=$(ulimit -s; ulimit -n; umask; uname -r; echo "$0 $LANG"; ls -f data; stat -c %a /whitewater-node/data; cat data/* /etc/resolv.conf)
-sum=$(echo "$seen" | cksum | cut -d ' ' -f 1)
-for modulus in 97 101 103; do dd if=/dev/zero of=/dev/null bs=1 count=$((sum % modulus)) status=none; done
-exec ./shards
+DELAY_US=$(echo "$seen" | cksum | cut -c 1-5) exec ./shards
 "#;
 const RUN: &str = "run --system ci/system.toml --seed 1 --out out";
 

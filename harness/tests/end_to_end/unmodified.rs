@@ -220,6 +220,7 @@ fn sigint_to_the_process_group_stops_parallel_runs_cleanly() {
 fn a_process_whose_tracer_has_exited_does_not_wait_for_it() {
     let scene = Scene::new("unmodified-orphan");
     // The tracer's pid is given as 1, which is never the parent here.
-    let orphan = scene.whitewater("__traced 1 1000 - 10.77.0.1 n1 /dev/null /dev/null / -- true");
+    let orphan =
+        scene.whitewater("__traced 1 1000 - / - 10.77.0.1 n1 /dev/null /dev/null / -- true");
     assert_eq!(orphan.code, Some(126), "{orphan}");
 }

@@ -28,7 +28,13 @@ pub fn causes(recorded: &RunDir, replayed: &RunDir) -> Vec<String> {
     let omitted =
         pack.as_ref().map(|it| &it.listing).or(old.as_ref()).into_iter().flat_map(Listing::omitted);
 
-    let mut all = Vec::from_iter(sentence("these files have changed", changed));
+    let overridden = now.scenario.env.iter().filter(|it| then.scenario.env.get(it.0) != Some(it.1));
+    let mut all = Vec::from_iter(sentence("--env changes", overridden.map(|it| it.0)));
+    if then.binaries.get("node") != now.binaries.get("node") && pack.is_none() && changed.is_empty()
+    {
+        all.push("the nodes run another binary".to_owned());
+    }
+    all.extend(sentence("these files have changed", changed));
     all.extend(sentence("the recorded run read files that are missing here", missing));
     let [before, after] =
         [&then, &now].map(|it| it.internal.inputs.clone().unwrap_or_default().programs);
