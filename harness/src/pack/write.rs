@@ -156,7 +156,7 @@ fn copy(listing: &Listing, contents: &Path, staging: &Path, room: u64) -> Result
     Ok(bytes)
 }
 
-/// A soak may be somebody else's, and its copy a link to a file of the user.
+/// A soak directory is untrusted input: a copy may be a symlink to one of the user's files.
 fn verify(copy: &Path, digest: &str) -> Result<()> {
     ensure!(copy.symlink_metadata()?.is_file(), "it is no regular file");
     let found =
