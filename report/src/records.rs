@@ -48,6 +48,6 @@ pub fn log_tail(run: &RunDir, node: &protocol::NodeId) -> io::Result<String> {
     let mut bytes = Vec::new();
     file.take(LOG_BYTES).read_to_end(&mut bytes)?;
     let text = String::from_utf8_lossy(&bytes);
-    let lines: Vec<&str> = text.lines().collect();
+    let lines = Vec::from_iter(text.lines().filter(|it| !protocol::state::StateLine::is_in(it)));
     Ok(lines[lines.len().saturating_sub(LOG_LINES)..].join("\n"))
 }

@@ -61,9 +61,13 @@ pub struct Observed {
     /// starts a new cluster, and an incarnation has traces only for the groups of its own cluster.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub absent: BTreeSet<(Option<usize>, NodeId, u32)>,
+    /// The events were derived from state lines.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub from_states: bool,
     /// The log patterns in use.
     pub patterns: Vec<PatternMatches>,
-    /// Why observation stopped. The traces are then prefixes, all cut at the same record.
+    /// Why observation stopped; the traces are then prefixes, all cut at the same record. Or the
+    /// first defect of the state lines.
     pub failure: Option<String>,
 }
 
@@ -81,7 +85,8 @@ impl Observed {
     pub fn read(run: &RunDir, manifest: &impl AsRunManifest) -> Result<Option<Observed>, Error> {
         let manifest = &*manifest.as_run_manifest();
         let read = || json_file::read(&run.observers(), "observers", FORMAT);
-        manifest.observed.then(read).transpose()
+        // The manifest of Maelstrom nodes learns of their state lines only at the end of the run.
+        (manifest.observed || run.observers().exists()).then(read).transpose()
     }
 
     /// Replaces the file atomically.

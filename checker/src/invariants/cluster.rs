@@ -5,7 +5,7 @@
 
 mod replay;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use protocol::NodeId;
 use protocol::trace::{Apply, ChainHash, TraceKind};
@@ -42,8 +42,8 @@ pub(super) struct Cluster {
     emitted_by: Vec<Emitted>,
     /// Errors of log replay.
     pub contradictions: Gaps,
-    /// The terms that had a leader.
-    led: BTreeSet<u64>,
+    /// A leader of each term that had one.
+    led: BTreeMap<u64, NodeIndex>,
     /// The first few events that lack a chain hash, with the entry's index and term.
     without_hash: Vec<(Place, u64, u64)>,
     /// The nodes whose log replay failed, as a bit set.
@@ -150,7 +150,7 @@ impl Cluster {
     /// count: some systems do not pass no-ops and configuration changes to the state machine.
     pub fn lags_behind(&self, node: NodeIndex, idx: u64) -> Option<u64> {
         let state = self.nodes.get(node)?;
-        let applied = state.applied.filter(|applied| *applied < idx)?;
+        let applied = state.applied.filter(|it| *it < idx && !self.supply.from_states)?;
         let log = self.log(node).filter(|_| self.emitted_by(node).append)?;
         let may_be_skipped = |idx: u64| {
             let entry = log.at(idx).and_then(|entry| self.table.get(entry));
@@ -163,13 +163,19 @@ impl Cluster {
 
     /// Whether a node led this term.
     pub fn is_led(&self, term: u64) -> bool {
-        self.led.contains(&term)
+        self.led.contains_key(&term)
+    }
+
+    /// Whether a printed vote for this candidate may never have been granted. Some libraries store
+    /// the winner of a term as their vote once they hear from it.
+    pub fn may_be_adopted(&self, term: u64, candidate: NodeIndex) -> bool {
+        self.supply.from_states && self.led.get(&term) == Some(&candidate)
     }
 
     /// Completes the analyses that need all traces.
     pub fn finish(&mut self) {
         let led = &self.led;
-        self.configs.forget_bootstrap(|term| led.contains(&term));
+        self.configs.forget_bootstrap(|term| led.contains_key(&term));
         for (place, idx, term) in std::mem::take(&mut self.without_hash) {
             let at = describe_place(place, &self.names);
             let mut others = self.table.at(idx).filter(|(_, entry)| entry.term == term);

@@ -35,6 +35,8 @@ pub(super) struct CommitSafety {
     /// For partial traces: each term's highest commit that appears to break the rule. It is not a
     /// violation if the leader inherited that commit index from an earlier term.
     suspects: BTreeMap<u64, (u64, Place, Outcome)>,
+    /// Whether some commit had a `match`, in a known configuration.
+    has_counted: bool,
 }
 
 impl Rule for CommitSafety {
@@ -66,9 +68,11 @@ impl Rule for CommitSafety {
             ));
             return;
         }
+
         let entry = cluster.log(node).and_then(|log| cluster.table.get(log.at(commit.idx)?));
         let entry = (commit.idx, entry.map(|entry| entry.term));
         let in_force = cluster.in_force(node, commit.idx);
+        self.has_counted |= in_force.is_some() && !commit.matched.is_empty();
         let Some(why) = rule_violation(node, term, entry, &commit.matched, in_force, cluster)
         else {
             return;
@@ -128,6 +132,10 @@ impl Rule for CommitSafety {
         let mut gaps = gaps.clone();
         gaps.extend(&self.faults);
         self.violations.outcome(&gaps)
+    }
+
+    fn unchecked(&self) -> Vec<Clause> {
+        if self.has_counted { Vec::new() } else { vec![Clause::CommitQuorum, Clause::CommitTerm] }
     }
 }
 

@@ -46,6 +46,11 @@ impl Committed {
                 term_heads.push(entry);
             }
         }
+        Committed::of_heads(heads, table)
+    }
+
+    /// The entries up to these heads, each keyed by a term in which it was committed.
+    pub fn of_heads(heads: BTreeMap<u64, Vec<EntryRef>>, table: &EntryTable) -> Committed {
         let mut complete = BTreeSet::new();
         let mut before: Option<&Vec<EntryRef>> = None;
         for term_heads in heads.values() {

@@ -1,8 +1,9 @@
-//! The clauses of each invariant that observed traces covered.
+//! The clauses of each invariant that the traces covered.
 
 use std::collections::BTreeSet;
 
 use super::finding::{Invariant, Outcome, list};
+use super::node_state::Emitted;
 use super::supply::Supply;
 
 macro_rules! clauses {
@@ -41,6 +42,8 @@ clauses! {
     QuorumsOverlap: MembershipSafety, "cfg", "the quorums of consecutive configurations";
     ChangeOrder: MembershipSafety, "cfg", "the commits that must precede a change";
     SnapshotConfiguration: MembershipSafety, "start", "configurations older than a snapshot";
+    SnapshotState: SnapshotMatching, "start", "the state in snapshots";
+    SnapshotVoters: SnapshotMatching, "start", "the voters in snapshots";
 }
 
 /// The clauses that were checked.
@@ -48,14 +51,27 @@ clauses! {
 pub struct Coverage(BTreeSet<Clause>);
 
 impl Coverage {
-    /// Complete traces cover every clause whose event is supplied.
-    pub(super) fn of_complete(supply: &Supply) -> Coverage {
+    /// Complete traces cover every clause whose events are supplied.
+    pub(super) fn of_complete(supply: &Supply, emitted: &Emitted) -> Coverage {
+        use Clause::*;
+
+        let has_evidence = |clause: &Clause| match clause {
+            VoteDurable | AckDurable | ApplyOrder | SnapshotConfiguration if supply.from_states => {
+                false
+            }
+            VoteSurvives | VoteDurable => !supply.is_early("vote"),
+            HardState | TermSurvives => emitted.hard,
+            Indexes | ChangeOrder => emitted.commit,
+            Restriction => emitted.vote,
+            ReadApplied => emitted.apply,
+            _ => true,
+        };
         let supplied = CLAUSES.iter().filter(|it| supply.has(it.2)).map(|it| it.0);
-        let needs_durable_vote =
-            |it: &Clause| matches!(it, Clause::VoteSurvives | Clause::VoteDurable);
-        Coverage(
-            supplied.filter(|it| !(needs_durable_vote(it) && supply.is_early("vote"))).collect(),
-        )
+        Coverage(supplied.filter(has_evidence).collect())
+    }
+
+    pub(super) fn remove(&mut self, clause: Clause) {
+        self.0.remove(&clause);
     }
 
     pub(super) fn add(&mut self, clause: Clause) {

@@ -20,6 +20,9 @@
 //! commit index is ignored. Rule 1 needs `hard` events, and the other rules need `synced` events.
 //! Rule 3 also needs a trace of the follower without gaps. Only rule 4 orders events across nodes.
 //!
+//! State lines: rules 2, 3 and 5 apply. Rule 3 covers only committed entries, which a follower
+//! cannot have removed between two lines, and needs a line of the follower from a later term.
+//!
 //! Cost: amortised O(nodes) per commit. Memory is two bounded queues per term, leader and follower.
 
 mod messages;
@@ -247,6 +250,8 @@ impl DurableBeforeSent {
         let visible_at = commit.idx.max(before.saturating_add(1));
         for (voter, &matched) in commit.matched.iter().filter(|(voter, _)| **voter != commit.src) {
             let Some(follower) = cluster.names.find(voter) else { continue };
+            let matched =
+                if cluster.supply.from_states { matched.min(commit.idx) } else { matched };
             let Some(entry) = log.at(matched) else { continue };
             let key = (term, node, follower);
             let Some(pair) = self.pair(key) else { return };
@@ -254,8 +259,10 @@ impl DurableBeforeSent {
                 continue;
             }
             pair.highest = Some((entry, place));
-            pair.claims.push_back((visible_at, matched));
-            self.compare(key, cluster);
+            if !cluster.supply.from_states {
+                pair.claims.push_back((visible_at, matched));
+                self.compare(key, cluster);
+            }
         }
     }
 
@@ -339,7 +346,10 @@ impl DurableBeforeSent {
         let covered = cluster.nodes.get(follower).map_or(0, |state| state.snapshot_ever);
         let is_stored = info.stored & (1 << follower) != 0 || covered >= entry.idx;
         let is_traced = streams.is_complete(follower) && cluster.is_replayed(follower);
-        if is_stored || !is_traced || !cluster.emitted.synced {
+        let has_moved_on = cluster.nodes.get(follower).is_some_and(|it| it.highest_term > term)
+            && !cluster.replaced.contains_key(&follower);
+        let may_be_unprinted = cluster.supply.from_states && !has_moved_on;
+        if is_stored || !is_traced || may_be_unprinted || !cluster.emitted.synced {
             return;
         }
         if !cluster.emitted_by(follower).synced {
@@ -373,7 +383,7 @@ impl DurableBeforeSent {
             self.never_durable(key, &pair, cluster, streams);
         }
 
-        let lost = completeness.lost_and_committed(&cluster.table);
+        let lost = completeness.lost_and_committed(cluster);
         // The set of committed entries can be derived only if each term has one leader.
         for (node, incarnation, entry, info) in lost.filter(|_| !cluster.has_several_leaders) {
             let node_place = Place { node: node as u8, incarnation, seq: 0 };

@@ -11,15 +11,17 @@
 //! minimum is needed because another thread may trace the vote late, after the new leader has
 //! changed the log, and because one event may cover several steps.
 //!
-//! Allowed: votes traced after their term are ignored. A voter that always reports (0, 0) as the
-//! end of other candidates' logs is also ignored, because it evidently does not know those logs. If
-//! a voter and the candidate disagree on the end of the candidate's log, that is a tracing fault.
+//! Allowed: votes traced after their term are ignored. A voter that reports (0, 0) as the end of
+//! the candidate's log may not know it, so the candidate's own report is used. If the two report
+//! different ends, that is a tracing fault. With state lines, a vote for the term's winner is
+//! exempt (`Cluster::may_be_adopted`).
 //!
 //! Cost: O(log n) per vote, and memory for each of the n candidacies.
 
 use std::collections::BTreeMap;
 
-use protocol::trace::{TraceEvent, TraceKind, Vote};
+use protocol::NodeId;
+use protocol::trace::{TraceEvent, TraceKind};
 
 use super::NODES_MAX;
 use super::cluster::Cluster;
@@ -42,6 +44,10 @@ struct Candidacy {
     own: Vec<(End, Place)>,
     /// From the `vote` events of other nodes.
     by_voters: Vec<(End, Place)>,
+    /// The greatest end in the candidate's `vote` and `leader` events.
+    advertised: Option<End>,
+    /// The greatest log end among the voters that reported (0, 0) for the candidate.
+    blind: Option<(End, Place)>,
 }
 
 #[derive(Debug, Default)]
@@ -99,11 +105,15 @@ impl ElectionRestriction {
             return;
         }
         let place = Place::new(node, &event.head);
+        let candidate = cluster.names.find(&vote.cand).filter(|_| end == (0, 0));
+        if let Some(candidacy) = candidate.and_then(|it| self.candidacies.get_mut(&(term, it))) {
+            candidacy.blind = candidacy.blind.max(Some((least, place)));
+        }
         let violations = match end {
             (0, 0) => self.with_zero_end.entry(node).or_default(),
             _ => &mut self.violations,
         };
-        violations.offer(term, place, || violation(vote, least, term, place, cluster));
+        violations.offer(term, place, || violation((&vote.cand, end), least, term, place, cluster));
     }
 
     /// In a partial trace, the vote itself states both log ends.
@@ -158,11 +168,16 @@ impl ElectionRestriction {
             }
             _ => return,
         };
+
         let key = (term, candidate);
         if self.candidacies.len() >= CANDIDACIES_MAX && !self.candidacies.contains_key(&key) {
             return;
         }
         let candidacy = self.candidacies.entry(key).or_default();
+        let is_known = end != (0, 0) || cluster.supply.from_states;
+        if candidate == node && is_known && !matches!(event.kind, TraceKind::HardState(_)) {
+            candidacy.advertised = candidacy.advertised.max(Some(end));
+        }
         let ends = if candidate == node { &mut candidacy.own } else { &mut candidacy.by_voters };
         if ends.len() < NODES_MAX && ends.iter().all(|(known, _)| *known != end) {
             ends.push((end, Place::new(node, &event.head)));
@@ -171,7 +186,7 @@ impl ElectionRestriction {
 
     /// Distrusts the votes that contradict the candidate's own report of its log.
     pub fn distrust_votes(&self, cluster: &Cluster, gaps: &mut Gaps) {
-        for (&(term, candidate), Candidacy { own, by_voters }) in &self.candidacies {
+        for (&(term, candidate), Candidacy { own, by_voters, .. }) in &self.candidacies {
             // A voter that always reports (0, 0) does not know the candidates' logs.
             let is_known = |end: End, place: Place| {
                 end != (0, 0)
@@ -203,6 +218,26 @@ impl ElectionRestriction {
         }
     }
 
+    /// Checks the votes without the candidate's log end against the end that it advertised.
+    pub fn judge_blind_votes(&mut self, cluster: &Cluster, coverage: &mut Coverage) {
+        let mut has_judged = None;
+        for (&(term, candidate), candidacy) in &self.candidacies {
+            let Some((held, place)) = candidacy.blind else { continue };
+            let advertised = candidacy.advertised.filter(|_| !cluster.supply.is_early("vote"));
+            *has_judged.get_or_insert(self.reports_ends != 0) |= advertised.is_some();
+
+            let is_exempt = cluster.may_be_adopted(term, candidate) || cluster.has_several_leaders;
+            if let Some(end) = advertised.filter(|end| *end < held && !is_exempt) {
+                let candidate = (cluster.names.name(candidate), end);
+                self.violations
+                    .offer(term, place, || violation(candidate, held, term, place, cluster));
+            }
+        }
+        if has_judged == Some(false) {
+            coverage.remove(Clause::Restriction);
+        }
+    }
+
     /// The first violation, if any.
     pub fn first(&self, gaps: &mut Gaps) -> Option<Outcome> {
         let confirmed =
@@ -212,9 +247,15 @@ impl ElectionRestriction {
     }
 }
 
-fn violation(vote: &Vote, held: End, term: u64, place: Place, cluster: &Cluster) -> Outcome {
+fn violation(
+    candidate: (&NodeId, End),
+    held: End,
+    term: u64,
+    place: Place,
+    cluster: &Cluster,
+) -> Outcome {
     let voter = cluster.names.name(place.node());
-    let Vote { cand, cand_last_term, cand_last_idx, .. } = vote;
+    let (cand, (cand_last_term, cand_last_idx)) = candidate;
     let why = format!(
         "{voter} grants its vote of term {term} to {cand}, whose log ends at index {cand_last_idx} \
          (term {cand_last_term}), though its own is durable up to index {} (term {})",

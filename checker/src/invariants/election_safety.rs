@@ -9,22 +9,26 @@
 //!
 //! Allowed: pre-votes are ignored, and a leader may resume its term after a restart. A leader
 //! implicitly votes for itself. Its quorum is counted in the latest configuration of its log, and
-//! only if that configuration is known and `granted_by` is not empty. A vote is traced before it is
-//! sent, so a vote in `granted_by` must be in the voter's trace, provided that the voter traces
-//! votes and its trace has no gap.
+//! only if that configuration is known. Without `granted_by`, `tally.rs` counts the voters' own
+//! events. A vote is traced before it is sent, so a vote in `granted_by` must be in the voter's
+//! trace, provided that the voter traces votes and its trace has no gap.
+//!
+//! State lines: every printed vote binds, but a node may replace it with the term's winner.
 //!
 //! Cost: O(log n) per event. All n elections and votes are kept in memory.
 
-use std::collections::BTreeMap;
+mod tally;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::NodeId;
-use protocol::trace::TraceKind;
+use protocol::trace::{HardState, Start, TraceKind};
 
 use super::RECORDS_MAX;
 use super::cluster::Cluster;
 use super::configuration::Configuration;
 use super::coverage::{Clause, Coverage};
-use super::finding::{Focus, Invariant, Outcome, Violations, Witness, list};
+use super::finding::{Focus, Invariant, Outcome, Violations, Witness, clause, list};
 use super::gaps::{Gaps, describe_place};
 use super::leader_order::rank;
 use super::place::{Names, NodeIndex, Place};
@@ -45,6 +49,7 @@ pub(super) struct ElectionSafety {
     durable: BTreeMap<(u64, NodeIndex), NodeId>,
     /// Leaders whose `granted_by` is not a quorum.
     without_quorum: Violations,
+    tally: tally::Tally,
     is_full: bool,
     faults: Gaps,
 }
@@ -62,7 +67,20 @@ impl Rule for ElectionSafety {
             TraceKind::Leader(leader) => {
                 let in_force = cluster.in_force(node, leader.last);
                 self.check_quorum(place, term, &leader.granted_by, in_force, cluster);
-                self.lead(place, term, &leader.granted_by);
+                self.lead(place, term, &leader.granted_by, in_force);
+                if cluster.supply.from_states {
+                    self.vote(place, term, &event.head.node, cluster);
+                }
+            }
+            TraceKind::HardState(HardState { vote: Some(vote) })
+            | TraceKind::Start(Start { vote: Some(vote), .. }) => {
+                match cluster.supply.from_states {
+                    true => self.vote(place, term, vote, cluster),
+                    false => self.tally.persisted(place, term, vote, cluster),
+                }
+            }
+            TraceKind::Append(append) if append.ents.last().is_some_and(|it| it.1 == term) => {
+                self.tally.followed(place, term, cluster);
             }
             TraceKind::Vote(vote) if vote.granted && !vote.pre => {
                 self.vote(place, term, &vote.cand, cluster)
@@ -76,10 +94,9 @@ impl Rule for ElectionSafety {
         if fact.ev == "leader" {
             coverage.add(Clause::OneLeader);
             if !fact.granted_by.is_empty() && !fact.voters.is_empty() {
-                coverage.add(Clause::ElectionQuorum);
                 self.check_quorum(place, term, &fact.granted_by, observed.configuration(), cluster);
             }
-            self.lead(place, term, &fact.granted_by);
+            self.lead(place, term, &fact.granted_by, observed.configuration());
         } else if let Some(candidate) = fact.binding_vote() {
             coverage.add(Clause::OneVote);
             if !cluster.supply.is_early("vote") {
@@ -89,11 +106,19 @@ impl Rule for ElectionSafety {
         }
     }
 
-    fn finish_facts(&mut self, all: AllTraces<'_>, _: &mut Coverage) -> Outcome {
+    fn finish_facts(&mut self, all: AllTraces<'_>, coverage: &mut Coverage) -> Outcome {
         for (&term, rivals) in &mut self.leaders {
             rivals.retain(|_, election| !all.cluster.may_be_undone("leader", election.place, term));
         }
-        self.finish(all)
+        let outcome = self.finish(all);
+        if self.tally.has_counted {
+            coverage.add(Clause::ElectionQuorum);
+        }
+        outcome
+    }
+
+    fn unchecked(&self) -> Vec<Clause> {
+        Vec::from_iter((!self.tally.has_counted).then_some(Clause::ElectionQuorum))
     }
 
     fn finish(&mut self, all: AllTraces<'_>) -> Outcome {
@@ -110,12 +135,15 @@ impl Rule for ElectionSafety {
         if let Some(violation) = rivals {
             return violation;
         }
+
+        self.count_votes(cluster, streams, &mut gaps);
         if let Some(violation) = self.without_quorum.first(&mut gaps) {
             return violation;
         }
         if let Some(violation) = self.vote_never_given(cluster, streams, &mut gaps) {
             return violation;
         }
+
         gaps.extend(&self.faults);
         let expects = |event| !cluster.supply.is_partial() && cluster.supply.has(event);
         if !has_leaders && expects("leader") {
@@ -136,6 +164,7 @@ impl Rule for ElectionSafety {
 struct Election {
     place: Place,
     granted_by: Vec<NodeId>,
+    in_force: Option<Configuration>,
 }
 
 impl ElectionSafety {
@@ -143,16 +172,24 @@ impl ElectionSafety {
         self.leaders.len() + self.votes.len() < RECORDS_MAX
     }
 
-    fn lead(&mut self, place: Place, term: u64, granted_by: &[NodeId]) {
+    fn lead(
+        &mut self,
+        place: Place,
+        term: u64,
+        granted_by: &[NodeId],
+        in_force: Option<Configuration>,
+    ) {
         if !self.has_room() && !self.leaders.contains_key(&term) {
             self.is_full = true;
             return;
         }
         let granted_by = granted_by.iter().take(super::NODES_MAX).cloned();
         let rivals = self.leaders.entry(term).or_default();
-        rivals
-            .entry(place.node())
-            .or_insert_with(|| Election { place, granted_by: granted_by.collect() });
+        rivals.entry(place.node()).or_insert_with(|| Election {
+            place,
+            granted_by: granted_by.collect(),
+            in_force,
+        });
     }
 
     fn vote(&mut self, place: Place, term: u64, candidate: &NodeId, cluster: &Cluster) {
@@ -195,6 +232,7 @@ impl ElectionSafety {
         let Some(configuration) = in_force else { return };
         // A leader implicitly votes for itself.
         let voters = cluster.set(granted_by) | 1 << place.node();
+        self.tally.has_counted |= !granted_by.is_empty();
         if granted_by.is_empty() || configuration.is_quorum(voters) {
             return;
         }
@@ -261,7 +299,10 @@ impl ElectionSafety {
         for rivals in self.leaders.values_mut().filter(|rivals| rivals.len() > 1) {
             rivals.retain(|_, election| !is_distrusted(election.place));
         }
-        for (&(term, _), candidates) in &mut self.votes {
+
+        let own_votes = self.votes.iter().filter(|(key, it)| it.contains_key(names.name(key.1)));
+        let candidacies = BTreeSet::from_iter(own_votes.map(|(key, _)| *key));
+        for (&(term, voter), candidates) in &mut self.votes {
             // Facts parsed from a product's log may name all candidates by its internal ids. Such
             // unknown names are not a tracing fault.
             let has_own_ids =
@@ -269,9 +310,22 @@ impl ElectionSafety {
             if !is_double(candidates, cluster) || has_own_ids {
                 continue;
             }
+
+            let first = candidates.values().min().copied();
+            let has_one_leader = !cluster.has_several_leaders
+                && self.leaders.get(&term).is_some_and(|it| it.len() == 1);
             candidates.retain(|candidate, place| {
                 let why = match names.find(candidate) {
                     None => format!("{candidate:?} is an unknown node"),
+                    Some(index) if cluster.may_be_adopted(term, index) && has_one_leader => {
+                        let is_later = |first| first < *place && binds(first, *place, cluster);
+                        return index == voter || !first.is_some_and(is_later);
+                    }
+                    Some(index)
+                        if cluster.supply.from_states && !candidacies.contains(&(term, index)) =>
+                    {
+                        format!("{candidate} printed no vote for itself in that term")
+                    }
                     Some(index) => {
                         let state = cluster.nodes.get(index).filter(|state| state.has_started);
                         let highest = state.map_or(u64::MAX, |state| state.highest_term);
@@ -294,10 +348,7 @@ impl ElectionSafety {
     fn two_leaders(&self, term: u64, names: &Names) -> Outcome {
         let rivals = &self.leaders[&term];
         let leader = |election: &Election| {
-            let what = match election.granted_by.as_slice() {
-                [] => format!("leads term {term}"),
-                granted_by => format!("leads term {term}, granted by {}", list(granted_by)),
-            };
+            let what = format!("leads term {term}{}", clause(", granted by", &election.granted_by));
             Witness::new(names, election.place, Some(term), what)
         };
         let mut events: Vec<Witness> = rivals.values().map(leader).collect();

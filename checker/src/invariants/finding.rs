@@ -3,6 +3,7 @@
 use std::fmt;
 
 use protocol::NodeId;
+use protocol::trace::ChainHash;
 
 use super::gaps::Gaps;
 use super::place::{Names, Place};
@@ -220,4 +221,14 @@ pub(crate) fn list<T: fmt::Display>(items: impl IntoIterator<Item = T>) -> Strin
         Some(last) if words.is_empty() => last,
         Some(last) => format!("{} and {last}", words.join(", ")),
     }
+}
+
+/// Formats an optional field of nodes, such as `, granted by n1 and n2`. An empty one is unknown.
+pub(super) fn clause(label: &str, nodes: &[NodeId]) -> String {
+    if nodes.is_empty() { String::new() } else { format!("{label} {}", list(nodes)) }
+}
+
+/// Formats the hash of an entry or snapshot in parentheses, if it has one.
+pub(super) fn hash_clause(ch: ChainHash) -> String {
+    if ch == ChainHash::UNSAID { String::new() } else { format!(" (chain hash {ch})") }
 }

@@ -9,6 +9,8 @@
 //! later term, so every later election quorum has a member that rejects candidates without the
 //! entry.
 //!
+//! State lines: the nodes' commit indexes say what is committed (see `claims.rs`).
+//!
 //! A violation needs proof that the leader lacks the entry: either its `leader` event gives too low
 //! a last index or term, or its replayed log agrees with that event and lacks the entry. If the
 //! entry was compacted and no other trace links it to the leader's log, the outcome is unknown.
@@ -16,6 +18,7 @@
 //! Cost: at each eviction and at the end, one pass over the entry table, and usually one walk along
 //! the live log per election. All elections are kept in memory.
 
+mod claims;
 mod log_ends;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -27,7 +30,7 @@ use super::cluster::{Cluster, ElectedLog, Emitted, Update};
 use super::committed::Committed;
 use super::coverage::Coverage;
 use super::entry_table::{EntryInfo, EntryRef, EntryTable};
-use super::finding::{Focus, Outcome, Violations, Witness, list};
+use super::finding::{Focus, Outcome, Violations, Witness, clause, list};
 use super::gaps::Gaps;
 use super::place::{NodeIndex, Place};
 use super::rule::ObservedFact;
@@ -54,6 +57,7 @@ pub(super) struct LeaderCompleteness {
     settled: BTreeMap<u64, u64>,
     violations: Violations,
     log_ends: log_ends::LogEnds,
+    claims: claims::Claims,
     gaps: Gaps,
 }
 
@@ -87,6 +91,12 @@ struct Elected {
     log: ElectedLog,
 }
 
+impl Elected {
+    fn has_compacted(&self, entry: EntryRef) -> bool {
+        matches!(self.log, ElectedLog::Replayed(view) if entry.idx < view.base.idx)
+    }
+}
+
 /// Whether a leader holds an entry.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Holds {
@@ -106,10 +116,15 @@ impl LeaderCompleteness {
     ) {
         let place = Place::new(node, &event.head);
         let term = event.head.term;
-        if let Some((from_idx, to_idx)) = update.durable {
+        if cluster.supply.from_states {
+            if matches!(event.kind, TraceKind::Commit(_) | TraceKind::Synced(_)) {
+                self.claims.push(place, term, cluster);
+            }
+        } else if let Some((from_idx, to_idx)) = update.durable {
             let ranges = self.durable.entry(node).or_default();
             ranges.push_back(DurableRange { term, from_idx, to_idx, place });
         }
+
         if update.is_contradiction {
             // The trace contradicts itself, so this incarnation's `start` may be wrong too. Discard
             // the losses that were inferred from it.
@@ -121,6 +136,7 @@ impl LeaderCompleteness {
             let term = cluster.table.get(entry).map_or(0, |entry| entry.term);
             self.lost.push(Lost { node, incarnation: event.head.inc, entry, term });
         }
+
         if let (TraceKind::Leader(leader), Some(log)) = (&event.kind, update.elected) {
             if self.leaders.len() >= RECORDS_MAX {
                 self.gaps.add("too many elections to keep in memory".to_string());
@@ -165,8 +181,12 @@ impl LeaderCompleteness {
 
     /// Compares every leader with the entries committed in earlier terms.
     fn judge(&mut self, cluster: &mut Cluster) -> Committed {
-        let committed = Committed::new(&cluster.table, &cluster.configs);
+        let committed = match cluster.supply.from_states {
+            true => self.claims.committed(&cluster.table),
+            false => Committed::new(&cluster.table, &cluster.configs),
+        };
         committed.mark(&mut cluster.table);
+
         let mut violations = std::mem::take(&mut self.violations);
         for (number, leader) in self.leaders.iter().enumerate() {
             for head in committed.heads_before(leader.term) {
@@ -179,6 +199,8 @@ impl LeaderCompleteness {
                         });
                         break;
                     }
+                    // No line links the entry to the snapshot, whose creator was checked instead.
+                    Holds::Unknown if cluster.supply.from_states && leader.has_compacted(head) => {}
                     Holds::Unknown => self.gaps.add(format!(
                         "{}: it is unknown whether its log as leader of term {} held index {}",
                         cluster.names.name(leader.place.node()),
@@ -223,6 +245,13 @@ impl LeaderCompleteness {
         }
         gaps.extend(&cluster.contradictions);
         gaps.extend(&self.gaps);
+        if cluster.supply.from_states {
+            if !cluster.emitted.commit || !cluster.emitted.synced {
+                gaps.add("no state line shows a committed entry".to_owned());
+            }
+            return gaps.into_outcome();
+        }
+
         if !cluster.emitted.synced {
             gaps.add("no `synced` event was traced: nothing is known to be durable".to_string());
         }
@@ -254,20 +283,28 @@ impl LeaderCompleteness {
     /// that started without them.
     pub fn lost_and_committed<'a>(
         &'a self,
-        table: &'a EntryTable,
+        cluster: &'a Cluster,
     ) -> impl Iterator<Item = (NodeIndex, u32, EntryRef, EntryInfo)> + 'a {
         self.lost.iter().filter_map(|lost| {
-            let info = table.get(lost.entry)?;
-            info.is_committed.then_some((lost.node, lost.incarnation, lost.entry, *info))
+            let info = cluster.table.get(lost.entry)?;
+            // Until an entry is committed, a node may remove it after its last state line.
+            let was_safe =
+                !cluster.supply.from_states || self.claims.covers(info.term, lost.entry.idx);
+            (info.is_committed && was_safe).then_some((
+                lost.node,
+                lost.incarnation,
+                lost.entry,
+                *info,
+            ))
         })
     }
 
     fn leader_witness(&self, leader: &Elected, idx: u64, term: u64, cluster: &Cluster) -> Witness {
         let what = format!(
-            "leads term {}, granted by {}; its log ends at index {} (term {}) and lacks index \
+            "leads term {}{}; its log ends at index {} (term {}) and lacks index \
              {idx} of term {term}",
             leader.term,
-            list(&leader.granted_by),
+            clause(", granted by", &leader.granted_by),
             leader.last,
             leader.last_term
         );
@@ -313,10 +350,21 @@ impl LeaderCompleteness {
 
         events[1..].sort();
         holders.sort();
+        let (term, proof) = match self.claims.of(head) {
+            Some((term, place)) => {
+                events.push(Witness::new(
+                    names,
+                    place,
+                    Some(term),
+                    format!("has committed index {idx}"),
+                ));
+                (term, format!("according to {}", names.name(place.node())))
+            }
+            None => (term, format!("durable on {}", list(holders))),
+        };
         let why = format!(
-            "the entry at index {idx} was committed in term {term} (durable on {}), but {name}, \
-             leader of term {}, does not hold it",
-            list(holders),
+            "the entry at index {idx} was committed in term {term} ({proof}), but {name}, leader of \
+             term {}, does not hold it",
             leader.term
         );
         Outcome::Violation { why, events, focus: Focus::idx(idx).and_term(leader.term) }

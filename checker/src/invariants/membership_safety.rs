@@ -185,7 +185,11 @@ impl Rule for MembershipSafety {
     fn finish(&mut self, all: AllTraces<'_>) -> Outcome {
         let AllTraces { cluster, gaps, .. } = all;
         if !cluster.supply.has("cfg") {
-            return Outcome::Skipped { why: "no observer supplies `cfg`".to_owned() };
+            let why = match cluster.supply.from_states {
+                true => "the state lines do not give the configuration",
+                false => "no observer supplies `cfg`",
+            };
+            return Outcome::Skipped { why: why.to_owned() };
         }
         let mut gaps = gaps.clone();
         let at_log_start = self.at_log_start.iter().filter(|(term, _)| cluster.is_led(**term));
@@ -202,7 +206,8 @@ impl Rule for MembershipSafety {
                 gaps.add(format!("nodes disagree on the configuration of index {}", config.idx));
             }
         }
-        for config in cluster.configs.unreported() {
+        // A state line shows only the last of several changes.
+        for config in cluster.configs.unreported().filter(|_| !cluster.supply.from_states) {
             gaps.add(format!(
                 "the configuration of index {} (term {}) has no `cfg` event",
                 config.idx, config.term

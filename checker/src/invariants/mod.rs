@@ -24,6 +24,9 @@
 //! event is an independent [`Fact`], no log is reconstructed, and the [`Coverage`] lists the
 //! clauses that were checked.
 //!
+//! **State lines** give complete traces of the states that a node printed. Only a printed state is
+//! evidence, and each invariant's module says what that changes.
+//!
 //! **Memory** is proportional to the live log, from the oldest of the nodes' latest snapshots to
 //! the newest entry, and is capped at [`ENTRIES_MAX`] entries. To keep the live log short,
 //! interleave the nodes, and push [`TraceItem::End`] when a trace ends. If an event refers to an
@@ -190,7 +193,9 @@ macro_rules! rules {
                         return Some(self.$module.finish_facts(all, coverage));
                     }
                     let gaps = if $module::$Rule::NEEDS_LOGS { log_gaps } else { all.gaps };
-                    return Some(self.$module.finish(AllTraces { gaps, ..all }));
+                    let outcome = self.$module.finish(AllTraces { gaps, ..all });
+                    self.$module.unchecked().into_iter().for_each(|it| coverage.remove(it));
+                    return Some(outcome);
                 })*
                 None
             }
@@ -400,6 +405,9 @@ impl Invariants {
         // Apply the event, and run the checks that need its effect.
         let update = self.cluster.observe(node, event);
         let cluster = &self.cluster;
+        if let Some((place, fault)) = &update.refuted {
+            self.gaps.distrust(*place, &cluster.names, fault.clone());
+        }
         self.rules.after(Traced { node, event, cluster }, &update);
         self.leader_completeness.push(node, event, &update, cluster);
 
@@ -497,8 +505,11 @@ impl Invariants {
     /// The outcomes, and which clauses of the invariants they cover.
     pub fn finish_with_coverage(mut self) -> (Vec<Finding>, Coverage) {
         let is_partial = self.streams.are_partial;
-        let mut coverage =
-            if is_partial { self.coverage } else { Coverage::of_complete(&self.cluster.supply) };
+        let mut coverage = if is_partial {
+            self.coverage
+        } else {
+            Coverage::of_complete(&self.cluster.supply, &self.cluster.emitted)
+        };
         self.cluster.facts.finish(self.cluster.supply.is_early("commit"));
         self.streams.finish(&self.cluster.names, &mut self.gaps);
         self.cluster.finish();
@@ -506,6 +517,7 @@ impl Invariants {
         let monotonicity = self.monotonicity.finish(&self.cluster, &mut self.gaps, &mut coverage);
         let mut gaps = self.gaps.clone();
         self.election_restriction.distrust_votes(&self.cluster, &mut gaps);
+        self.election_restriction.judge_blind_votes(&self.cluster, &mut coverage);
         let restriction = self.election_restriction.first(&mut gaps);
 
         let mut completeness = match is_partial {

@@ -10,7 +10,8 @@
 //! Allowed: `commitIndex` and `lastApplied` are volatile, and reset at a restart. An event from a
 //! background thread (`synced`, `apply`, `cfg`, `snap`, `read`) may carry the term in which its
 //! work began. A single event whose term contradicts its neighbours is a tracing fault, and so is
-//! an index beyond the node's log.
+//! an index beyond the node's log. But a node that persists its old term a second time has really
+//! left it, and the term of a state line needs no second event.
 //!
 //! Cost: O(1) per event, and constant memory per node.
 
@@ -47,6 +48,8 @@ struct Watermarks {
     term: Option<TermMark>,
     /// The first event with a lower term since `term` was reached.
     lower_since: Option<(Place, u64)>,
+    /// The latest events, if they have lower terms: the first, its term, and their number.
+    dip: Option<(Place, u64, u32)>,
     /// The previous value of `term`.
     term_before: Option<TermMark>,
     /// A decrease of the term that awaits confirmation.
@@ -122,7 +125,10 @@ impl Monotonicity {
             self.nodes[node] =
                 Watermarks { incarnation: place.incarnation, hard, ..Watermarks::default() };
         }
-        self.check_term(event, place, cluster, gaps);
+        if !cluster.supply.from_states {
+            self.check_dip(event, place, cluster);
+            self.check_term(event, place, cluster, gaps);
+        }
         let regression = regression.or_else(|| self.check_state(event, place, cluster));
         let Some(Regression { why, before, to, focus }) = regression else { return };
         let outcome = || violation(why, before, (place, event.head.term), focus, cluster);
@@ -185,7 +191,8 @@ impl Monotonicity {
         self.end_incarnation(node, cluster, gaps);
 
         let hard = self.nodes[node].hard.take();
-        let hard = hard.filter(|hard| hard.is_confirmed || hard.term <= term);
+        let hard = hard
+            .filter(|hard| hard.is_confirmed || hard.term <= term || cluster.supply.from_states);
         let regression = hard.and_then(|hard| {
             // A vote for an unknown node is a tracing fault.
             let durable_vote = hard.vote.as_ref().filter(|vote| cluster.names.find(vote).is_some());
@@ -238,6 +245,30 @@ impl Monotonicity {
         {
             let fault = term_fault((highest.place, highest.term), (other, term), cluster);
             gaps.distrust(highest.place, &cluster.names, fault);
+        }
+    }
+
+    /// Detects a node that fell back to a lower term, and then entered its durable term anew. The
+    /// second `hard` must either erase a vote, or follow several events with the lower term.
+    fn check_dip(&mut self, event: &TraceEvent, place: Place, cluster: &Cluster) {
+        let (marks, term) = (&mut self.nodes[place.node()], event.head.term);
+        let Some(hard) = marks.hard.as_ref().filter(|it| it.is_confirmed) else { return };
+        if term < hard.term {
+            let (.., count) = marks.dip.get_or_insert((place, term, 0));
+            *count = count.saturating_add(1);
+            return;
+        }
+
+        if let Some((first, lower, count)) = marks.dip.take()
+            && matches!(event.kind, TraceKind::HardState(HardState { vote: None }))
+            && term == hard.term
+            && (hard.vote.is_some() || count > 1 && marks.decrease.is_some())
+        {
+            marks.decrease = None;
+            let why = format!("{} lowers its term from {term} to {lower}", event.head.node);
+            let outcome =
+                || violation(why, hard.place, (first, lower), Focus::term(lower), cluster);
+            self.violations.offer(lower, first, outcome);
         }
     }
 
@@ -423,11 +454,12 @@ impl Monotonicity {
 /// Whether replacing the durable vote `old` within its term is a violation. With several leaders
 /// per term, only a change to a lower candidate is a violation. Otherwise any change is a
 /// violation, but only in observed traces: observers report the state on disk, whereas a node's own
-/// `hard` events may report a term and its vote separately.
+/// `hard` events may report a term and its vote separately. Election Safety judges the votes of
+/// state lines.
 fn is_withdrawn(old: &NodeId, new: Option<&NodeId>, cluster: &Cluster) -> bool {
     match cluster.has_several_leaders {
         true => new.is_some_and(|new| rank(new) < rank(old)),
-        false => cluster.supply.is_observed() && new != Some(old),
+        false => cluster.supply.is_observed() && !cluster.supply.from_states && new != Some(old),
     }
 }
 

@@ -46,6 +46,8 @@ pub(super) struct NodeState {
     pub bootstrapped_to: u64,
     /// The last event that changed the log.
     pub log_changed_at: Option<Place>,
+    /// Whether that event was a `trunc`.
+    pub was_truncated: bool,
     /// The configuration changes that the last event added to the log. If that event is the
     /// incarnation's last, the node never used them.
     pub new_changes: Vec<ConfigId>,
@@ -116,6 +118,8 @@ pub(super) struct Update {
     pub mismatches: Vec<MismatchedEntry>,
     /// The event could not be replayed.
     pub is_contradiction: bool,
+    /// A `trunc` that cannot have happened as traced, and the tracing fault that shows it.
+    pub refuted: Option<(Place, String)>,
 }
 
 /// The log of a leader at its election.

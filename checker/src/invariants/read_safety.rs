@@ -24,7 +24,7 @@ use protocol::trace::{Read, TraceKind};
 
 use super::cluster::{Cluster, Emitted};
 use super::coverage::{Clause, Coverage};
-use super::finding::{Focus, Invariant, Outcome, Violations, Witness, list};
+use super::finding::{Focus, Invariant, Outcome, Violations, Witness, clause, list};
 use super::gaps::{Gaps, describe_place};
 use super::place::{NodeIndex, Place};
 use super::rule::{AllTraces, ObservedFact, Rule, Traced};
@@ -37,6 +37,8 @@ pub(super) struct ReadSafety {
     unapplied: Violations,
     /// In partial traces, the lowest read index of each term.
     lowest: BTreeMap<u64, (u64, Place)>,
+    /// Whether some read in mode `index` had `acks`; `None` without such reads.
+    has_acks: Option<bool>,
 }
 
 impl Rule for ReadSafety {
@@ -57,6 +59,10 @@ impl Rule for ReadSafety {
             self.faults.add_fault(&format!("{at} {fault}"));
             return;
         }
+        if read.mode == "index" {
+            *self.has_acks.get_or_insert(false) |= !read.acks.is_empty();
+        }
+
         let behind = cluster.lags_behind(node, read.idx);
         let (violations, broken) = match (behind, rule_violation(node, read, term, cluster)) {
             (_, Some(broken)) => (&mut self.violations, broken),
@@ -69,10 +75,10 @@ impl Rule for ReadSafety {
         };
         violations.offer(term, place, || {
             let what = format!(
-                "releases a read (mode {}) at index {}, confirmed by {}",
+                "releases a read (mode {}) at index {}{}",
                 read.mode,
                 read.idx,
-                list(&read.acks)
+                clause(", confirmed by", &read.acks)
             );
             let events = vec![Witness::new(&cluster.names, place, Some(term), what)];
             let mut why = format!("{} releases a read {broken}", event.head.node);
@@ -144,6 +150,10 @@ impl Rule for ReadSafety {
             true => self.unapplied.outcome(&gaps),
             false => gaps.into_outcome(),
         }
+    }
+
+    fn unchecked(&self) -> Vec<Clause> {
+        Vec::from_iter((self.has_acks == Some(false)).then_some(Clause::ReadQuorum))
     }
 }
 

@@ -7,7 +7,7 @@ use protocol::trace::{Fact, TraceEvent};
 
 use super::cluster::{Cluster, Emitted, Update};
 use super::configuration::{Configuration, Voters};
-use super::coverage::Coverage;
+use super::coverage::{Clause, Coverage};
 use super::finding::{Focus, Invariant, Outcome, Witness};
 use super::gaps::Gaps;
 use super::place::{NodeIndex, Place};
@@ -92,6 +92,11 @@ pub(super) trait Rule: Default + Debug {
     fn forget_below(&mut self, _floor: u64, _cluster: &Cluster) {}
 
     fn finish(&mut self, all: AllTraces<'_>) -> Outcome;
+
+    /// After [`Rule::finish`]: the clauses that empty optional fields left unchecked.
+    fn unchecked(&self) -> Vec<Clause> {
+        Vec::new()
+    }
 
     /// Checks an event of a partial trace, and records the clauses that it covers.
     fn fact(&mut self, _stated: ObservedFact<'_>, _coverage: &mut Coverage) {}

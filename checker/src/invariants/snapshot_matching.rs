@@ -17,6 +17,8 @@
 //! compared only with applied entries. Obsolete entries may remain below a snapshot if the log does
 //! not continue from them.
 //!
+//! State lines: only rule 1 applies, to the term of the last entry.
+//!
 //! Cost: O(log n) per snapshot, and memory for the n distinct snapshots of the live log.
 
 use std::collections::BTreeMap;
@@ -24,8 +26,9 @@ use std::collections::BTreeMap;
 use protocol::trace::{ChainHash, Snap, Start, TraceKind};
 
 use super::cluster::Cluster;
+use super::coverage::Clause;
 use super::entry_table::EntryRef;
-use super::finding::{Focus, Invariant, Outcome, Violations, Witness};
+use super::finding::{Focus, Invariant, Outcome, Violations, Witness, hash_clause};
 use super::gaps::{Gaps, describe_place};
 use super::node_log::live_tail;
 use super::place::{Names, NodeIndex, Place};
@@ -51,6 +54,9 @@ pub(super) struct SnapshotMatching {
     /// The distinct snapshots of each index.
     taken: BTreeMap<u64, Vec<Snapshot>>,
     has_started_from_snapshot: bool,
+    /// Whether some snapshot had `sm_hash`, and `cfg`.
+    has_state: bool,
+    has_voters: bool,
     violations: Violations,
     /// Violations of rule 2, which needs `apply` events.
     unapplied: Violations,
@@ -137,19 +143,27 @@ impl Rule for SnapshotMatching {
         }
         gaps.into_outcome()
     }
+
+    fn unchecked(&self) -> Vec<Clause> {
+        let clauses =
+            [(Clause::SnapshotState, self.has_state), (Clause::SnapshotVoters, self.has_voters)];
+        clauses.into_iter().filter(|it| !it.1).map(|it| it.0).collect()
+    }
 }
 
 impl SnapshotMatching {
     fn remember(&mut self, snap: &Snap, place: Place, cluster: &Cluster) {
         let state = (!snap.sm_hash.is_null()).then(|| snap.sm_hash.to_string());
         let voters = cluster.set(&snap.cfg);
+        self.has_state |= state.is_some();
+        self.has_voters |= voters != 0;
         let taken = Snapshot { term: snap.snap_term, ch: snap.ch, state, voters, place };
         let count = self.taken.len();
         let known = self.taken.entry(snap.idx).or_default();
 
         for other in known.iter() {
             let both = (&other.state, &taken.state);
-            if other.ch == taken.ch && other.term != taken.term {
+            if other.ch == taken.ch && other.term != taken.term && !cluster.supply.from_states {
                 self.gaps.add_fault(&format!(
                     "{} gives the snapshot of index {} the term {}, but {} gives the term {} for \
                      the same chain hash",
@@ -200,8 +214,9 @@ impl Snapshot {
     fn witness(&self, idx: u64, names: &Names) -> Witness {
         let state = self.state.as_ref().map_or(String::new(), |state| format!(", state {state}"));
         let what = format!(
-            "its snapshot ends with index {idx} of term {} (chain hash {}){state}",
-            self.term, self.ch
+            "its snapshot ends with index {idx} of term {}{}{state}",
+            self.term,
+            hash_clause(self.ch)
         );
         Witness::new(names, self.place, None, what)
     }
@@ -211,9 +226,12 @@ impl Snapshot {
 fn compare(violations: &mut Violations, idx: u64, taken: &Snapshot, cluster: &Cluster) {
     let names = &cluster.names;
     for (slot, entry) in cluster.table.at(idx) {
-        if entry.ch != taken.ch
-            && let Some(applied) = entry.applied
-        {
+        let differs = if cluster.supply.from_states {
+            entry.term != taken.term
+        } else {
+            entry.ch != taken.ch
+        };
+        if differs && let Some(applied) = entry.applied {
             let (node, other) = (names.name(taken.place.node()), names.name(applied.node()));
             let why = format!(
                 "the snapshot of {node} ends with another entry at index {idx} than {other} applied"
@@ -260,7 +278,7 @@ fn compare(violations: &mut Violations, idx: u64, taken: &Snapshot, cluster: &Cl
 /// The event's tracing fault, if any.
 fn contradiction(node: NodeIndex, snap: &Snap, cluster: &Cluster) -> Option<String> {
     let idx = snap.idx;
-    if snap.ch == ChainHash::UNSAID {
+    if snap.ch == ChainHash::UNSAID && !cluster.supply.from_states {
         return Some(format!("gives no chain hash for index {idx}, the end of its snapshot"));
     }
     if let Some(unknown) = cluster.unknown_name(snap.cfg.iter()) {
@@ -284,7 +302,7 @@ fn contradiction(node: NodeIndex, snap: &Snap, cluster: &Cluster) -> Option<Stri
 
 /// Describes the difference between a new snapshot and the node's own log, if any.
 fn differs_from_own(node: NodeIndex, snap: &Snap, cluster: &Cluster) -> Option<String> {
-    if snap.op != "take" {
+    if snap.op != "take" || cluster.supply.from_states {
         return None;
     }
     let idx = snap.idx;

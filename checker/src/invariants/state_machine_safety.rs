@@ -12,6 +12,8 @@
 //! snapshot or its applied index, whichever is higher. Applying an evicted index makes the outcome
 //! unknown. Snapshot Matching checks the snapshots themselves.
 //!
+//! State lines: all committed entries are compared, and the one at each printed `applied`.
+//!
 //! Cost: O(1) per `apply`. Besides the entry table, only skipped indexes and conflicts are stored.
 
 mod commits;
@@ -139,7 +141,7 @@ impl StateMachineSafety {
                 self.set_next(node, next);
             }
             TraceKind::Apply(apply) => self.apply(node, &event.head, apply, cluster),
-            TraceKind::Commit(commit) if !cluster.supply.has("apply") => {
+            TraceKind::Commit(commit) if compares_commits(cluster) => {
                 self.commit(node, &event.head, commit.idx, cluster)
             }
             _ => {}
@@ -158,9 +160,10 @@ impl StateMachineSafety {
     fn commit(&mut self, node: NodeIndex, head: &Head, idx: u64, cluster: &mut Cluster) {
         let Some(log) = cluster.log(node).filter(|log| idx <= log.last()) else { return };
         // A sole voter may trace a commit before its fsync, so a crash can undo that commit.
+        let from_states = cluster.supply.from_states;
         let is_alone = cluster.names.len() == 1
-            || cluster.in_force(node, idx).is_some_and(|it| it.is_quorum(1 << node));
-        let last = if is_alone && cluster.supply.is_early("commit") {
+            || cluster.in_force(node, idx).map_or(from_states, |it| it.is_quorum(1 << node));
+        let last = if is_alone && (from_states || cluster.supply.is_early("commit")) {
             idx.min(log.durable_to())
         } else {
             idx
@@ -205,7 +208,8 @@ impl StateMachineSafety {
         }
         let (ch, entry_term) = (apply.ch, apply.entry_term);
         let applied = Applied { ch, entry_term, place, term: Some(head.term) };
-        let next = self.next.get(node).copied().unwrap_or_default();
+        let next = self.next.get(node).filter(|_| !cluster.supply.from_states);
+        let next = next.copied().unwrap_or_default();
         if !next.allows(apply.idx) && !self.may_skip(node, (next, apply.idx, applied), cluster) {
             self.out_of_order.entry(node).or_insert((next, apply.idx, applied));
         }
@@ -300,7 +304,7 @@ impl StateMachineSafety {
         }
         let mut gaps = gaps.clone();
         gaps.extend(&self.contradictions);
-        if !cluster.supply.has("apply") {
+        if compares_commits(cluster) {
             gaps.extend(&cluster.contradictions);
             if gaps.count() == 0 && !(cluster.emitted.commit && cluster.emitted.append) {
                 return Outcome::Skipped { why: "no committed entry was observed".to_owned() };
@@ -318,9 +322,16 @@ impl StateMachineSafety {
     }
 }
 
+fn compares_commits(cluster: &Cluster) -> bool {
+    !cluster.supply.has("apply") || cluster.supply.from_states
+}
+
 fn two_entries(idx: u64, conflicts: &[Applied], cluster: &Cluster) -> Outcome {
-    let (verb, participle) =
-        if cluster.supply.has("apply") { ("applies", "applied") } else { ("commits", "committed") };
+    let (verb, participle) = match (compares_commits(cluster), cluster.supply.has("apply")) {
+        (false, _) => ("applies", "applied"),
+        (true, false) => ("commits", "committed"),
+        (true, true) => ("commits or applies", "committed"),
+    };
     let mut events: Vec<(ChainHash, Witness)> = conflicts
         .iter()
         .map(|applied| (applied.ch, witness(verb, idx, *applied, &cluster.names)))

@@ -15,9 +15,10 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use protocol::NodeId;
+use protocol::state::UNNAMED_LEADER;
 use protocol::trace::{Append, Entry, Fact, Start, TraceEvent, TraceKind};
 
-use super::finding::{Focus, Outcome, Witness, list};
+use super::finding::{Focus, Outcome, Witness, clause, hash_clause, list};
 
 /// The number of relevant events kept per node in each window: at the start of its trace, before
 /// each witness, and at the end.
@@ -276,7 +277,7 @@ fn is_before(a: &TraceEvent, b: &TraceEvent) -> bool {
     let same_term = a.head.term == b.head.term;
     match (&a.kind, &b.kind) {
         (TraceKind::Append(sent), TraceKind::Append(got)) => {
-            got.src == a.head.node
+            is_from(&got.src, a)
                 && sent.src == a.head.node
                 && got.ents.iter().any(|entry| sent.ents.contains(entry))
         }
@@ -290,18 +291,23 @@ fn is_before(a: &TraceEvent, b: &TraceEvent) -> bool {
                 && given.cand == b.head.node
                 && leader.granted_by.contains(&a.head.node)
         }
-        (TraceKind::Leader(_), TraceKind::Append(got)) => same_term && got.src == a.head.node,
+        (TraceKind::Leader(_), TraceKind::Append(got)) => same_term && is_from(&got.src, a),
         // A node truncates its log only at the request of its term's leader, so the election
         // precedes the truncation.
         (TraceKind::Leader(_), TraceKind::Trunc(_)) => same_term,
         (TraceKind::Commit(own), TraceKind::Commit(learned)) => {
             same_term
                 && own.src == a.head.node
-                && learned.src == a.head.node
+                && is_from(&learned.src, a)
                 && own.idx <= learned.idx
         }
         _ => false,
     }
+}
+
+/// Whether a follower's `src` may be the node of a leader's event.
+fn is_from(src: &protocol::NodeId, leader: &TraceEvent) -> bool {
+    *src == leader.head.node || src.as_str() == UNNAMED_LEADER
 }
 
 fn describe(event: &TraceEvent, focus: Focus) -> Witness {
@@ -311,6 +317,8 @@ fn describe(event: &TraceEvent, focus: Focus) -> Witness {
         };
         list(ents.iter().map(entry))
     };
+
+    let reason = |it: &str| if it.is_empty() { String::new() } else { format!(": {it}") };
 
     let what = match &event.kind {
         TraceKind::Start(start) => {
@@ -333,24 +341,25 @@ fn describe(event: &TraceEvent, focus: Focus) -> Witness {
         TraceKind::Vote(vote) => {
             let pre = if vote.pre { "pre-vote" } else { "vote" };
             let grants = if vote.granted { "grants" } else { "refuses" };
-            format!(
-                "{grants} its {pre} to {}, whose log ends at index {} (term {})",
-                vote.cand, vote.cand_last_idx, vote.cand_last_term
-            )
+            let end = match (vote.cand_last_idx, vote.cand_last_term) {
+                (0, 0) => String::new(),
+                (idx, term) => format!(", whose log ends at index {idx} (term {term})"),
+            };
+            format!("{grants} its {pre} to {}{end}", vote.cand)
         }
         TraceKind::Leader(leader) => format!(
-            "leads the term, granted by {}; its log ends at index {} (term {})",
-            list(&leader.granted_by),
+            "leads the term{}; its log ends at index {} (term {})",
+            clause(", granted by", &leader.granted_by),
             leader.last,
             leader.last_term
         ),
-        TraceKind::Step(step) => format!("becomes {}: {}", step.role, step.reason),
+        TraceKind::Step(step) => format!("becomes {}{}", step.role, reason(&step.reason)),
         TraceKind::Append(append) => match append.ents.is_empty() {
             true => format!("appends nothing, from {}", append.src),
             false => format!("appends {}, from {}", entries(&append.ents), append.src),
         },
         TraceKind::Trunc(trunc) => {
-            format!("truncates its log from index {} on: {}", trunc.from_idx, trunc.reason)
+            format!("truncates its log from index {} on{}", trunc.from_idx, reason(&trunc.reason))
         }
         TraceKind::Synced(synced) => format!("persists its log up to index {}", synced.idx),
         TraceKind::Commit(commit) if commit.matched.is_empty() => {
@@ -371,7 +380,7 @@ fn describe(event: &TraceEvent, focus: Focus) -> Witness {
             )
         }
         TraceKind::Snap(snap) => format!(
-            "{} a snapshot up to index {} of term {} (chain hash {})",
+            "{} a snapshot up to index {} of term {}{}",
             match snap.op.as_str() {
                 "take" => "takes",
                 "send" => "sends",
@@ -380,13 +389,13 @@ fn describe(event: &TraceEvent, focus: Focus) -> Witness {
             },
             snap.idx,
             snap.snap_term,
-            snap.ch
+            hash_clause(snap.ch)
         ),
         TraceKind::Cfg(cfg) => {
             format!("uses the configuration {} from index {}", list(&cfg.voters), cfg.idx)
         }
         TraceKind::Read(read) => {
-            format!("releases a read at index {}, confirmed by {}", read.idx, list(&read.acks))
+            format!("releases a read at index {}{}", read.idx, clause(", confirmed by", &read.acks))
         }
         TraceKind::Other(ev) => format!("traces `{ev}`"),
     };

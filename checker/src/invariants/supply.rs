@@ -15,6 +15,9 @@ pub struct Supply {
     pub unordered: BTreeSet<String>,
     /// Set if each trace may be truncated at a different point. Holds the reason.
     pub gap: Option<String>,
+    /// The events were derived from state lines. States between two lines are unknown, so the
+    /// absence of an event proves nothing.
+    pub from_states: bool,
 }
 
 impl Supply {

@@ -13,11 +13,12 @@ pub(super) struct LogTail {
     offset: u64,
     /// The start of an unterminated line.
     partial: Vec<u8>,
+    line_bytes_max: usize,
 }
 
 impl LogTail {
-    pub fn new(path: PathBuf) -> LogTail {
-        LogTail { path, file: None, offset: 0, partial: Vec::new() }
+    pub fn new(path: PathBuf, line_bytes_max: usize) -> LogTail {
+        LogTail { path, file: None, offset: 0, partial: Vec::new(), line_bytes_max }
     }
 
     /// The log's length; 0 before the node's first start.
@@ -40,7 +41,7 @@ impl LogTail {
         self.offset += chunk.len() as u64;
         let mut lines = Vec::new();
         for piece in chunk.split_inclusive(|byte| *byte == b'\n') {
-            let room = limits::LOG_LINE_BYTES_MAX - self.partial.len();
+            let room = self.line_bytes_max - self.partial.len();
             self.partial.extend(&piece[..piece.len().min(room)]);
             if piece.ends_with(b"\n") {
                 let line = String::from_utf8_lossy(&self.partial);

@@ -1,6 +1,7 @@
-//! Runs a system's log patterns and decoder over one ordered input.
+//! Runs a system's log patterns, and its decoder or state lines, over one ordered input.
 
 mod recovery;
+mod states;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::File;
@@ -10,6 +11,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use protocol::NodeId;
+use protocol::state::StateLine;
 use results::observers::{Durability, Observed, PatternMatches};
 use results::{Error, RunDir};
 use serde_json::{Map, Value as Json, json};
@@ -31,6 +33,8 @@ use crate::system::options::Values;
 pub struct Settings {
     /// The placeholders in the decoder's command are already expanded.
     pub observers: Observers,
+    /// The nodes need not print state lines. If none does, the run is not observed.
+    pub is_optional: bool,
     /// The names of the decoder's ports.
     pub ports: BTreeMap<u16, String>,
     pub version: Option<String>,
@@ -50,6 +54,8 @@ enum Pending {
     Answer(Option<Decoded>),
     /// The event of a log pattern.
     Event(Map<String, Json>),
+    /// A node's state line, or why it is malformed.
+    State(NodeId, Result<Box<StateLine>, String>),
     Start(NodeId, u32),
 }
 
@@ -85,6 +91,7 @@ pub struct Observer {
     /// files.
     damaged: BTreeSet<NodeId>,
     recoveries: recovery::Recoveries,
+    states: states::States,
     traces: Traces,
     /// Events for triggers.
     seen: Vec<(NodeId, u64, Json)>,
@@ -101,7 +108,7 @@ impl Observer {
     /// # Errors
     /// The run directory cannot be written.
     pub fn start(settings: &Settings, run: &RunDir, nodes: &[NodeId]) -> Result<Observer, Error> {
-        let Observers { log, decoder } = &settings.observers;
+        let Observers { state_lines, log, decoder } = &settings.observers;
         let mut this = Observer {
             run: run.clone(),
             nodes: nodes.to_vec(),
@@ -118,6 +125,7 @@ impl Observer {
             wiped: BTreeSet::new(),
             damaged: BTreeSet::new(),
             recoveries: Default::default(),
+            states: states::States::new(settings.is_optional),
             traces: Traces::new(run.clone()),
             seen: Vec::new(),
             segments: VecDeque::new(),
@@ -139,9 +147,18 @@ impl Observer {
             }
         }
 
+        if *state_lines {
+            this.declare_states();
+        }
         this.add_patterns(log);
-        if !this.patterns.is_empty() || decoder.as_ref().is_some_and(|it| it.logs.is_some()) {
-            this.logs = nodes.iter().map(|node| LogTail::new(run.node_log(node))).collect();
+        let decodes_logs = decoder.as_ref().is_some_and(|it| it.logs.is_some());
+        if *state_lines || !this.patterns.is_empty() || decodes_logs {
+            let max = if *state_lines {
+                limits::STATE_LINE_BYTES_MAX
+            } else {
+                limits::LOG_LINE_BYTES_MAX
+            };
+            this.logs = nodes.iter().map(|node| LogTail::new(run.node_log(node), max)).collect();
         }
         this.flush()?;
         Ok(this)
@@ -187,8 +204,11 @@ impl Observer {
     }
 
     fn add_patterns(&mut self, patterns: &[LogPattern]) {
-        let is_needed =
-            |it: &&LogPattern| it.event == "assert" || !self.state.supplies.contains_key(&it.event);
+        let is_needed = |it: &&LogPattern| match self.state.from_states {
+            _ if it.event == "assert" => true,
+            true => it.event.starts_with("x-"),
+            false => !self.state.supplies.contains_key(&it.event),
+        };
         self.patterns = patterns.iter().filter(is_needed).cloned().collect();
         let is_partial = self.is_partial();
         for pattern in &self.patterns {
@@ -358,16 +378,22 @@ impl Observer {
 
     fn log_line(&mut self, at: usize, line: &str) {
         let (node, parsed) = (self.nodes[at].clone(), Line::new(line));
+        if self.state.from_states
+            && let Some(state) = StateLine::find(line)
+        {
+            let state =
+                state.map_err(|why| format!("a state line is malformed ({why:.300}): {line:.300}"));
+            return self.queue(Pending::State(node, state.map(Box::new)));
+        }
+
         for index in 0..self.patterns.len() {
             let Some(mut event) = parsed.event(&self.patterns[index]) else { continue };
             self.state.patterns[index].matches += 1;
             for field in ["cand", "vote", "src", "to"] {
-                if let Some(Json::String(name)) = event.get_mut(field) {
-                    let has_address =
-                        |(number, _): &(_, _)| name.parse() == Ok(netns::address(*number));
-                    if let Some((_, id)) = (1..).zip(&self.nodes).find(has_address) {
-                        *name = id.to_string();
-                    }
+                if let Some(Json::String(name)) = event.get_mut(field)
+                    && let Some(id) = self.node_at(name)
+                {
+                    *name = id.to_string();
                 }
             }
             event.insert("node".to_owned(), node.as_str().into());
@@ -378,6 +404,11 @@ impl Observer {
         if wanted.is_some_and(|wanted| wanted.0.is_match(line)) {
             self.record(&Record::Log { node: &node, line });
         }
+    }
+
+    /// The node that has this IP address.
+    fn node_at(&self, address: &str) -> Option<&NodeId> {
+        (1..).zip(&self.nodes).find(|it| address.parse() == Ok(netns::address(it.0))).map(|it| it.1)
     }
 
     /// Processes all input so far. Blocks until the decoder has answered it, or has timed out.
@@ -402,6 +433,7 @@ impl Observer {
                         self.fail(format!("a log pattern gave {why}"));
                     }
                 }
+                Pending::State(node, line) => self.state_line(time, is_armed, node, line),
                 Pending::Start(node, inc) => {
                     self.incarnations.insert(node.clone(), inc);
                     if self.is_partial() {
@@ -496,6 +528,11 @@ impl Observer {
             }
         }
 
+        // A complete trace must begin with `start`, and only triggers read custom events.
+        if previous.is_none() && self.state.from_states && event["ev"] != "assert" {
+            self.seen.extend(is_armed.then_some((node, time, event.into())));
+            return Ok(());
+        }
         if previous.is_none() && self.is_partial() {
             self.begin_trace(id.clone(), time);
         }
@@ -556,7 +593,7 @@ impl Observer {
     /// A file cannot be written.
     pub fn flush(&mut self) -> Result<(), Error> {
         self.sync();
-        if !std::mem::replace(&mut self.is_saved, true) {
+        if !self.states.is_dormant() && !std::mem::replace(&mut self.is_saved, true) {
             self.state.write(&self.run)?;
         }
         self.traces.flush()
@@ -570,6 +607,11 @@ impl Observer {
         (0..self.nodes.len()).for_each(|at| self.read_log(at, u64::MAX));
         self.record(&Record::End);
         self.sync();
+        if self.states.is_dormant() {
+            return Ok(Vec::new());
+        }
+
+        self.finish_states();
         let cpu = self.decoder.as_ref().and_then(|(_, program)| program.cpu_time());
         tracing::debug!(decoder_cpu_ms = cpu.unwrap_or_default().as_millis());
         if self.decoder.take().is_some_and(|(_, program)| program.has_surplus_output()) {
@@ -587,6 +629,7 @@ impl Observer {
             }
             _ => {}
         }
+
         self.flush()?;
         self.note_absent();
         self.state.complete = true;

@@ -6,6 +6,7 @@ use std::io::Write as _;
 use std::path::PathBuf;
 
 use protocol::NodeId;
+use protocol::trace::{Head, TRACE_FORMAT, TraceEvent, TraceKind};
 use results::{Error, RunDir};
 use serde_json::{Map, Value as Json};
 
@@ -53,6 +54,19 @@ impl Traces {
         trace.unwritten.push(b'\n');
         self.dirty.insert(id);
         event.into()
+    }
+
+    /// Like [`Traces::push`], without the cost of a JSON value. Returns the event's line.
+    pub fn push_typed(&mut self, id: &TraceId, time: u64, term: u64, kind: TraceKind) -> String {
+        let trace = self.traces.entry(id.clone()).or_default();
+        let (node, inc, seq) = (id.1.clone(), id.2, trace.next_seq);
+        let head = Head { v: TRACE_FORMAT, node, inc, seq, t_ns: time as i64, term };
+        let line = TraceEvent { head, kind }.to_line();
+
+        (trace.next_seq, trace.term) = (seq + 1, term);
+        trace.unwritten.extend_from_slice(line.as_bytes());
+        self.dirty.insert(id.clone());
+        line
     }
 
     /// Appends the buffered events. No file stays open, because there may be thousands.

@@ -61,7 +61,8 @@ impl Built {
         })?;
         let described_timeouts = description.as_ref().and_then(|description| description.timing);
         let describe = description.map(|description| description.describe);
-        if system.is_observed() && system.offers(describe.as_ref(), "trace") {
+        let replaces_traces = system.is_observed() && !system.observer.state_lines;
+        if replaces_traces && system.offers(describe.as_ref(), "trace") {
             return Err(usage(
                 &"`observer` would replace the nodes' own traces: remove it, or the feature `trace`",
             ).into());

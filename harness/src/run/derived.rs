@@ -124,7 +124,9 @@ impl Prepared {
     /// The triggers that random schedules draw from.
     pub(super) fn moments(&self) -> Vec<&'static Moment> {
         let can = self.backend().capabilities();
-        if self.built.system.is_observed() {
+        // Nodes that print state lines get the moments of those that trace, which include messages.
+        let prints_states = self.built.system.observer.state_lines && can.routes_messages;
+        if self.built.system.is_observed() && !prints_states {
             // The product has its own message types, so the built-in message triggers would not
             // match. Only triggers on observed trace events are drawn.
             let is_observed = |moment: &&Moment| {
@@ -140,7 +142,7 @@ impl Prepared {
         }
         // Stdio nodes may write traces without declaring the feature. Assuming that they do is
         // harmless, because a drawn trigger that never fires expires.
-        let has_traces = (self.scenario.trace && self.offers("trace"))
+        let has_traces = (self.scenario.trace && (self.offers("trace") || prints_states))
             || self.backend() == Backend::RealTimeStdio;
         let is_drawn = |moment: &&Moment| match moment.is_about_traces() {
             true => can.draws_trace_triggers && has_traces,

@@ -456,6 +456,7 @@ pub fn offers(
             let observers = &system.observer;
             let has_only_leaders = system.is_observed()
                 && observers.decoder.is_none()
+                && !observers.state_lines
                 && observers.log.iter().all(|pattern| pattern.event == "leader");
             offers(Need::Processes, scenario, system, describe)
                 && !system.antithesis

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use checker::families::raft;
 use protocol::NodeId;
 use protocol::launch::Disk;
 use results::manifest::{Versions, WorkloadModel};
@@ -95,10 +96,14 @@ impl Prepared {
     }
 
     fn observe(&self, seed: u64) -> Result<Option<observe::Settings>, system::SystemError> {
-        if !self.scenario.trace || !self.built.system.is_observed() {
+        let system = &self.built.system;
+        let is_optional = system.is_opaque_maelstrom() && *system.family() == raft::FAMILY;
+        if !self.scenario.trace || !system.is_observed() && !is_optional {
             return Ok(None);
         }
-        let (mut observers, mut ports) = (self.built.system.observer.clone(), BTreeMap::new());
+
+        let (mut observers, mut ports) = (system.observer.clone(), BTreeMap::new());
+        observers.state_lines |= is_optional;
         if let Some(decoder) = &mut observers.decoder {
             let packed = self
                 .built
@@ -112,6 +117,7 @@ impl Prepared {
         }
         Ok(Some(observe::Settings {
             observers,
+            is_optional,
             ports,
             version: self.built.system.version.clone(),
             options: self.options(seed),

@@ -452,6 +452,9 @@ impl System {
             _ if !system.trace_events.is_empty() && system.is_observed() => {
                 Some("`trace_events` is for nodes that write traces; observers declare their own")
             }
+            _ if system.observer.state_lines && *system.family() != families::raft::FAMILY => {
+                Some("`observer.state_lines` is only for Raft")
+            }
             _ if system.builds.is_empty() && !system.build_inputs.is_empty() => {
                 Some("`build_inputs` needs `builds`: without it, `build` runs every time")
             }
@@ -549,6 +552,7 @@ impl System {
     /// Whether an observer may emit this trace event.
     pub fn observes(&self, event: &str) -> bool {
         self.observer.decoder.is_some()
+            || self.observer.state_lines && event != "read"
             || self.observer.log.iter().any(|pattern| pattern.event == event || event == "start")
     }
 

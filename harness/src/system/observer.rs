@@ -10,11 +10,13 @@ use serde_json::{Map, Value as Json};
 
 use crate::net::{Ports, Protocol};
 
-/// The log patterns and decoder that turn a product's output into trace events.
+/// The state lines, log patterns and decoder that turn a product's output into trace events.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Observers {
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub state_lines: bool,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub log: Vec<LogPattern>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -105,7 +107,7 @@ impl PartialEq for Expression {
 
 impl Observers {
     pub fn is_empty(&self) -> bool {
-        self.log.is_empty() && self.decoder.is_none()
+        !self.state_lines && self.log.is_empty() && self.decoder.is_none()
     }
 
     /// Checks the constraints that deserialisation cannot enforce.
@@ -116,6 +118,9 @@ impl Observers {
             pattern.validate().map_err(|why| format!("log pattern {number} (`{event}`) {why}"))?;
         }
         let Some(decoder) = &self.decoder else { return Ok(()) };
+        if self.state_lines {
+            return Err("`observer` has either `state_lines` or a `decoder`".to_owned());
+        }
         if decoder.command.is_empty() {
             return Err("`observer.decoder.command` is empty".to_owned());
         }

@@ -2,8 +2,9 @@
 //!
 //! This crate has only types and codecs: client messages ([`message`], [`any`]), the launch
 //! configuration ([`launch`]), the lockstep protocol ([`lockstep`]), the output of `describe`
-//! ([`describe`]), trace events ([`trace`]) and stream framing ([`framing`]). It uses no I/O, clock
-//! or randomness. `PROTOCOL.md` is the specification, and takes precedence over this crate.
+//! ([`describe`]), state lines ([`state`]), trace events ([`trace`]) and stream framing
+//! ([`framing`]). It uses no I/O, clock or randomness. `PROTOCOL.md` is the specification, and takes
+//! precedence over this crate.
 
 #![forbid(unsafe_code)]
 
@@ -14,6 +15,7 @@ pub mod framing;
 pub mod launch;
 pub mod lockstep;
 pub mod message;
+pub mod state;
 pub mod trace;
 
 mod node_id;

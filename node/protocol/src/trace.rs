@@ -318,7 +318,7 @@ trace_kinds! {
 }
 
 /// Accepts null for an empty collection, as Go encodes a nil slice.
-fn or_null<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+pub(crate) fn or_null<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
     deserializer: D,
 ) -> Result<T, D::Error> {
     Option::deserialize(deserializer).map(Option::unwrap_or_default)

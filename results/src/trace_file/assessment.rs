@@ -23,7 +23,7 @@ pub struct Assessment {
     pub others: Vec<GroupFinding>,
     /// Protocol timings; `None` if no complete trace shows a leader.
     pub timing: Option<Timing>,
-    /// The cases that the observers cannot detect, by invariant.
+    /// The cases that the traces cannot show, by invariant.
     pub not_covered: Vec<String>,
 }
 
@@ -193,12 +193,10 @@ pub fn assess(
         }
     }
 
-    if supply.events.is_some() {
-        if supply.has("leader") && manifest.nodes.len() > 1 {
-            require_election(&mut assessment);
-        }
-        assessment.not_covered = not_covered(&assessment, &coverage, &observed.unwrap_or_default());
+    if supply.events.is_some() && supply.has("leader") && manifest.nodes.len() > 1 {
+        require_election(&mut assessment);
     }
+    assessment.not_covered = not_covered(&assessment, &coverage, &observed.unwrap_or_default());
     Ok(assessment)
 }
 
@@ -220,7 +218,10 @@ fn require_election(assessment: &mut Assessment) {
 fn not_covered(assessment: &Assessment, coverage: &Coverage, observed: &Observed) -> Vec<String> {
     let mut limits = observed.not_covered.clone();
     for GroupFinding { finding, .. } in &assessment.findings {
-        let missing = coverage.missing(finding.invariant).join(", ");
+        let (mut missing, declared) =
+            (coverage.missing(finding.invariant), limits.get(finding.invariant.name()));
+        missing.retain(|clause| declared.is_none_or(|it| !it.contains(clause)));
+        let missing = missing.join(", ");
         if finding.outcome == Outcome::Valid && !missing.is_empty() {
             let limit = limits.entry(finding.invariant.name().to_owned());
             limit.and_modify(|own| *own = format!("{missing}, {own}")).or_insert(missing);
@@ -245,7 +246,7 @@ pub(super) fn supply(observed: Option<&Observed>, manifest: &RunManifest) -> Sup
         supply.early.extend((*durability == Durability::Early).then(|| event.clone()));
         supply.unordered.extend((is_logged || !observed.ordered).then(|| event.clone()));
     }
-    supply.gap = observed.gap();
+    (supply.gap, supply.from_states) = (observed.gap(), observed.from_states);
     supply
 }
 

@@ -30,10 +30,14 @@ impl Cluster {
         self.node(node);
         let place = Place::new(node, &event.head);
         match self.replay(place, event, &mut update) {
-            Ok(()) if changes_log(&event.kind) => self.nodes[node].log_changed_at = Some(place),
+            Ok(()) if changes_log(&event.kind) => {
+                self.nodes[node].log_changed_at = Some(place);
+                self.nodes[node].was_truncated = matches!(event.kind, TraceKind::Trunc(_));
+            }
             Ok(()) => {}
             Err(error) => {
-                self.report_error(place, error);
+                let suspect = self.refuted_trunc(place, &event.kind);
+                update.refuted = suspect.zip(self.report_error(place, error));
                 self.replay_failed |= 1 << node;
                 self.discard_log(node);
                 update.is_contradiction = true;
@@ -53,7 +57,23 @@ impl Cluster {
         update
     }
 
-    fn report_error(&mut self, place: Place, error: ReplayError) {
+    /// The `trunc` that an impossible event refutes: the event itself if it removes index 0, or the
+    /// `trunc` before an `append` that leaves a hole.
+    fn refuted_trunc(&self, place: Place, kind: &TraceKind) -> Option<Place> {
+        let state = &self.nodes[place.node()];
+        match kind {
+            TraceKind::Trunc(trunc) => (trunc.from_idx == 0).then_some(place),
+            TraceKind::Append(append) if state.was_truncated => {
+                let leaves_hole =
+                    append.ents.first()?.0.saturating_sub(1) > state.log.as_ref()?.last();
+                state.log_changed_at.filter(|_| leaves_hole)
+            }
+            _ => None,
+        }
+    }
+
+    /// Records an error, and returns its text if it is a contradiction between events.
+    fn report_error(&mut self, place: Place, error: ReplayError) -> Option<String> {
         let (node, at) = (place.node(), describe_place(place, &self.names));
         match error {
             ReplayError::MissingHash { idx, term } => {
@@ -70,10 +90,13 @@ impl Cluster {
                 let before = before.map_or(String::new(), |before| {
                     format!("; the log last changed at {}", describe_place(before, &self.names))
                 });
-                self.contradictions.add_fault(&format!("{at}: {what}{before}"));
+                let fault = format!("{at}: {what}{before}");
+                self.contradictions.add_fault(&fault);
+                return Some(fault);
             }
             ReplayError::OverCapacity(what) => self.contradictions.add(format!("{at}: {what}")),
         }
+        None
     }
 
     fn replay(
@@ -166,7 +189,9 @@ impl Cluster {
         // which has no change.
         let has_changes = start.tail.iter().any(|entry| entry.2 == "cfg");
         let has_snapshot = start.first != 1 || start.snap_idx != 0;
-        let is_initial = !has_changes
+        let is_named = !self.supply.from_states || self.supply.has("cfg") && !start.cfg.is_empty();
+        let is_initial = is_named
+            && !has_changes
             && !self.replaced.contains_key(&node)
             && (!has_snapshot || is_first && place.incarnation == 0);
         if is_initial && let Some(voters) = Voters::new(&mut self.names, &start.cfg) {
@@ -227,8 +252,9 @@ impl Cluster {
             return;
         }
         state.applied = state.applied.map(|applied| applied.max(snap.idx));
+        let mut of_term = self.table.at(snap.idx).filter(|(_, it)| it.term == snap.snap_term);
         let known =
-            self.table.at(snap.idx).find(|(_, it)| (it.term, it.ch) == (snap.snap_term, snap.ch));
+            of_term.find(|(_, it)| it.ch == snap.ch || self.supply.from_states && !it.is_undone());
         if let Some(log) = &mut state.log {
             log.install(snap, known.map(|(slot, _)| EntryRef { idx: snap.idx, slot }), &self.table);
         }
@@ -293,7 +319,7 @@ impl Cluster {
 
     fn on_leader(&mut self, place: Place, term: u64, leader: &Leader, has_log: bool) -> ElectedLog {
         if self.led.len() < LED_MAX {
-            self.led.insert(term);
+            self.led.insert(term, place.node());
         }
         let state = &mut self.nodes[place.node()];
         if let Some(log) = &mut state.log {

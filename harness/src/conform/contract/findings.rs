@@ -5,8 +5,11 @@ use std::path::PathBuf;
 
 use results::scenario::Mode;
 
-use super::rules::{RULES, Rule};
+use super::rules::{LIBRARY_RULES, RULES, Rule};
 use crate::conform::{Row, Status};
+
+const LIBRARY: &str =
+    " If the wrapper already does so, this may be a bug in the library: `whitewater run` tests it.";
 
 /// The observations of one experiment. Only the first is kept for each rule and status.
 #[derive(Debug, Default)]
@@ -76,7 +79,8 @@ pub fn rows(
         if let Some((mode, found, detail)) = with(Status::Fail).next() {
             let modes = mode.map(|_| format!("{}: ", modes(Status::Fail))).unwrap_or_default();
             let row = row(Status::Fail, &(modes + detail));
-            Row { fix: Some(fix.into()), run_dir: found.run_dir.clone(), ..row }
+            let blame = if LIBRARY_RULES.contains(&rule) { LIBRARY } else { "" };
+            Row { fix: Some(format!("{fix}{blame}")), run_dir: found.run_dir.clone(), ..row }
         } else if let Some(why) = lacks(rule) {
             row(Status::NotOffered, why)
         } else if with(Status::Pass).next().is_some() {

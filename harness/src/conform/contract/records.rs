@@ -121,9 +121,10 @@ pub fn under_faults(
     {
         match (&observed.failure, observed.gap()) {
             (Some(why), _) if subject.applies(Rule::Decoder) => found.fail(Rule::Decoder, why),
+            (Some(why), _) if observed.from_states => found.fail(Rule::StateLines, why),
             (_, Some(why)) => found.fail(Rule::Patterns, why),
             (_, None) => {
-                found.pass(Rule::Decoder);
+                found.pass(if observed.from_states { Rule::StateLines } else { Rule::Decoder });
                 if observed.patterns.iter().any(|it| it.matches > 0) {
                     found.pass(Rule::Patterns);
                 }

@@ -105,6 +105,8 @@ rules! {
         "Hash the previous `ch` and the payload as this node stores them. Never copy the hash of the leader.";
     TraceOff "T10" "a null `trace` disables tracing"
         "Emit no events if `trace` is null or absent.";
+    StateLines "T11" "state lines are well-formed, and none is missing"
+        "Compare the line with the table in PROTOCOL.md. Read the state, assign `seq` and print under one lock, unbuffered.";
     ClientRuns "P1" "the client program keeps running"
         "Catch every exception, and turn it into an error reply.";
     Concurrent "P2" "the client program serves requests concurrently"
@@ -116,6 +118,27 @@ rules! {
     Decoder "P5" "the decoder answers every record"
         "Print and flush one JSON array per record, and answer `init` with `supplies`. See decoder.log.";
 }
+
+/// The rules that a bug in the consensus library can break as well as a bug in its wrapper.
+pub const LIBRARY_RULES: [Rule; 14] = {
+    use Rule::*;
+    [
+        Starts,
+        Stays,
+        Restarts,
+        Durable,
+        Recovers,
+        ReadWrite,
+        Cas,
+        Deduplicates,
+        Status,
+        Definite,
+        Observations,
+        TraceOrder,
+        Consistent,
+        HashEqual,
+    ]
+};
 
 /// The rules about traces.
 pub const TRACE_RULES: [Rule; 10] = [

@@ -179,6 +179,7 @@ impl<'a> Subject<'a> {
             TraceStart | Unbuffered | HashOwn if !self.system.trace_events.is_empty() => {
                 "a partial trace"
             }
+            StateLines if !observer.state_lines => "no `observer.state_lines`",
             ClientRuns | Concurrent if !self.is_product() => "no client program",
             LocalRead if !self.offers("local-read") => "no feature `local-read`",
             Patterns if observer.log.is_empty() => "no log patterns",

@@ -7,7 +7,8 @@ use checker::invariants::{Invariant, TracingFault};
 use protocol::NodeId;
 use protocol::lockstep::quoted;
 use protocol::trace::{Head, TraceEvent};
-use results::CheckVerdict::{Skipped, Valid, Violation};
+use results::Check;
+use results::CheckVerdict::{Skipped, Unknown, Valid, Violation};
 use results::evidence::Evidence;
 use results::manifest::RunOutcome;
 use results::trace_file::family_of;
@@ -69,6 +70,11 @@ pub fn check(subject: &Subject, run: &Run, found: &mut Findings) {
 
     // Under faults, a violation is more likely a bug in the consensus code than in its tracing.
     let is_calm = manifest.scenario.faults.is_empty() && manifest.scenario.fault.is_empty();
+    let is_doubtful =
+        |it: &Check| ["vacuity", "observers"].contains(&&*it.name) && it.verdict == Unknown;
+    let is_decidable = manifest.outcome == RunOutcome::Completed
+        && manifest.byzantine.is_empty()
+        && run.checks.iter().all(|it| it.verdict != Violation && !is_doubtful(it));
     let names: Vec<&str> = match subject.system.family() {
         family if *family == raft::FAMILY => Invariant::ALL.map(Invariant::name).into(),
         family => family.properties().map(|property| property.name).collect(),
@@ -97,6 +103,10 @@ pub fn check(subject: &Subject, run: &Run, found: &mut Findings) {
                 found.fail(rule, reason)
             }
             Violation if !is_calm => found.violation = Some(reason),
+            // `run` would be undecided for the same reason.
+            Unknown if is_decidable && !found.has_failed(Rule::TraceFields) => {
+                found.fail(Rule::Consistent, reason)
+            }
             Skipped if rule != Rule::Consistent => found.add(rule, Status::NotOffered, reason),
             _ => found.add(rule, Status::NotReached, reason),
         }

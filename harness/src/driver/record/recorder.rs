@@ -314,6 +314,9 @@ impl Recorder {
 
     /// Includes finished traces in the next checkpoint.
     pub fn add_traces(&mut self, paths: Vec<PathBuf>) {
+        if self.run_dir.observers().exists() {
+            (self.manifest.observed, self.manifest.traces) = (true, true);
+        }
         self.traces.extend(paths.into_iter().map(|path| (path, true)));
     }
 

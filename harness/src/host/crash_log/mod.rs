@@ -106,7 +106,8 @@ pub fn cause(log: &[String]) -> Option<String> {
 
 /// The lines of a log that are kept with a finding: the cause, its first frames, and the tail.
 pub fn excerpt(log: &str) -> Vec<String> {
-    let lines: Vec<String> = log.lines().map(without_colour).collect();
+    let lines = log.lines().filter(|line| !protocol::state::StateLine::is_in(line));
+    let lines: Vec<String> = lines.map(without_colour).collect();
     let located = locate(&lines);
     let mut kept: BTreeSet<usize> = located.iter().copied().collect();
     if let Some(&first) = kept.first() {

@@ -3,6 +3,7 @@
 //! Each shell implements [`EffectSink`] to execute the effects on its sockets, pipes and threads.
 
 use std::collections::BTreeMap;
+use std::io::Write as _;
 use std::time::Duration;
 
 use protocol::NodeId;
@@ -10,6 +11,7 @@ use protocol::any::AnyReply;
 use protocol::message::{Body, Envelope, Reply, Request, Status};
 use protocol::trace::TraceKind;
 
+use super::state_lines::{self, StateLines};
 use crate::core::{
     Change, ClientRequest, Command, Draft, Effect, Finished, Input, Message, Raft, Record,
     RequestToken, Restored, Setup, Term, Ticket,
@@ -53,6 +55,7 @@ pub struct Host<W> {
     tokens: u64,
     /// Role and term as last logged.
     logged: (&'static str, Term),
+    states: Option<StateLines>,
 }
 
 #[derive(Debug)]
@@ -91,6 +94,7 @@ impl<W> Host<W> {
             pending: BTreeMap::new(),
             tokens: 0,
             logged: ("follower", Term(0)),
+            states: std::env::var_os(state_lines::VARIABLE).map(|_| StateLines::default()),
         }
     }
 
@@ -234,11 +238,17 @@ impl<W> Host<W> {
         sink: &mut impl EffectSink<ReplyRoute = W>,
     ) -> Result<(), NodeError> {
         for effect in self.raft.take_effects() {
+            if matches!(effect, Effect::Send { .. } | Effect::Reply { .. }) {
+                self.print_state();
+            }
             match effect {
                 Effect::Persist(record) => sink.persist(record)?,
                 Effect::Sync(ticket) => sink.sync(ticket)?,
                 Effect::SaveSnapshot(draft) => sink.save_snapshot(*draft)?,
-                Effect::Trace { term, kind } => sink.trace(term, kind)?,
+                Effect::Trace { term, kind } => match &mut self.states {
+                    Some(states) => states.push(term, kind),
+                    None => sink.trace(term, kind)?,
+                },
                 Effect::Send { to, message } => sink.send(&to, &message)?,
                 Effect::Reply { token, answer } => {
                     if let Some(pending) = self.pending.remove(&token) {
@@ -249,7 +259,15 @@ impl<W> Host<W> {
                 }
             }
         }
+        self.print_state();
         Ok(())
+    }
+
+    fn print_state(&mut self) {
+        if let Some(line) = self.states.as_mut().and_then(StateLines::take) {
+            // The harness notices a lost line by its `seq`.
+            let _ = std::io::stderr().write_all(format!("{line}\n").as_bytes());
+        }
     }
 
     /// Logs a change of role or term.

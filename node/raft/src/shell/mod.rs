@@ -30,6 +30,8 @@ mod peer_codec;
 mod peers;
 mod pipes;
 mod real_time;
+#[doc(hidden)]
+pub mod state_lines;
 mod stdio;
 mod tcp;
 mod trace;

@@ -104,9 +104,13 @@ fn run(seed: u64, bugs: Bugs) -> RunResult {
     let answered = cluster.oracle.answered_reads + cluster.oracle.answered_changes;
     let judged = cluster.traces.judge();
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
-    let draw = |bound: u64| rng.next_u64() % bound;
+    let mut draw = |bound: u64| rng.next_u64() % bound;
     let damaged = match bugs == Bugs::NONE {
-        true => cluster.traces.judge_damaged(draw).broken,
+        true => {
+            let mut broken = cluster.traces.judge_damaged(&mut draw).broken;
+            (0..4).for_each(|_| broken.extend(cluster.traces.judge_states(&mut draw).broken));
+            broken
+        }
         false => BTreeMap::new(),
     };
     RunResult { broken: cluster.oracle.broken, judged, damaged, answered }

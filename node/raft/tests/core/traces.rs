@@ -2,10 +2,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use checker::invariants::{Invariant, Invariants, Outcome, TraceItem};
+use checker::invariants::{Invariant, Invariants, Outcome, Supply, TraceItem};
 use protocol::NodeId;
+use protocol::state::{Deriver, Fields};
 use protocol::trace::{Head, TRACE_FORMAT, TraceEvent, TraceKind};
 use whitewater_raft::core::Term;
+use whitewater_raft::shell::state_lines::StateLines;
 
 /// All nodes' events, in global order.
 #[derive(Debug)]
@@ -45,7 +47,7 @@ impl Traces {
     }
 
     pub fn judge(&self) -> Judged {
-        self.judge_items(self.events.iter().cloned().map(TraceItem::Event))
+        self.judge_items(Supply::default(), self.events.iter().cloned().map(TraceItem::Event))
     }
 
     /// Checks the traces in a random interleaving, with random runs of events removed. A gap at the
@@ -77,12 +79,59 @@ impl Traces {
                 }
             }
         }
-        self.judge_items(items)
+        self.judge_items(Supply::default(), items)
     }
 
-    fn judge_items(&self, items: impl IntoIterator<Item = TraceItem>) -> Judged {
+    /// Checks state lines instead of the events. The nodes print them at random intervals, with a
+    /// random subset of the optional fields, and some printed lines are lost.
+    pub fn judge_states(&self, mut draw: impl FnMut(u64) -> u64) -> Judged {
+        let (interval, loss, absent) =
+            (1 << draw(7), [0, 0, 2, 20][draw(4) as usize], draw(64) & draw(64));
+        let (mut nodes, mut fields, mut items) = (BTreeMap::new(), Fields::default(), Vec::new());
+        let mut supply = Supply::default();
+
+        for (at, TraceEvent { head, kind }) in self.events.iter().enumerate() {
+            let new = || (StateLines::default(), Deriver::new(head.node.clone(), head.inc), 0..);
+            let (states, deriver, seqs) = nodes.entry((&head.node, head.inc)).or_insert_with(new);
+            states.push(Term(head.term), kind.clone());
+            let is_between_steps =
+                self.events.get(at + 1).is_none_or(|it| it.head.node != head.node);
+            let is_due = is_between_steps && draw(interval) == 0;
+            let Some(mut line) = is_due.then(|| states.take()).flatten() else { continue };
+            if draw(100) < loss {
+                continue;
+            }
+
+            for field in (0..6).filter(|field| absent >> field & 1 == 1) {
+                match field {
+                    0 => line.vote = None,
+                    1 => line.voters.clear(),
+                    2 => line.applied = None,
+                    3 => line.matched.clear(),
+                    4 => line.entries.iter_mut().for_each(|it| it.hash = None),
+                    _ => line.config_index = None,
+                }
+            }
+            let term = line.term;
+            let (events, defect) = deriver.push(line, &mut fields);
+            assert!(defect.as_ref().is_none_or(|it| it.contains("was due")), "{defect:?}");
+            supply.gap = supply.gap.or(defect);
+            let event = |(kind, seq)| TraceEvent { head: Head { seq, term, ..head.clone() }, kind };
+            items.extend(events.into_iter().zip(seqs).map(event));
+        }
+
+        if draw(2) == 0 {
+            items.sort_by_key(|event| event.head.node.clone());
+        }
+        supply.events = Some(fields.events().into_iter().map(str::to_owned).collect());
+        supply.from_states = true;
+        self.judge_items(supply, items.into_iter().map(TraceItem::Event))
+    }
+
+    fn judge_items(&self, supply: Supply, items: impl IntoIterator<Item = TraceItem>) -> Judged {
         let nodes = self.nodes.iter().cloned();
-        let mut invariants = Invariants::expecting(nodes).promising_exactly_once(true);
+        let mut invariants =
+            Invariants::expecting(nodes).promising_exactly_once(true).supplied(supply);
         items.into_iter().for_each(|item| invariants.push(item));
         let mut judged = Judged::default();
         for finding in invariants.finish() {

@@ -52,16 +52,20 @@ impl Lockstep {
             }
         }
 
+        // A state line precedes the messages that depend on it, and so must its triggers.
+        if self.sim.launcher.system.observer.state_lines {
+            self.observe_log(at);
+            if self.is_cut_short(at, incarnation) {
+                return;
+            }
+        }
+
         for effect in std::mem::take(&mut step.effects) {
             if let Err(breach) = self.effect(at, step.number, effect) {
                 self.broke(at, &breach);
                 return;
             }
-            // This effect triggered a kill: discard the remaining effects.
-            if self.nodes[at].pipe.is_none() || self.nodes[at].incarnation != incarnation {
-                return;
-            }
-            if self.sim.is_ending || self.sim.ending.is_some() {
+            if self.is_cut_short(at, incarnation) {
                 return;
             }
         }
@@ -89,6 +93,23 @@ impl Lockstep {
         }
 
         self.end_step(at, &step, end);
+    }
+
+    /// Whether a trigger has killed the node or ended the run, which discards the rest of its step.
+    fn is_cut_short(&self, at: usize, incarnation: u32) -> bool {
+        let node = &self.nodes[at];
+        node.pipe.is_none()
+            || node.incarnation != incarnation
+            || self.sim.is_ending
+            || self.sim.ending.is_some()
+    }
+
+    /// Observes the log of an idle node. Other nodes may be writing theirs.
+    pub(super) fn observe_log(&mut self, at: usize) {
+        if let Some(observer) = self.sim.observer() {
+            observer.read_log(at, u64::MAX);
+            self.report_observed();
+        }
     }
 
     fn end_step(&mut self, at: usize, step: &Step, end: StepEnd) {

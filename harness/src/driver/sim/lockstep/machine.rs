@@ -191,12 +191,9 @@ impl Lockstep {
                 Some(Some(_)) => {
                     self.sim.turns += 1;
                     self.commit(node);
-                    // Only this node is known to be idle; others may be writing their logs.
-                    if self.nodes[node].in_flight.is_none()
-                        && let Some(observer) = self.sim.observer()
-                    {
-                        observer.read_log(node, u64::MAX);
-                        self.report_observed();
+                    let is_observed = self.sim.launcher.system.observer.state_lines;
+                    if self.nodes[node].in_flight.is_none() && !is_observed {
+                        self.observe_log(node);
                     }
                 }
                 _ => self.wait(),

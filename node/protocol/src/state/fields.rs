@@ -1,0 +1,90 @@
+//! The optional fields that a cluster's state lines have, and the checks that depend on them.
+
+use std::collections::BTreeMap;
+
+use super::StateLine;
+use crate::NodeId;
+
+/// The evidence that the state lines of a run have supplied so far.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Fields {
+    votes: bool,
+    hashes: bool,
+    voters: bool,
+    applied: bool,
+    synced: bool,
+    matched: bool,
+    /// For each Raft group, the sorted voters of the lines without a `config_index`.
+    initial: BTreeMap<Option<String>, Vec<NodeId>>,
+    /// The voters changed, and no `cfg` entry explains it.
+    pub(super) has_unplaced_change: bool,
+    /// Some line describes an impossible log, so the wrapper's other logs may be wrong too.
+    pub(super) has_wrong_log: bool,
+}
+
+impl Fields {
+    /// Notes a line, whose voters are sorted.
+    pub(super) fn note(&mut self, line: &StateLine) {
+        self.votes |= line.vote.is_some();
+        self.hashes |= line.entries.iter().any(|entry| entry.hash.is_some());
+        self.voters |= !line.voters.is_empty();
+        self.applied |= line.applied.is_some();
+        self.synced |= line.synced.is_some();
+        self.matched |= !line.matched.is_empty();
+
+        if !line.voters.is_empty() && line.config_index.unwrap_or(0) == 0 {
+            let initial = self.initial.entry(line.group.clone());
+            let initial = initial.or_insert_with(|| line.voters.clone());
+            self.has_unplaced_change |= *initial != line.voters || !line.voters_old.is_empty();
+        }
+    }
+
+    /// The derived events that may be judged.
+    pub fn events(&self) -> Vec<&'static str> {
+        let mut events = vec!["start", "hard", "step", "leader"];
+        if !self.has_wrong_log {
+            events.extend(["append", "trunc", "synced", "commit", "snap"]);
+            events.extend(self.votes.then_some("vote"));
+            events.extend(self.applied.then_some("apply"));
+            events.extend((self.voters && !self.has_unplaced_change).then_some("cfg"));
+        }
+        events
+    }
+
+    /// For each check, the clauses that absent fields leave unchecked.
+    pub fn not_covered(&self) -> BTreeMap<String, String> {
+        let voters = match self.has_unplaced_change {
+            true => (false, "`config_index` and entries of kind `cfg`, since `voters` changed"),
+            false => (self.voters, "`voters`"),
+        };
+        let (vote, matched) = ((self.votes, "`vote`"), (self.matched, "`match`"));
+        let clauses: [(&str, &str, &[(bool, &str)]); 7] = [
+            ("election-safety", "double votes, votes across a crash", &[vote]),
+            ("election-safety", "election quorums", &[vote, voters]),
+            ("log-matching", "the payloads of entries", &[(self.hashes, "hashes")]),
+            ("leader-completeness", "the election restriction", &[vote]),
+            ("state-machine-safety", "applied entries", &[(self.applied, "`applied`")]),
+            (
+                "commit-safety",
+                "commit quorums, commits of an older term's entries",
+                &[matched, voters],
+            ),
+            (
+                "durable-before-sent",
+                "a leader's own fsync",
+                &[(self.synced, "`synced`"), matched, voters],
+            ),
+        ];
+
+        let mut limits = BTreeMap::<String, String>::new();
+        for (check, clause, needs) in clauses {
+            let absent = Vec::from_iter(needs.iter().filter(|it| !it.0).map(|it| it.1));
+            if !absent.is_empty() {
+                let text = format!("{clause} (needs {})", absent.join(", "));
+                let limit = limits.entry(check.to_owned());
+                limit.and_modify(|it| *it = format!("{it}, {text}")).or_insert(text);
+            }
+        }
+        limits
+    }
+}
