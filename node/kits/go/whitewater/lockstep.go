@@ -46,6 +46,7 @@ func (n *Node) runLockstep() {
 			next := s.pending[0]
 			s.pending = s.pending[1:]
 			next.run()
+			n.printState()
 		}
 		for _, message := range s.step.Deliver {
 			n.deliver(message, s)

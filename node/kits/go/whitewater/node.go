@@ -33,6 +33,8 @@ type Node struct {
 	now      func() time.Duration
 	send     func(envelope)
 	timers   []*timer // Sorted by deadline.
+
+	stateLines StateLines
 }
 
 type timer struct {
@@ -81,6 +83,8 @@ func (n *Node) Send(peer string, body any) {
 		n.After(0, func() { n.handler.Message(peer, text) })
 		return
 	}
+
+	n.printState()
 	n.send(envelope{n.ID, peer, Encode(body)})
 }
 
@@ -115,6 +119,7 @@ func (n *Node) fireTimers() (time.Duration, bool) {
 		}
 		n.timers = n.timers[1:]
 		next.fire()
+		n.printState()
 	}
 	return 0, false
 }
@@ -124,6 +129,23 @@ func (n *Node) boot(launch *Launch) {
 	n.Entropy = rand.NewChaCha8(sha256.Sum256(Encode([]any{launch.Seed, launch.ID, launch.Incarnation})))
 	n.Rand = rand.New(n.Entropy)
 	n.handler = n.start(n)
+	n.printState()
+}
+
+func (n *Node) handleMessage(message envelope) {
+	n.handler.Message(message.Src, message.Body)
+	n.printState()
+}
+
+func (n *Node) handleRequest(request *Request) {
+	respond := request.respond
+	request.respond = func(reply Reply) {
+		n.printState()
+		respond(reply)
+	}
+
+	n.handler.Request(request)
+	n.printState()
 }
 
 // deliver handles a message from standard input. steps is nil in real time.
@@ -131,9 +153,9 @@ func (n *Node) deliver(message envelope, steps *stepper) {
 	if n.Launch == nil {
 		n.initialize(message, steps)
 	} else if _, isPeer := n.Peers[message.Src]; isPeer {
-		n.handler.Message(message.Src, message.Body)
+		n.handleMessage(message)
 	} else {
-		dispatch(n.Launch, n.features, message, n.send, n.handler.Request)
+		dispatch(n.Launch, n.features, message, n.send, n.handleRequest)
 	}
 }
 

@@ -63,12 +63,12 @@ func (n *Node) runTCP(launch *Launch) {
 		eachLine(connection, func(line []byte) {
 			var message envelope
 			if json.Unmarshal(line, &message) == nil {
-				inbox <- func() { n.handler.Message(message.Src, message.Body) }
+				inbox <- func() { n.handleMessage(message) }
 			}
 		})
 	})
 	go serveClients(launch, n.features, func(request *Request) {
-		inbox <- func() { n.handler.Request(request) }
+		inbox <- func() { n.handleRequest(request) }
 	})
 	n.loop(inbox)
 }

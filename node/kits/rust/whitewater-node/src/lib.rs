@@ -2,6 +2,7 @@
 //!
 //! A node without I/O of its own implements [`Node`] and calls [`run`]. A library with its own
 //! threads and sockets uses [`Launch`], [`serve_clients`], [`Trace`] and, optionally, [`Journal`].
+//! Both report their Raft state with [`StateLines`].
 //!
 //! As the contract requires, an invalid configuration exits with code 2, and a failed write with 1.
 
@@ -14,6 +15,7 @@ mod message;
 mod node;
 mod process;
 mod registers;
+mod state;
 mod tcp;
 mod trace;
 
@@ -25,5 +27,6 @@ pub use node::{Node, run, run_with_args};
 pub use process::{OrExit, invalid_configuration};
 pub use registers::Registers;
 pub use serde_json::{self, Value as Json, json};
+pub use state::StateLines;
 pub use tcp::serve_clients;
 pub use trace::{Trace, chain_hash, hash};
