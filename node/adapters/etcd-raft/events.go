@@ -19,6 +19,8 @@ type events struct {
 	// log mirrors the library's log, including unstable entries. It starts with the last entry of the
 	// snapshot that was loaded or installed.
 	log []ww.Entry
+	// payloads holds the data of its entries by index, for state lines.
+	payloads map[uint64][]byte
 	// The state at the last Ready.
 	term, vote, commit uint64
 	role               raft.StateType
@@ -37,6 +39,7 @@ func newEvents(n *node) *events {
 	e := &events{
 		node: n, trace: ww.OpenTrace(n.Launch), log: []ww.Entry{{Index: index, Term: term, Chain: n.state.Chain}},
 		term: get(hard.Term), vote: get(hard.Vote), commit: max(get(hard.Commit), index), granted: map[uint64]bool{},
+		payloads: map[uint64][]byte{},
 	}
 	if last := ww.Must(n.storage.LastIndex()); last > index {
 		e.extend(ww.Must(n.storage.Entries(index+1, last+1, math.MaxUint64)))
@@ -69,6 +72,7 @@ func (e *events) extend(entries entryList) []ww.Entry {
 			kind = "noop"
 		}
 		e.log = append(e.log, e.last().Next(get(entry.Term), kind, entry.Data))
+		e.payloads[e.last().Index] = entry.Data
 	}
 	return e.log[len(e.log)-len(entries):]
 }

@@ -24,6 +24,9 @@ type node struct {
 	names  []string
 	raft   *raft.RawNode
 	events *events
+	// states holds the state lines that wait for a sync.
+	states     []ww.State
+	stateLines ww.StateLines
 
 	// storage mirrors the durable part of journal.
 	storage      *raft.MemoryStorage
@@ -94,6 +97,7 @@ func start(host *ww.Node) ww.Handler {
 		ww.Check(n.raft.Bootstrap(peers))
 	}
 	n.events = newEvents(n)
+	n.reportState()
 	n.run()
 	n.Every(ww.Milliseconds(n.Timing.Heartbeat)/ticksPerHeartbeat, func() { n.input(n.raft.Tick) })
 	return n

@@ -63,6 +63,7 @@ func (n *node) process(ready raft.Ready) {
 	n.blocked = blocks
 	if !blocks {
 		n.events.committed()
+		n.reportState()
 	}
 	afterSync := ready.Messages
 	if n.asyncStorage {
@@ -76,6 +77,10 @@ func (n *node) process(ready raft.Ready) {
 		}
 		if blocks {
 			n.events.committed()
+		}
+		n.printDurableStates()
+		if blocks || !n.blocked { // Otherwise the library is ahead of the mirror.
+			n.reportState()
 		}
 		n.dispatch(afterSync)
 		if !n.asyncStorage {
@@ -130,4 +135,5 @@ func (n *node) applyChange(change raftpb.ConfChangeI) {
 	n.members = n.raft.ApplyConfChange(change)
 	n.state.MembersIndex = n.applied
 	n.events.members()
+	n.reportState()
 }

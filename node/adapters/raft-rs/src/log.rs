@@ -105,7 +105,7 @@ impl Log {
         &self.entries[(index - self.compacted()) as usize].1
     }
 
-    fn entry(&self, index: u64) -> raft::Result<&Entry> {
+    pub fn entry(&self, index: u64) -> raft::Result<&Entry> {
         let offset = index.checked_sub(self.compacted()).ok_or(StorageError::Compacted)?;
         Ok(&self.entries.get(offset as usize).ok_or(StorageError::Unavailable)?.0)
     }

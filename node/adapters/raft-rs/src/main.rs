@@ -4,6 +4,7 @@ mod clients;
 mod events;
 mod log;
 mod state;
+mod state_lines;
 mod wire;
 
 use std::collections::VecDeque;
@@ -18,6 +19,7 @@ use clients::Clients;
 use events::{Event, Events};
 use log::Log;
 use state::State;
+use state_lines::Reporter;
 
 const TICK: Duration = Duration::from_millis(10);
 
@@ -31,6 +33,7 @@ struct Replica {
     state: State,
     clients: Clients,
     events: Events,
+    reporter: Option<Reporter>,
     snapshot_entries: u64,
     election_ticks: usize,
     /// Received messages that wait for a snapshot install, or that `next_message` holds back.
@@ -81,6 +84,7 @@ impl Node for Replica {
             state,
             clients: Clients::default(),
             events,
+            reporter: std::env::var_os("STATE_LINES").map(|_| Reporter::default()),
             snapshot_entries: launch.option("snapshot_entries", Json::as_u64).max(1),
             election_ticks: election_tick,
             inbox: VecDeque::new(),
@@ -90,6 +94,7 @@ impl Node for Replica {
             install_sync: 0,
         };
         io.set_timer("tick", TICK);
+        replica.report_state(&io.launch, 0);
         replica.advance(io);
         replica
     }
@@ -142,6 +147,7 @@ impl Replica {
                     io.trace(done.term, event, fields);
                 }
                 self.node.on_persist_ready(done.ready);
+                self.report_state(&io.launch, 0);
                 self.send(io, done.messages);
             } else if self.is_installing() {
                 return;
@@ -193,6 +199,8 @@ impl Replica {
         } else {
             self.events.commit(io, &self.node.raft);
         }
+        let waits = installs || events.iter().any(|(event, _)| *event == "hard");
+        self.report_state(&io.launch, if waits { self.sync_started + 1 } else { 0 });
         for read in ready.read_states() {
             self.clients.confirm(term, read);
         }
