@@ -254,6 +254,7 @@ pub fn init() -> String {
     help(
         &[
             ("whitewater init --lang go my-raft", "a node skeleton for your own Raft"),
+            ("whitewater init --lang java my-raft", "the same for a library on the JVM"),
             ("whitewater init --product my-db", "a client for an unmodified server"),
         ],
         &[

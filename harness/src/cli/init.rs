@@ -39,6 +39,7 @@ enum Language {
     Rust,
     Go,
     Python,
+    Java,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -67,12 +68,13 @@ pub fn main(arguments: &Arguments) -> u8 {
     let (files, default) = match arguments.lang {
         Language::Python if arguments.product => (kit::PRODUCT, "my-product"),
         Language::Go if arguments.product => (kit::GO_PRODUCT, "my-product"),
-        Language::Rust if arguments.product => {
+        Language::Rust | Language::Java if arguments.product => {
             return usage_error(&"--product needs --lang python or --lang go");
         }
         Language::Rust => (kit::RUST, "my-raft"),
         Language::Go => (kit::GO, "my-raft"),
         Language::Python => (kit::PYTHON, "my-raft"),
+        Language::Java => (kit::JAVA, "my-raft"),
     };
     let mut files = files.to_vec();
     files.extend(match arguments.ci {

@@ -44,6 +44,7 @@ pub(super) const BUILT_IN: &[(&str, &str, &[File])] = systems! {
 };
 
 pub const GO_KIT: &[File] = files_in!("kits/go");
+pub const JAVA_KIT: &[File] = files_in!("kits/java");
 pub const PYTHON_KIT: &[File] = files_in!("kits/python");
 pub const RUST_KIT: &[File] = files_in!("kits/rust");
 pub const GO_PRODUCT_KIT: &[File] = files_in!("kits/product-go");

@@ -6,6 +6,7 @@ whitewater:
   timeout: 45m
   script:
     - if [ -f go.mod ] || [ -f client/go.mod ]; then apt-get update && apt-get install -y golang-go; fi
+    - if [ -f Main.java ]; then apt-get update && apt-get install -y default-jdk-headless; fi
     - |
       (
         cd "$(mktemp -d)"
