@@ -67,12 +67,16 @@ def check(whitewater: Path, args: list[str], shown: str, cwd: Path, verbose: boo
 
 def follow(whitewater: Path, cwd: Path, verbose: bool) -> None:
     blocks = re.findall(r"^```(\w*)\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
-    if {language for language, _ in blocks} != {"python", "console"}:
-        raise SystemExit("the page must have `python` and `console` blocks, and no others")
+    if {language for language, _ in blocks} != {"python", "toml", "console"}:
+        raise SystemExit("the page must have `python`, `toml` and `console` blocks, and no others")
     for language, block in blocks:
         if language == "python":
             node = cwd / "node.py"
             node.write_text(edit(node.read_text(), block))
+            continue
+        if language == "toml":
+            system = cwd / "system.toml"
+            system.write_text(system.read_text().replace(f"# {block}", block))
             continue
         for session in re.split(r"^\$ ", block, flags=re.MULTILINE)[1:]:
             command, _, shown = session.partition("\n")

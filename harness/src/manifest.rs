@@ -99,6 +99,9 @@ pub struct Internal {
     /// Whether the random faults include stalls, which old runs lack even with `all`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub draws_stalls: bool,
+    /// Message faults applied to the declared UDP ports.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub draws_datagram_faults: bool,
     /// Whether kills discard state by design: the system is not durable, or does not promise to
     /// survive the power loss of this run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -228,6 +231,9 @@ pub struct OpenBug {
 /// Why the nodes were not ready in time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Unready {
+    /// Every node answers its clients.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub all_answer: bool,
     /// The first node that was waited for.
     pub node: Option<NodeId>,
     /// The part of the node contract that the nodes seem to break.

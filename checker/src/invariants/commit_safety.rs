@@ -9,6 +9,7 @@
 //! Checked: each `commit` of a leader, against its own `match`, log and traced configuration.
 //!
 //! Allowed: an older entry that *every* voter holds is committed in any term (dissertation, 3.6.2).
+//! Once a quorum holds an entry of the leader's term, the commit index may approach it in steps.
 //! A commit index inherited from before the election is not checked. A leader that omits itself
 //! from `match` still counts as a replica. Each part of the rule is skipped if the log,
 //! configuration or `match` that it needs is unknown.
@@ -73,10 +74,12 @@ impl Rule for CommitSafety {
         let entry = (commit.idx, entry.map(|entry| entry.term));
         let in_force = cluster.in_force(node, commit.idx);
         self.has_counted |= in_force.is_some() && !commit.matched.is_empty();
-        let Some(why) = rule_violation(node, term, entry, &commit.matched, in_force, cluster)
-        else {
-            return;
-        };
+        let check = |entry| rule_violation(node, term, entry, &commit.matched, in_force, cluster);
+        let own = state.leading.and_then(|it| it.first_idx).filter(|first| *first > commit.idx);
+        let own = own.filter(|first| cluster.log(node).is_some_and(|log| *first <= log.last()));
+        let is_on_its_way = own.is_some_and(|first| check((first, Some(term))).is_none());
+        let Some(why) = check(entry).filter(|_| !is_on_its_way) else { return };
+
         self.violations.offer(commit.idx, place, || {
             let matched: Vec<String> =
                 commit.matched.iter().map(|(voter, idx)| format!("{voter} {idx}")).collect();

@@ -75,6 +75,7 @@ impl Rule for ElectionSafety {
             TraceKind::HardState(HardState { vote: Some(vote) })
             | TraceKind::Start(Start { vote: Some(vote), .. }) => {
                 match cluster.supply.from_states {
+                    true if !cluster.supply.has("vote") => {}
                     true => self.vote(place, term, vote, cluster),
                     false => self.tally.persisted(place, term, vote, cluster),
                 }

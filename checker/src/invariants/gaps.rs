@@ -25,6 +25,8 @@ pub(super) struct Gaps {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
+    /// The reason for other gaps.
+    Cause,
     /// The traces contradict themselves.
     Fault,
     /// Events are missing, or exceed a memory limit.
@@ -34,6 +36,10 @@ enum Kind {
 impl Gaps {
     pub fn add(&mut self, what: String) {
         self.insert(Kind::Missing, what);
+    }
+
+    pub fn add_cause(&mut self, what: String) {
+        self.insert(Kind::Cause, what);
     }
 
     /// Adds a tracing fault: a contradiction that no system, correct or not, can produce.

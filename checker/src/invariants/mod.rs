@@ -309,8 +309,11 @@ impl Invariants {
     pub fn supplied(mut self, supply: Supply) -> Invariants {
         self.streams.are_partial = supply.is_partial();
         self.streams.are_prefixes = supply.gap.is_some();
-        if let Some(gap) = &supply.gap {
-            self.gaps.add(gap.clone());
+        match &supply.gap {
+            // The defect of a state line explains the other gaps, so it is reported first.
+            Some(defect) if supply.from_states => self.gaps.add_cause(defect.clone()),
+            Some(gap) => self.gaps.add(gap.clone()),
+            None => {}
         }
         self.cluster.supply = supply;
         self

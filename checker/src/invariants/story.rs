@@ -355,7 +355,7 @@ fn describe(event: &TraceEvent, focus: Focus) -> Witness {
         ),
         TraceKind::Step(step) => format!("becomes {}{}", step.role, reason(&step.reason)),
         TraceKind::Append(append) => match append.ents.is_empty() {
-            true => format!("appends nothing, from {}", append.src),
+            true => format!("appends other entries, from {}", append.src),
             false => format!("appends {}, from {}", entries(&append.ents), append.src),
         },
         TraceKind::Trunc(trunc) => {

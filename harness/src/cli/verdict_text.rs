@@ -327,7 +327,7 @@ fn brief(line: &str) -> Cow<'_, str> {
 }
 
 fn evidence(page: &mut Page, check: &Check, verbose: bool) {
-    let Evidence { operations, events, around, implies, events_in_around: marked, .. } =
+    let Evidence { operations, events, around, implies, events_in_around: marked, to_do, .. } =
         Evidence::of(check);
     if operations.is_empty() && events.is_empty() {
         outline(page, &check.evidence, &check.reason, 2);
@@ -343,8 +343,8 @@ fn evidence(page: &mut Page, check: &Check, verbose: bool) {
     }
     // This text explains why a non-linearizable sub-history makes the full history
     // non-linearizable.
-    if let Some(implies) = implies.filter(|_| verbose) {
-        page.paragraph(2, &implies);
+    for text in implies.filter(|_| verbose).iter().chain(&to_do) {
+        page.paragraph(2, text);
     }
     page.gap();
     if around.is_empty() {

@@ -97,7 +97,9 @@ impl Clients {
             clients: (0..count).map(|client| Client::new(seed, client, plan.nodes.len())).collect(),
             excluded: Vec::new(),
             held_at: Vec::new(),
-            lulls: lull_period.map(|period| Lulls::new(seed, nanos(period), plan.min_ok)),
+            lulls: lull_period.map(|period| {
+                Lulls::new(seed, nanos(period), plan.min_ok).trickling(plan.trickle.map(nanos))
+            }),
             timeout: nanos(plan.op_timeout),
             writes_until: None,
             interval,
@@ -150,6 +152,7 @@ impl Clients {
             .filter(|it| workload.reuses_keys(it.0 % workload.count()));
         let mut pending = reusing.flat_map(|it| &it.1.current);
         !self.source.is_scripted() && self.successes.are_awaited()
+            || self.plan.trickle.is_some() && self.totals.ok < self.plan.min_ok
             || self.missing_nodes().next().is_some()
             || self.answers.nodes.is_some() && pending.any(is_slow)
     }
@@ -251,6 +254,11 @@ impl Clients {
     pub fn hold_requests(&mut self, node: &NodeId, are_held: bool) {
         self.held_at.retain(|&at| self.plan.nodes[at] != *node);
         self.held_at.extend(self.plan.nodes.iter().position(|it| it == node && are_held));
+    }
+
+    /// Sets whether a fault needs the full load to take effect.
+    pub fn need_load(&mut self, is_needed: bool) {
+        self.lulls.iter_mut().for_each(|it| it.needs_load = is_needed);
     }
 
     /// After the last heal: raises a low rate enough to detect progress within the recovery limit.
@@ -437,8 +445,11 @@ impl Clients {
         }
 
         let is_read_only = self.is_read_only();
-        let is_lull =
-            !is_read_only && self.lulls.as_ref().is_some_and(|it| it.skips(now, self.totals.ok));
+        let is_lull = !is_read_only
+            && self
+                .lulls
+                .as_ref()
+                .is_some_and(|it| it.skips(now, self.source.since_begin(now), self.totals.ok));
         let target = self.clients[at].target.take();
         let node = target.map(|(node, _)| node);
         let next = match target {

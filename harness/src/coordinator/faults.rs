@@ -354,6 +354,11 @@ impl Faults {
         std::mem::take(&mut self.triggers_rush)
     }
 
+    /// Whether a fault is being extended, because it has had no effect yet.
+    pub fn awaits_effect(&self) -> bool {
+        self.active.values().any(|it| matches!(it.effect_state, EffectState::ExtendedUntil(_)))
+    }
+
     pub fn is_healed(&self) -> bool {
         self.active.is_empty()
     }

@@ -158,7 +158,12 @@ impl Coordinator {
             ending: Ending::Completed,
             heal_at: Nanos::MAX,
             quirks: plan.quirks,
-            startup: Startup { limit: plan.start_limit, until: 0, suspect: None },
+            startup: Startup {
+                limit: plan.start_limit,
+                until: 0,
+                suspect: None,
+                is_early: plan.starts_early,
+            },
             breaches: Breaches::default(),
             commands: commands::Scheduler::new(&plan),
             aim: aims.then(|| Aim::new(seed, &plan.faults.moments)),

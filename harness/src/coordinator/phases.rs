@@ -151,6 +151,7 @@ impl Coordinator {
                 self.faults.count(self.totals());
                 self.clients.limit_writes(now);
                 self.faults.advance(now, &mut self.nodes, out);
+                self.clients.need_load(self.faults.awaits_effect());
                 if self.faults.take_rush() {
                     self.clients.rush();
                 }
@@ -240,7 +241,8 @@ impl Coordinator {
             return Some(self.begin_stop(now, Ending::NeverServed(why), out));
         }
 
-        self.serves().then(|| match &mut self.commands {
+        let may_begin = self.serves() || self.startup.is_early && self.have_all_answered();
+        may_begin.then(|| match &mut self.commands {
             Some(commands) => {
                 commands.prepare(now, self.nodes.have_status());
                 Phase::Preparing
@@ -346,6 +348,9 @@ impl Coordinator {
 
         self.commands.iter_mut().for_each(|it| it.finish(now));
         out.push(Action::Note(Note::Recovery(wait.end(now, &self.nodes, members, answers))));
+        if let Some(why) = self.early_start_failure() {
+            return Some(self.begin_stop(now, Ending::NeverServed(why), out));
+        }
         self.clients.drain(now, limits::FINAL_READS);
         Some(Phase::Draining)
     }

@@ -40,6 +40,8 @@ pub struct Plan {
     pub is_deterministic: bool,
     /// The time limit from the first start until the cluster serves.
     pub start_limit: Duration,
+    /// The workload begins once all nodes answer, even without a leader.
+    pub starts_early: bool,
     pub latency: Option<crate::net::AddedLatency>,
     /// Replaces the workload's readiness probe.
     pub probe: Option<AnyRequest>,
@@ -127,6 +129,8 @@ pub struct ClientPlan {
     pub backoff: Option<u64>,
     /// The period of the lulls in the load, if there are any.
     pub lull_period: Option<Duration>,
+    /// If the load is only a trickle: the time in which it must still reach `min_ok`.
+    pub trickle: Option<Duration>,
     /// With the heuristic `reread`: how long clients write.
     pub writing_time: Option<Duration>,
     /// Whether faults take the node that acknowledges writes for the leader.

@@ -17,6 +17,8 @@ pub(super) struct Startup {
     pub until: Nanos,
     /// The part of the node contract that a node's answers to health checks seem to break.
     pub suspect: Option<BreachKind>,
+    /// See [`super::Plan::starts_early`].
+    pub is_early: bool,
 }
 
 impl Coordinator {
@@ -24,7 +26,11 @@ impl Coordinator {
     pub(super) fn start_failure(&self, is_late: bool, out: &mut Vec<Action>) -> Option<String> {
         if let Some(why) = self.version_mismatch() {
             let suspect = Some(BreachKind::Hello);
-            out.push(Action::Note(Note::Unready(Unready { node: None, suspect })));
+            out.push(Action::Note(Note::Unready(Unready {
+                node: None,
+                suspect,
+                all_answer: false,
+            })));
             return Some(why);
         }
         if !is_late || self.serves() {
@@ -35,7 +41,7 @@ impl Coordinator {
         let disagree = !is_silent && self.nodes.leader().is_some();
         let suspect = if disagree { Some(BreachKind::Status) } else { self.startup.suspect };
         let node = self.unready().into_iter().next();
-        out.push(Action::Note(Note::Unready(Unready { node, suspect })));
+        out.push(Action::Note(Note::Unready(Unready { node, suspect, all_answer: !is_silent })));
 
         let (limit, why) = (self.startup.limit, self.why_not_serving());
         let breach = self.breaches.first.as_ref().map_or(String::new(), |it| format!("; {it}"));
@@ -49,7 +55,7 @@ impl Coordinator {
     /// stable leader needs only the answers.
     pub(super) fn serves(&self) -> bool {
         let reports = || self.nodes.iter().map(|node| &node.report);
-        if reports().any(|report| *report == Report::Silent) || self.nodes.in_init().is_some() {
+        if !self.have_all_answered() {
             return false;
         }
         let offers_status = reports().any(|report| matches!(report, Report::Status(_)));
@@ -66,6 +72,22 @@ impl Coordinator {
         // Naming the leader is optional. If no node does, the leader's own report suffices.
         let followers = named().filter(|&named| Some(named) == leader).count();
         named().next().is_none() || followers * 2 > self.nodes.statuses().count()
+    }
+
+    pub fn have_all_answered(&self) -> bool {
+        self.nodes.iter().all(|it| it.report != Report::Silent) && self.nodes.in_init().is_none()
+    }
+
+    /// Why a cluster that started early has still not served. Nothing shows that it would have
+    /// served without the faults, so this is no violation.
+    pub(super) fn early_start_failure(&self) -> Option<String> {
+        (self.startup.is_early && self.totals().ok == 0 && !self.serves()).then(|| {
+            format!(
+                "the cluster never served: {}. This seed injects faults before the first election; \
+                 --heuristics no-early-start prevents that",
+                self.why_not_serving()
+            )
+        })
     }
 
     /// The error message for a node that implements another version of the node contract.

@@ -12,6 +12,8 @@ use super::Manifest;
 pub struct Quirks {
     /// `--faults all` draws no stalls.
     pub no_stalls: bool,
+    /// Nor does it draw message faults for UDP ports.
+    pub no_datagram_faults: bool,
     /// Traced programs see the host's paths and environment, and their stacks are not aligned.
     pub host_paths: bool,
     /// Traced programs see the host's mounts, cgroups and `/sys`.
@@ -36,6 +38,7 @@ impl Manifest {
         let predates_service = self.internal.service.is_none();
         Quirks {
             no_stalls: !self.internal.draws_stalls,
+            no_datagram_faults: !self.internal.draws_datagram_faults,
             host_paths: is_lockstep && self.internal.repeats_with.is_none(),
             host_mounts: is_lockstep && !self.internal.hides_computer,
             host_settings: is_lockstep && self.internal.host.is_none(),

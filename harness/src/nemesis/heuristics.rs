@@ -48,6 +48,12 @@ heuristics! {
     DrawnFaults "drawn-faults" false,
     LocalFaults "local-faults" false,
     NarrowFaults "narrow-faults" false,
+    // Each seed of a random run replaces the first two with some of the others: see `run::pace`.
+    DrawnStart "drawn-start" false,
+    DrawnLoad "drawn-load" false,
+    OpeningFault "opening-fault" false,
+    EarlyStart "early-start" false,
+    Trickle "trickle" false,
 }
 
 impl Heuristic {

@@ -23,9 +23,14 @@ impl FaultKind {
             (Some(Need::Action | Need::Processes | Need::ProcessRestarts), _) => {
                 !can.routes_messages
             }
-            (_, Some(Assumption::LossyPeers | Assumption::RepeatedPeers)) => can.message_faults,
+            _ if self.is_message_fault() => can.message_faults,
             _ => !self.needs_client_links() || can.client_links,
         }
+    }
+
+    /// Whether it drops, duplicates or reorders single peer messages.
+    pub fn is_message_fault(&self) -> bool {
+        matches!(self.assumes, Some(Assumption::LossyPeers | Assumption::RepeatedPeers))
     }
 
     /// Whether the fault needs separate links for each client. Losing replies is the exception

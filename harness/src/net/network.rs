@@ -285,7 +285,10 @@ impl Network {
                 let Some(state) = self.shared.links.get(link) else {
                     return Err(TableError::UnknownLink { fault, link: link.clone() });
                 };
-                if let Some(reason) = rule.effect.refusal(state.delivery) {
+                let has_datagrams =
+                    self.udp_proxy.as_ref().is_some_and(|it| it.has_declared_ports());
+                let delivery = if has_datagrams { Delivery::Lossy } else { state.delivery };
+                if let Some(reason) = rule.effect.refusal(delivery) {
                     let (link, effect) = (link.clone(), rule.effect.name());
                     return Err(TableError::Refused { fault, link, effect, reason });
                 }
@@ -498,9 +501,11 @@ fn all_links(
 fn compile(links: &BTreeMap<Link, Arc<LinkState>>, table: &LinkTable, seed: u64) -> Published {
     let mut states: Vec<&LinkState> = links.values().map(Arc::as_ref).collect();
     states.sort_unstable_by_key(|state| state.index);
-    let links = states
-        .into_iter()
-        .map(|state| CompiledRules::new(table.of(&state.link), &state.link, state.delivery, seed))
-        .collect();
-    Published { links }
+    let rules = |state: &LinkState, delivery| {
+        CompiledRules::new(table.of(&state.link), &state.link, delivery, seed)
+    };
+    Published {
+        links: states.iter().map(|it| rules(it, it.delivery)).collect(),
+        datagrams: states.iter().map(|it| rules(it, Delivery::Lossy)).collect(),
+    }
 }

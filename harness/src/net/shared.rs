@@ -36,6 +36,8 @@ pub(super) struct LinkState {
 #[derive(Debug)]
 pub(super) struct Published {
     pub(super) links: Vec<CompiledRules>,
+    /// The same rules for UDP, which has whole messages on every link.
+    pub(super) datagrams: Vec<CompiledRules>,
 }
 
 impl Published {

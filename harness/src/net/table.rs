@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use protocol::NodeId;
 
-use super::effect::{Effect, FaultId, Link, TcpEffect};
+use super::effect::{Delivery, Effect, FaultId, Link, TcpEffect};
 use super::rule::LinkRule;
 
 /// The name of the client program's host, also in the links of faults.
@@ -48,6 +48,16 @@ impl LinkTable {
                 }
             }
         }
+        table
+    }
+
+    /// The table without the rules that need whole messages.
+    pub(crate) fn for_streams(&self) -> LinkTable {
+        let mut table = self.clone();
+        table
+            .rules
+            .values_mut()
+            .for_each(|all| all.retain(|it| it.effect.refusal(Delivery::Stream).is_none()));
         table
     }
 

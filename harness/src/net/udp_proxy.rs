@@ -130,6 +130,10 @@ impl UdpProxy {
         self.spawn(Arc::clone(self).forward_loop(key.clone(), Arc::clone(socket)));
     }
 
+    pub(super) fn has_declared_ports(&self) -> bool {
+        !self.ports.is_empty()
+    }
+
     fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<SocketKey, Arc<UdpSocket>>> {
         self.sockets.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -172,7 +176,7 @@ impl UdpProxy {
     ) {
         let number = link.messages.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         let now = (self.shared.clock)();
-        let fate = self.shared.table.borrow().rules(link.index).decide(number, now);
+        let fate = self.shared.table.borrow().datagrams[link.index].decide(number, now);
         let count =
             |fault: FaultId, counter: fn(&LiveCounters) -> &std::sync::atomic::AtomicU64| {
                 LiveCounters::add(counter(&self.shared.counters.of(fault)), 1);
@@ -201,8 +205,9 @@ impl UdpProxy {
             count(fault, |counters| &counters.messages_duplicated);
         }
         let copies = 1 + usize::from(duplicate.is_some());
-        if let Some((at, fault)) = delay.max(overtaken) {
-            count(fault, |counters| &counters.messages_delayed);
+        if let Some((at, _)) = delay.max(overtaken) {
+            delay.inspect(|it| count(it.1, |counters| &counters.messages_delayed));
+            overtaken.inspect(|it| count(it.1, |counters| &counters.messages_reordered));
             (0..copies).for_each(|_| later(at, Arc::clone(&socket)));
             return;
         }

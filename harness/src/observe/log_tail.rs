@@ -53,7 +53,7 @@ impl LogTail {
     }
 
     /// Drops an incarnation's unterminated last line, which may end in a truncated number.
-    pub fn discard_partial(&mut self) {
-        self.partial.clear();
+    pub fn discard_partial(&mut self) -> Vec<u8> {
+        std::mem::take(&mut self.partial)
     }
 }

@@ -326,7 +326,7 @@ impl Observer {
 
     /// Records the start of an incarnation. The previous incarnation's log must have been read.
     pub fn started(&mut self, at: usize, inc: u32) {
-        self.logs.get_mut(at).into_iter().for_each(LogTail::discard_partial);
+        self.discard_partial(at);
         let node = self.nodes[at].clone();
         self.recoveries.started(&node, inc);
         self.queue(Pending::Start(node.clone(), inc));
@@ -381,8 +381,7 @@ impl Observer {
         if self.state.from_states
             && let Some(state) = StateLine::find(line)
         {
-            let state =
-                state.map_err(|why| format!("a state line is malformed ({why:.300}): {line:.300}"));
+            let state = state.map_err(|why| format!("a state line is malformed {why:.400}"));
             return self.queue(Pending::State(node, state.map(Box::new)));
         }
 

@@ -56,12 +56,20 @@ impl Traces {
         event.into()
     }
 
-    /// Like [`Traces::push`], without the cost of a JSON value. Returns the event's line.
-    pub fn push_typed(&mut self, id: &TraceId, time: u64, term: u64, kind: TraceKind) -> String {
+    /// Like [`Traces::push`], without the cost of a JSON value. Returns the event's line, which
+    /// names the state line that it came from.
+    pub fn push_typed(
+        &mut self,
+        id: &TraceId,
+        time: u64,
+        (term, state_seq): (u64, u64),
+        kind: TraceKind,
+    ) -> String {
         let trace = self.traces.entry(id.clone()).or_default();
         let (node, inc, seq) = (id.1.clone(), id.2, trace.next_seq);
         let head = Head { v: TRACE_FORMAT, node, inc, seq, t_ns: time as i64, term };
         let line = TraceEvent { head, kind }.to_line();
+        let line = format!("{},\"state_seq\":{state_seq}}}\n", &line[..line.len() - "}\n".len()]);
 
         (trace.next_seq, trace.term) = (seq + 1, term);
         trace.unwritten.extend_from_slice(line.as_bytes());

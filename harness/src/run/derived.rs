@@ -80,6 +80,11 @@ impl Prepared {
         {
             kinds.retain(|it| it.assumes != Some(Assumption::Durable));
         }
+        if self.quirks.no_datagram_faults
+            && self.built.system.loses_only_datagrams(self.scenario.mode)
+        {
+            kinds.retain(|it| !it.is_message_fault() || self.is_named(it));
+        }
         if self.heuristics.has(Heuristic::PlainFaults) {
             super::pace::keep_plain(&mut kinds);
         }
@@ -102,7 +107,7 @@ impl Prepared {
 
     /// The timeout for the healed cluster to make progress. The default is raised far enough that
     /// slow elections are not mistaken for a stuck cluster.
-    pub(super) fn recovery_limit(&self) -> Duration {
+    pub(crate) fn recovery_limit(&self) -> Duration {
         let limit = self.scenario.recovery_limit;
         if limit != Settings::of_mode(self.scenario.mode).recovery_limit {
             return limit.0;

@@ -304,7 +304,8 @@ pub fn check_fault(
     describe: Option<&Describe>,
 ) -> Result<(), UsageError> {
     let (name, backend) = (kind.name, system.backend(scenario.mode));
-    if !kind.is_supported_by(backend) {
+    let hits_datagrams = kind.is_message_fault() && system.loses_only_datagrams(scenario.mode);
+    if !kind.is_supported_by(backend) && !hits_datagrams {
         return Err(UsageError(format!(
             "fault {name} is unsupported on backend {}: it needs {} (--mode)",
             backend.name(),
@@ -551,7 +552,7 @@ fn refuse_stream(
         Assumption::LossyPeers | Assumption::RepeatedPeers if !has_messages => {
             Err(UsageError(format!(
                 "fault {} needs peers that tolerate message loss: system {} does not \
-             declare `peer_delivery = \"lossy\"` and a `peer_framing`",
+             declare `peer_delivery = \"lossy\"` and a `peer_framing` or a UDP port",
                 kind.name, system.name
             )))
         }

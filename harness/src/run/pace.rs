@@ -1,4 +1,4 @@
-//! Fault schedules for systems that declare no timing.
+//! The pace that each seed draws: its start, its load, and the length of its faults.
 //!
 //! The default faults suit election timeouts of some 100 ms, but many products suspect a peer only
 //! after 5 to 30 s. When a scenario is resolved, heuristics record which of its settings were left
@@ -29,6 +29,14 @@ const RECOVERY_LIMIT: Duration = Duration::from_mins(2);
 const PLAIN_KINDS: [&str; 5] =
     ["partition-one", "partition-minority", "partition-halves", "kill-one", "pause-one"];
 
+/// Each marker, the heuristic that may replace it, and the share of such seeds. One draw decides
+/// all rows of a marker, so an early start implies an opening fault.
+const VARIATIONS: [(Heuristic, Heuristic, f64); 3] = [
+    (Heuristic::DrawnStart, Heuristic::OpeningFault, 0.3),
+    (Heuristic::DrawnStart, Heuristic::EarlyStart, 0.15),
+    (Heuristic::DrawnLoad, Heuristic::Trickle, 0.2),
+];
+
 /// Adds the heuristics that suit the system and the open settings. `given` holds the settings of
 /// the user and the system file.
 pub fn add_heuristics(system: &System, given: &PartialSettings, run: &mut Settings) {
@@ -45,7 +53,7 @@ pub fn add_heuristics(system: &System, given: &PartialSettings, run: &mut Settin
     }
 
     let is_open = given.fault_duration.is_none();
-    let mut added = Vec::new();
+    let mut added = vec![Heuristic::DrawnStart];
     if system.backend(run.mode) == Backend::TracedStdio && system.is_opaque_maelstrom() {
         added.extend(is_open.then_some(Heuristic::LongOutage));
         let has_registers = workloads::catalogue::named(&run.workload)
@@ -67,14 +75,36 @@ pub fn add_heuristics(system: &System, given: &PartialSettings, run: &mut Settin
             added.extend(given.recovery_limit.is_none().then_some(Heuristic::LongRecovery));
             added.extend(given.faults.is_none().then_some(Heuristic::PlainFaults));
         }
+    } else if run.mode == Mode::Lockstep && given.rate.is_none() {
+        added.push(Heuristic::DrawnLoad);
     }
 
-    if !added.is_empty() {
-        // The user's changes come last, so they can switch these off.
-        run.heuristics
-            .get_or_insert_default()
-            .splice(..0, added.iter().map(|it| it.name().to_owned()));
-    }
+    // The user's changes come last, so they can switch these off.
+    let names = run.heuristics.get_or_insert_default();
+    added.retain(|it| {
+        !VARIATIONS.iter().any(|row| row.0 == *it) || !names.iter().any(|name| name == it.name())
+    });
+    names.splice(..0, added.iter().map(|it| it.name().to_owned()));
+}
+
+/// The settings of this seed, if its start or its load is to be drawn.
+pub fn vary(scenario: &Settings, heuristics: Heuristics, seed: u64) -> Option<Settings> {
+    let is_marker = |name: &String| VARIATIONS.iter().any(|it| it.0.name() == name);
+    scenario.heuristics().iter().find(|name| is_marker(name))?;
+
+    let is_random =
+        scenario.episode.is_none() && scenario.fault.is_empty() && scenario.op.is_empty();
+    let drawn = VARIATIONS.iter().filter(|(marker, _, share)| {
+        is_random
+            && heuristics.has(*marker)
+            && Stream::new(seed, marker.name()).at(0).chance(*share)
+    });
+    let kept = scenario.heuristics().iter().filter(|name| !is_marker(name)).cloned();
+    let names = Vec::from_iter(drawn.map(|it| it.1.name().to_owned()).chain(kept));
+    Some(update!(Settings {
+        heuristics: Some(names).filter(|it| !it.is_empty()),
+        ..scenario.clone()
+    }))
 }
 
 /// The settings of this seed, if the heuristic `long-faults` leaves some to be drawn.

@@ -29,6 +29,7 @@ impl Prepared {
             timing: self.timing(),
             is_deterministic: self.backend().capabilities().virtual_time,
             start_limit: scenario.start_limit.0,
+            starts_early: self.heuristics.has(Heuristic::EarlyStart) && self.needs_no_setup(),
             latency: AddedLatency::of(scenario, seed),
             probe: scenario.topology.and_then(|it| maelstrom::topology_request(it, &clients.nodes)),
             workload,
@@ -85,7 +86,9 @@ impl Prepared {
     fn client_plan(&self, seed: u64, faults: &FaultPlan) -> ClientPlan {
         let (scenario, system) = (&self.scenario, &self.built.system);
         let (nodes, pace, heuristics) = (self.client_nodes(seed), faults.pace, faults.heuristics);
-        let has_lulls = heuristics.has(Heuristic::Lulls) && !faults.schedule.has_quiet_times();
+        let trickles = heuristics.has(Heuristic::Trickle);
+        let has_lulls =
+            (trickles || heuristics.has(Heuristic::Lulls)) && !faults.schedule.has_quiet_times();
         let rereads = heuristics.has(Heuristic::Reread);
 
         ClientPlan {
@@ -98,6 +101,7 @@ impl Prepared {
             retry_safe: system.model.retry_safe,
             backoff: maelstrom::backoff(scenario, self.backend()),
             lull_period: has_lulls.then(|| pace.interval.saturating_add(pace.duration)),
+            trickle: trickles.then_some(pace.length),
             writing_time: rereads.then(|| finale::writing_time(pace.length, heuristics)),
             follows_writes: heuristics.has(Heuristic::Recover) && nodes.len() > 1,
             has_local_reads: self.client_offers("local-read"),
@@ -129,6 +133,16 @@ impl Prepared {
             durable: system.model.durable,
             doomed: nodes[..doomed].to_vec(),
         }
+    }
+
+    /// Whether the workload may precede the first election. A product's setup and its client's trial
+    /// need a leader, and in real time the election cannot be preempted reliably.
+    fn needs_no_setup(&self) -> bool {
+        let system = &self.built.system;
+        self.backend().is_deterministic()
+            && system.model.family == "raft"
+            && system.client.is_none()
+            && self.scenario.topology.is_none()
     }
 
     fn client_offers(&self, feature: &str) -> bool {

@@ -51,6 +51,12 @@ pub fn overlaid(mut file: PartialSettings, flags: PartialSettings) -> PartialSet
     for (marker, _) in MARKERS.iter().filter(|it| it.1.iter().any(|key| given.contains(key))) {
         file.heuristics.iter_mut().for_each(|all| all.retain(|name| name != marker.name()));
     }
+    if given.contains(&"rate") {
+        let lowers_rate = |name: &str| {
+            [Heuristic::DrawnLoad, Heuristic::Trickle].iter().any(|it| it.name() == name)
+        };
+        file.heuristics.iter_mut().for_each(|all| all.retain(|name| !lowers_rate(name)));
+    }
     file.overlaid_by(flags)
 }
 
@@ -77,7 +83,10 @@ impl Prepared {
 
     /// The settings of this seed, if the scenario leaves some to be drawn.
     pub(super) fn drawn_settings(&self, seed: u64) -> Option<Settings> {
-        let slow = super::pace::draw(&self.scenario, self.heuristics, seed);
+        let varied = super::pace::vary(&self.scenario, self.heuristics, seed);
+        let slow =
+            super::pace::draw(varied.as_ref().unwrap_or(&self.scenario), self.heuristics, seed)
+                .or(varied);
         if !MARKERS.iter().any(|it| self.heuristics.has(it.0))
             || self.scenario.mode != Mode::Lockstep
         {

@@ -44,8 +44,11 @@ impl Prepared {
     #[must_use]
     pub fn with_draws_of(mut self, recorded: &Manifest) -> Prepared {
         self.built.system.keys = Some(recorded.internal.keys.unwrap_or(Keys::Text));
-        let Quirks { no_stalls, host_paths, host_mounts, host_settings, .. } = recorded.quirks();
-        self.quirks = Quirks { host_paths, host_mounts, host_settings, ..self.quirks };
+        let Quirks {
+            no_stalls, no_datagram_faults, host_paths, host_mounts, host_settings, ..
+        } = recorded.quirks();
+        self.quirks =
+            Quirks { no_datagram_faults, host_paths, host_mounts, host_settings, ..self.quirks };
         if self.built.system.client.is_some() {
             self.built.options.draw_only(&recorded.scenario.options);
         }

@@ -212,6 +212,8 @@ impl Prepared {
         }
 
         manifest.internal.commit = release::commit().map(str::to_owned);
+        manifest.internal.draws_datagram_faults = !self.quirks.no_datagram_faults
+            && self.built.system.loses_only_datagrams(self.scenario.mode);
         manifest.internal.schedule = self.schedule_version();
         manifest.internal.evidence =
             self.scenario.expect.as_ref().and_then(|it| it.evidence.clone());

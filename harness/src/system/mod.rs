@@ -521,6 +521,16 @@ impl System {
         self.model.peer_delivery == PeerDelivery::Lossy
             && can.message_faults
             && (can.routes_messages || self.peer_framing != Framing::Opaque)
+            || self.loses_only_datagrams(mode)
+    }
+
+    /// Whether message faults apply to its declared UDP ports, but not to its TCP streams.
+    pub fn loses_only_datagrams(&self, mode: Mode) -> bool {
+        let can = self.backend(mode).capabilities();
+        self.model.peer_delivery == PeerDelivery::Lossy
+            && self.ports.of(crate::net::Protocol::Udp).next().is_some()
+            && !can.routes_messages
+            && !(can.message_faults && self.peer_framing != Framing::Opaque)
     }
 
     /// The backend that runs this system in a mode.

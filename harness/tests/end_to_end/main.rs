@@ -69,6 +69,7 @@ mod shrinking;
 #[cfg(target_arch = "x86_64")]
 mod sites;
 mod soak;
+mod state_lines;
 mod stdio;
 mod stores;
 mod system_files;

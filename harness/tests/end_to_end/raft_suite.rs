@@ -1,8 +1,8 @@
-//! `conform --raft` on the reference node.
+//! `conform --raft` on the reference node, and on a small Raft that breaks one rule at a time.
 
 use results::exit_code::{USAGE, VALID, VIOLATION};
 
-use crate::scene::Scene;
+use crate::scene::{Scene, report_skip};
 
 const SUITE: &str = "conform raft --raft --out out --format json";
 
@@ -11,7 +11,7 @@ fn the_reference_node_reaches_and_passes_every_scenario() {
     let scene = Scene::new("raft-suite");
     let report = scene.whitewater(SUITE).expect(VALID).json();
     let rows = report["rows"].as_array().unwrap();
-    assert_eq!(rows.len(), 8);
+    assert_eq!(rows.len(), 22);
     assert!(rows.iter().all(|row| row["status"] == "pass"), "{report}");
     let run = rows[1]["run_dir"].as_str().unwrap();
     scene.whitewater(&format!("replay {run} --out out")).expect(VALID);
@@ -38,5 +38,39 @@ fn each_scenario_catches_its_seeded_bug() {
         let row = report["rows"].as_array().unwrap().last().unwrap();
         assert!(row["id"] == case && row["status"] == "fail", "{bug}: {row}");
         assert!(row["detail"].as_str().unwrap().contains(expected), "{bug}: {row}");
+    }
+}
+
+#[test]
+#[ignore = "second tier"]
+fn state_lines_reveal_each_broken_rule_of_the_paper() {
+    if std::process::Command::new("python3").arg("--version").output().is_err() {
+        return report_skip("there is no python3");
+    }
+    let scene = Scene::new("raft-suite-paper");
+    scene.file("paper_raft.py", include_str!("../fixtures/paper_raft.py"));
+    let system = scene.file("s.toml", include_str!("../fixtures/paper_raft.toml"));
+    let mut correct = std::collections::BTreeSet::new();
+
+    for line in include_str!("../fixtures/paper_raft.flaws").lines() {
+        let (case, flaws) = line.split_once(' ').unwrap();
+        let suite = format!("conform {system} --raft --case {case} --out out");
+        if correct.insert(case) {
+            scene.whitewater(&suite).expect(VALID);
+        }
+        for flaw in flaws.split(' ') {
+            scene.whitewater(&format!("{suite} --env FLAW={flaw}")).expect(VIOLATION);
+        }
+    }
+}
+
+#[test]
+fn a_leader_event_with_only_its_term_suffices_for_some_cases() {
+    let scene = Scene::new("raft-suite-pattern");
+    let pattern = r"observer.log = [{ event = 'leader', regex = 'is leader .*term=(?<term>\d+)' }]";
+    let raft = include_str!("../../systems/raft.toml").replace("describe =", "#");
+    let system = scene.file("s.toml", format!("features = ['status']\n{pattern}\n{raft}"));
+    for case in ["deposed-read", "restart-roles", "idle-leader", "stale-append", "late-copies"] {
+        scene.whitewater(&format!("conform {system} --raft --case {case} --out out")).expect(VALID);
     }
 }

@@ -24,6 +24,9 @@ pub const MARKER: &str = "whitewater_state";
 /// The highest log index, which leaves room for arithmetic.
 const INDEX_MAX: u64 = 1 << 62;
 
+/// An error quotes this much of the text before it.
+const CONTEXT_BYTES: usize = 40;
+
 /// The state of a node. An unknown field is an error, because a misspelt one would change the
 /// meaning of the others.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -103,7 +106,12 @@ impl StateLine {
         let unquoted =
             object[1..].trim_start().starts_with("\\\"").then(|| object.replace("\\\"", "\""));
 
-        let line = parse(unquoted.as_deref().unwrap_or(object)).map_err(|it| it.to_string());
+        let text = unquoted.as_deref().unwrap_or(object);
+        let line = parse(text).map_err(|error| {
+            let read = &text.as_bytes()[..error.column().min(text.len())];
+            let near = String::from_utf8_lossy(&read[read.len().saturating_sub(CONTEXT_BYTES)..]);
+            format!("after `{near}`: {error}")
+        });
         Some(line.map(|mut line| {
             line.vote.take_if(|vote| vote.as_str().is_empty());
             line.role.make_ascii_lowercase();

@@ -14,7 +14,8 @@ use checker::verdict::{Method, Verdict};
 use checker::verify::{verify_linearization, verify_violation};
 use checker::workload_checkers::{CheckOutcome, CheckerKind, WorkloadChecker};
 use protocol::NodeId;
-use protocol::trace::TraceEvent;
+use protocol::state::{Deriver, Fields, StateLine};
+use protocol::trace::{Head, TraceEvent};
 use whitewater_results::assertions::Assertion;
 use whitewater_results::history::{Folder, HistoryReader, HistorySource, for_each_record, unpack};
 
@@ -159,6 +160,27 @@ pub fn trace(bytes: &[u8]) {
     }
     assert!(!invariants.finish().is_empty(), "every invariant has an outcome");
     partial_trace(bytes);
+    state_lines(bytes);
+}
+
+/// The same lines as a log with state lines.
+fn state_lines(bytes: &[u8]) {
+    let (node, text) = (NodeId::new("n1"), String::from_utf8_lossy(bytes));
+    let (mut deriver, mut fields) = (Deriver::new(node.clone(), 0), Fields::default());
+    let mut supply = checker::invariants::Supply::default();
+    supply.from_states = true;
+    let mut invariants = Invariants::expecting([node.clone()]).supplied(supply);
+
+    let mut seqs = 0..;
+    for line in text.lines().filter_map(StateLine::find).flatten() {
+        assert_eq!(StateLine::find(&line.to_string()), Some(Ok(line.clone())));
+        let term = line.term;
+        for (kind, seq) in deriver.push(line, &mut fields).0.into_iter().zip(&mut seqs) {
+            let head = Head { v: 1, node: node.clone(), inc: 0, seq, t_ns: 0, term };
+            invariants.push(TraceItem::Event(TraceEvent { head, kind }));
+        }
+    }
+    assert!(!invariants.finish().is_empty(), "every invariant has an outcome");
 }
 
 /// The same lines as a partial trace.

@@ -202,7 +202,10 @@ impl Cluster {
         let mut context =
             LogContext::new(&mut self.table, &mut self.configs, &mut update.mismatches);
         let log = NodeLog::from_start(start, place, (before.as_ref(), initial), &mut context)?;
-        update.lost = before.and_then(|before| lost(&before, &log));
+        // Only a state line promises that its snapshot is durable together with the log.
+        let snapshot = before.as_ref().and_then(|it| it.at(it.base().idx));
+        let lost_snapshot = snapshot.filter(|it| self.supply.from_states && it.idx > log.last());
+        update.lost = lost_snapshot.or_else(|| lost(&before?, &log));
         mark_stored(&log, node, &mut self.table);
 
         let config = log.config(&self.table);

@@ -89,8 +89,8 @@ impl ElectionSafety {
                 configuration.describe(names)
             );
             if configuration.is_quorum(possible) {
-                let silent = describe_set(possible & !granted, names);
-                gaps.add(format!("{why}, unless a vote of {silent} went unrecorded"));
+                let silent = describe_set(possible & !granted, names).replace(" and ", " or ");
+                gaps.add(format!("{why}: a violation, unless {silent} voted without recording it"));
             } else {
                 let what = format!("leads term {term}");
                 let events = vec![Witness::new(names, place, Some(term), what)];

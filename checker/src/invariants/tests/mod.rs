@@ -7,15 +7,19 @@
 //! | [`mutations`], [`tracing_faults`] | runs with one injected violation or tracing fault |
 //! | [`trace_dialects`], [`third_party`], [`libraries`] | other systems' correct traces |
 //! | [`observed`] | traces that observers write, partial and complete |
+//! | [`state_lines`] | traces that are derived from state lines |
+//! | [`blame`] | empty optional fields, and whether the library or its wrapper is at fault |
 //! | [`needed_events`], [`all_invariants`] | properties of every invariant |
 
 mod all_invariants;
+mod blame;
 pub(super) mod correct_runs;
 pub(super) mod generate;
 mod libraries;
 mod mutations;
 mod needed_events;
 mod observed;
+mod state_lines;
 pub(super) mod testing;
 mod third_party;
 pub(super) mod trace_dialects;

@@ -133,6 +133,11 @@ impl<'a> Subject<'a> {
             {
                 "not for products"
             }
+            InvalidConfig | ConfigFields | Stops | Addressing | Pipelining
+                if !self.system.ports.is_empty() =>
+            {
+                "not tested with `ports`"
+            }
             InvalidConfig | ConfigFields | AnyJson | RequestFields | UnknownType | Malformed
                 if self.is_plain() =>
             {
@@ -179,6 +184,7 @@ impl<'a> Subject<'a> {
             TraceStart | Unbuffered | HashOwn if !self.system.trace_events.is_empty() => {
                 "a partial trace"
             }
+            TraceOrder if observer.state_lines => "state lines do not show fsyncs",
             StateLines if !observer.state_lines => "no `observer.state_lines`",
             ClientRuns | Concurrent if !self.is_product() => "no client program",
             LocalRead if !self.offers("local-read") => "no feature `local-read`",

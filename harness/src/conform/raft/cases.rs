@@ -1,19 +1,26 @@
-//! The named scenarios: what each needs, and how it steers the cluster.
-
-use serde_json::json;
+//! The named scenarios: what each needs, and the rule that it tests.
 
 use super::record::Record;
-use super::script::{Script, groups, only, star};
+use super::script::Script;
 use super::situations::{self, Reached};
+use super::steering;
+use Need::{Compaction, Durability, EarlyStart, Membership, Reordering, Snapshots};
 
-/// An optional capability of a system.
+/// An optional capability of a system, or a setting of the runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Need {
     /// The system emits this trace event, which is expected in every run.
     Event(&'static str),
     Durability,
-    Snapshots,
     Membership,
+    /// Peer messages may overtake each other.
+    Reordering,
+    /// Snapshots at this interval.
+    Snapshots(u64),
+    /// The same, but only if the system has them.
+    Compaction(u64),
+    /// The script begins before the first election, where the backend allows it.
+    EarlyStart,
 }
 
 /// A named scenario.
@@ -28,209 +35,66 @@ pub struct Case {
     pub rule: &'static str,
 }
 
-const LEADER: Need = Need::Event("leader");
 const APPEND: Need = Need::Event("append");
 const VOTE: Need = Need::Event("vote");
 
-pub const CASES: &[Case] = &[
-    Case {
-        id: "figure-7",
-        title: "a new leader repairs divergent logs",
-        needs: &[LEADER, APPEND],
-        steer: figure_7,
-        reached: situations::figure_7,
-        rule: "Votes compare the last term before the last index, and AppendEntries checks the previous entry's term (Raft paper, 5.3 and 5.4.1).",
-    },
-    Case {
-        id: "figure-8",
-        title: "an entry on a majority is overwritten",
-        needs: &[LEADER, APPEND],
-        steer: figure_8,
-        reached: situations::figure_8,
-        rule: "A leader counts replicas only for entries of its own term (Raft paper, 5.4.2).",
-    },
-    Case {
-        id: "split-vote",
-        title: "two candidates split the votes of a term",
-        needs: &[LEADER, VOTE],
-        steer: split_vote,
-        reached: situations::split_vote,
-        rule: "A candidate needs a majority of all voters in one term, and retries after a random timeout (Raft paper, 5.2).",
-    },
-    Case {
-        id: "vote-restart",
-        title: "a voter restarts between its vote and the reply",
-        needs: &[LEADER, VOTE, Need::Durability],
-        steer: vote_restart,
-        reached: situations::vote_restart,
-        rule: "Term and vote are persisted together, before the reply (Raft paper, figure 2).",
-    },
-    Case {
-        id: "deposed-read",
-        title: "a deposed leader receives a read",
-        needs: &[LEADER],
-        steer: deposed_read,
-        reached: situations::deposed_read,
-        rule: "A leader confirms its leadership with a majority before it serves a read (Raft paper, 8).",
-    },
-    Case {
-        id: "snapshot-conflict",
-        title: "a snapshot replaces a conflicting log",
-        needs: &[LEADER, APPEND, Need::Snapshots],
-        steer: snapshot_conflict,
-        reached: situations::snapshot_conflict,
-        rule: "A follower discards its log unless it contains the snapshot's last entry (Raft paper, figure 13).",
-    },
-    Case {
-        id: "membership-overlap",
-        title: "two leaders start competing membership changes",
-        needs: &[LEADER, APPEND, Need::Membership],
-        steer: membership_overlap,
-        reached: situations::membership_overlap,
-        rule: "Use joint consensus, or change one voter at a time after a commit in the leader's term. Truncation restores the previous configuration (Raft dissertation, 4).",
-    },
-    Case {
-        id: "disruptive-rejoin",
-        title: "a node rejoins after campaigning in isolation",
-        needs: &[LEADER, APPEND],
-        steer: disruptive_rejoin,
-        reached: situations::disruptive_rejoin,
-        rule: "A leader steps down on a higher term, also in a reply. With PreVote, a node raises its term only after a majority agrees (Raft dissertation, 9.6).",
-    },
-];
-
-fn figure_7(script: &mut Script, short_conflict: bool) {
-    script.establish(5);
-    script.replicate(&[5], if short_conflict { 2 } else { 12 });
-    script.elect(4, &[1, 3]);
-    script.hold(star(4, &[1, 2, 3]), 1.0);
-    script.replicate(&[4, 1, 2], 3);
-    script.replicate(&[4], 2);
-    // Node 5 must lose this election, however long its log is.
-    script.hold(star(5, &[2, 3]), 3.0);
-    script.elect(1, &[2, 3]);
-    script.replicate(&[1, 2, 3], 1);
+/// Each case has a function of its name in [`steering`] and in [`situations`].
+macro_rules! cases {
+    ($($name:ident $id:literal [$($need:expr),*] $title:literal $rule:literal;)*) => {
+        pub const CASES: &[Case] = &[$(Case {
+            id: $id,
+            title: $title,
+            needs: &[Need::Event("leader"), $($need),*],
+            steer: steering::$name,
+            reached: situations::$name,
+            rule: $rule,
+        },)*];
+    };
 }
 
-fn figure_8(script: &mut Script, without_heartbeat: bool) {
-    // Figure 8 (a) of the Raft paper.
-    script.establish(1);
-    script.replicate(&[1, 2], 1);
-    // Figure 8 (b): S5 is elected, and appends an entry that it does not replicate.
-    script.elect(5, &[3, 4]);
-    script.replicate(&[5], 1);
-    // Figure 8 (c): S1 is elected again. A no-op of its new term may reach S3, but must not reach
-    // S2 as well.
-    script.elect(1, &[2, 3]);
-    let heartbeat = script.heartbeat();
-    if !without_heartbeat {
-        // S1 learns that S2 has the old entry, but only once S1 can no longer send anything to S2.
-        script.hold(groups(&[&[1, 3], &[2]]), 0.5 * heartbeat);
-        script.delaying((2, 1), heartbeat, |script| script.hold(star(1, &[2, 3]), 1.2 * heartbeat));
-        script.hold(star(1, &[2, 3]).without((1, 2)), 2.0 * heartbeat);
-    }
-    script.hold(only(&[1, 3]), 1.0);
-    // Figure 8 (d): S5 is elected again, and replicates its own log.
-    script.elect(5, &[2, 4]);
-    script.replicate(&[5, 2, 4], 1);
-}
-
-/// Lets leadership and leases expire, so that pre-votes are granted.
-fn isolate_all(script: &mut Script) {
-    script.hold(groups(&[&[1], &[2], &[3], &[4], &[5]]), 2.5);
-}
-
-fn split_vote(script: &mut Script, without_pre_vote: bool) {
-    script.hold(only(&[1, 2, 3, 4, 5]), 1.0);
-    if !without_pre_vote {
-        isolate_all(script);
-        // The fifth node grants both pre-votes, and misses both elections.
-        for (candidate, voter) in [(1, 2), (3, 4)] {
-            script.hold_until(star(candidate, &[voter, 5]), 4.0, script.vote(candidate, candidate));
-            script.hold(only(&[candidate, voter]), 0.3);
-        }
-    }
-    script.hold(groups(&[&[1, 2], &[3, 4]]), 5.0);
-}
-
-fn vote_restart(script: &mut Script, without_pre_vote: bool) {
-    script.establish(5);
-    if !without_pre_vote {
-        isolate_all(script);
-        script.hold_until(star(1, &[2, 4]), 4.0, script.vote(1, 1));
-    }
-    script.campaign(1, &[2], script.vote(2, 1));
-    script.crash(2);
-    // A rival candidate requests a vote in the same term.
-    if !without_pre_vote {
-        script.hold_until(groups(&[&[3, 4], &[3, 5], &[2]]), 4.0, script.vote(3, 3));
-    }
-    script.hold(star(3, &[2, 4]), 2.0);
-}
-
-fn deposed_read(script: &mut Script, is_paused: bool) {
-    script.establish(1);
-    if is_paused {
-        script.elect(2, &[3, 4]);
-        script.replicate(&[2, 3, 4], 1);
-        script.read(1);
-        script.hold(only(&[2, 3, 4]), 0.1);
-    } else {
-        let split = || groups(&[&[1, 5], &[2, 3, 4]]);
-        script.hold_until(split(), 8.0, json!({ "trace": "leader" }));
-        for _ in 0..4 {
-            script.write(2, 1);
-            script.hold(split(), 0.15);
-            script.read(1);
-        }
-    }
-    script.hold(groups(&[&[1, 5], &[2, 3, 4]]), 1.0);
-}
-
-fn snapshot_conflict(script: &mut Script, short_conflict: bool) {
-    script.establish(1);
-    script.replicate(&[1], if short_conflict { 3 } else { 30 });
-    script.elect(2, &[3, 4]);
-    for _ in 0..4 {
-        script.replicate(&[2, 3, 4], 5);
-    }
-    // Some libraries compact on a timer.
-    script.hold(only(&[2, 3, 4]), 3.0);
-    // A blocked connection from the old leader may still deliver the entries, so let another node
-    // take over.
-    script.elect(3, &[4, 5]);
-    let installed = script.event(1, "snap", json!({ "op": "install" }));
-    script.hold_until(star(3, &[1, 4, 5]), 10.0, installed);
-}
-
-fn membership_overlap(script: &mut Script, one_voter: bool) {
-    script.establish(1);
-    script.reconfiguring(1, if one_voter { &[1, 2, 3, 4] } else { &[1, 2] }, |script| {
-        script.hold(only(&[1, 2]), 0.3);
-        script.replicate(&[1, 2], 1);
-        script.elect(3, &[4, 5]);
-    });
-    script.reconfiguring(3, &[2, 3, 4, 5], |script| {
-        // The first membership request arrives before the leader can commit an entry of its own
-        // term.
-        script.delaying((5, 3), 0.25, |script| script.hold(star(3, &[4, 5]), 0.3));
-        script.hold(star(3, &[4, 5]), 3.0);
-        script.replicate(&[3, 4, 5], 1);
-    });
-}
-
-fn disruptive_rejoin(script: &mut Script, wins_pre_vote: bool) {
-    script.establish(1);
-    if wins_pre_vote {
-        // Node 5 wins a pre-vote and raises its term, before the leader notices that it has lost
-        // its majority.
-        script.hold(groups(&[&[1, 2, 3], &[4], &[5]]), 0.5);
-        script.hold(groups(&[&[1, 2, 3], &[4]]), 1.0);
-        script.hold(groups(&[&[1, 2], &[3], &[4]]), 0.55);
-        script.hold_until(groups(&[&[1, 2], &[3, 5], &[4, 5]]), 1.0, script.vote(5, 5));
-    }
-    let isolated = || groups(&[&[1, 2, 3, 4], &[5]]);
-    script.hold(isolated(), 1.0);
-    script.write(1, usize::from(wins_pre_vote));
-    script.hold(isolated(), 5.0);
+cases! {
+    figure_7 "figure-7" [APPEND] "a new leader repairs divergent logs"
+        "Votes compare the last term before the last index, and AppendEntries checks the previous entry's term (Raft paper, 5.3 and 5.4.1).";
+    figure_8 "figure-8" [APPEND] "an entry on a majority is overwritten"
+        "A leader counts replicas only for entries of its own term (Raft paper, 5.4.2).";
+    split_vote "split-vote" [VOTE] "two candidates split the votes of a term"
+        "A candidate needs a majority of all voters in one term, and retries after a random timeout (Raft paper, 5.2).";
+    vote_restart "vote-restart" [VOTE, Durability] "a voter restarts between its vote and the reply"
+        "Term and vote are persisted together, before the reply (Raft paper, figure 2).";
+    deposed_read "deposed-read" [] "a deposed leader receives a read"
+        "A leader confirms its leadership with a majority before it serves a read (Raft paper, 8).";
+    snapshot_conflict "snapshot-conflict" [APPEND, Snapshots(10)] "a snapshot replaces a conflicting log"
+        "A follower discards its log unless it contains the snapshot's last entry (Raft paper, figure 13).";
+    membership_overlap "membership-overlap" [APPEND, Membership] "two leaders start competing membership changes"
+        "Use joint consensus, or change one voter at a time after a commit in the leader's term. Truncation restores the previous configuration (Raft dissertation, 4).";
+    disruptive_rejoin "disruptive-rejoin" [APPEND] "a node rejoins after campaigning in isolation"
+        "A leader steps down on a higher term, also in a reply. With PreVote, a node raises its term only after a majority agrees (Raft dissertation, 9.6).";
+    restart_roles "restart-roles" [Durability] "nodes in every role restart at once"
+        "The term, the vote and the log are durable before any reply, in every role (Raft paper, figure 2).";
+    idle_leader "idle-leader" [Compaction(10)] "a leader is idle while a follower is down"
+        "A leader sends heartbeats to all followers, and each resets their election timer (Raft paper, 5.2).";
+    stale_append "stale-append" [] "entries of a deposed leader arrive late"
+        "AppendEntries of a lower term is refused, and its sender steps down (Raft paper, 5.1).";
+    stale_request "stale-request" [VOTE] "a vote request of an earlier term arrives late"
+        "RequestVote of a lower term is refused (Raft paper, 5.1).";
+    stale_votes "stale-votes" [VOTE] "votes of an earlier term arrive late"
+        "A candidate counts only the votes of its current term (Raft paper, 5.2).";
+    stale_ack "stale-ack" [APPEND] "a leader of two terms gets acknowledgements of the first"
+        "A new leader resets matchIndex, and ignores replies of earlier terms (Raft paper, figure 2).";
+    late_request "late-request" [VOTE] "a rival asks for votes after the election"
+        "A node keeps its one vote for the whole term, also once the term has a leader (Raft paper, 5.2).";
+    late_ack "late-ack" [APPEND] "an acknowledgement arrives after further entries"
+        "matchIndex covers only the entries of the request that was answered (Raft paper, figure 2).";
+    late_copies "late-copies" [Reordering, Compaction(10), EarlyStart] "the first messages of a term arrive after later ones"
+        "Entries are removed only on a conflict, appended only once, and the commit index never decreases (Raft paper, figure 2).";
+    late_snapshot "late-snapshot" [APPEND, Reordering, Snapshots(10)] "a snapshot arrives after later entries"
+        "A snapshot that is older than the state is ignored (Raft paper, figure 13).";
+    snapshot_prefix "snapshot-prefix" [APPEND, Snapshots(10)] "a snapshot covers a prefix of a follower's log"
+        "A follower that has the snapshot's last entry retains the entries after it (Raft paper, figure 13).";
+    snapshot_boundary "snapshot-boundary" [APPEND, Snapshots(1), EarlyStart] "a log conflicts at the snapshot's last entry"
+        "A leader sends its snapshot if it has compacted the next entry, and a follower commits only verified entries (Raft paper, 7).";
+    compacted_vote "compacted-vote" [APPEND, VOTE, Snapshots(1)] "nodes with empty logs hold an election"
+        "The snapshot's last index and term stand in for an empty log, for candidates and voters (Raft paper, 7).";
+    snapshot_serves "snapshot-serves" [APPEND, Snapshots(1)] "a node serves from an installed snapshot"
+        "An installed snapshot is durable, and replaces the state machine (Raft paper, figure 13).";
 }

@@ -1,16 +1,18 @@
 //! `whitewater conform --raft`: steers a cluster into Raft's hard cases (docs/start/your-raft.md#raft-suite).
 //!
-//! [`cases`] scripts each scenario, and [`situations`] decides whether a run reached the intended
-//! situation. The ordinary judge decides whether the system behaved correctly.
+//! [`steering`] scripts each of the [`cases`], and [`situations`] decides whether a run reached it.
+//! The ordinary judge decides whether the system behaved correctly.
 
 mod cases;
 mod record;
 mod script;
 mod situations;
+mod steering;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use anyhow::bail;
 use protocol::NodeId;
@@ -20,13 +22,15 @@ use results::{CheckVerdict, Overall, PartialSettings, RunDir, RunVerdict};
 use serde_json::json;
 
 use super::{Request, Row, Status};
+use crate::nemesis::heuristics::Heuristic;
 use crate::run::{self, Backend, Prepared, RunResult};
 use crate::search::frontend::usage;
 use crate::search::launcher::Unwatched;
 use crate::system::System;
 use cases::{CASES, Case, Need};
 use record::Record;
-use script::Script;
+use script::{Script, Terms};
+use situations::Outcome;
 
 const SNAPSHOT_ENTRIES: &str = "snapshot_entries";
 /// Options that delay compaction.
@@ -39,7 +43,7 @@ pub fn check(request: &Request, ids: &[String]) -> anyhow::Result<Vec<Row>> {
         return Err(usage(format!("no scenario `{id}`: there are {}", known.join(", "))).into());
     }
     let suite = Suite::new(request)?;
-    let calm = suite.run(suite.script("cut").finish(suite.base.clone()), 0)?;
+    let calm = suite.run(suite.script(0).finish(suite.base.clone()), 0)?;
     let kinds = calm.record.events.iter().map(|event| &event.kind);
     let events =
         kinds.filter(|kind| !matches!(kind, TraceKind::Other(_))).map(TraceKind::name).collect();
@@ -73,6 +77,8 @@ struct Suite<'a> {
     prepared: Prepared,
     system: System,
     nodes: Vec<NodeId>,
+    terms: Terms,
+    may_reorder: bool,
 }
 
 struct Attempt {
@@ -91,6 +97,7 @@ impl<'a> Suite<'a> {
             min_ok: Some(1),
             ..request.scenario.clone()
         });
+
         let resolved = run::resolve(base.clone()).map_err(usage)?;
         let system = System::load(&resolved.system).map_err(usage)?;
         if *system.family() != checker::families::raft::FAMILY {
@@ -101,41 +108,67 @@ impl<'a> Suite<'a> {
         let prepared = request.frontend.prepare(resolved)?;
         base.mode = base.mode.or(prepared.offers_lockstep().then_some(Mode::Lockstep));
         let prepared = prepared.for_scenario(run::resolve(base.clone()).map_err(usage)?)?;
-        Ok(Suite { request, base, prepared, system, nodes })
+
+        let tolerates = |group: &str| {
+            let faults = Some(vec![group.to_owned()]);
+            let scenario = run::resolve(update!(PartialSettings { faults, ..base.clone() }));
+            scenario.is_ok_and(|it| prepared.for_scenario(it).is_ok())
+        };
+        let (timing, may_repeat, may_reorder) =
+            (prepared.nominal_timing(), tolerates("replay"), tolerates("reorder"));
+        let timeout = Duration::from_millis(timing.election_timeout_ms_max);
+        let patience = match prepared.backend().is_deterministic() {
+            true => (timeout * 30).max(prepared.recovery_limit()),
+            false => timeout * 10,
+        };
+        let terms = Terms { timing, is_durable: system.model.durable, may_repeat, patience };
+        Ok(Suite { request, base, prepared, system, nodes, terms, may_reorder })
     }
 
     fn lacks(&self, need: Need, events: &BTreeSet<&str>) -> Option<String> {
         let (has, what) = match need {
             Need::Event(ev) => (
                 events.contains(ev),
-                format!(
-                    "the trace event `{ev}`, with all its fields in a complete trace (PROTOCOL.md)"
-                ),
+                format!("state lines, or the trace event `{ev}` (PROTOCOL.md)"),
             ),
             Need::Durability => (self.system.model.durable, "`model.durable`".to_owned()),
             Need::Membership => {
                 (self.prepared.offers("membership"), "the feature `membership`".to_owned())
             }
-            Need::Snapshots => (
-                self.prepared.nodes_options().iter().any(|(name, _)| name == SNAPSHOT_ENTRIES),
-                format!("the option `{SNAPSHOT_ENTRIES}`"),
-            ),
+            Need::Compaction(_) | Need::EarlyStart => return None,
+            Need::Reordering => (self.may_reorder, "the fault `reorder-all`".to_owned()),
+            Need::Snapshots(_) => {
+                (self.has_snapshots(), format!("the option `{SNAPSHOT_ENTRIES}`"))
+            }
         };
         (!has).then_some(what)
     }
 
-    fn script(&self, effect: &'static str) -> Script {
-        Script::new(self.nodes.clone(), self.prepared.nominal_timing(), effect)
+    fn has_snapshots(&self) -> bool {
+        self.prepared.nodes_options().iter().any(|(name, _)| name == SNAPSHOT_ENTRIES)
+    }
+
+    fn script(&self, attempt: u64) -> Script {
+        Script::new(self.nodes.clone(), self.terms, attempt)
     }
 
     fn scenario(&self, case: &Case, attempt: u64) -> PartialSettings {
-        // Some transports reconnect slowly after a reset; others deliver stale data once a blocked
-        // connection resumes.
-        let mut script = self.script(if attempt % 4 < 2 { "cut" } else { "block" });
+        let mut script = self.script(attempt);
         (case.steer)(&mut script, attempt % 2 == 1);
         let mut scenario = script.finish(self.base.clone());
-        if case.needs.contains(&Need::Snapshots) {
-            scenario.options.entry(SNAPSHOT_ENTRIES.to_owned()).or_insert(json!(10));
+        if case.needs.contains(&Need::EarlyStart) {
+            scenario
+                .heuristics
+                .get_or_insert_default()
+                .insert(0, Heuristic::EarlyStart.name().to_owned());
+        }
+
+        let interval = case.needs.iter().find_map(|need| match need {
+            Need::Snapshots(entries) | Need::Compaction(entries) => Some(*entries),
+            _ => None,
+        });
+        if let Some(entries) = interval.filter(|_| self.has_snapshots()) {
+            scenario.options.entry(SNAPSHOT_ENTRIES.to_owned()).or_insert(json!(entries));
             for (name, option) in self.prepared.nodes_options().iter() {
                 if RETENTION.contains(&name.as_str()) {
                     let least = option.draw.iter().filter_map(|value| value.as_u64()).min();
@@ -176,15 +209,21 @@ impl<'a> Suite<'a> {
         };
 
         let (mut held, mut undecided, mut missed) = (None, None, None);
+        let mut has_stalled = false;
         for attempt in 0..most {
-            if self.request.interrupts.was_signalled() || (attempt >= least && held.is_some()) {
+            let is_conclusive = attempt >= least && held.is_some() && !has_stalled;
+            if self.request.interrupts.was_signalled() || is_conclusive {
                 break;
             }
 
             let Attempt { dir, verdict, record } =
                 self.run(self.scenario(case, attempt), attempt)?;
             let row = |status, detail| row(case, status, detail, Some(&dir));
-            match ((case.reached)(&record), finding(&verdict, CheckVerdict::Violation)) {
+            let stall = situations::stall(&record, self.terms.patience);
+            match (
+                stall.map_or_else(|| (case.reached)(&record), Ok),
+                finding(&verdict, CheckVerdict::Violation),
+            ) {
                 (Ok(it), Some(violation)) => {
                     return Ok(row(Status::Fail, format!("reached: {}; {violation}", it.evidence)));
                 }
@@ -194,7 +233,12 @@ impl<'a> Suite<'a> {
                         format!("failed without reaching the situation; {violation}"),
                     ));
                 }
-                (Ok(it), None) if it.is_violation => {
+                // In real time, a busy machine explains any number of stalls.
+                (Ok(it), None) if it.outcome == Outcome::Stalled && !has_stalled => {
+                    has_stalled = self.prepared.backend().is_deterministic();
+                    undecided = Some(row(Status::NotReached, it.evidence));
+                }
+                (Ok(it), None) if it.outcome != Outcome::Held => {
                     return Ok(row(Status::Fail, format!("reached: {}", it.evidence)));
                 }
                 (Ok(it), None) if verdict.verdict == Overall::Valid => {

@@ -1,15 +1,19 @@
 //! A run's records, and the logs, votes and elections reconstructed from its traces.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use checker::invariants::TraceItem;
 use protocol::NodeId;
-use protocol::trace::{Entry, Head, TraceEvent, TraceKind};
+use protocol::trace::{Entry, Head, Leader, TraceEvent, TraceKind};
+use results::fault_group::Group;
 use results::fault_log::read_fault_log;
 use results::json_log::read_json_log;
 use results::trace_file::read_traces;
-use results::{FaultEvent, RunDir};
+use results::{FaultEvent, FaultOp, RunDir};
 use serde::Deserialize;
+
+use super::script::{MARKS, Node};
 
 /// The term of each entry by index, including the entries that the node has compacted.
 pub type Log = BTreeMap<u64, u64>;
@@ -22,6 +26,26 @@ pub struct Operation {
     pub phase: String,
     pub f: String,
     pub node: Option<NodeId>,
+}
+
+/// A period of a run, in nanoseconds.
+pub type Period = RangeInclusive<i64>;
+
+/// The state of a node at one time.
+#[derive(Default)]
+pub struct View {
+    pub term: u64,
+    pub role: String,
+    pub log: Log,
+    pub commit: u64,
+    pub snapshot: u64,
+}
+
+impl View {
+    /// The term and index of the last entry.
+    pub fn end(&self) -> (u64, u64) {
+        self.log.last_key_value().map_or((0, 0), |(index, term)| (*term, *index))
+    }
 }
 
 /// The records of one run. The suite's runs are short enough to be held in memory.
@@ -40,7 +64,11 @@ impl Record {
     pub fn read(run: &RunDir, nodes: &[NodeId]) -> Result<Record, results::Error> {
         let mut events = Vec::new();
         read_traces(run, nodes, &BTreeMap::new(), &mut |item| {
-            if let TraceItem::Event(event) = item {
+            if let TraceItem::Event(mut event) = item {
+                // No case needs more of a `leader` event than its term.
+                if event.kind.name() == "leader" {
+                    event.kind = Leader { last: 0, last_term: 0, granted_by: Vec::new() }.into();
+                }
                 events.push(event);
             }
         })?;
@@ -57,6 +85,62 @@ impl Record {
     /// The trace of one node.
     pub fn of(&self, node: &NodeId) -> impl Iterator<Item = &TraceEvent> {
         self.events.iter().filter(move |event| event.head.node == *node)
+    }
+
+    pub fn id(&self, node: Node) -> &NodeId {
+        &self.nodes[node - 1]
+    }
+
+    /// The period of the fault with this id.
+    pub fn period(&self, id: u32) -> Option<Period> {
+        let time = |op| self.faults.iter().find(|it| it.id == u64::from(id) && it.op == op);
+        Some(time(FaultOp::Inject)?.time as i64..=time(FaultOp::Heal)?.time as i64)
+    }
+
+    /// The period of the script's `nth` decisive step, unless it is a fault without effect. A stage
+    /// needs no effect, since it matters for the links that it leaves open.
+    pub fn mark(&self, nth: u32) -> Result<Period, &'static str> {
+        let mut events = self.faults.iter().filter(|it| it.id == u64::from(MARKS + nth));
+        let counts = events.any(|it| it.shows_effect() || it.group() == Some(Group::Partition));
+        self.period(MARKS + nth).filter(|_| counts).ok_or("the decisive fault had no effect")
+    }
+
+    /// The state of a node after its events up to a time.
+    pub fn at(&self, node: Node, time: i64) -> View {
+        let events = || self.of(self.id(node)).filter(|it| it.head.t_ns <= time);
+        let mut view = View { log: replay(events()), ..View::default() };
+        for TraceEvent { head, kind } in events() {
+            view.term = view.term.max(head.term);
+            match kind {
+                TraceKind::Start(it) => (view.role, view.snapshot) = (String::new(), it.snap_idx),
+                TraceKind::Step(step) => view.role.clone_from(&step.role),
+                TraceKind::Commit(commit) => view.commit = commit.idx,
+                TraceKind::Snap(snap) => view.snapshot = view.snapshot.max(snap.idx),
+                _ => {}
+            }
+        }
+        view
+    }
+
+    /// The node's election, if it leads at a time.
+    pub fn leading(&self, node: Node, time: i64) -> Option<&Head> {
+        self.leaders().find(|it| it.node == *self.id(node) && self.leads_at(it, time))
+    }
+
+    /// The node for which a node voted in a term.
+    pub fn vote(&self, voter: Node, term: u64) -> Option<&NodeId> {
+        self.votes().find(|it| it.0.node == *self.id(voter) && it.0.term == term).map(|it| it.1)
+    }
+
+    /// The operations of a kind that succeeded in a period.
+    pub fn served<'a>(
+        &'a self,
+        f: &'a str,
+        period: &'a Period,
+    ) -> impl Iterator<Item = &'a Operation> {
+        self.history
+            .iter()
+            .filter(move |it| it.phase == "ok" && it.f == f && period.contains(&it.time))
     }
 
     /// The elections that were won.

@@ -23,6 +23,21 @@ const CLIENTS: usize = 32;
 /// The number of times that the voters are paused so that a candidate gets the highest term.
 const ROUNDS: usize = 4;
 
+/// The first ids of the faults of [`Script::mark`] and [`Script::expect`].
+pub const MARKS: u32 = 10_000;
+pub const EXPECTATIONS: u32 = 20_000;
+
+/// The properties of a system and its backend that a script adapts to.
+#[derive(Clone, Copy)]
+pub struct Terms {
+    pub timing: Timing,
+    pub is_durable: bool,
+    /// Peer messages may be delivered twice.
+    pub may_repeat: bool,
+    /// The time in which a connected majority must make progress.
+    pub patience: Duration,
+}
+
 /// The nodes that run, and the pairs that are connected. All other nodes are paused, so that their
 /// terms stay as they are.
 #[derive(Default)]
@@ -35,6 +50,12 @@ impl Topology {
     /// Severs one direction of a pair.
     pub fn without(mut self, link: (Node, Node)) -> Topology {
         self.pairs.retain(|pair| *pair != link);
+        self
+    }
+
+    /// Opens links, even of paused nodes.
+    pub fn with(mut self, links: &[(Node, Node)]) -> Topology {
+        self.pairs.extend(links);
         self
     }
 }
@@ -62,7 +83,9 @@ fn pairs(nodes: &[Node]) -> impl Iterator<Item = (Node, Node)> {
 /// A scenario under construction.
 pub struct Script {
     nodes: Vec<NodeId>,
-    timing: Timing,
+    pub terms: Terms,
+    /// Selects the variation.
+    pub attempt: u64,
     /// `cut` or `block`.
     effect: &'static str,
     now: Duration,
@@ -71,11 +94,14 @@ pub struct Script {
 }
 
 impl Script {
-    pub fn new(nodes: Vec<NodeId>, timing: Timing, effect: &'static str) -> Script {
+    pub fn new(nodes: Vec<NodeId>, terms: Terms, attempt: u64) -> Script {
         Script {
             nodes,
-            timing,
-            effect,
+            terms,
+            attempt,
+            // Some transports reconnect slowly after a reset; others deliver stale data once a
+            // blocked connection resumes.
+            effect: if attempt % 4 < 2 { "cut" } else { "block" },
             now: Duration::ZERO,
             faults: Vec::new(),
             operations: Vec::new(),
@@ -88,11 +114,13 @@ impl Script {
 
     /// The heartbeat interval, in election timeouts.
     pub fn heartbeat(&self) -> f64 {
-        self.timing.heartbeat_ms as f64 / self.timing.election_timeout_ms_max as f64
+        self.terms.timing.heartbeat_ms as f64 / self.terms.timing.election_timeout_ms_max as f64
     }
 
     fn duration(&self, timeouts: f64) -> Duration {
-        Duration::from_millis((self.timing.election_timeout_ms_max as f64 * timeouts).ceil() as u64)
+        Duration::from_millis(
+            (self.terms.timing.election_timeout_ms_max as f64 * timeouts).ceil() as u64
+        )
     }
 
     /// A trigger on a trace event of a node.
@@ -164,12 +192,40 @@ impl Script {
         self.sever(since, &topology, end);
     }
 
+    /// Marks the latest stage or link fault as a decisive step, for `Record::mark`.
+    pub fn mark(&mut self) {
+        self.number(MARKS);
+    }
+
+    fn number(&mut self, first: u32) {
+        let id = (first..).find(|id| self.faults.iter().all(|it| it.id != Some(*id)));
+        self.faults.last_mut().into_iter().for_each(|fault| fault.id = id);
+    }
+
+    /// Keeps a topology until an event. If that never occurs, its nodes must still have elected a
+    /// leader and caught up.
+    pub fn expect(&mut self, topology: Topology, end: Json) {
+        let timeouts = self.terms.patience.div_duration_f64(self.duration(1.0));
+        self.hold_until(topology, timeouts, end);
+        self.number(EXPECTATIONS);
+    }
+
     /// Lets a candidate campaign until an event. Without PreVote its voters campaign too, so they
     /// are paused from time to time.
     pub fn campaign(&mut self, candidate: Node, voters: &[Node], end: Json) {
+        self.campaign_for(ROUNDS, candidate, voters, end);
+    }
+
+    /// Lets a candidate campaign that must lose, as a decisive step.
+    pub fn canvass(&mut self, candidate: Node, voters: &[Node]) {
+        self.campaign_for(2, candidate, voters, self.event(candidate, "leader", json!({})));
+        self.mark();
+    }
+
+    fn campaign_for(&mut self, rounds: usize, candidate: Node, voters: &[Node], end: Json) {
         let (since, topology) = (self.now, star(candidate, voters));
         self.run(&topology.running, 3.0);
-        for _ in 0..ROUNDS {
+        for _ in 0..rounds {
             self.run(&[candidate], 3.0);
             self.run(&topology.running, 3.0);
         }
@@ -199,10 +255,55 @@ impl Script {
         self.write(nodes[0], writes);
         self.hold(only(nodes), 1.0);
         if nodes.len() < 3 {
-            // Wait until the clients time out. Otherwise they would retry the writes at the next
-            // leader.
-            self.hold(Topology::default(), 1.5);
+            self.abandon_writes();
         }
+    }
+
+    /// Waits until the clients time out. Otherwise they would retry at the next leader.
+    pub fn abandon_writes(&mut self) {
+        self.hold(Topology::default(), 1.5);
+    }
+
+    /// Runs stages that hold back the messages on these links, as a decisive step. They arrive with
+    /// the first later stage that opens their link.
+    pub fn withholding(&mut self, links: &[(Node, Node)], stages: impl FnOnce(&mut Self)) {
+        // A reset would discard the messages.
+        self.effect = "block";
+        self.during("delay-all", links, json!({ "effect": "withhold", "types": [] }), stages);
+        self.mark();
+    }
+
+    /// Runs stages in which these links deliver each message twice, if the system tolerates that.
+    pub fn duplicating(&mut self, links: &[(Node, Node)], stages: impl FnOnce(&mut Self)) {
+        let params = json!({ "effect": "duplicate", "probability": 1.0 });
+        if self.terms.may_repeat {
+            self.during("duplicate-all", links, params, stages)
+        } else {
+            stages(self)
+        }
+    }
+
+    /// Runs stages whose messages, or copies of them, arrive up to this much later, as a decisive
+    /// step.
+    pub fn scattering(&mut self, timeouts: f64, stages: impl FnOnce(&mut Self)) {
+        let (effect, probability) =
+            if self.terms.may_repeat { ("replay", 1.0) } else { ("reorder", 0.3) };
+        let params = json!({ "effect": effect, "probability": probability, "max": Span(self.duration(timeouts)) });
+        self.during(&format!("{effect}-all"), &Vec::from_iter(pairs(&ALL)), params, stages);
+        self.mark();
+    }
+
+    fn during(
+        &mut self,
+        kind: &str,
+        links: &[(Node, Node)],
+        mut params: Json,
+        stages: impl FnOnce(&mut Self),
+    ) {
+        let since = self.now;
+        stages(self);
+        params["links"] = json!(self.links(links.iter().copied()));
+        self.fault(kind, since, self.nodes.clone(), params);
     }
 
     /// Runs stages with an additional delay on one link.
@@ -230,24 +331,29 @@ impl Script {
         self.fault("membership-churn", since, removed, params);
     }
 
-    /// Isolates and kills a node. It restarts with the next stage.
-    pub fn crash(&mut self, node: Node) {
+    /// Isolates and kills one node or all. They restart with the next stage.
+    pub fn crash(&mut self, nodes: &[Node]) {
         let since = self.now;
-        self.hold(only(&[node]), 0.2);
-        self.fault("kill-one", since, vec![self.id(node)], Json::Null);
+        self.hold(Topology { running: nodes.to_vec(), pairs: Vec::new() }, 0.2);
+        let kind = if nodes.len() == 1 { "kill-one" } else { "kill-all" };
+        self.fault(kind, since, nodes.iter().map(|it| self.id(*it)).collect(), Json::Null);
     }
 
     /// Starts concurrent writes of distinct values with the next stage.
     pub fn write(&mut self, node: Node, count: usize) {
         for nth in 0..count {
             // Few indeterminate writes per key keep the history cheap to check.
-            self.operation(node, "write", nth / 4, json!(self.operations.len()));
+            self.write_key(node, nth / 4);
         }
     }
 
-    /// Reads key 0, the key to which a single write goes.
-    pub fn read(&mut self, node: Node) {
-        self.operation(node, "read", 0, Json::Null);
+    pub fn write_key(&mut self, node: Node, key: usize) {
+        self.operation(node, "write", key, json!(self.operations.len()));
+    }
+
+    /// Reads a key. A single write goes to key 0.
+    pub fn read(&mut self, node: Node, key: usize) {
+        self.operation(node, "read", key, Json::Null);
     }
 
     fn operation(&mut self, node: Node, f: &str, key: usize, value: Json) {

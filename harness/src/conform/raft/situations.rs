@@ -3,6 +3,7 @@
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use protocol::NodeId;
 use protocol::trace::{Entry, Head, TraceEvent, TraceKind};
@@ -10,8 +11,8 @@ use results::fault_group::Group;
 use results::link::Link;
 use results::{FaultEvent, FaultOp};
 
-use super::record::{Record, conflict, replay};
-use super::script::LATENCY;
+use super::record::{Period, Record, View, conflict, replay};
+use super::script::{ALL, EXPECTATIONS, LATENCY, Node};
 
 /// A node that installs one snapshot `LOOP_INSTALLS` times, spread over `LOOP_NS`, is livelocked:
 /// retransmissions cannot explain that many installs.
@@ -25,15 +26,103 @@ pub type Reached = Result<Situation, &'static str>;
 #[derive(Debug)]
 pub struct Situation {
     pub evidence: String,
-    /// Whether the run breaks an expectation that the ordinary checks do not cover.
-    pub is_violation: bool,
+    pub outcome: Outcome,
+}
+
+/// The result of the expectations that the ordinary checks do not cover.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    Held,
+    Violated,
+    /// A failure of liveness, which may be chance if only one run shows it.
+    Stalled,
 }
 
 fn reached(evidence: String) -> Reached {
-    Ok(Situation { evidence, is_violation: false })
+    violated_if(false, evidence)
+}
+
+fn violated_if(is_violation: bool, evidence: String) -> Reached {
+    Ok(Situation {
+        evidence,
+        outcome: if is_violation { Outcome::Violated } else { Outcome::Held },
+    })
+}
+
+fn require(holds: bool, otherwise: &'static str) -> Result<(), &'static str> {
+    holds.then_some(()).ok_or(otherwise)
+}
+
+/// The first `Script::expect` whose nodes elected no leader, or left one behind.
+pub fn stall(record: &Record, patience: Duration) -> Option<Situation> {
+    let periods = (EXPECTATIONS..).map_while(|id| Some((id, record.period(id)?)));
+    let mut expired =
+        periods.filter(|(_, it)| u128::from(it.end().abs_diff(*it.start())) >= patience.as_nanos());
+
+    let evidence = expired.find_map(|(id, period)| {
+        let stage = record.faults.iter().find(|it| it.id == u64::from(id))?;
+        let nodes = Vec::from_iter(ALL.into_iter().filter(|it| !is_isolated(record, stage, record.id(*it))));
+        let names = Vec::from_iter(nodes.iter().map(|it| record.id(*it).as_str())).join(", ");
+        let (from, until) = (*period.start(), *period.end());
+        let has_leader = nodes.iter().any(|it| record.leading(*it, from).is_some())
+            || record.leaders().any(|it| period.contains(&it.t_ns));
+        if !has_leader {
+            return Some(format!("{names} were connected for {patience:?}, and elected no leader"));
+        }
+
+        let ahead = nodes.iter().map(|it| record.at(*it, from)).max_by_key(|it| it.commit)?;
+        let (index, term) = ahead.log.get_key_value(&ahead.commit)?;
+        let lacks = |it: View| it.snapshot < *index && it.log.get(index) != Some(term);
+        let behind = record.id(nodes.into_iter().find(|it| lacks(record.at(*it, until)))?);
+        Some(format!("{names} were connected for {patience:?}, and {behind} still lacks the committed entry {index}"))
+    })?;
+    Some(Situation { evidence, outcome: Outcome::Stalled })
+}
+
+/// Whether a partition cuts all links to a node.
+fn is_isolated(record: &Record, partition: &FaultEvent, node: &NodeId) -> bool {
+    let links = partition.link_params().links.unwrap_or_default();
+    let inbound = links.iter().filter_map(|it| Link::parse(it)).filter(|it| it.to == *node);
+    inbound.count() + 1 == record.nodes.len()
+}
+
+/// Whether a voter refused the centre of a star, although it had not voted in the term.
+fn refused(record: &Record, voter: Node, candidate: Node, period: &Period) -> bool {
+    let mut events = record.of(record.id(voter)).filter(|it| period.contains(&it.head.t_ns));
+    let (before, after) =
+        (record.at(candidate, *period.start()), record.at(candidate, *period.end()));
+
+    // A pre-vote changes no state. The candidate just keeps asking, without raising its term.
+    let lost_pre_votes = after.role.contains("candidate")
+        && after.term <= before.term.max(record.at(voter, *period.start()).term);
+    lost_pre_votes || events.any(|TraceEvent { head, kind }| match kind {
+        TraceKind::Vote(vote) if vote.pre => !vote.granted && vote.cand == *record.id(candidate),
+        _ => {
+            let has_asked = record.vote(candidate, head.term) == Some(record.id(candidate));
+            let is_refusal = matches!(kind, TraceKind::Vote(it) if !it.granted && it.cand == *record.id(candidate));
+            (has_asked || is_refusal) && record.vote(voter, head.term).is_none()
+        }
+    })
 }
 
 pub fn figure_7(record: &Record) -> Reached {
+    let loses =
+        |nth, candidate, voters: [Node; 2], is_behind: fn((u64, u64), (u64, u64)) -> bool| {
+            let period = record.mark(nth)?;
+            let end = |node| record.at(node, *period.start()).end();
+            Ok::<_, &str>(voters.into_iter().any(|it| {
+                is_behind(end(candidate), end(it)) && refused(record, it, candidate, &period)
+            }))
+        };
+    require(
+        loses(0, 5, [2, 3], |a, b| a.0 < b.0 && a.1 > b.1)?,
+        "no free voter refused a longer log of an older term",
+    )?;
+    require(
+        loses(1, 3, [1, 2], |a, b| a.0 == b.0 && a.1 < b.1)?,
+        "no free voter refused a shorter log of the same term",
+    )?;
+
     for Head { node: leader, term, .. } in record.leaders() {
         let own = record.log_before(leader, *term);
         let (mut missing, mut extra, mut conflicting) = (None, None, None);
@@ -48,7 +137,7 @@ pub fn figure_7(record: &Record) -> Reached {
         }
         if let (Some(missing), Some(extra), Some(conflicting)) = (missing, extra, conflicting) {
             return reached(format!(
-                "{leader} won term {term} with entries missing on {missing}, extra on {extra} and conflicting on {conflicting}"
+                "two outdated candidates lost, and {leader} won term {term} with entries missing on {missing}, extra on {extra} and conflicting on {conflicting}"
             ));
         }
     }
@@ -161,10 +250,12 @@ pub fn snapshot_conflict(record: &Record) -> Reached {
                 _ => continue,
             };
             missing = "no snapshot was installed over conflicting entries";
-            // Ignore `trunc` events, because the install itself may begin by truncating the log.
-            let log = replay(
-                trace[..at].iter().copied().filter(|it| !matches!(it.kind, TraceKind::Trunc(_))),
-            );
+            // The install itself may begin by truncating the log.
+            let is_its_trunc = |it: &TraceEvent| {
+                matches!(it.kind, TraceKind::Trunc(_))
+                    && u128::from(it.head.t_ns.abs_diff(event.head.t_ns)) < LATENCY.as_nanos()
+            };
+            let log = replay(trace[..at].iter().copied().filter(|it| !is_its_trunc(it)));
             let Some(author) = record.leaders().find(|it| it.term == snap.snap_term) else {
                 continue;
             };
@@ -179,7 +270,7 @@ pub fn snapshot_conflict(record: &Record) -> Reached {
                 if let Some(count) = repeats {
                     evidence += &format!(", {count} times in a row without accepting an entry");
                 }
-                return Ok(Situation { evidence, is_violation: repeats.is_some() });
+                return violated_if(repeats.is_some(), evidence);
             }
         }
     }
@@ -223,12 +314,11 @@ fn last_isolation(record: &Record) -> Option<(&NodeId, i64, i64)> {
     let partitions = || record.faults.iter().filter(|it| it.group() == Some(Group::Partition));
     let inject = partitions().rfind(|it| it.op == FaultOp::Inject)?;
     let heal = partitions().find(|it| it.op == FaultOp::Heal && it.id == inject.id)?;
-    let links = inject.link_params().links?;
-    let is_isolated = |node: &&NodeId| {
-        let inbound = links.iter().filter_map(|it| Link::parse(it)).filter(|it| it.to == **node);
-        inbound.count() + 1 == record.nodes.len()
-    };
-    Some((record.nodes.iter().find(is_isolated)?, inject.time as i64, heal.time as i64))
+    Some((
+        record.nodes.iter().find(|it| is_isolated(record, inject, it))?,
+        inject.time as i64,
+        heal.time as i64,
+    ))
 }
 
 pub fn disruptive_rejoin(record: &Record) -> Reached {
@@ -260,7 +350,7 @@ matches!(&event.kind, TraceKind::Append(it) if it.src == leader.node && it.ents.
             "{node} rejoined in term {term}, which {} then led without an election",
             leader.node
         );
-        return Ok(Situation { evidence, is_violation: true });
+        return violated_if(true, evidence);
     }
 
     // Tolerate one election during the isolation: the node may have won its pre-vote just before.
@@ -276,5 +366,212 @@ matches!(&event.kind, TraceKind::Append(it) if it.src == leader.node && it.ents.
     };
     let evidence =
         format!("{node} rejoined in term {term}, {effect} the leader of term {}", leader.term);
-    Ok(Situation { evidence, is_violation })
+    violated_if(is_violation, evidence)
+}
+
+pub fn restart_roles(record: &Record) -> Reached {
+    let killed = *record.mark(0)?.start();
+    let before = record.leaders().filter(|it| it.t_ns < killed).max_by_key(|it| it.term);
+    let before =
+        before.filter(|it| it.node == *record.id(2)).ok_or("the first leader was not replaced")?;
+    let after =
+        record.leaders().find(|it| it.t_ns > killed).ok_or("no node won after the restart")?;
+    reached(format!(
+        "all nodes were killed after {} had won term {}, and {} won term {}",
+        before.node, before.term, after.node, after.term
+    ))
+}
+
+pub fn idle_leader(record: &Record) -> Reached {
+    let period = record.mark(0)?;
+    let served = record.served("write", &period).next().ok_or("no write succeeded")?.time;
+    match record.leaders().find(|it| (served..=*period.end()).contains(&it.t_ns)) {
+        None => reached("no election took place in 10 election timeouts".to_owned()),
+        Some(Head { node, term, .. }) => Ok(Situation {
+            evidence: format!(
+                "{node} won term {term}, although the idle leader could reach every running node"
+            ),
+            outcome: Outcome::Stalled,
+        }),
+    }
+}
+
+pub fn stale_append(record: &Record) -> Reached {
+    let held = record.mark(0)?;
+    let old = record.leading(1, *held.start()).ok_or("the messages were not a leader's")?;
+    let new = record.leaders().find(|it| it.term > old.term && held.contains(&it.t_ns));
+    let new = new.filter(|_| record.served("write", &held).next().is_some());
+    let term = new.ok_or("no later leader committed a write in time")?.term;
+    reached(format!(
+        "messages of {}, leader of term {}, arrived after a write in term {term}",
+        old.node, old.term
+    ))
+}
+
+/// The time at which withheld messages arrive, and the term in which a candidate then is.
+fn candidacy(record: &Record, candidate: Node) -> Result<(i64, u64), &'static str> {
+    let released = *record.mark(0)?.end();
+    let term = record.at(candidate, released).term;
+    require(
+        record.vote(candidate, term) == Some(record.id(candidate)),
+        "the node did not campaign",
+    )?;
+    Ok((released, term))
+}
+
+pub fn late_request(record: &Record) -> Reached {
+    let (released, term) = candidacy(record, 3)?;
+    let mut leaders = [1, 2, 4].into_iter().filter_map(|it| record.leading(it, released));
+    let leader =
+        &leaders.find(|it| it.term == term).ok_or("no other node led the rival's term")?.node;
+    reached(format!("the requests of {} arrived after {leader} had won term {term}", record.id(3)))
+}
+
+pub fn stale_request(record: &Record) -> Reached {
+    let (released, old) = candidacy(record, 3)?;
+    let (voter, candidate, term) = (record.id(5), record.id(3), record.at(5, released).term);
+    let is_granted =
+        record.vote(5, term) == Some(candidate) && record.vote(3, term) != Some(candidate);
+    require(
+        term > old && (is_granted || record.vote(5, term).is_none()),
+        "no free voter was in a later term",
+    )?;
+
+    let verb = if is_granted { "granted" } else { "refused" };
+    violated_if(
+        is_granted,
+        format!("{voter}, in term {term}, {verb} a request that {candidate} sent in term {old}"),
+    )
+}
+
+pub fn stale_votes(record: &Record) -> Reached {
+    let ((released, term), candidate) = (candidacy(record, 1)?, record.id(1));
+    let votes =
+        |term| ALL[1..].iter().filter(|it| record.vote(**it, term) == Some(candidate)).count();
+    let since = record.at(1, *record.mark(0)?.start()).term;
+    let old =
+        record.votes().map(|it| it.0.term).find(|it| (since..term).contains(it) && votes(*it) > 1);
+    let old = old
+        .filter(|_| votes(term) < 2)
+        .ok_or("the withheld votes would not have decided the next election")?;
+
+    let wins =
+        record.leaders().any(|it| (&it.node, it.term) == (candidate, term) && it.t_ns >= released);
+    let verb = if wins { "won" } else { "did not win" };
+    violated_if(wins, format!("{candidate} {verb} term {term} with two votes of term {old}"))
+}
+
+pub fn stale_ack(record: &Record) -> Reached {
+    let released = *record.mark(0)?.end();
+    let Head { node, term, .. } =
+        record.leading(1, released).ok_or("the old leader did not win again")?;
+    let (old, index) = record.at(2, released).end();
+    let is_replaced = old < *term && record.at(4, released).log.get(&index) == Some(term);
+    require(is_replaced, "the acknowledged index was not one replica short of a commit")?;
+    reached(format!(
+        "{node}, leader of term {term}, got an acknowledgement of index {index} from term {old}"
+    ))
+}
+
+pub fn late_ack(record: &Record) -> Reached {
+    let (from, released) = record.mark(0)?.into_inner();
+    let leader = &record.leading(1, released).ok_or("the leader stepped down too early")?.node;
+    let [own, acknowledged, other] = [1, 2, 3].map(|it| record.at(it, released).end().1);
+    let is_between = record.at(2, from).end().1 < acknowledged && acknowledged.max(other) < own;
+    require(is_between, "the followers did not get exactly the first of two entries")?;
+    reached(format!(
+        "{leader} got the acknowledgements of index {acknowledged} after it had appended index {own}"
+    ))
+}
+
+pub fn late_copies(record: &Record) -> Reached {
+    let writes = record.served("write", &record.mark(0)?).count();
+    require(writes > 1, "too few writes succeeded")?;
+    reached(format!(
+        "the messages of the first {writes} writes were spread over 8 election timeouts"
+    ))
+}
+
+/// The index of the first snapshot that node 5 installed in a period.
+fn installed(record: &Record, period: &Period) -> Result<u64, &'static str> {
+    let mut events = record.of(record.id(5)).filter(|it| period.contains(&it.head.t_ns));
+    let index = events.find_map(|event| match &event.kind {
+        TraceKind::Snap(snap) if snap.op == "install" => Some(snap.idx),
+        _ => None,
+    });
+    index.ok_or("the lagging node installed no snapshot")
+}
+
+pub fn late_snapshot(record: &Record) -> Reached {
+    let period = record.mark(0)?;
+    let (index, commit) =
+        (installed(record, &period)?, record.at(5, *record.mark(1)?.end()).commit);
+    require(commit > index, "the node committed nothing after its snapshot")?;
+    reached(format!(
+        "{} committed index {commit} while messages with the snapshot at {index} were spread over 10 election timeouts",
+        record.id(5)
+    ))
+}
+
+pub fn snapshot_prefix(record: &Record) -> Reached {
+    let (from, until) = record.mark(1)?.into_inner();
+    let (index, follower) = (record.at(1, from).snapshot, record.at(5, from));
+    require(
+        follower.commit < index && index < follower.end().1,
+        "the leader compacted no uncommitted prefix of the follower's log",
+    )?;
+    require(
+        record.at(5, until).commit > follower.commit || record.leading(1, until).is_some(),
+        "the leader stepped down too early",
+    )?;
+    reached(format!(
+        "the leader had compacted index {index}, unaware that {} held {}",
+        record.id(5),
+        follower.end().1
+    ))
+}
+
+pub fn snapshot_boundary(record: &Record) -> Reached {
+    let (from, until) = (*record.mark(0)?.start(), *record.mark(1)?.end());
+    let (leader, node) = (record.at(2, from), record.id(1));
+    let index = conflict(&record.at(1, from).log, &leader.log).filter(|it| *it == leader.snapshot);
+    let index =
+        index.ok_or("no log first conflicted at the last entry of the leader's snapshot")?;
+    require(
+        record.at(1, until).log.get(&index) != record.at(1, from).log.get(&index),
+        "the conflict was not repaired in time",
+    )?;
+    reached(format!(
+        "{node} rejoined with a conflict at index {index}, where the leader's snapshot ended"
+    ))
+}
+
+pub fn compacted_vote(record: &Record) -> Reached {
+    let period = record.mark(0)?;
+    let views = [2, 3].map(|it| record.at(it, *period.start()));
+    require(
+        views.iter().all(|it| it.snapshot > 0 && it.snapshot == it.end().1),
+        "the voters did not compact their whole logs",
+    )?;
+    require(
+        [2, 3].into_iter().any(|it| refused(record, it, 5, &period)),
+        "no free voter refused the outdated candidate",
+    )?;
+    reached(format!(
+        "nodes that had compacted all {} entries refused {}, and then elected a leader",
+        views[0].snapshot,
+        record.id(5)
+    ))
+}
+
+pub fn snapshot_serves(record: &Record) -> Reached {
+    let period = record.mark(0)?;
+    let index = installed(record, &record.period(EXPECTATIONS).ok_or("the script was cut short")?)?;
+    let serves = record.leading(5, *period.start()).is_some()
+        && record.served("read", &period).next().is_some();
+    require(serves, "the node served no read as the leader")?;
+    reached(format!(
+        "{} served a read from the snapshot that it had installed at index {index}",
+        record.id(5)
+    ))
 }

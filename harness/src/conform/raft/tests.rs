@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::cases::CASES;
 use super::record::Record;
-use super::situations::{disruptive_rejoin, figure_8};
+use super::situations::{Outcome, disruptive_rejoin, figure_8};
 
 fn trace(record: &mut Record, node: &str, term: u64, kind: impl Into<TraceKind>) {
     let seq = record.events.len() as u64;
@@ -65,6 +65,6 @@ fn disruption_is_a_violation_only_after_repeated_elections_despite_pre_vote() {
         partition(&mut record, FaultOp::Heal);
         trace(&mut record, "n2", last_term, step("follower"));
         trace(&mut record, "n1", last_term, step("follower"));
-        assert_eq!(disruptive_rejoin(&record).unwrap().is_violation, expected);
+        assert_eq!(disruptive_rejoin(&record).unwrap().outcome == Outcome::Violated, expected);
     }
 }

@@ -1,5 +1,7 @@
 //! The random faults of a run, as a function of the seed.
 
+use std::time::Duration;
+
 use protocol::NodeId;
 use results::scenario::Branch;
 
@@ -57,7 +59,14 @@ impl Source {
                 Box::new(follow(drawn, seed, kinds.clone(), plan.moments.clone(), plan.heuristics))
             }
         };
-        drawn.map(move |due| PendingFault::drawn(due, &kinds))
+        let opens =
+            plan.heuristics.has(Heuristic::OpeningFault) && !plan.schedule.has_quiet_times();
+        drawn
+            .map(move |due| match opens && due.id == 0 && due.turn.is_none() {
+                true => Due { at: Duration::ZERO, lasts: due.at + due.lasts, moment: None, ..due },
+                false => due,
+            })
+            .map(move |due| PendingFault::drawn(due, &kinds))
     }
 
     /// The follow-up faults of a seed (`nemesis::follow_up`), in order of time.

@@ -166,6 +166,7 @@ pub fn plan(seed: u64, length_s: u64, rate: Option<f64>) -> Plan {
         timing: Timing::default(),
         is_deterministic: true,
         start_limit: seconds(60),
+        starts_early: false,
         latency: None,
         probe: None,
         commands: None,

@@ -328,19 +328,27 @@ impl RealTime {
                 Some(line) => format!("the last line of its log: {line}"),
                 None => "it printed nothing".to_owned(),
             };
-            snapshot.waits_for += &format!("{}; {said}", self.expectation(node));
+            snapshot.waits_for += &format!(
+                "{}; {said}",
+                self.expectation(node, self.coordinator.have_all_answered())
+            );
         }
         snapshot
     }
 
-    /// A clause that says where this node is expected to answer; empty with a client program.
-    fn expectation(&self, node: &NodeId) -> String {
+    /// A clause that says where this node or its peers should answer; empty with a client program.
+    fn expectation(&self, node: &NodeId, all_answer: bool) -> String {
         let address = match &self.transport {
             Transport::Tcp(connections) => connections.network.addresses().node(node),
             Transport::Stdio(_) => None,
         };
         match address {
             _ if self.launcher.system.client.is_some() => String::new(),
+            Some(_) if all_answer && self.launcher.system.ports.is_empty() => {
+                "; if the peers use UDP, or advertise their own addresses, declare `ports`"
+                    .to_owned()
+            }
+            _ if all_answer => String::new(),
             Some(address) => {
                 format!(
                     "; {node} must listen on {} (`client_addr` in its node.json)",
@@ -616,7 +624,7 @@ impl RealTime {
         if let (Ending::NeverServed(why), Some(node)) =
             (&mut ending, unready.and_then(|it| it.node.as_ref()))
         {
-            *why += &self.expectation(node);
+            *why += &self.expectation(node, unready.is_some_and(|it| it.all_answer));
         }
 
         for breach in self.transport.breaches() {

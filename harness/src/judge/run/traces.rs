@@ -1,10 +1,12 @@
 //! The invariants, judged on the nodes' traces.
 
 use std::collections::BTreeSet;
+use std::io::Read as _;
 use std::time::Duration;
 
 use checker::families::raft;
 use checker::invariants::{Finding, Invariant, Timing, Witness};
+use protocol::state::StateLine;
 use results::evidence::{Basis, Evidence};
 use results::observers::Observed;
 use results::trace_file::GroupFinding;
@@ -22,6 +24,9 @@ use crate::manifest::Manifest;
 /// The invariants get this multiple of the time budget. Their cost is linear in the traces, so a
 /// long run needs more time. The limit only serves to guarantee termination.
 const BUDGET_FACTOR: u32 = 10;
+
+/// This much of a log is searched for undeclared state lines.
+const LOG_START_BYTES: u64 = 64 << 10;
 
 /// A check for each invariant of the system's family, and timing statistics (null if the traces
 /// have none). `at_once` runs are judged concurrently.
@@ -86,12 +91,47 @@ pub fn check(
         check.add_evidence(|it| it.to_do = Some(to_do.to_owned()));
     }
 
+    if Observed::read(run, manifest).ok().flatten().is_some_and(|it| it.from_states) {
+        checks.iter_mut().for_each(advise_on_states);
+    } else if checks.iter().all(|it| it.verdict == CheckVerdict::Skipped)
+        && prints_states(run, manifest)
+    {
+        not_covered
+            .push("the nodes' state lines, which need `observer.state_lines = true`".to_owned());
+    }
+
     if is_raft {
         checks.extend(family::shared_by_raft(run, manifest, &checks, &watch()));
     }
     checks.extend(observers(run, manifest));
     checks.extend(Check::not_covered(&not_covered));
     (checks, measured)
+}
+
+/// Names the mistakes of a wrapper that would give the same result.
+fn advise_on_states(check: &mut Check) {
+    let compares_logs = [Invariant::LogMatching, Invariant::StateMachineSafety]
+        .iter()
+        .any(|it| it.name() == check.name);
+    let to_do = match check.verdict {
+        CheckVerdict::Unknown => {
+            "Compare the state lines in the nodes' logs with PROTOCOL.md, and check that each change is printed before the messages that depend on it."
+        }
+        CheckVerdict::Violation if compares_logs => {
+            "If the state lines list only changed entries, confirm this with the whole log in each line."
+        }
+        _ => return,
+    };
+    check.add_evidence(|it| _ = it.to_do.get_or_insert(to_do.to_owned()));
+}
+
+/// Whether a node's log begins with state lines, although the user wants the invariants checked.
+fn prints_states(run: &RunDir, manifest: &Manifest) -> bool {
+    let mut start = Vec::new();
+    let log = manifest.nodes.first().and_then(|it| std::fs::File::open(run.node_log(it)).ok());
+    manifest.scenario.trace
+        && log.is_some_and(|it| it.take(LOG_START_BYTES).read_to_end(&mut start).is_ok())
+        && StateLine::is_in(&String::from_utf8_lossy(&start))
 }
 
 /// The stat that names the properties of the system's protocol that were not checked.

@@ -17,6 +17,7 @@ use super::{Observer, TraceId};
 pub(super) struct States {
     is_optional: bool,
     has_lines: bool,
+    has_torn_line: bool,
     /// For each Raft group and node, its latest incarnation.
     derivers: BTreeMap<(Option<usize>, NodeId), (u32, Deriver)>,
     fields: Fields,
@@ -54,7 +55,7 @@ impl Observer {
         let Some(&inc) = self.incarnations.get(&node) else { return };
         self.states.has_lines = true;
         let derived = line.and_then(|mut line| {
-            self.resolve_names(&mut line)?;
+            self.resolve_names(&mut line).inspect_err(|_| self.states.fields.distrust())?;
             let group = self.recoveries.group(line.group.as_deref());
             let group = group.map(|name| self.group(&name)).transpose()?;
             self.derive(time, is_armed, &(group, node.clone(), inc), *line)
@@ -93,7 +94,7 @@ impl Observer {
         id: &TraceId,
         line: StateLine,
     ) -> Result<(), String> {
-        let (key, node, term) = ((id.0, id.1.clone()), &id.1, line.term);
+        let (key, node, term, seq) = ((id.0, id.1.clone()), &id.1, line.term, line.seq);
         let new = || (id.2, Deriver::new(node.clone(), id.2));
         let latest = self.states.derivers.entry(key.clone()).or_insert_with(new);
         if latest.0 != id.2 {
@@ -112,7 +113,7 @@ impl Observer {
                     event.extend(more.map(|(name, value)| (name.to_owned(), value)));
                     self.traces.push(id.clone(), time, event).to_string()
                 }
-                kind => self.traces.push_typed(id, time, term, kind),
+                kind => self.traces.push_typed(id, time, (term, seq), kind),
             };
             let event = is_armed.then(|| serde_json::from_str(&event).ok()).flatten();
             self.seen.extend(event.map(|event| (node.clone(), time, event)));
@@ -120,8 +121,21 @@ impl Observer {
         defect.map_or(Ok(()), Err)
     }
 
+    /// Drops an incarnation's unterminated last line. A kill rarely tears a write(2), so a second
+    /// torn state line shows a buffer, which has lost more.
+    pub(super) fn discard_partial(&mut self, at: usize) {
+        let partial = self.logs.get_mut(at).map(|log| log.discard_partial()).unwrap_or_default();
+        if StateLine::is_in(&String::from_utf8_lossy(&partial))
+            && std::mem::replace(&mut self.states.has_torn_line, true)
+        {
+            let why = "its log ends within a state line: print each with one unbuffered write";
+            self.states.defect.get_or_insert(format!("{}: {why}", self.nodes[at]));
+        }
+    }
+
     pub(super) fn finish_states(&mut self) {
         if self.state.from_states {
+            (0..self.nodes.len()).for_each(|at| self.discard_partial(at));
             self.declare_states();
             let none = || format!("no node printed a state line, `{MARKER} {{…}}`, to its log");
             let defect = self.states.defect.take().or((!self.states.has_lines).then(none));

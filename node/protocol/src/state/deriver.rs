@@ -81,7 +81,8 @@ impl Deriver {
             self.is_behind |= seq > expected;
             self.next_seq = seq.saturating_add(1);
             if let Err(why) = self.accept(line, fields) {
-                (fields.has_wrong_log, self.is_behind, defect) = (true, true, Some(why));
+                fields.distrust();
+                (self.is_behind, defect) = (true, Some(why));
             }
         }
         (std::mem::take(&mut self.events), defect.map(|why| format!("state line {seq} {why}")))
@@ -93,7 +94,12 @@ impl Deriver {
         let (next, first) = (known.max(line.snapshot_index) + 1, line.first());
         match first > next {
             true if self.is_behind => return Ok(()),
-            true => return Err(format!("omits the new entries {next} to {}", first - 1)),
+            true => {
+                return Err(format!(
+                    "has the new entries {next} to {} neither in `entries` nor under `snapshot_index`",
+                    first - 1
+                ));
+            }
             false => self.is_behind = false,
         }
 

@@ -18,8 +18,7 @@ pub struct Fields {
     initial: BTreeMap<Option<String>, Vec<NodeId>>,
     /// The voters changed, and no `cfg` entry explains it.
     pub(super) has_unplaced_change: bool,
-    /// Some line describes an impossible log, so the wrapper's other logs may be wrong too.
-    pub(super) has_wrong_log: bool,
+    is_distrusted: bool,
 }
 
 impl Fields {
@@ -39,10 +38,15 @@ impl Fields {
         }
     }
 
+    /// Notes an impossible log or node. The wrapper's other logs and votes may then be wrong too.
+    pub fn distrust(&mut self) {
+        self.is_distrusted = true;
+    }
+
     /// The derived events that may be judged.
     pub fn events(&self) -> Vec<&'static str> {
         let mut events = vec!["start", "hard", "step", "leader"];
-        if !self.has_wrong_log {
+        if !self.is_distrusted {
             events.extend(["append", "trunc", "synced", "commit", "snap"]);
             events.extend(self.votes.then_some("vote"));
             events.extend(self.applied.then_some("apply"));

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use protocol::NodeId;
 use protocol::any::AnyRequest;
 use protocol::launch::Disk;
+use results::scenario::Mode;
 use tracer::{Program, SiteWatch};
 
 use super::client::Asked;
@@ -175,7 +176,9 @@ impl Driver for Traced {
         let table =
             &table.through_program(&CLIENT_PROGRAM.into(), |id| self.sim.index(id).is_some());
         let (mut packets, mut datagrams) = (Vec::new(), Vec::new());
-        self.router.publish(table, self.sim.now, &mut packets)?;
+        let has_datagrams = self.sim.launcher.system.loses_only_datagrams(Mode::Lockstep);
+        let streams = has_datagrams.then(|| table.for_streams());
+        self.router.publish(streams.as_ref().unwrap_or(table), self.sim.now, &mut packets)?;
         self.datagrams.publish(table, self.sim.now, &mut datagrams)?;
         self.schedule_arrivals(packets, Timer::Packet);
         self.schedule_arrivals(datagrams, Timer::Datagram);

@@ -1,0 +1,168 @@
+//! Traces that are derived from state lines. The simulation of the reference Raft tests random
+//! correct runs, with lines left out.
+
+use std::collections::BTreeMap;
+
+use protocol::state::{Deriver, Fields, MARKER, StateLine};
+use protocol::trace::{Head, TraceEvent};
+
+use super::testing::{is_violation, name};
+use super::{Invariant, Invariants, Outcome, Supply, TraceItem};
+
+/// Node 1 wins term 1 with the vote of node 2, and both commit one entry.
+const ELECTED: &str = "1 0 - follower 0 -; 2 0 - follower 0 -; 3 0 - follower 0 -; 1 1 1 candidate 0 -; 2 1 1 follower 0 -; \
+    1 1 1 leader 0 1; 2 1 1 follower 1 1; 1 1 1 leader 1 1";
+
+/// Judges lines of the form `NODE TERM VOTE ROLE COMMIT LOG [FIELDS]`. A log has one digit per
+/// entry, its term, or `.` for a compacted one. `NODE restarts` begins an incarnation.
+fn judge(script: &str) -> Vec<(Invariant, Outcome)> {
+    let (mut nodes, mut fields, mut events) = (BTreeMap::new(), Fields::default(), Vec::new());
+    for text in format!("{ELECTED}; {script}").split(';') {
+        let words = Vec::from_iter(text.split_whitespace());
+        let node = name(words[0].parse().unwrap());
+        let new = |inc| (inc, Deriver::new(node.clone(), inc), 0.., 0..);
+        let state = nodes.entry(node.clone()).or_insert_with(|| new(0));
+        let [_, term, vote, role, commit, log, more @ ..] = &words[..] else {
+            *state = new(state.0 + 1);
+            continue;
+        };
+
+        let (log, seq) = (log.trim_matches('-'), state.2.next().unwrap());
+        let entries = (1..).zip(log.chars()).filter_map(|(at, it)| Some([at, it.to_digit(10)?]));
+        let line = format!(
+            r#"{MARKER} {{"seq":{seq},"term":{term},"vote":"{}","role":"{role}","commit":{commit},"last":{},
+            "snapshot_index":{},"entries":{:?},"voters":["n1","n2","n3"]{}}}"#,
+            format!("n{vote}").replace("n-", ""),
+            log.len(),
+            log.matches('.').count(),
+            Vec::from_iter(entries),
+            String::from_iter(more.iter().map(|it| format!(",{}", it.replace('\'', "\"")))),
+        );
+        let (derived, defect) = state.1.push(StateLine::find(&line).unwrap().unwrap(), &mut fields);
+        assert_eq!(defect, None);
+
+        let (inc, term) = (state.0, term.parse().unwrap());
+        let head = |seq| Head { v: 1, node: node.clone(), inc, seq, t_ns: 0, term };
+        events.extend(
+            derived
+                .into_iter()
+                .zip(&mut state.3)
+                .map(|(kind, seq)| TraceEvent { head: head(seq), kind }),
+        );
+    }
+
+    let supplied = Some(fields.events().into_iter().map(str::to_owned).collect());
+    let supply = Supply { events: supplied, from_states: true, ..Supply::default() };
+    let mut invariants = Invariants::expecting((1..=3).map(name)).supplied(supply);
+    events.into_iter().for_each(|event| invariants.push(TraceItem::Event(event)));
+    invariants.finish().into_iter().map(|it| (it.invariant, it.outcome)).collect()
+}
+
+#[test]
+fn lines_with_an_innocent_path_between_them_are_valid() {
+    for (path, script) in [
+        (
+            "a leader steps down, and then truncates",
+            "1 1 1 leader 1 11; 3 2 2 follower 0 -; 2 2 2 leader 1 12; 1 2 - follower 1 12",
+        ),
+        (
+            "a leader prints a new term before its new role",
+            "1 2 - leader 1 1; 3 2 2 follower 0 -; 2 2 2 leader 1 12",
+        ),
+        ("a loser stores the winner as its vote", "3 1 3 candidate 0 -; 3 1 1 follower 1 1"),
+        (
+            "a longer log stores the winner as its vote",
+            "1 1 1 leader 1 11; 3 2 2 follower 0 -; 2 2 2 leader 1 1; 1 2 2 follower 1 11",
+        ),
+        ("a voter clears its vote", "2 1 - follower 1 1; 2 restarts; 2 1 - follower 0 1"),
+        (
+            "a voter truncates, and then votes",
+            "1 1 1 leader 1 11; 2 3 2 candidate 1 1; 1 3 2 follower 1 1",
+        ),
+        (
+            "entries are compacted before any line",
+            "1 1 1 leader 4 .... 'snapshot_term':1; 1 2 2 follower 4 .... 'snapshot_term':1; 2 2 2 leader 4 ....2 'snapshot_term':1",
+        ),
+        (
+            "a winner learned its commit index as a follower",
+            "2 2 3 follower 1 1; 3 2 3 leader 1 12 'match':{'n1':0,'n2':0}",
+        ),
+        (
+            "a commit index rises in steps",
+            "2 2 3 follower 1 12; 3 2 3 leader 0 12; 3 2 3 leader 1 12 'match':{'n1':0,'n2':2}",
+        ),
+        (
+            "a crash loses an unsynced entry",
+            "3 1 - follower 1 1 'synced':0; 3 restarts; 3 1 - follower 0 -",
+        ),
+    ] {
+        let outcomes = judge(script);
+        assert!(outcomes[..5].iter().all(|it| it.1 == Outcome::Valid), "{path}: {outcomes:?}");
+        assert!(!outcomes.iter().any(|it| is_violation(&it.1)), "{path}: {outcomes:?}");
+    }
+}
+
+#[test]
+fn printed_states_prove_violations() {
+    use Invariant::*;
+
+    for (invariant, expected, script) in [
+        (ElectionSafety, "is led by", "3 1 3 leader 0 -"),
+        (ElectionSafety, "double vote", "3 1 3 candidate 0 -; 2 1 3 follower 1 1"),
+        (
+            ElectionSafety,
+            "not a quorum",
+            "2 2 2 leader 1 12; 1 2 - follower 1 12; 3 2 3 candidate 0 -",
+        ),
+        (LeaderAppendOnly, "removes index 2", "1 1 1 leader 1 11; 1 1 1 leader 1 1"),
+        (LogMatching, "not on the previous index", "2 3 - follower 1 113; 3 3 - follower 0 123"),
+        (LeaderCompleteness, "does not hold it", "3 2 3 leader 0 -"),
+        (LeaderCompleteness, "grants its vote", "3 2 3 candidate 0 -; 2 2 3 follower 1 1"),
+        (StateMachineSafety, "different entries", "3 2 - follower 1 2"),
+        (StateMachineSafety, "different entries", "3 2 - follower 0 2 'applied':1"),
+        (CommitSafety, "not a quorum", "1 1 1 leader 2 11 'match':{'n2':1,'n3':0}"),
+        (
+            CommitSafety,
+            "older term",
+            "3 2 3 leader 0 12; 3 2 3 leader 1 12 'match':{'n1':0,'n2':1}",
+        ),
+        (
+            Monotonicity,
+            "lowers its durable term",
+            "3 2 - follower 0 -; 3 1 - follower 0 -; 3 2 - follower 0 -",
+        ),
+        (Monotonicity, "was durable", "3 2 - follower 0 -; 3 restarts; 3 0 - follower 0 -"),
+        (DurableBeforeSent, "lost durable entry", "2 restarts; 2 1 1 follower 0 -"),
+        (
+            DurableBeforeSent,
+            "lost durable entry",
+            "3 1 - follower 1 . 'snapshot_term':1; 3 restarts; 3 1 - follower 0 -",
+        ),
+        (
+            DurableBeforeSent,
+            "counts itself",
+            "1 1 1 leader 2 11 'synced':1 'match':{'n1':2,'n2':2}",
+        ),
+        (
+            DurableBeforeSent,
+            "never persisted",
+            "1 1 1 leader 2 11 'match':{'n2':2}; 2 2 2 candidate 1 1",
+        ),
+        (SnapshotMatching, "another entry", "3 2 - follower 1 . 'snapshot_term':2"),
+    ] {
+        let outcome = &judge(script)[invariant as usize].1;
+        assert!(
+            matches!(outcome, Outcome::Violation { why, .. } if why.contains(expected)),
+            "{script}: {outcome:?}"
+        );
+    }
+}
+
+#[test]
+fn a_quorum_that_is_neither_printed_nor_refuted_is_unknown() {
+    let outcome = &judge("2 2 2 leader 1 12; 1 3 - follower 1 1")[0].1;
+    assert!(
+        matches!(outcome, Outcome::Unknown { gaps } if gaps[0].contains("unless n1 or n3")),
+        "{outcome:?}"
+    );
+}
