@@ -112,7 +112,9 @@ impl Cluster {
         let state = self.nodes.get(node)?;
         let config = self.log(node).filter(|log| idx <= log.last())?.config(&self.table);
         let is_traced = config == ConfigId::ROOT || state.traced_configs.contains(&config);
-        if !is_traced && self.configs.get(config).idx <= state.bootstrapped_to {
+        // A snapshot in a state line may hide any number of changes.
+        let is_hidden = self.supply.from_states && config == ConfigId::UNKNOWN;
+        if !is_traced && !is_hidden && self.configs.get(config).idx <= state.bootstrapped_to {
             return state.active_config;
         }
         self.configs.in_force(config).filter(|_| is_traced)

@@ -80,7 +80,10 @@ impl Rule for ElectionSafety {
                     false => self.tally.persisted(place, term, vote, cluster),
                 }
             }
-            TraceKind::Append(append) if append.ents.last().is_some_and(|it| it.1 == term) => {
+            TraceKind::Append(append)
+                if append.ents.last().is_some_and(|it| it.1 == term)
+                    && !self.votes.contains_key(&(term, node)) =>
+            {
                 self.tally.followed(place, term, cluster);
             }
             TraceKind::Vote(vote) if vote.granted && !vote.pre => {

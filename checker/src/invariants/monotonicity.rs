@@ -17,6 +17,8 @@
 
 mod restarts;
 
+use std::collections::BTreeMap;
+
 use protocol::NodeId;
 use protocol::trace::{HardState, Start, TraceEvent, TraceKind};
 
@@ -34,6 +36,11 @@ pub(super) const EVENTS: &[&str] = &["start", "hard", "trunc", "commit", "apply"
 
 #[derive(Debug, Default)]
 pub(super) struct Monotonicity {
+    /// With state lines, the restarts with another vote, by term and new vote. The node may have
+    /// adopted the winner, or cleared its vote, and crashed before it printed that.
+    changed_votes: BTreeMap<(u64, Option<NodeId>), (Place, Regression)>,
+    /// Some node cleared its vote without a restart.
+    clears_votes: bool,
     nodes: Vec<Watermarks>,
     restarts: restarts::Restarts,
     violations: Violations,
@@ -128,7 +135,12 @@ impl Monotonicity {
         if !cluster.supply.from_states {
             self.check_dip(event, place, cluster);
             self.check_term(event, place, cluster, gaps);
+        } else if let (TraceKind::HardState(new), Some(old)) = (&event.kind, &self.nodes[node].hard)
+        {
+            self.clears_votes |=
+                old.term == event.head.term && old.vote.is_some() && new.vote.is_none();
         }
+
         let regression = regression.or_else(|| self.check_state(event, place, cluster));
         let Some(Regression { why, before, to, focus }) = regression else { return };
         let outcome = || violation(why, before, (place, event.head.term), focus, cluster);
@@ -216,7 +228,14 @@ impl Monotonicity {
             } else {
                 return None;
             };
-            Some(Regression { why, before: hard.place, to: term, focus: Focus::term(term) })
+
+            let regression =
+                Regression { why, before: hard.place, to: term, focus: Focus::term(term) };
+            if lost_vote && cluster.supply.from_states {
+                self.changed_votes.entry((term, start.vote.clone())).or_insert((place, regression));
+                return None;
+            }
+            Some(regression)
         });
 
         let hard = DurableVote { term, vote: start.vote.clone(), place, is_confirmed: false };
@@ -445,6 +464,17 @@ impl Monotonicity {
         for node in 0..self.nodes.len() {
             self.end_incarnation(node, cluster, gaps);
         }
+
+        for ((term, vote), (place, it)) in std::mem::take(&mut self.changed_votes) {
+            let is_winner =
+                |id| cluster.names.find(&id).is_some_and(|it| cluster.may_be_adopted(term, it));
+            if !vote.map_or(self.clears_votes, is_winner) {
+                self.violations.offer(term, place, || {
+                    violation(it.why, it.before, (place, term), it.focus, cluster)
+                });
+            }
+        }
+
         let mut gaps = gaps.clone();
         gaps.extend(&self.faults);
         self.violations.outcome(&gaps)

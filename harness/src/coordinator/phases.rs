@@ -348,9 +348,6 @@ impl Coordinator {
 
         self.commands.iter_mut().for_each(|it| it.finish(now));
         out.push(Action::Note(Note::Recovery(wait.end(now, &self.nodes, members, answers))));
-        if let Some(why) = self.early_start_failure() {
-            return Some(self.begin_stop(now, Ending::NeverServed(why), out));
-        }
         self.clients.drain(now, limits::FINAL_READS);
         Some(Phase::Draining)
     }

@@ -78,18 +78,6 @@ impl Coordinator {
         self.nodes.iter().all(|it| it.report != Report::Silent) && self.nodes.in_init().is_none()
     }
 
-    /// Why a cluster that started early has still not served. Nothing shows that it would have
-    /// served without the faults, so this is no violation.
-    pub(super) fn early_start_failure(&self) -> Option<String> {
-        (self.startup.is_early && self.totals().ok == 0 && !self.serves()).then(|| {
-            format!(
-                "the cluster never served: {}. This seed injects faults before the first election; \
-                 --heuristics no-early-start prevents that",
-                self.why_not_serving()
-            )
-        })
-    }
-
     /// The error message for a node that implements another version of the node contract.
     fn version_mismatch(&self) -> Option<String> {
         self.nodes.iter().find_map(|node| match node.report {

@@ -1,6 +1,6 @@
 //! State lines on each way in, and the starts, loads and datagram faults that seeds draw.
 
-use results::exit_code::{USAGE, VALID, VIOLATION};
+use results::exit_code::{UNKNOWN, USAGE, VALID, VIOLATION};
 use serde_json::Value as Json;
 
 use crate::own_networks::allows_with;
@@ -41,7 +41,7 @@ fn state_lines_decide_the_five_invariants_once_they_are_declared() {
 #[test]
 fn a_maelstrom_node_needs_no_declaration() {
     let scene = Scene::new("state-lines-maelstrom");
-    let command = "command = ['{whitewater}', 'reference-node', '--mode', 'stdio']";
+    let command = "command = ['{whitewater}', 'reference-node', '--mode', 'stdio', '--data-dir', '{data_dir}']";
     let model =
         "model = { family = 'none', durable = false, retry_safe = false, peer_delivery = 'lossy' }";
     let system = scene.file(
@@ -63,7 +63,7 @@ fn a_maelstrom_node_needs_no_declaration() {
 #[test]
 fn some_seeds_begin_under_a_fault_or_lower_a_rate_that_is_not_given() {
     let scene = Scene::new("drawn-start");
-    let run = "run --mode lockstep --nodes 3 --faults partition-one --time-limit 2s --seed 1..17";
+    let run = "run --mode lockstep --nodes 3 --faults partition-one --time-limit 2s --seed 1..41";
     scene.whitewater(&format!("{run} --out open")).expect(VALID);
     scene.whitewater(&format!("{run} --out given --rate 100")).expect(VALID);
 
@@ -100,7 +100,7 @@ fn a_cluster_that_never_serves_is_not_accused_after_an_early_start() {
     let run = format!(
         "run {scenario} --mode lockstep --faults none --heuristics early-start --recovery-limit 1s --out out"
     );
-    assert!(scene.whitewater(&run).expect(USAGE).stderr.contains("no-early-start"));
+    assert!(scene.whitewater(&run).expect(UNKNOWN).words().contains("no-early-start"));
 }
 
 #[test]

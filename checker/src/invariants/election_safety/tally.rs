@@ -21,7 +21,7 @@ use crate::invariants::stream::Streams;
 pub(super) struct Tally {
     /// By term and candidate, the nodes that persisted a vote for it.
     persisted: BTreeMap<(u64, NodeIndex), u64>,
-    /// By term, the nodes that printed an entry of that term while they were in it.
+    /// By term, the nodes that printed an entry of that term before any vote in it.
     followers: BTreeMap<u64, u64>,
     /// Whether the quorum of some election was checked.
     pub has_counted: bool,
@@ -59,8 +59,10 @@ impl ElectionSafety {
             self.leaders.iter().flat_map(|(term, all)| all.values().map(|it| (*term, it)));
         for (term, election) in elections.filter(|it| it.1.granted_by.is_empty()) {
             let &Election { place, in_force: Some(configuration), .. } = election else { continue };
+            let followers =
+                self.tally.followers.get(&term).map_or(0, |it| it & !(1 << place.node()));
             let (leader, granted) =
-                (names.name(place.node()), self.voters_of(place, term, cluster));
+                (names.name(place.node()), self.voters_of(place, term, cluster) & !followers);
             self.tally.has_counted |= can_refute || configuration.is_quorum(1 << place.node());
             if configuration.is_quorum(granted) || !can_refute {
                 continue;
@@ -68,10 +70,9 @@ impl ElectionSafety {
 
             let may_have_voted = |&voter: &NodeIndex| match supply.from_states {
                 true => {
-                    let follows =
-                        self.tally.followers.get(&term).is_some_and(|it| it >> voter & 1 == 1);
-                    let has_chosen = follows || self.votes.contains_key(&(term, voter));
-                    !has_chosen
+                    // It printed neither, or its vote only after an entry.
+                    (followers >> voter & 1 == 1) == self.votes.contains_key(&(term, voter))
+                        || supply.gap.is_some()
                         || cluster.has_several_leaders
                         || cluster.replaced.contains_key(&voter)
                 }

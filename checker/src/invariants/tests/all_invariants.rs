@@ -136,7 +136,11 @@ proptest! {
     fn small_clusters_agree_with_the_naive_checks(steps in steps()) {
         let nodes = cluster(&steps);
         let outcomes = judge(concatenated(&nodes), COUNT);
-        prop_assert_eq!(is_violation(&outcomes[LEADER_COMPLETENESS]), lacks_a_committed_entry(&nodes));
+        let outcome = &outcomes[LEADER_COMPLETENESS];
+        // The naive check does not know the election restriction.
+        if !matches!(outcome, Outcome::Violation { why, .. } if why.contains("grants its vote")) {
+            prop_assert_eq!(is_violation(outcome), lacks_a_committed_entry(&nodes));
+        }
         prop_assert_eq!(is_violation(&outcomes[STATE_MACHINE_SAFETY]), applies_two_entries(&nodes));
     }
 

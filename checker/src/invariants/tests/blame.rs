@@ -55,9 +55,10 @@ fn a_vote_without_the_candidates_log_is_judged_by_the_candidates_own_event() {
     for mut item in concatenated(&nodes) {
         if let TraceItem::Event(event) = &mut item
             && let TraceKind::Vote(vote) = &mut event.kind
-            && vote.cand != event.head.node
+            && vote.cand == name(3)
+            && vote.cand == event.head.node
         {
-            (vote.cand_last_term, vote.cand_last_idx) = (0, 0);
+            (vote.cand_last_term, vote.cand_last_idx) = (2, 2);
         }
         invariants.push(item);
     }

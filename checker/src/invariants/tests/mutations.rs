@@ -127,7 +127,7 @@ fn elected_alone(streams: &mut [Vec<TraceItem>]) -> bool {
 fn leader_truncates(streams: &mut [Vec<TraceItem>]) -> bool {
     let mut leads: Option<(NodeId, u32, u64)> = None;
     let mut last = 0;
-    change_first(streams, |event| {
+    let is_changed = change_first(streams, |event| {
         let now = Some((event.head.node.clone(), event.head.inc, event.head.term));
         match &event.kind {
             TraceKind::Leader(_) => leads = now,
@@ -136,14 +136,21 @@ fn leader_truncates(streams: &mut [Vec<TraceItem>]) -> bool {
             }
             TraceKind::Step(_) => (leads, last) = (None, 0),
             _ if last > 0 && leads == now => {
-                event.kind = Trunc { from_idx: last, reason: String::new() }.into();
+                event.kind = Trunc { from_idx: last, reason: "mutated".to_owned() }.into();
                 return true;
             }
             TraceKind::Start(_) => (leads, last) = (None, 0),
             _ => {}
         }
         false
-    })
+    });
+
+    // The node's later events would contradict the truncation.
+    for stream in streams {
+        let at = stream.iter().position(|item| matches!(item, TraceItem::Event(TraceEvent { kind: TraceKind::Trunc(it), .. }) if it.reason == "mutated"));
+        stream.truncate(at.map_or(usize::MAX, |at| at + 1));
+    }
+    is_changed
 }
 
 fn other_entry(streams: &mut [Vec<TraceItem>]) -> bool {

@@ -74,6 +74,18 @@ fn lines_with_an_innocent_path_between_them_are_valid() {
             "a longer log stores the winner as its vote",
             "1 1 1 leader 1 11; 3 2 2 follower 0 -; 2 2 2 leader 1 1; 1 2 2 follower 1 11",
         ),
+        (
+            "a loser adopts the winner, and crashes before its line",
+            "3 1 3 candidate 0 -; 3 restarts; 3 1 1 follower 0 -",
+        ),
+        (
+            "a voter clears its vote, and crashes before its line",
+            "3 1 1 follower 0 -; 2 1 - follower 1 1; 3 restarts; 3 1 - follower 0 -",
+        ),
+        (
+            "a candidate wins and is deposed between two lines",
+            "3 2 3 candidate 0 -; 3 3 - leader 0 -; 1 3 2 follower 1 1; 2 3 2 leader 1 13",
+        ),
         ("a voter clears its vote", "2 1 - follower 1 1; 2 restarts; 2 1 - follower 0 1"),
         (
             "a voter truncates, and then votes",
@@ -131,6 +143,7 @@ fn printed_states_prove_violations() {
             "lowers its durable term",
             "3 2 - follower 0 -; 3 1 - follower 0 -; 3 2 - follower 0 -",
         ),
+        (Monotonicity, "vote for n1 was durable", "2 restarts; 2 1 - follower 0 1"),
         (Monotonicity, "was durable", "3 2 - follower 0 -; 3 restarts; 3 0 - follower 0 -"),
         (DurableBeforeSent, "lost durable entry", "2 restarts; 2 1 1 follower 0 -"),
         (
@@ -160,9 +173,11 @@ fn printed_states_prove_violations() {
 
 #[test]
 fn a_quorum_that_is_neither_printed_nor_refuted_is_unknown() {
-    let outcome = &judge("2 2 2 leader 1 12; 1 3 - follower 1 1")[0].1;
-    assert!(
-        matches!(outcome, Outcome::Unknown { gaps } if gaps[0].contains("unless n1 or n3")),
-        "{outcome:?}"
-    );
+    for voter in ["1 3 - follower 1 1", "1 2 - follower 1 12; 1 2 2 follower 1 12"] {
+        let outcome = &judge(&format!("2 2 2 leader 1 12; {voter}"))[0].1;
+        assert!(
+            matches!(outcome, Outcome::Unknown { gaps } if gaps[0].contains("unless n1 or n3")),
+            "{outcome:?}"
+        );
+    }
 }

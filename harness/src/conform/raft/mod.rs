@@ -208,10 +208,11 @@ impl<'a> Suite<'a> {
             _ => (2, 8),
         };
 
-        let (mut held, mut undecided, mut missed) = (None, None, None);
+        let (mut held, mut avoided, mut undecided, mut missed) = (None, None, None, None);
         let mut has_stalled = false;
         for attempt in 0..most {
-            let is_conclusive = attempt >= least && held.is_some() && !has_stalled;
+            let is_conclusive =
+                attempt >= least && (held.is_some() || avoided.is_some()) && !has_stalled;
             if self.request.interrupts.was_signalled() || is_conclusive {
                 break;
             }
@@ -238,6 +239,9 @@ impl<'a> Suite<'a> {
                     has_stalled = self.prepared.backend().is_deterministic();
                     undecided = Some(row(Status::NotReached, it.evidence));
                 }
+                (Ok(it), None) if it.outcome == Outcome::Avoided => {
+                    avoided = Some(row(Status::NotOffered, it.evidence));
+                }
                 (Ok(it), None) if it.outcome != Outcome::Held => {
                     return Ok(row(Status::Fail, format!("reached: {}", it.evidence)));
                 }
@@ -262,7 +266,7 @@ impl<'a> Suite<'a> {
         }
 
         let interrupted = || row(case, Status::NotReached, "interrupted".to_owned(), None);
-        Ok(held.or(undecided).or(missed).unwrap_or_else(interrupted))
+        Ok(held.or(undecided).or(avoided).or(missed).unwrap_or_else(interrupted))
     }
 }
 

@@ -117,6 +117,12 @@ impl Script {
         self.terms.timing.heartbeat_ms as f64 / self.terms.timing.election_timeout_ms_max as f64
     }
 
+    /// The minimum election timeout, in maximum ones.
+    pub fn lease(&self) -> f64 {
+        self.terms.timing.election_timeout_ms_min as f64
+            / self.terms.timing.election_timeout_ms_max as f64
+    }
+
     fn duration(&self, timeouts: f64) -> Duration {
         Duration::from_millis(
             (self.terms.timing.election_timeout_ms_max as f64 * timeouts).ceil() as u64

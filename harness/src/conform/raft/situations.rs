@@ -32,6 +32,8 @@ pub struct Situation {
 /// The result of the expectations that the ordinary checks do not cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
+    /// The implementation's design avoids the decisive step.
+    Avoided,
     Held,
     Violated,
     /// A failure of liveness, which may be chance if only one run shows it.
@@ -374,6 +376,10 @@ pub fn restart_roles(record: &Record) -> Reached {
     let before = record.leaders().filter(|it| it.t_ns < killed).max_by_key(|it| it.term);
     let before =
         before.filter(|it| it.node == *record.id(2)).ok_or("the first leader was not replaced")?;
+    require(
+        record.at(5, killed).term > before.term || record.leads_at(before, killed),
+        "neither a candidate nor a leader was killed",
+    )?;
     let after =
         record.leaders().find(|it| it.t_ns > killed).ok_or("no node won after the restart")?;
     reached(format!(
@@ -520,12 +526,27 @@ pub fn snapshot_prefix(record: &Record) -> Reached {
         follower.commit < index && index < follower.end().1,
         "the leader compacted no uncommitted prefix of the follower's log",
     )?;
+
+    // AppendEntries would have brought the leader's commit index.
+    let commit = record.at(5, until).commit;
+    if commit > index {
+        let evidence =
+            "the leader pipelines its entries, so it had no reason to send a snapshot".to_owned();
+        return Ok(Situation { evidence, outcome: Outcome::Avoided });
+    }
     require(
-        record.at(5, until).commit > follower.commit || record.leading(1, until).is_some(),
-        "the leader stepped down too early",
+        index < record.at(1, from).commit && record.leading(1, until).is_some(),
+        "the leader committed nothing after its snapshot",
     )?;
+    if commit < index {
+        let evidence =
+            "the follower shows no effect of a snapshot; the leader may await its replies"
+                .to_owned();
+        return Ok(Situation { evidence, outcome: Outcome::Avoided });
+    }
+
     reached(format!(
-        "the leader had compacted index {index}, unaware that {} held {}",
+        "{} got the snapshot at index {index} while it held {}",
         record.id(5),
         follower.end().1
     ))

@@ -256,6 +256,10 @@ pub fn stale_request(script: &mut Script, has_pre_vote: bool) {
         // Node 5 learns the term, but neither votes nor gets entries.
         script.hold(only(&[1, 2, 4]), 0.1);
         script.hold(groups(&[&[1, 2, 4], &[5]]).with(&[(1, 5), (2, 5), (4, 5)]), 0.4);
+        if script.attempt % 4 >= 2 {
+            // Some voters ignore all requests until the leader's lease has expired.
+            script.hold(groups(&[&[1, 2, 4], &[5]]), script.lease());
+        }
     });
 }
 
@@ -368,9 +372,9 @@ pub fn snapshot_prefix(script: &mut Script, _: bool) {
     script.establish(1);
     script.withholding(&[(5, 1)], |script| {
         script.withholding(&[(3, 1)], |script| {
-            for (writes, followers) in [(12, &[2, 3, 5][..]), (3, &[2, 5])] {
+            for (writes, followers) in [(12, &[2, 3, 5][..]), (1, &[2, 3, 5]), (3, &[2, 5])] {
                 script.write(1, writes);
-                script.hold(star(1, followers), 0.2);
+                script.hold(star(1, followers), 0.14);
             }
         });
         script.hold(groups(&[&[1, 2], &[5]]).with(&[(3, 1)]), 0.1);

@@ -15,6 +15,7 @@ use crate::host::suspensions;
 use crate::judge::compat;
 use crate::manifest::LivenessFailure::{self, ClosedPort, RefusedOperation, UnresponsiveNode};
 use crate::manifest::{Manifest, Part, Periods, Response, Responses, Service};
+use crate::nemesis::heuristics::Heuristic;
 use crate::words::plural;
 
 /// With a higher percentage of late probes, the host was too busy to prove a lack of progress.
@@ -258,16 +259,23 @@ fn stuck(manifest: &Manifest, activity: &Activity, recovery: &Recovery) -> Check
         "{who}no progress within {waited_s:.1} s ({timeouts:.0} election timeouts) of the last heal"
     );
 
-    let (verdict, reason) = match why_undecided(manifest, recovery) {
-        None => {
-            let probes = match manifest.scenario.mode {
-                Mode::Lockstep => "in virtual time".to_owned(),
-                _ => format!("{} probes of the host were on time", recovery.probes),
-            };
-            (CheckVerdict::Violation, format!("{what}: {unmet} ({probes}){}", errors(activity)))
-        }
-        Some(why) => (CheckVerdict::Unknown, format!("{what}, but {why}: {unmet}")),
-    };
+    // Nothing shows that such a cluster would have served without the faults.
+    let mut heuristics = manifest.scenario.heuristics.iter().flatten();
+    let never_served = activity.kinds.iter().all(|it| it.succeeded() == 0)
+        && heuristics.any(|it| it == Heuristic::EarlyStart.name());
+    let early = "the cluster never served, and faults preceded its first election (--heuristics no-early-start prevents that)";
+
+    let (verdict, reason) =
+        match why_undecided(manifest, recovery).or(never_served.then(|| early.into())) {
+            None => {
+                let probes = match manifest.scenario.mode {
+                    Mode::Lockstep => "in virtual time".to_owned(),
+                    _ => format!("{} probes of the host were on time", recovery.probes),
+                };
+                (CheckVerdict::Violation, format!("{what}: {unmet} ({probes}){}", errors(activity)))
+            }
+            Some(why) => (CheckVerdict::Unknown, format!("{what}, but {why}: {unmet}")),
+        };
 
     let mut check = Check::new(LIVENESS, verdict, reason).with_evidence(json!(recovery));
     if manifest.internal.service.as_ref().is_some_and(|it| it.were_all_running) {

@@ -3,7 +3,7 @@
 //! A defective line does not end the observation, because the other lines can still prove a
 //! violation. It rules out a valid outcome.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::NodeId;
 use protocol::state::{Deriver, Fields, MARKER, StateLine};
@@ -21,6 +21,10 @@ pub(super) struct States {
     /// For each Raft group and node, its latest incarnation.
     derivers: BTreeMap<(Option<usize>, NodeId), (u32, Deriver)>,
     fields: Fields,
+    /// The nodes that printed a non-empty log.
+    with_log: BTreeSet<NodeId>,
+    /// Some node, which is not known to be the only voter, printed a commit.
+    has_commit: bool,
     /// The first defect.
     defect: Option<String>,
 }
@@ -101,6 +105,11 @@ impl Observer {
             *latest = new();
         }
 
+        self.states.has_commit |= line.commit > 0 && line.voters.len() != 1;
+        if line.last > 0 && !self.states.with_log.contains(node) {
+            self.states.with_log.insert(node.clone());
+        }
+
         let (events, defect) = latest.1.push(line, &mut self.states.fields);
         for kind in events {
             let event = match kind {
@@ -139,7 +148,10 @@ impl Observer {
             self.declare_states();
             let none = || format!("no node printed a state line, `{MARKER} {{…}}`, to its log");
             let defect = self.states.defect.take().or((!self.states.has_lines).then(none));
-            self.state.failure = self.state.failure.take().or(defect);
+            let is_alone =
+                self.states.has_commit && self.states.with_log.len() < self.nodes.len().min(2);
+            let alone = || "entries were committed, but only one node printed any".to_owned();
+            self.state.failure = self.state.failure.take().or(defect).or(is_alone.then(alone));
         }
     }
 }

@@ -77,8 +77,12 @@ impl Deriver {
     ) -> (Vec<TraceKind>, Option<String>) {
         let (seq, expected) = (line.seq, self.next_seq);
         let mut defect = (seq != expected).then(|| format!("came where `seq` {expected} was due"));
+        if line.commit > line.last.max(line.snapshot_index) {
+            defect = Some(format!("has `commit` {} beyond `last`, {}", line.commit, line.last));
+        }
+
+        self.is_behind |= seq != expected;
         if seq >= expected {
-            self.is_behind |= seq > expected;
             self.next_seq = seq.saturating_add(1);
             if let Err(why) = self.accept(line, fields) {
                 fields.distrust();
@@ -105,7 +109,7 @@ impl Deriver {
 
         line.voters.sort_unstable();
         line.voters_old.sort_unstable();
-        fields.note(&line);
+        fields.note(&self.node, &line);
         let previous = self.previous.take().unwrap_or_else(|| self.start(&line));
         self.advance(&previous, &line, fields);
         line.entries = Vec::new();
@@ -199,7 +203,9 @@ impl Deriver {
     fn truncate(&mut self, line: &StateLine, mut new: Vec<Entry>) -> Vec<Entry> {
         let floor = self.base.0.max(line.snapshot_index);
         let is_known = |entry: &&StateEntry| {
-            entry.index <= floor || self.at(entry.index).is_some_and(|it| it.3 == hash(entry))
+            let is_same =
+                |it: &Entry| it.3 == hash(entry) || it.1 == entry.term && entry.hash.is_none();
+            entry.index <= floor || self.at(entry.index).is_some_and(is_same)
         };
         new.extend(line.entries.iter().skip_while(is_known).map(traced));
 
@@ -221,11 +227,10 @@ impl Deriver {
 
     fn elect(&mut self, old: &StateLine, line: &StateLine, has_own_entries: bool) {
         // A deposed leader may store the new term, and print it, before it changes its role.
-        let wins = line.role == "leader"
-            && self.leading.is_none()
-            && (old.role != "leader" || has_own_entries);
-        let campaigns =
-            (wins || line.role == "candidate") && line.vote.as_ref() == Some(&self.node);
+        let has_own_vote = line.vote.as_ref() == Some(&self.node);
+        let is_new = old.role != "leader" && (old.term == line.term || has_own_vote);
+        let wins = line.role == "leader" && self.leading.is_none() && (is_new || has_own_entries);
+        let campaigns = (wins || line.role == "candidate") && has_own_vote;
         if campaigns && self.campaigned.replace(line.term) != Some(line.term) {
             self.vote(self.node.clone(), self.end_before(line.term));
         }

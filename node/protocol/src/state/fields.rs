@@ -14,6 +14,7 @@ pub struct Fields {
     applied: bool,
     synced: bool,
     matched: bool,
+    own_match: bool,
     /// For each Raft group, the sorted voters of the lines without a `config_index`.
     initial: BTreeMap<Option<String>, Vec<NodeId>>,
     /// The voters changed, and no `cfg` entry explains it.
@@ -23,13 +24,14 @@ pub struct Fields {
 
 impl Fields {
     /// Notes a line, whose voters are sorted.
-    pub(super) fn note(&mut self, line: &StateLine) {
+    pub(super) fn note(&mut self, node: &NodeId, line: &StateLine) {
         self.votes |= line.vote.is_some();
         self.hashes |= line.entries.iter().any(|entry| entry.hash.is_some());
         self.voters |= !line.voters.is_empty();
         self.applied |= line.applied.is_some();
         self.synced |= line.synced.is_some();
         self.matched |= !line.matched.is_empty();
+        self.own_match |= line.matched.contains_key(node);
 
         if !line.voters.is_empty() && line.config_index.unwrap_or(0) == 0 {
             let initial = self.initial.entry(line.group.clone());
@@ -76,7 +78,7 @@ impl Fields {
             (
                 "durable-before-sent",
                 "a leader's own fsync",
-                &[(self.synced, "`synced`"), matched, voters],
+                &[(self.synced, "`synced`"), (self.own_match, "the leader in `match`"), voters],
             ),
         ];
 
