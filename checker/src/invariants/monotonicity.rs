@@ -205,6 +205,7 @@ impl Monotonicity {
         let hard = self.nodes[node].hard.take();
         let hard = hard
             .filter(|hard| hard.is_confirmed || hard.term <= term || cluster.supply.from_states);
+        let snapshot = cluster.nodes.get(node).map_or(0, |state| state.snapshot);
         let regression = hard.and_then(|hard| {
             // A vote for an unknown node is a tracing fault.
             let durable_vote = hard.vote.as_ref().filter(|vote| cluster.names.find(vote).is_some());
@@ -214,7 +215,9 @@ impl Monotonicity {
                     "{name} begins incarnation {} in term {term}, though term {} was durable",
                     place.incarnation, hard.term
                 )
-            } else if lost_vote {
+            } else if cluster.supply.from_states && start.last.max(start.snap_idx) < snapshot {
+format!("{name} restarts with its commit index below its durable snapshot at index {snapshot}, which its log lacks too")
+} else if lost_vote {
                 let vote = |vote: &Option<NodeId>| {
                     vote.as_ref().map_or("nobody".to_string(), NodeId::to_string)
                 };

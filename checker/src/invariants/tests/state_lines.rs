@@ -144,6 +144,11 @@ fn printed_states_prove_violations() {
             "3 2 - follower 0 -; 3 1 - follower 0 -; 3 2 - follower 0 -",
         ),
         (Monotonicity, "vote for n1 was durable", "2 restarts; 2 1 - follower 0 1"),
+        (
+            Monotonicity,
+            "durable snapshot",
+            "3 1 - follower 3 ... 'snapshot_term':1; 3 restarts; 3 1 - follower 1 . 'snapshot_term':1",
+        ),
         (Monotonicity, "was durable", "3 2 - follower 0 -; 3 restarts; 3 0 - follower 0 -"),
         (DurableBeforeSent, "lost durable entry", "2 restarts; 2 1 1 follower 0 -"),
         (

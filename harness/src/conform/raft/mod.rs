@@ -209,16 +209,17 @@ impl<'a> Suite<'a> {
         };
 
         let (mut held, mut avoided, mut undecided, mut missed) = (None, None, None, None);
-        let mut has_stalled = false;
+        // After a stall, its variation is repeated with other seeds.
+        let mut stalled = None;
         for attempt in 0..most {
             let is_conclusive =
-                attempt >= least && (held.is_some() || avoided.is_some()) && !has_stalled;
+                attempt >= least && (held.is_some() || avoided.is_some()) && stalled.is_none();
             if self.request.interrupts.was_signalled() || is_conclusive {
                 break;
             }
 
             let Attempt { dir, verdict, record } =
-                self.run(self.scenario(case, attempt), attempt)?;
+                self.run(self.scenario(case, stalled.unwrap_or(attempt)), attempt)?;
             let row = |status, detail| row(case, status, detail, Some(&dir));
             let stall = situations::stall(&record, self.terms.patience);
             match (
@@ -235,8 +236,8 @@ impl<'a> Suite<'a> {
                     ));
                 }
                 // In real time, a busy machine explains any number of stalls.
-                (Ok(it), None) if it.outcome == Outcome::Stalled && !has_stalled => {
-                    has_stalled = self.prepared.backend().is_deterministic();
+                (Ok(it), None) if it.outcome == Outcome::Stalled && stalled.is_none() => {
+                    stalled = self.prepared.backend().is_deterministic().then_some(attempt);
                     undecided = Some(row(Status::NotReached, it.evidence));
                 }
                 (Ok(it), None) if it.outcome == Outcome::Avoided => {

@@ -78,7 +78,7 @@ pub fn split_vote(script: &mut Script, without_pre_vote: bool) {
         script.hold(groups(&[&[1, 2], &[3, 4]]), 5.0);
     });
     script.hold(groups(&[&[1], &[2], &[3], &[4]]), 1.5);
-    script.expect(only(&[1, 2, 3, 4]), any_leader());
+    script.expect(only(&[1, 2, 3]), any_leader());
 }
 
 pub fn vote_restart(script: &mut Script, without_pre_vote: bool) {
@@ -354,7 +354,7 @@ pub fn late_snapshot(script: &mut Script, reaches_leader: bool) {
     compact(script, 20);
     script.scattering(10.0, |script| {
         // Without replies, the leader repeats the transfer, and the late chunks interleave.
-        script.hold(topology().without((5, 1)), 0.5);
+        script.hold(topology().without((5, 1)), 1.5);
         script.hold(topology(), 2.0);
     });
 

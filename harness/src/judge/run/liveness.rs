@@ -266,7 +266,7 @@ fn stuck(manifest: &Manifest, activity: &Activity, recovery: &Recovery) -> Check
     let early = "the cluster never served, and faults preceded its first election (--heuristics no-early-start prevents that)";
 
     let (verdict, reason) =
-        match why_undecided(manifest, recovery).or(never_served.then(|| early.into())) {
+        match never_served.then(|| early.into()).or(why_undecided(manifest, recovery)) {
             None => {
                 let probes = match manifest.scenario.mode {
                     Mode::Lockstep => "in virtual time".to_owned(),
