@@ -11,6 +11,7 @@
 mod escapes;
 
 use std::io::{self, BufRead, Read as _};
+use std::sync::Arc;
 
 use checker::value::Value;
 use escapes::unescaped;
@@ -18,6 +19,9 @@ use escapes::unescaped;
 use super::decimal;
 use super::form::Form;
 use super::limits::NESTING_MAX;
+
+/// The first keywords of a file are shared, since every event repeats them.
+const KEYWORDS_MAX: usize = 32;
 
 /// Why a form could not be read.
 #[derive(Debug)]
@@ -45,6 +49,9 @@ pub(super) struct EdnReader<R> {
     closing: Option<u8>,
     opened: u64,
     state: State,
+    /// The latest token.
+    token: Vec<u8>,
+    keywords: Vec<Arc<str>>,
 }
 
 #[derive(PartialEq)]
@@ -66,6 +73,8 @@ impl<R: BufRead> EdnReader<R> {
             closing: None,
             opened: 1,
             state: State::Start,
+            token: Vec::new(),
+            keywords: Vec::new(),
         }
     }
 
@@ -117,6 +126,7 @@ impl<R: BufRead> EdnReader<R> {
         EdnError::Truncated { began: self.began, ends_with_newline: self.last_byte == b'\n' }
     }
 
+    #[inline]
     fn peek(&mut self) -> Result<Option<u8>, EdnError> {
         loop {
             match self.source.fill_buf() {
@@ -130,10 +140,15 @@ impl<R: BufRead> EdnReader<R> {
     /// Consumes one byte.
     fn bump(&mut self) -> Result<(), EdnError> {
         let Some(byte) = self.peek()? else { return Err(self.truncated()) };
-        self.source.consume(1);
-        self.last_byte = byte;
         self.line += u64::from(byte == b'\n');
-        self.form_bytes += 1;
+        self.consume(1, byte)
+    }
+
+    #[inline]
+    fn consume(&mut self, count: usize, last_byte: u8) -> Result<(), EdnError> {
+        self.source.consume(count);
+        self.last_byte = last_byte;
+        self.form_bytes += count;
         if self.form_bytes > self.form_bytes_max {
             return Err(self.malformed(format!(
                 "an event of more than {} bytes, which began on line {}",
@@ -150,21 +165,21 @@ impl<R: BufRead> EdnReader<R> {
     }
 
     /// Skips white space, commas and comments, which do not count towards the size limit.
-    fn skip_blank(&mut self) -> Result<(), EdnError> {
-        let counted = self.form_bytes;
+    /// Returns the next byte.
+    #[inline]
+    fn skip_blank(&mut self) -> Result<Option<u8>, EdnError> {
         let mut in_comment = false;
         while let Some(byte) = self.peek()? {
             match byte {
-                b'\n' => in_comment = false,
+                b'\n' => (in_comment, self.line) = (false, self.line + 1),
                 b';' => in_comment = true,
                 _ if in_comment || byte == b',' || byte.is_ascii_whitespace() => {}
-                _ => break,
+                _ => return Ok(Some(byte)),
             }
-            self.form_bytes = counted;
-            self.bump()?;
+            self.source.consume(1);
+            self.last_byte = byte;
         }
-        self.form_bytes = counted;
-        Ok(())
+        Ok(None)
     }
 
     /// Reads one form; `None` for a discarded one (`#_`).
@@ -172,8 +187,7 @@ impl<R: BufRead> EdnReader<R> {
         if depth >= NESTING_MAX {
             return Err(self.malformed(format!("a form nested more than {NESTING_MAX} deep")));
         }
-        self.skip_blank()?;
-        let Some(byte) = self.peek()? else { return Err(self.truncated()) };
+        let Some(byte) = self.skip_blank()? else { return Err(self.truncated()) };
         let form = match byte {
             b'{' => self.map(depth)?,
             b'[' => Form::List(self.items(b']', depth)?),
@@ -198,10 +212,7 @@ impl<R: BufRead> EdnReader<R> {
                 let close = char::from(byte);
                 return Err(self.malformed(format!("a `{close}` without an opening bracket")));
             }
-            _ => {
-                let token = self.token()?;
-                self.atom(&token)?
-            }
+            _ => self.atom()?,
         };
         Ok(Some(form))
     }
@@ -217,29 +228,38 @@ impl<R: BufRead> EdnReader<R> {
 
     /// The forms between an opening bracket and `close`.
     fn items(&mut self, close: u8, depth: usize) -> Result<Vec<Form>, EdnError> {
-        self.bump()?;
         let mut items = Vec::new();
-        loop {
-            self.skip_blank()?;
-            if self.peek()? == Some(close) {
-                self.bump()?;
-                return Ok(items);
+        self.each_item(close, depth, |item| items.push(item))?;
+        Ok(items)
+    }
+
+    fn each_item(
+        &mut self,
+        close: u8,
+        depth: usize,
+        mut take: impl FnMut(Form),
+    ) -> Result<(), EdnError> {
+        self.bump()?;
+        while self.skip_blank()? != Some(close) {
+            if let Some(item) = self.form(depth + 1)? {
+                take(item);
             }
-            items.extend(self.form(depth + 1)?);
         }
+        self.bump()
     }
 
     fn map(&mut self, depth: usize) -> Result<Form, EdnError> {
-        let items = self.items(b'}', depth)?;
-        if !items.len().is_multiple_of(2) {
-            return Err(self.malformed("a map with a key that has no value"));
+        // An event has about this many fields.
+        let (mut entries, mut key) = (Vec::with_capacity(if depth == 0 { 8 } else { 0 }), None);
+        self.each_item(b'}', depth, |item| match key.take() {
+            Some(key) => entries.push((key, item)),
+            None => key = Some(item),
+        })?;
+
+        match key {
+            Some(_) => Err(self.malformed("a map with a key that has no value")),
+            None => Ok(Form::Map(entries)),
         }
-        let mut entries = Vec::with_capacity(items.len() / 2);
-        let mut items = items.into_iter();
-        while let (Some(key), Some(value)) = (items.next(), items.next()) {
-            entries.push((key, value));
-        }
-        Ok(Form::Map(entries))
     }
 
     /// Parses a `#` dispatch: a set, discard, regex, symbolic value, tagged form or unreadable
@@ -320,24 +340,46 @@ impl<R: BufRead> EdnReader<R> {
         Ok(Form::Unreadable("an unreadable object (`#<…>`)".to_owned()))
     }
 
-    /// Characters up to the next delimiter.
-    fn token(&mut self) -> Result<String, EdnError> {
-        let mut bytes = Vec::new();
-        while let Some(byte) = self.peek()? {
-            if is_delimiter(byte) {
-                break;
-            }
-            bytes.push(byte);
-            self.bump()?;
-        }
+    /// Reads the bytes up to the next delimiter into `token`.
+    fn scan_token(&mut self) -> Result<(), EdnError> {
+        self.token.clear();
         // A token that touches the end of the input may be truncated.
-        if self.peek()?.is_none() {
-            return Err(self.truncated());
+        while self.peek()?.is_some() {
+            let buffer = self.source.fill_buf().map_err(EdnError::Io)?;
+            let end = buffer.iter().position(|byte| is_delimiter(*byte));
+            let count = end.unwrap_or(buffer.len());
+            self.token.extend_from_slice(&buffer[..count]);
+
+            self.consume(count, self.token.last().copied().unwrap_or(self.last_byte))?;
+            if end.is_some() {
+                return Ok(());
+            }
         }
-        String::from_utf8(bytes).map_err(|_| self.malformed("a token that is not UTF-8"))
+        Err(self.truncated())
     }
 
-    fn atom(&mut self, token: &str) -> Result<Form, EdnError> {
+    fn token_text(&self) -> Result<&str, EdnError> {
+        str::from_utf8(&self.token).map_err(|_| self.malformed("a token that is not UTF-8"))
+    }
+
+    fn token(&mut self) -> Result<String, EdnError> {
+        self.scan_token()?;
+        self.token_text().map(str::to_owned)
+    }
+
+    fn atom(&mut self) -> Result<Form, EdnError> {
+        self.scan_token()?;
+        let bytes = &self.token[..];
+        if let Some(number) = small_integer(bytes) {
+            return Ok(Form::Atom(Value::Int(number)));
+        }
+        let is_same =
+            |it: &&Arc<str>| it.as_bytes().last() == bytes.last() && it.as_bytes() == bytes;
+        if let Some(known) = self.keywords.iter().find(is_same) {
+            return Ok(Form::Atom(Value::Other(Arc::clone(known))));
+        }
+
+        let token = self.token_text()?;
         let first = token.as_bytes().first().copied().unwrap_or_default();
         let second = token.as_bytes().get(1).copied().unwrap_or_default();
         let is_number =
@@ -352,7 +394,13 @@ impl<R: BufRead> EdnReader<R> {
             },
             ":" => return Err(self.malformed("a `:` without a name")),
             // Keywords keep their colon, so that they equal no string and no symbol.
-            _ => Form::Atom(Value::Other(token.into())),
+            _ => {
+                let name: Arc<str> = token.into();
+                if self.state == State::Forms && self.keywords.len() < KEYWORDS_MAX {
+                    self.keywords.push(Arc::clone(&name));
+                }
+                Form::Atom(Value::Other(name))
+            }
         })
     }
 
@@ -420,8 +468,20 @@ impl<R: BufRead> EdnReader<R> {
     }
 }
 
+#[inline]
 fn is_delimiter(byte: u8) -> bool {
-    byte.is_ascii_whitespace() || b",()[]{}\";".contains(&byte)
+    byte.is_ascii_whitespace()
+        || matches!(byte, b',' | b'(' | b')' | b'[' | b']' | b'{' | b'}' | b'"' | b';')
+}
+
+/// A decimal integer that cannot overflow. A leading zero would make it octal.
+fn small_integer(token: &[u8]) -> Option<i64> {
+    if !matches!(token, [b'0'] | [b'1'..=b'9', ..]) || token.len() > 18 {
+        return None;
+    }
+    token
+        .iter()
+        .try_fold(0, |number, it| it.is_ascii_digit().then(|| number * 10 + i64::from(it - b'0')))
 }
 
 /// Parses the first form of `text`, and returns it with the remaining bytes.
