@@ -1,5 +1,6 @@
 //! The built-in workloads, by name.
 
+use checker::value::Value;
 use protocol::NodeId;
 
 use crate::broadcast::Broadcast;
@@ -221,6 +222,18 @@ pub fn named(name: &str) -> Option<&'static Entry> {
 
 /// The offset between the key numbers of concurrent workloads whose keys could collide.
 const KEY_OFFSET: u64 = 1_000_000;
+
+/// The prefix or offset that sets a workload's keys apart from those of concurrent workloads, and
+/// the key's own number. `None` if no built-in workload has such a key.
+pub fn key_space(key: &Value) -> Option<((&'static str, u64), u64)> {
+    if let Some(number) = key.as_int() {
+        let number = u64::try_from(number).ok()?;
+        return Some((("", number / KEY_OFFSET), number % KEY_OFFSET));
+    }
+    CATALOGUE.iter().find_map(|it| {
+        Some(((it.prefix, 0), key.as_text()?.strip_prefix(it.prefix)?.parse().ok()?))
+    })
+}
 
 /// The settings that the workloads of a run share.
 #[derive(Clone, Debug)]

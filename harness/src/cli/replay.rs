@@ -62,7 +62,12 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         if arguments.flags.scenario.overrides.get().trust_embedded {
             return Err(usage("--trust-embedded needs a run directory").into());
         }
-        return reproduce::search(&history, &arguments.flags, arguments.times, &arguments.output);
+        return reproduce::search(
+            &history,
+            &arguments.flags,
+            (arguments.times, None),
+            &arguments.output,
+        );
     }
     if arguments.run.exists() {
         arguments.flags.refuse_for_run()?;

@@ -18,8 +18,9 @@ use super::{Format, help, output, report, runtime};
 use crate::judge::subjects::{Discovery, Subject};
 use crate::judge::{CheckerChoice, HistoryRules, Init};
 use crate::run::UsageError;
+use crate::search::cpu_meter::CpuMeter;
 use crate::search::frontend::usage;
-use crate::search::reproduce::{Anomaly, Outcome, Reproduction};
+use crate::search::reproduce::{Anomaly, Limits, Outcome, Reproduction};
 
 const BUDGET_DEFAULT: Duration = Duration::from_secs(120);
 /// The maximum number of untranslated items in the text output. The JSON output lists them all.
@@ -40,6 +41,9 @@ pub struct Arguments {
     #[arg(long, alias = "times", help_heading = "Search")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..))]
     runs: Option<u32>,
+    /// Parallel runs [default: the number of CPUs; 1 in real time].
+    #[arg(long, help_heading = "Search", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    jobs: Option<u32>,
     #[command(flatten)]
     flags: HistoryFlags,
     #[command(flatten)]
@@ -143,10 +147,10 @@ pub fn history_at(path: &Path) -> Result<Option<HistorySource>, UsageError> {
 
 /// Returns the exit code.
 pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
-    let Arguments { history, runs, flags, output } = arguments;
+    let Arguments { history, runs, jobs, flags, output } = arguments;
     let name = shown(history);
     match history_at(history)? {
-        Some(source) => search(&source, flags, *runs, output),
+        Some(source) => search(&source, flags, (*runs, *jobs), output),
         None if history.exists() => Err(usage(format!(
             "{name} is a run directory: use `whitewater replay`, or name the run's history.jsonl"
         ))
@@ -159,19 +163,27 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
 pub fn search(
     source: &HistorySource,
     flags: &HistoryFlags,
-    runs_max: Option<u32>,
+    (runs, jobs): (Option<u32>, Option<u32>),
     &OutputFlags { ref out, verbose, format }: &OutputFlags,
 ) -> anyhow::Result<u8> {
     // `--init` describes the history; the system starts in its own initial state.
     let scenario = flags.scenario.without_init();
     let budget = scenario.budget.map_or(BUDGET_DEFAULT, |budget| budget.time);
-    let reproduction = Reproduction::open(source, flags.rules()?, scenario, &Terminal)?;
+    let (runtime, cpu) = (runtime()?, CpuMeter::start());
+    let reproduction =
+        Reproduction::open(source, flags.rules()?, scenario, runtime.handle(), &Terminal)?;
     if format == Format::Text {
         print_translation(&reproduction, budget);
     }
+
     let (began, seed) = (Instant::now(), flags.seed.unwrap_or(1).into());
-    let outcome =
-        reproduction.search(seed, (budget, runs_max), out, runtime()?.handle(), &Terminal)?;
+    let outcome = reproduction.search(
+        seed,
+        Limits { budget, runs, jobs },
+        out,
+        runtime.handle(),
+        &Terminal,
+    )?;
     if let Some(why) = &outcome.last_failure {
         let attempts = plural(outcome.failed.into(), "attempt");
         output::print_note(&format!("{attempts} gave no verdict; the last: {why}"));
@@ -182,9 +194,15 @@ pub fn search(
             output::print_error(&error);
         }
     }
+
     match format {
-        Format::Text => print_outcome(&reproduction, &outcome, verbose),
-        Format::Json => output::print_json(&as_json(&reproduction, &outcome, began.elapsed())),
+        Format::Text => {
+            print_outcome(&reproduction, &outcome, verbose);
+            super::outcomes::print_total_cpu_time(cpu.elapsed());
+        }
+        Format::Json => {
+            output::print_json(&as_json(&reproduction, &outcome, began.elapsed(), cpu.elapsed()))
+        }
     }
     Ok(match outcome {
         Outcome { hit: Some(_), .. } => exit_code::VIOLATION,
@@ -238,6 +256,9 @@ fn print_outcome(reproduction: &Reproduction, outcome: &Outcome, verbose: bool) 
     let runs = plural(outcome.runs.into(), "run");
     let Some(hit) = &outcome.hit else {
         let text = match outcome.inconclusive {
+            _ if outcome.runs == 0 && outcome.failed > 0 => {
+                "nothing was tested: no run gave a verdict".to_owned()
+            }
             _ if outcome.runs == 0 => {
                 "nothing was tested: no run finished (see --budget)".to_owned()
             }
@@ -252,9 +273,8 @@ fn print_outcome(reproduction: &Reproduction, outcome: &Outcome, verbose: bool) 
     page.gap();
     let text = match hit.is_same_kind {
         true => {
-            let found = Anomaly::all(&hit.verdict);
             let mut same = reproduction.wanted.clone();
-            same.retain(|wanted| found.iter().any(|it| wanted.is_same_kind(it)));
+            same.retain(|wanted| hit.found.iter().any(|it| wanted.is_same_kind(it)));
             format!(
                 "reproduced in {runs}: the same kind of anomaly, a violation of {}",
                 listed(&same)
@@ -262,7 +282,7 @@ fn print_outcome(reproduction: &Reproduction, outcome: &Outcome, verbose: bool) 
         }
         false => format!(
             "another kind of anomaly: {}; the violation of {} did not recur in {runs}",
-            listed(&Anomaly::all(&hit.verdict)),
+            listed(&hit.found),
             listed(&reproduction.wanted)
         ),
     };
@@ -271,7 +291,7 @@ fn print_outcome(reproduction: &Reproduction, outcome: &Outcome, verbose: bool) 
     output::print(page);
 }
 
-fn as_json(reproduction: &Reproduction, outcome: &Outcome, took: Duration) -> Json {
+fn as_json(reproduction: &Reproduction, outcome: &Outcome, took: Duration, cpu: Duration) -> Json {
     let (candidates, hit) = (&reproduction.candidates, outcome.hit.as_ref());
     json!({
         "wanted": reproduction.wanted,
@@ -286,8 +306,9 @@ fn as_json(reproduction: &Reproduction, outcome: &Outcome, took: Duration) -> Js
         "inconclusive": outcome.inconclusive,
         "failed_attempts": outcome.failed,
         "seconds": took.as_secs_f64(),
+        "cpu_seconds": cpu.as_secs_f64(),
         "same_kind": hit.map(|hit| hit.is_same_kind),
-        "found": hit.map(|hit| Anomaly::all(&hit.verdict)),
+        "found": hit.map(|hit| &hit.found),
         "tactic": hit.map(|hit| hit.tactic),
         "run": hit.map(|hit| hit.run.id()),
         "directory": hit.map(|hit| hit.run.path()),

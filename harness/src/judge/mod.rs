@@ -23,6 +23,7 @@ pub use history::checker_choice::CheckerChoice;
 pub use history::durability::DURABILITY;
 pub use history::file::history_file;
 pub use history::init::Init;
+pub(crate) use history::split::workloads as history_workloads;
 pub use history::write_verify::MODEL as WRITE_VERIFY;
 pub use run::availability::AVAILABILITY;
 pub use run::commands::histories as command_histories;

@@ -2,7 +2,7 @@
 
 use results::exit_code::{UNKNOWN, USAGE, VALID, VIOLATION};
 
-use crate::scene::Scene;
+use crate::scene::{Scene, has_python};
 
 /// Jepsen's `history.txt` of a test in which the isolated node `a` serves a stale read.
 fn stale_read() -> String {
@@ -54,6 +54,7 @@ fn the_old_form_does_the_same_search() {
         let done = scene.whitewater(&format!("{command} history.txt {flags}"));
         let mut result = done.expect(UNKNOWN).json();
         result["seconds"].take();
+        result["cpu_seconds"].take();
         result
     });
     assert!(new == old && new["nodes"] == 4 && new["runs"] == 1, "{new} {old}");
@@ -79,4 +80,87 @@ fn a_valid_history_has_nothing_to_reproduce() {
         let refused = scene.whitewater(&format!("replay history.txt {flag}")).expect(USAGE);
         assert!(refused.stderr.contains("a run directory"), "{}", refused.stderr);
     }
+}
+
+/// A scene with the system `s.toml`, which stores nothing.
+fn amnesiac(name: &str) -> Option<Scene> {
+    let scene = Scene::new(name);
+    scene.file("amnesiac.py", include_str!("../fixtures/amnesiac.py"));
+    scene.file("s.toml", "name = 'amnesiac'\nmodes = ['lockstep']\nfeatures = []
+        command = ['python3', '-IS', '{system_dir}/amnesiac.py']
+        defaults = { mode = 'lockstep', nodes = 1, time_limit = '2s', recovery_limit = '6s', rate = 50, min_ok = 1, faults = ['none'] }
+        model = { family = 'none', durable = true, retry_safe = false, peer_delivery = 'fifo' }");
+    has_python("a node that stores nothing").then_some(scene)
+}
+
+#[test]
+#[ignore = "second tier"]
+fn the_history_of_each_workload_is_checked_and_reproduced_without_its_run() {
+    let Some(scene) = amnesiac("reproduce-workloads") else { return };
+    let single = workloads::catalogue::CATALOGUE.iter().map(|it| it.description.name);
+
+    for workload in single.chain(["read-write,write-verify", "set,counter,list-append"]) {
+        let flags = format!("--system s.toml --env WORKLOAD={workload} --seed 1 --out out");
+        scene.whitewater(&format!("run {flags} --workload {workload}")).expect(VIOLATION);
+        std::fs::copy(scene.path("out/latest/history.jsonl"), scene.path("h.jsonl")).unwrap();
+        scene.whitewater("export out/latest --format edn --out h.edn").expect(VALID);
+
+        for history in ["h.jsonl", "h.edn"] {
+            scene.whitewater(&format!("check {history}")).expect(VIOLATION);
+            let search = format!("reproduce {history} {flags} --runs 1 --budget 10m --format json");
+            let found = scene.whitewater(&search).expect(VIOLATION).json();
+            assert!(
+                found["same_kind"] == true && workload.split(',').any(|it| found["workload"] == it),
+                "{workload}: {found}"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_bare_history_of_concurrent_workloads_is_valid_if_its_run_is() {
+    let scene = Scene::new("bare-history");
+    let all = "register,write-verify,list-append,rw-register,set,log,counter,queue,lock,watch";
+    scene.whitewater(&format!("run --mode lockstep --workload {all} --clients 20 --faults kill-one --time-limit 3s --seed 1 --out out")).expect(VALID);
+    std::fs::copy(scene.path("out/latest/history.jsonl"), scene.path("h.jsonl")).unwrap();
+    scene.whitewater("export out/latest --format edn --out h.edn").expect(VALID);
+
+    for history in ["h.jsonl", "h.edn"] {
+        let verdict =
+            scene.whitewater(&format!("check {history} --format json")).expect(VALID).json();
+        assert_eq!(verdict["stats"]["workloads"].as_object().unwrap().len(), 10, "{verdict}");
+    }
+}
+
+#[test]
+fn a_set_becomes_keys_or_is_refused_with_the_requests_that_the_client_lacks() {
+    let Some(scene) = amnesiac("reproduce-set") else { return };
+    let events = [
+        (0, "invoke :f :add :value 1"),
+        (1, "ok :f :add :value 1"),
+        (8, "invoke :f :read"),
+        (9, "ok :f :read :value #{}"),
+    ];
+    scene.file(
+        "h.edn",
+        events
+            .map(|(at, it)| {
+                format!("{{:time {} :process 0 :type :{it}}}\n", at * 1_000_000_000_u64)
+            })
+            .concat(),
+    );
+    let search = |flags| {
+        scene.whitewater(&format!("reproduce h.edn --system s.toml --env WORKLOAD=set --runs 1 --jobs 1 --format json {flags}"))
+    };
+
+    let found = search("--env ONLY=read,write --budget 10m").expect(VIOLATION).json();
+    assert!(
+        found["workload"] == "write-verify"
+            && found["same_kind"] == true
+            && found["operations"] == 2,
+        "{found}"
+    );
+    let refused = search("--env ONLY=read").expect(USAGE).words();
+    assert!(refused.contains("answers `add`") && refused.contains("answers `write`"), "{refused}");
+    assert_eq!(search("--env ONLY=read --workload set").expect(USAGE).json()["operations"], 2);
 }

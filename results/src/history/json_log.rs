@@ -6,6 +6,8 @@ use serde::Deserialize;
 #[derive(Deserialize)]
 struct Entry {
     message: String,
+    #[serde(rename = "@timestamp", default)]
+    time: serde_json::Value,
 }
 
 /// Recognises such a log by its first bytes.
@@ -20,9 +22,13 @@ pub(super) fn is_log(start: &[u8]) -> bool {
     is_entry && has(first, "\"message\"") && has(start, "jepsen")
 }
 
-/// The message of a line; `None` if the line is not a log entry.
-pub(super) fn message(line: &[u8]) -> Option<Vec<u8>> {
-    serde_json::from_slice(line).ok().map(|entry: Entry| entry.message.into_bytes())
+/// The message of a line, and its time; `None` if the line is not a log entry.
+pub(super) fn message(line: &[u8]) -> Option<(Vec<u8>, Option<u64>)> {
+    let Entry { message, time } = serde_json::from_slice(line).ok()?;
+    Some((
+        message.into_bytes(),
+        time.as_str().and_then(|it| super::timestamp::in_log(it.as_bytes())),
+    ))
 }
 
 /// The beginning of a log in either format, as plain text.
@@ -30,5 +36,10 @@ pub(super) fn as_text(start: Vec<u8>) -> Vec<u8> {
     if !is_log(&start) {
         return start;
     }
-    start.split(|byte| *byte == b'\n').filter_map(message).collect::<Vec<_>>().join(&b'\n')
+    start
+        .split(|byte| *byte == b'\n')
+        .filter_map(message)
+        .map(|it| it.0)
+        .collect::<Vec<_>>()
+        .join(&b'\n')
 }

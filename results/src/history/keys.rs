@@ -78,6 +78,12 @@ impl Fields<'_> {
         let is_cas = self.f == "cas";
         match self.value.as_list() {
             _ if is_transaction(&self.value) => Shape::Plain,
+            // The `subscribe` of a message stream.
+            Some([Value::Text(_), request])
+                if self.f == "subscribe" && request.entries().is_some() =>
+            {
+                Shape::Pair
+            }
             // In Jepsen's Kafka workload, a list holds partitions or Kafka micro-operations, and is
             // never a `[key, value]` pair.
             _ if matches!(&*self.f, "assign" | "subscribe") => Shape::Plain,

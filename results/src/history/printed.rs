@@ -16,7 +16,7 @@ use super::event_reader::{EventReader, Parsed, ReadError};
 use super::fields::ParsedEvent;
 use super::form::Form;
 use super::format::{Format, Source};
-use super::{json_log, observed};
+use super::{json_log, observed, timestamp};
 use crate::lines::LINE_BYTES_MAX;
 
 struct Text {
@@ -106,8 +106,9 @@ impl<R: BufRead + Send> EventReader for Printed<R> {
                 return Ok(Parsed::End);
             };
 
+            let mut time_ns = None;
             if self.is_json && line.text.starts_with(b"{") {
-                line.text = match json_log::message(&line.text) {
+                (line.text, time_ns) = match json_log::message(&line.text) {
                     Some(message) => message,
                     None if !line.is_complete => return Ok(Parsed::Torn(line.number)),
                     None => {
@@ -134,7 +135,11 @@ impl<R: BufRead + Send> EventReader for Printed<R> {
             let number = line.number;
             loop {
                 match event(&line.text[start..]) {
-                    Ok((event, had_error)) => {
+                    Ok((mut event, had_error)) => {
+                        if let ParsedEvent::Client(fields) = &mut event {
+                            fields.time_ns =
+                                time_ns.or_else(|| timestamp::in_log(&line.text[..start]));
+                        }
                         self.had_error = had_error;
                         self.has_any = true;
                         return Ok(Parsed::Event(number, event));

@@ -1,5 +1,6 @@
 //! The streaming reader for all history formats.
 
+use std::collections::HashSet;
 use std::io::{self, Cursor, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -63,6 +64,7 @@ pub struct HistoryReader {
     time_ns: Option<u64>,
     is_done: bool,
     is_sorted_by_time: bool,
+    processes: Option<Arc<HashSet<i64>>>,
 }
 
 impl std::fmt::Debug for HistoryReader {
@@ -99,7 +101,8 @@ impl HistoryReader {
         source: &HistorySource,
         should_stop: &ShouldStop,
     ) -> Result<HistoryReader, Error> {
-        HistoryReader::open_verbatim(source, should_stop).map(HistoryReader::with_invocations)
+        let reader = HistoryReader::open_verbatim(source, should_stop)?.with_invocations();
+        Ok(HistoryReader { processes: source.processes.clone(), ..reader })
     }
 
     fn with_invocations(self) -> HistoryReader {
@@ -128,6 +131,9 @@ impl HistoryReader {
         source: &HistorySource,
         should_stop: &ShouldStop,
     ) -> Result<HistoryReader, Error> {
+        if source.processes.is_some() {
+            return HistoryReader::open_source(source, should_stop);
+        }
         HistoryReader::from_opened(source.name(), source.open(should_stop)?, Purpose::Transactions)
             .map(HistoryReader::with_invocations)
     }
@@ -206,6 +212,7 @@ impl HistoryReader {
             time_ns: None,
             is_done: false,
             is_sorted_by_time: format.is_sorted_by_time(),
+            processes: None,
         })
     }
 
@@ -278,6 +285,10 @@ impl HistoryReader {
         self.skipped.invocations += skipped.invocations;
         self.skipped.outcomes += skipped.outcomes;
         events.iter_mut().for_each(default_process);
+        if let Some(processes) = &self.processes {
+            events.retain(|it| processes.contains(&it.event.process));
+        }
+
         match end {
             End::Complete => {}
             End::Torn { line } => self.torn = Some(Torn { line }),

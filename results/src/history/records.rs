@@ -11,7 +11,7 @@ use super::event_reader::ReadError;
 use super::form::Form;
 use super::json_records::{self, JsonRecords, RawRecord};
 use super::source::HistorySource;
-use super::{edn_event, json_log, printed, probe};
+use super::{edn_event, json_log, printed, probe, timestamp};
 use crate::Error;
 use crate::lines::{LINE_BYTES_MAX, ShouldStop};
 
@@ -60,8 +60,9 @@ pub fn for_each_record(
         if limited.read_until(b'\n', &mut text).map_err(failed)? == 0 {
             break;
         }
+        let mut time = None;
         if is_json_log {
-            text = json_log::message(&text).unwrap_or_default();
+            (text, time) = json_log::message(&text).unwrap_or_default();
         }
 
         let Some(start) = printed::start_of(&text, !is_json_log) else { continue };
@@ -69,6 +70,9 @@ pub fn for_each_record(
         for field in ["process", "type", "f", "value"] {
             let Ok((form, after)) = one_form(rest) else { break };
             (record[field], rest) = (to_json(form), after);
+        }
+        if let Some(time) = time.or_else(|| timestamp::in_log(&text[..start])) {
+            record["time"] = time.into();
         }
         visit(line, record);
     }

@@ -1,5 +1,6 @@
 //! The sources of a history: files, pipes, archive entries, and concatenations of these.
 
+use std::collections::HashSet;
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
@@ -25,6 +26,7 @@ pub struct HistorySource {
     backing: Backing,
     unread: Vec<String>,
     log: Option<Arc<HistorySource>>,
+    pub(super) processes: Option<Arc<HashSet<i64>>>,
 }
 
 #[derive(Clone, Debug)]
@@ -64,7 +66,13 @@ impl HistorySource {
     }
 
     fn new(name: &Path, backing: Backing) -> HistorySource {
-        HistorySource { name: name.to_path_buf(), backing, unread: Vec::new(), log: None }
+        HistorySource {
+            name: name.to_path_buf(),
+            backing,
+            unread: Vec::new(),
+            log: None,
+            processes: None,
+        }
     }
 
     /// If this is a `history.jsonl` with late replies, returns a copy in which each late reply
@@ -80,6 +88,11 @@ impl HistorySource {
         };
         let backing = if is_file { copied().map_err(Error::io("read", &self.name))? } else { None };
         Ok(HistorySource { backing: backing.unwrap_or(self.backing.clone()), ..self.clone() })
+    }
+
+    /// Restricts the events of a [`HistoryReader`](super::HistoryReader) to these processes.
+    pub fn of_processes(&self, processes: HashSet<i64>) -> HistorySource {
+        HistorySource { processes: Some(processes.into()), ..self.clone() }
     }
 
     /// Attaches descriptions of accompanying data that the reader ignores.

@@ -26,6 +26,19 @@ pub(super) fn of(value: &Json) -> Option<i128> {
     }
 }
 
+/// Nanoseconds since 1970 of the first date in the prefix of a log line, such as Logback's
+/// `2026-01-02 03:04:05,678`. The zone is ignored, since only differences matter.
+pub(super) fn in_log(prefix: &[u8]) -> Option<u64> {
+    memchr::memchr_iter(b'-', prefix).find_map(|dash| {
+        let (minute, rest) =
+            prefix[dash.checked_sub(4)?..].split_at_checked("2026-01-02 03:04:".len())?;
+        let seconds = rest.iter().take_while(|it| it.is_ascii_digit() || b".,".contains(it));
+        let date =
+            minute.iter().chain(seconds).map(|it| if *it == b',' { '.' } else { char::from(*it) });
+        u64::try_from(of_date(&String::from_iter(date))? / NANOSECOND).ok()
+    })
+}
+
 /// Parses a decimal, truncated to nine places.
 fn fixed_point(number: &str) -> Option<i128> {
     let (integer, fraction) = number.split_once('.').unwrap_or((number, ""));

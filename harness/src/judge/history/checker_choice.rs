@@ -23,6 +23,8 @@ pub enum CheckerChoice {
     Revisioned,
     /// Message streams with retention rules and consumers.
     Stream,
+    /// Writes that the final reads at every node must return.
+    WriteVerify,
     /// A workload-specific checker, such as `bank`.
     Workload(CheckerKind),
 }
@@ -37,6 +39,7 @@ impl CheckerChoice {
                 CheckerChoice::RwRegister,
                 CheckerChoice::Revisioned,
                 CheckerChoice::Stream,
+                CheckerChoice::WriteVerify,
             ])
             .chain(CheckerKind::ALL.map(CheckerChoice::Workload))
     }
@@ -49,6 +52,7 @@ impl CheckerChoice {
             CheckerChoice::RwRegister => "rw-register",
             CheckerChoice::Revisioned => revisioned::NAME,
             CheckerChoice::Stream => message_stream::NAME,
+            CheckerChoice::WriteVerify => "write-verify",
             CheckerChoice::Workload(question) => question.name(),
         }
     }
@@ -82,6 +86,7 @@ impl CheckerChoice {
             CheckerChoice::Stream => {
                 "publish, read, purge, fetch and ack: no retained message is lost"
             }
+            CheckerChoice::WriteVerify => "write, and final reads at each node: no write is lost",
             CheckerChoice::Workload(question) => question.summary(),
         }
     }

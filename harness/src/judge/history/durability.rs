@@ -46,7 +46,7 @@ pub struct Lists {
 pub trait Ledger: Default {
     fn observe(&mut self, event: &Event, time_ns: u64);
 
-    /// The arguments are those of [`check`].
+    /// The arguments are those of a [`Deadline`].
     fn conclude(&self, healed_ns: Option<u64>, within: Span) -> Check;
 
     /// What a valid verdict does not cover.
@@ -55,16 +55,17 @@ pub trait Ledger: Default {
     }
 }
 
-/// Checks a run's history. `healed_ns` is the time of the last heal, or `None` if the recovery
-/// phase was cut short or the host was overloaded. A read may lack a write until `within` after
-/// the last heal and the last write.
+/// The time of the last heal, or `None` if the recovery phase was cut short or the host was
+/// overloaded; and how long after it and the last write a read may lack a write.
+pub type Deadline = (Option<u64>, Span);
+
+/// Checks a history.
 ///
 /// # Errors
 /// The history cannot be read.
 pub fn check<L: Ledger>(
     source: &HistorySource,
-    healed_ns: Option<u64>,
-    within: Span,
+    deadline: impl FnOnce(&L) -> Deadline,
     watch: &Arc<Watch>,
 ) -> Result<Vec<Check>, JudgeError> {
     let mut ledger = L::default();
@@ -77,6 +78,7 @@ pub fn check<L: Ledger>(
     };
     match read() {
         Ok(()) => {
+            let (healed_ns, within) = deadline(&ledger);
             let limits = Check::not_covered(&ledger.not_covered());
             Ok([ledger.conclude(healed_ns, within)].into_iter().chain(limits).collect())
         }

@@ -16,8 +16,8 @@ use super::quiescence::QuiescentReads;
 use super::tally::Origin;
 use super::transactions::{self, Kind};
 use super::{
-    ambiguous_model, coverage, events, maelstrom, message_stream, object, revisioned,
-    workload_checks, workload_detection,
+    ambiguous_model, coverage, events, maelstrom, merge, message_stream, object, revisioned, split,
+    workload_checks, workload_detection, write_verify,
 };
 use crate::judge::watch::Watch;
 use crate::judge::{
@@ -50,7 +50,7 @@ pub fn history_file(
                 ));
             }
             Some(test) => file.judge_maelstrom_test(&test)?,
-            None => file.judge_inferred()?,
+            None => file.judge_workloads()?,
         },
     };
     Ok(conclude(source, rules, judged, &watch))
@@ -94,6 +94,12 @@ impl HistoryFile<'_> {
                 revisioned::judge(source, init, verify, Origin::File, watch)
             }
             (CheckerChoice::Stream, _) => message_stream::judge(source, init, Origin::File, watch),
+            (CheckerChoice::WriteVerify, _) if init.is_some() => {
+                refused(format!("{model} takes no --init"))
+            }
+            (CheckerChoice::WriteVerify, _) => {
+                write_verify::judge(source, None, Origin::File, watch)
+            }
             (CheckerChoice::Workload(question), _) => {
                 workload_checks::judge(source, question, init, Origin::File, watch)
             }
@@ -145,6 +151,27 @@ impl HistoryFile<'_> {
 
         judged.checks.extend(test.activity(self.source, self.watch));
         Ok(judged)
+    }
+
+    /// Judges each workload of the history by its own checker.
+    fn judge_workloads(self) -> Result<HistoryJudged, JudgeError> {
+        let parts =
+            self.init.is_none().then(|| split::workloads(self.source, &self.watch.for_reader()));
+        let has_transactions =
+            |it: &split::Workload| transactions::kind(&it.source, self.watch).is_some();
+        let parts =
+            parts.flatten().filter(|all| self.level.is_none() || all.iter().any(has_transactions));
+        let Some(parts) = parts else { return self.judge_inferred() };
+
+        let judge = |part: split::Workload| {
+            let level = self.level.filter(|_| has_transactions(&part));
+            let file = HistoryFile { source: &part.source, level, ..self };
+            Ok((
+                part.name,
+                part.model.map_or_else(|| file.judge_inferred(), |it| file.judge_with(it))?,
+            ))
+        };
+        parts.into_iter().map(judge).collect::<Result<_, _>>().map(merge::merge)
     }
 
     /// Infers the checker from the operations.

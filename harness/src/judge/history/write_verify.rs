@@ -5,17 +5,51 @@
 //! another node until then, so the last read of each key at each node decides.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
 
 use checker::history::{Event, EventKind};
 use checker::value::Value;
 use results::evidence::{Call, Evidence};
+use results::history::{HistoryReader, HistorySource};
 use results::{Check, CheckVerdict, Span};
 
-use super::durability::{DURABILITY, Ledger};
+use super::durability::{self, DURABILITY, Deadline, Ledger};
+use super::events;
+use super::tally::Origin;
+use crate::judge::watch::Watch;
+use crate::judge::{HistoryJudged, JudgeError};
 use crate::time::nanos;
 
 /// The name of the model.
 pub const MODEL: &str = "write-verify";
+
+/// A node is asked for the contended key more often only before the deadline.
+const ROUNDS_MAX: u32 = 3;
+const WAIT_MIN: Duration = Duration::from_millis(500);
+
+/// Judges a history. Without its run's deadline, the repeated reads show it.
+///
+/// # Errors
+/// The history cannot be read.
+pub fn judge(
+    source: &HistorySource,
+    deadline: Option<Deadline>,
+    origin: Origin,
+    watch: &Arc<Watch>,
+) -> Result<HistoryJudged, JudgeError> {
+    let reader = HistoryReader::open_source(source, &watch.for_reader());
+    let (tally, extent) = events::each(source, reader, origin, watch, &mut events::Counting)?;
+    let checks = durability::check(
+        source,
+        |it: &Registers| deadline.unwrap_or_else(|| it.deadline()),
+        watch,
+    )?;
+
+    let mut stats = tally.stats();
+    stats.extend(deadline.is_none().then(|| ("model".to_owned(), MODEL.into())));
+    Ok(HistoryJudged { checks, failures: Vec::new(), tally, extent, stats })
+}
 
 /// A successful write, or a final read.
 struct Operation {
@@ -23,6 +57,8 @@ struct Operation {
     /// The lines of its invocation and completion.
     lines: [u64; 2],
     invoked_ns: u64,
+    /// The earlier final reads of its key at its node.
+    repeats: u32,
 }
 
 #[derive(Default)]
@@ -42,6 +78,18 @@ pub struct Registers {
     last_write_ns: u64,
     /// The nodes to which a final read was sent.
     asked: BTreeSet<String>,
+    first_read_ns: Option<u64>,
+    /// The latest final read that its client did not accept.
+    repeated_ns: u64,
+}
+
+impl Registers {
+    /// The deadline that the clients evidently had. A tiny one suggests an interrupted run.
+    fn deadline(&self) -> Deadline {
+        let since = self.first_read_ns.unwrap_or(0).max(self.last_write_ns);
+        let within = Duration::from_millis(self.repeated_ns.saturating_sub(since) / 1_000_000);
+        (self.first_read_ns.filter(|_| within >= WAIT_MIN), Span(within))
+    }
 }
 
 /// What the final reads of one key show.
@@ -109,14 +157,26 @@ impl Ledger for Registers {
         let Some((line, invoked_ns, argument)) = self.invoked.remove(&event.process) else {
             return;
         };
-        let operation =
-            Operation { value: event.value.clone(), lines: [line, event.line], invoked_ns };
+        let operation = Operation {
+            value: event.value.clone(),
+            lines: [line, event.line],
+            invoked_ns,
+            repeats: 0,
+        };
         if is_write {
             self.last_write_ns = self.last_write_ns.max(time_ns);
         }
         match (event.kind, argument.as_text()) {
             (EventKind::Ok, _) if is_write => register.acknowledged = Some(operation),
-            (EventKind::Ok, Some(node)) => drop(register.reads.insert(node.to_owned(), operation)),
+            (EventKind::Ok, Some(node)) => {
+                self.first_read_ns.get_or_insert(invoked_ns);
+                let (repeats, before_ns) =
+                    register.reads.get(node).map_or((0, 0), |it| (it.repeats + 1, it.invoked_ns));
+                if repeats > if register.written.len() > 1 { ROUNDS_MAX } else { 0 } {
+                    self.repeated_ns = self.repeated_ns.max(before_ns);
+                }
+                register.reads.insert(node.to_owned(), Operation { repeats, ..operation });
+            }
             _ => {}
         }
     }

@@ -173,7 +173,9 @@ pub fn history_checks(run: &RunDir, manifest: &Manifest, options: Options) -> Ve
             checks.push(check);
         }
     }
-    checks.sort_by_key(|it| (it.name.clone(), u8::MAX - super::parts::severity(it.verdict)));
+    checks.sort_by_key(|it| {
+        (it.name.clone(), u8::MAX - crate::judge::history::merge::severity(it.verdict))
+    });
     checks.dedup_by(|later, first| later.name == first.name);
     checks
 }

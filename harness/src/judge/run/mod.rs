@@ -48,7 +48,7 @@ use super::history::model::Model;
 use super::history::object::{self, CheckRequest, Claim, Judged};
 use super::history::tally::{FaultTimes, Origin, Tally};
 use super::history::transactions::{self, Kind};
-use super::history::write_verify::{self, Registers};
+use super::history::write_verify;
 use super::history::{durability, durability::Lists, events, workload_checks};
 use super::signature::causes;
 use super::watch::{Ended, Watch};
@@ -345,25 +345,13 @@ fn judge_histories(
         let source = parts::source(run, manifest, at, part_count)?;
         let watch = || Watch::start(limits, options.at_once);
         let healed_ns = manifest.times.healed_at.filter(|_| is_settled);
-        let verified_within = part.durable_within.filter(|_| part.model == write_verify::MODEL);
 
-        if part.model == programs::MODEL
-            || manifest.internal.commands.is_some()
-            || verified_within.is_some()
-        {
+        if part.model == programs::MODEL || manifest.internal.commands.is_some() {
             let (tally, extent) = count(&source, origin, &watch())?;
             let is_own = part.model == programs::MODEL;
-            let mut checks = Vec::from_iter(
+            let checks = Vec::from_iter(
                 is_own.then(|| parts::of_program(&source, manifest, &part.workload)),
             );
-            if let Some(within) = verified_within {
-                checks.extend(durability::check::<Registers>(
-                    &source,
-                    healed_ns,
-                    within,
-                    &watch(),
-                )?);
-            }
             let (failures, stats) = (Vec::new(), tally.stats());
             judged.push((part.workload, HistoryJudged { checks, failures, tally, extent, stats }));
             continue;
@@ -398,8 +386,7 @@ fn judge_histories(
                 if let Some(within) = part.durable_within {
                     judged.checks.extend(durability::check::<Lists>(
                         &source,
-                        healed_ns,
-                        within,
+                        |_| (healed_ns, within),
                         &watch(),
                     )?);
                 }
@@ -407,6 +394,10 @@ fn judge_histories(
             }
             CheckerChoice::Revisioned => {
                 super::history::revisioned::judge(&source, None, options.verify, origin, &watch())?
+            }
+            CheckerChoice::WriteVerify => {
+                let deadline = part.durable_within.map(|within| (healed_ns, within));
+                write_verify::judge(&source, deadline, origin, &watch())?
             }
             CheckerChoice::Stream => {
                 super::history::message_stream::judge(&source, init, origin, &watch())?
@@ -418,7 +409,7 @@ fn judge_histories(
         judged.push((part.workload, of_part));
     }
 
-    let mut judged = parts::merge(judged);
+    let mut judged = super::history::merge::merge(judged);
     if parts::of(manifest).iter().any(|it| it.model == write_verify::MODEL) {
         judged.checks.iter_mut().for_each(write_verify::mention_eventual_reads);
     }

@@ -198,7 +198,7 @@ fn parts(check: &Check) -> Vec<(Signature, Check)> {
 }
 
 impl Signature {
-    fn new(check: &str, cause: impl Into<String>) -> Signature {
+    pub(crate) fn new(check: &str, cause: impl Into<String>) -> Signature {
         Signature { check: check.to_owned(), cause: cause.into() }
     }
 

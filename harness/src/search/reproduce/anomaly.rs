@@ -8,6 +8,10 @@ use serde::Serialize;
 
 use crate::judge::signature::{Signature, findings};
 
+pub const LINEARIZABLE: &str = "linearizable";
+pub const STALE_READ: &str = "stale-read";
+pub const LOST_WRITE: &str = "lost-write";
+
 #[derive(Clone, Debug, Serialize)]
 pub struct Anomaly {
     pub check: String,
@@ -31,8 +35,27 @@ impl Anomaly {
             .collect()
     }
 
+    /// Whether only the rest of the history can tell if it is a stale read or a lost write.
+    pub fn is_ambiguous(&self) -> bool {
+        self.check == LINEARIZABLE && self.names.iter().all(|it| it == STALE_READ)
+    }
+
+    pub fn rename(&mut self, name: &str) {
+        (self.names, self.signatures) =
+            ([name.to_owned()].into(), vec![Signature::new(&self.check, name)]);
+    }
+
+    /// Whether an acknowledged write is lost, in whatever data type.
+    pub fn is_loss(&self) -> bool {
+        [LOST_WRITE, "lost-element", "lost-append"].iter().any(|it| self.names.contains(*it))
+    }
+
     pub fn is_same_kind(&self, other: &Anomaly) -> bool {
-        self.signatures.iter().any(|it| other.signatures.iter().any(|found| it.matches(found)))
+        self.is_loss() && other.is_loss()
+            || self
+                .signatures
+                .iter()
+                .any(|it| other.signatures.iter().any(|found| it.matches(found)))
     }
 }
 

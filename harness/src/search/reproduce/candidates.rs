@@ -15,6 +15,8 @@ use workloads::random::{Draw, Stream};
 use super::faults::{Fault, Outage, rename};
 use super::operations::{Translator, keys};
 use super::recording::{Operation, Recording, Seconds};
+use super::requests::{STRUCTURAL, is_whole_watch};
+use crate::judge::WRITE_VERIFY;
 use crate::system::Options;
 use crate::system::options::Draws;
 
@@ -36,6 +38,13 @@ const JITTERS: [Seconds; 3] = [0.0, 0.02, 0.2];
 const TRIGGER_SLACK: Seconds = 0.2;
 /// Operations per second above which a history is thinned, if the scenario has no rate.
 const RATE_MAX: f64 = 500.0;
+
+/// The time between the polls of a watch.
+const POLL_INTERVAL: Seconds = 0.5;
+/// Watches get this many clients of their own, because opening one may block.
+const WATCHERS: u32 = 16;
+/// How long before its first response a watch may have been opened.
+const WATCH_LEADS: [Seconds; 3] = [0.0, 0.1, 0.2];
 
 /// How much of the history a scenario keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -64,6 +73,10 @@ pub struct Candidates {
     pub recording: Recording,
     /// The number of operations that can be scripted.
     pub scriptable: usize,
+    /// Whether some scenarios give each write its own key, so that no later write hides its loss.
+    pub may_verify: bool,
+    /// The idle time after a script, without which its final reads would be inconclusive.
+    pub quiescence: Duration,
     pub faults: Vec<Fault>,
     pub outages: Vec<Outage>,
     /// The faults in [`GUESSES`] that the system admits.
@@ -90,6 +103,28 @@ impl Window {
     /// Converts a recorded time to a time in the scenario.
     fn at(&self, time: Seconds) -> Seconds {
         (time.min(self.end) - self.start).max(0.0) * self.scale
+    }
+
+    /// The times at which a watch is opened and polled. A report has only those of its responses.
+    fn polls(&self, watch: &Operation, lead: Seconds, compactions: &[&Operation]) -> Vec<Seconds> {
+        let revision = |op: &Operation| op.invocation.value.field("revision")?.as_int();
+        let start = revision(watch);
+        let opened = match start {
+            // It was not cancelled, so it preceded the compaction of its revision.
+            Some(_) => compactions
+                .iter()
+                .find(|it| revision(it) > start)
+                .map_or(f64::MAX, |it| it.start - 0.01),
+            None => watch.start - WATCH_LEADS[1],
+        };
+
+        let (first, last) = (
+            self.at(opened.min(watch.start - lead)),
+            self.at(watch.end.min(self.end - TAIL) + TAIL / 2.0),
+        );
+        let polls =
+            (0..).map(|it| first + f64::from(it) * POLL_INTERVAL).take_while(|it| *it < last);
+        polls.chain([last.max(first)]).collect()
     }
 }
 
@@ -126,12 +161,16 @@ impl Candidates {
     pub fn scenario(&self, tactic: Tactic, seed: u64, is_first: bool) -> Settings {
         let choices = &mut Choices { draw: Stream::new(seed, "reproduce").at(0), is_first };
         let mut scenario = update!(Settings { seed: Some(seed), ..self.base.clone() });
+        if self.may_verify && choices.of(&[tactic != Tactic::Counterexample, true, true, false]) {
+            WRITE_VERIFY.clone_into(&mut scenario.workload);
+        }
         if tactic == Tactic::Random {
             if !self.groups.is_empty() && choices.of(&[true, true, true, false]) {
                 scenario.faults.clone_from(&self.groups);
             }
             return scenario;
         }
+
         let window = self.window(tactic, choices);
         scenario.time_limit = span(window.at(window.end).max(TAIL));
         scenario.fault = self.schedule(&window, choices);
@@ -139,7 +178,8 @@ impl Candidates {
             scenario.faults = vec!["none".into()];
         }
         if tactic != Tactic::Faults {
-            scenario.op = self.operations(tactic, &window, choices);
+            scenario.op = self.operations(tactic, &scenario.workload, &window, choices);
+            scenario.time_limit.0 += self.quiescence;
             let clients = scenario.op.iter().map(|op| op.client + 1).max();
             scenario.clients = clients.unwrap_or(scenario.clients);
             // A scenario with scripted operations does not draw node options, so draw them here.
@@ -166,41 +206,75 @@ impl Candidates {
         Window { start, end: start + length, scale }
     }
 
+    /// The operations of the window, thinned to the rate.
+    fn select(
+        &self,
+        takes_all_keys: bool,
+        window: &Window,
+        choices: &mut Choices,
+    ) -> Vec<&Operation> {
+        let all = self.recording.operations.iter();
+        let cited: HashSet<_> = all.clone().filter(|op| op.is_cited).flat_map(keys).collect();
+        let is_open = |op: &Operation| {
+            ["create", "subscribe"].contains(&&*op.invocation.f)
+                || is_whole_watch(op) && op.end >= window.start
+        };
+        let mut chosen: Vec<&Operation> = all
+            .filter(|op| op.start < window.end && (op.start >= window.start || is_open(op)))
+            .filter(|op| {
+                takes_all_keys || cited.is_empty() || keys(op).iter().any(|key| cited.contains(key))
+            })
+            .collect();
+
+        let rate = self.base.rate.map_or(RATE_MAX, |rate| rate * choices.of(&[3.0, 1.5]));
+        let share = rate * window.at(window.end) / chosen.len() as f64;
+        chosen.retain(|op| {
+            op.is_cited || STRUCTURAL.contains(&&*op.invocation.f) || choices.draw.unit() < share
+        });
+        chosen
+    }
+
     fn operations(
         &self,
         tactic: Tactic,
+        workload: &str,
         window: &Window,
         choices: &mut Choices,
     ) -> Vec<ScriptedOp> {
-        let all = self.recording.operations.iter();
-        let cited: HashSet<_> = all.clone().filter(|op| op.is_cited).flat_map(keys).collect();
-        let takes_all_keys = tactic == Tactic::History || cited.is_empty();
-        let mut chosen: Vec<&Operation> = all
-            .filter(|op| (window.start..window.end).contains(&op.start))
-            .filter(|op| takes_all_keys || keys(op).iter().any(|key| cited.contains(key)))
-            .collect();
-        let rate = self.base.rate.map_or(RATE_MAX, |rate| rate * choices.of(&[3.0, 1.5]));
-        let share = rate * window.at(window.end) / chosen.len() as f64;
-        chosen.retain(|op| op.is_cited || choices.draw.unit() < share);
+        let chosen =
+            self.select(tactic == Tactic::History || workload == WRITE_VERIFY, window, choices);
+        let (keeps_nodes, watch_lead) = (choices.of(&[true, false]), choices.of(&WATCH_LEADS));
+        let clients = chosen.iter().map(|it| it.client + 1).max().unwrap_or(0);
+        let mut watchers = (clients..clients + WATCHERS).cycle();
+        let compactions =
+            Vec::from_iter(chosen.iter().copied().filter(|it| &*it.invocation.f == "compact"));
+        let (mut translator, mut scripts) = (Translator::new(workload, self.keys), Vec::new());
 
-        let keeps_nodes = choices.of(&[true, false]);
-        let mut translator = Translator::new(&self.base.workload, self.keys);
-        let script = |op: &Operation| {
-            let (f, key, value) = translator.translate(op)?;
+        for op in chosen {
+            let Some(mut script) = translator.translate(op) else { continue };
             let recorded = op.node.as_ref().and_then(|name| self.names.get(name));
-            let node = recorded.filter(|_| keeps_nodes).unwrap_or(self.home(op.client)).clone();
-            let at = span(window.at(op.start));
-            Some(update!(ScriptedOp {
-                client: op.client,
-                at,
-                f: f.into(),
-                key,
-                value,
-                node: Some(node),
-                ..ScriptedOp::default()
-            }))
-        };
-        chosen.into_iter().filter_map(script).collect()
+            let node = recorded.filter(|_| keeps_nodes).unwrap_or(self.home(op.client));
+            // One client keeps the operations before the window in order.
+            let is_setup = op.start < window.start && script.f != "watch";
+            (script.client, script.node) =
+                (if is_setup { 0 } else { op.client }, Some(node.clone()));
+            if script.value.get("node").is_some() || is_whole_watch(op) {
+                let pinned = script.value["node"].as_str().and_then(|it| self.names.get(it));
+                script.value["node"] = pinned.unwrap_or(node).as_str().into();
+            }
+
+            let mut times = vec![window.at(op.start)];
+            if is_whole_watch(op) {
+                script.client = watchers.next().unwrap_or(0);
+                times = window.polls(op, watch_lead, &compactions);
+            }
+            scripts.extend(
+                times.into_iter().map(|at| update!(ScriptedOp { at: span(at), ..script.clone() })),
+            );
+        }
+
+        scripts.sort_by_key(|it| it.at.0);
+        scripts
     }
 
     /// Jepsen binds clients to nodes round-robin.
@@ -232,6 +306,12 @@ impl Candidates {
         }
 
         for outage in self.outages.iter().filter(|it| overlaps(it.start, it.end)) {
+            // A gap without timeouts may be a pause of the clients.
+            let is_likely = !outage.clients.is_empty() || !self.recording.nemesis.is_empty();
+            if !choices.of(&[is_likely, true, true]) {
+                continue;
+            }
+
             // Reads may succeed while a fault is still active, so the fault may have outlasted the
             // outage.
             let end = outage.end + choices.of(&[1.0, 0.0, 3.0]);

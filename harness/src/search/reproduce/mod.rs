@@ -1,18 +1,22 @@
 //! Reproduces the anomaly of a history that has no run directory.
 //!
-//! `recording` reads the history, and `reports` the values of its nemesis events; `faults` and
-//! `operations` translate it; this module fits the result to a system; `candidates` draws scenarios
-//! from it; and `strategy` runs them.
+//! `subject` checks the history, and `loss` refines its anomaly. `recording` reads it, and `reports`
+//! the values of its nemesis events. `faults`, `operations` and `requests` translate it. `workload`
+//! and this module fit the result to a system, `candidates` draws scenarios, and `strategy` runs them.
 
 mod anomaly;
 mod candidates;
 mod faults;
+mod loss;
 mod operations;
 mod recording;
 mod reports;
+mod requests;
 mod strategy;
+mod subject;
 #[cfg(test)]
 mod tests;
+mod workload;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,23 +24,27 @@ use std::time::Duration;
 use checker::transactions::Isolation;
 use results::history::HistorySource;
 use results::scenario::Mode;
-use results::{CheckVerdict, Overall, PartialSettings, RunVerdict, Settings, Span};
+use results::{BudgetLimits, PartialSettings, Settings, Span};
+use tokio::runtime::Handle;
 
 pub use self::anomaly::Anomaly;
 use self::candidates::{Candidates, GUESSES};
 use self::faults::{Fault, Translation, Untranslated};
 use self::operations::Translator;
 use self::recording::Recording;
-pub use self::strategy::Outcome;
+pub use self::strategy::{Limits, Outcome};
 use super::frontend::{Frontend, usage};
+use super::interrupts::Interrupts;
 use super::launcher::require_privileges;
 use crate::judge::{self, HistoryRules};
 use crate::nemesis;
 use crate::run::{self, Prepared, UsageError};
-use crate::system::System;
+use crate::system::{Reads, System};
 
 /// The default time limit of a scenario is at most this.
 const TIME_LIMIT_MAX: Duration = Duration::from_secs(20);
+/// An eventually consistent set may lack an element for 5 s.
+const QUIESCENCE: Duration = Duration::from_secs(6);
 /// Faults that destroy data. Whether a node may safely lose its data depends on the run, so their
 /// targets are drawn again.
 const DESTRUCTIVE: [&str; 4] = ["damage-", "disk-", "restart-empty", "restart-stale"];
@@ -49,6 +57,7 @@ pub struct Reproduction {
     pub prepared: Prepared,
     /// How the history was checked.
     rules: HistoryRules,
+    interrupts: Interrupts,
 }
 
 impl Reproduction {
@@ -57,21 +66,22 @@ impl Reproduction {
         source: &HistorySource,
         mut rules: HistoryRules,
         mut flags: PartialSettings,
-        frontend: &dyn Frontend,
+        runtime: &Handle,
+        frontend: &'static dyn Frontend,
     ) -> Result<Reproduction, UsageError> {
         let is_named = rules.model.is_some();
-        let options = judge::Options { limits: flags.budget, ..judge::Options::default() };
+        // A short search must not shorten the check.
+        let limits = flags
+            .budget
+            .map(|it| BudgetLimits { time: it.time.max(BudgetLimits::default().time), ..it });
+        let options = judge::Options { limits, ..judge::Options::default() };
         frontend.step("checking the history");
-        let verdict = check(source, &mut rules, options)?;
-        let wanted = Anomaly::all(&verdict);
-        let violated = verdict.checks.iter().filter(|it| it.verdict == CheckVerdict::Violation);
-        let cited = violated.flat_map(|it| results::evidence::Evidence::of(it).lines).flatten();
-        let recording = Recording::read(source, &cited.collect()).map_err(usage)?;
+        let (wanted, recording) = subject::open(source, &mut rules, options)?;
         let Translation { faults, unknown, mut untranslated, .. } = faults::translate(&recording);
 
         let name = flags.system.clone().unwrap_or_else(|| Settings::default().system);
         let system = System::load(&name).map_err(usage)?;
-        let (numbers, is_complete) = nodes(&recording, &faults);
+        let (numbers, is_complete) = nodes(source, &recording, &faults);
         let size = numbers.values().max().map(|last| *last as u32 + 1);
         let is_numbered =
             |name: &String| name.strip_prefix('n').is_some_and(|it| it.parse::<u8>().is_ok());
@@ -85,17 +95,24 @@ impl Reproduction {
         }
         flags.nodes =
             flags.nodes.or(size.filter(|it| is_complete || *it > Settings::default().nodes));
-        let inferred =
-            |model: judge::CheckerChoice| operations::workload(model.name(), is_named, &recording);
-        flags.workload = flags.workload.or(rules.model.map(|model| inferred(model).to_owned()));
+
         if system.promises.transactions.is_none() && flags.consistency.is_none() {
             // A Maelstrom store directory records the isolation level that its node claims. The
             // violated check is named after that level.
             let mut checks = wanted.iter().filter(|it| !it.names.is_empty()).map(|it| &it.check);
             flags.consistency = checks.find(|name| name.parse::<Isolation>().is_ok()).cloned();
         }
+
         let requested = flags.faults.clone();
-        let (base, prepared) = prepare(flags, frontend)?;
+        let model = rules.model.filter(|_| flags.workload.is_none() && system.commands.is_none());
+        let suitable = model
+            .map(|it| workload::suitable(it.name(), is_named, &recording, &wanted))
+            .unwrap_or_default();
+        let (base, prepared, interrupts) = prepare(&flags, &suitable, &system, runtime, frontend)?;
+        let may_verify = suitable.contains(&judge::WRITE_VERIFY)
+            && ["register", "read-write"].contains(&&*base.workload);
+
+        let is_eventual = base.workload == "set" && system.promises.reads == Reads::Eventual;
 
         let nodes = system.nodes(base.nodes);
         let named = |(name, at): (String, usize)| Some((name, nodes.get(at)?.clone()));
@@ -107,6 +124,8 @@ impl Reproduction {
             keys: system.keys(),
             options: prepared.nodes_options().clone(),
             scriptable: 0,
+            may_verify,
+            quiescence: if is_eventual { QUIESCENCE } else { Duration::ZERO },
             faults: Vec::new(),
             outages: Vec::new(),
             guesses: Vec::new(),
@@ -115,7 +134,9 @@ impl Reproduction {
             recording,
             nodes,
         };
-        let mut this = Reproduction { wanted, untranslated, candidates, prepared, rules };
+
+        let mut this =
+            Reproduction { wanted, untranslated, candidates, prepared, rules, interrupts };
         this.fit_operations();
         this.fit_faults(faults, size, requested.as_deref());
         let candidates = &mut this.candidates;
@@ -130,14 +151,22 @@ impl Reproduction {
     fn fit_operations(&mut self) {
         let Candidates { base, recording, keys, scriptable, .. } = &mut self.candidates;
         let mut translator = Translator::new(&base.workload, *keys);
-        for op in &recording.operations {
+        let (mut kept_writes, mut dropped_writes) = (0, 0);
+        for op in recording.operations.iter().filter(|it| !it.is_final()) {
             if translator.translate(op).is_some() {
                 *scriptable += 1;
+                kept_writes += usize::from(!op.is_read());
             } else {
+                dropped_writes += usize::from(!op.is_read());
                 let (f, workload) = (&*op.invocation.f, &base.workload);
                 let what = format!("operation {f:?}: cannot be scripted in workload {workload}");
                 *self.untranslated.entry(what).or_default() += 1;
             }
+        }
+
+        // A script of reads tests nothing, so the operations are generated instead.
+        if dropped_writes > kept_writes {
+            *scriptable = 0;
         }
         if recording.omitted > 0 {
             self.untranslated.insert("events beyond the size limit".into(), recording.omitted);
@@ -191,7 +220,7 @@ impl Reproduction {
             return Err("upgrades are scheduled by --upgrade-to".into());
         }
         let backend = self.prepared.backend();
-        if !kind.is_supported_by(backend) {
+        if !kind.is_supported_by(backend) && !kind.is_message_fault() {
             return Err(format!("unsupported in {} (--mode)", backend.name()));
         }
         let is_requested =
@@ -213,40 +242,28 @@ impl Reproduction {
     }
 }
 
-/// The verdict on the history, which must be a violation. Sets the model that was inferred.
-fn check(
-    source: &HistorySource,
-    rules: &mut HistoryRules,
-    options: judge::Options,
-) -> Result<RunVerdict, UsageError> {
-    let mut verdict = judge::history_file(source, rules, options).map_err(usage)?;
-    if rules.model.is_none() {
-        rules.model = verdict.stats.get("model").and_then(|name| name.as_str()?.parse().ok());
-        // Without an explicit model, `check` reports `unknown` for a violation that a weaker model
-        // would allow. If the history has keys, check it again with the inferred model: keyed
-        // objects are linearizable in our workloads, and runs are judged by the system's promises
-        // anyway.
-        if verdict.verdict == Overall::Unknown
-            && Recording::read(source, &BTreeSet::new()).is_ok_and(|it| it.has_keys())
-        {
-            verdict = judge::history_file(source, rules, options).map_err(usage)?;
-        }
-    }
-    let undecided = verdict.checks.iter().find(|it| it.verdict == CheckVerdict::Unknown);
-    let why = match (verdict.verdict, undecided) {
-        (Overall::Violation, _) => return Ok(verdict),
-        (Overall::Valid, _) => "is valid".to_owned(),
-        (_, Some(check)) => format!("is undecided: {}", check.reason),
-        (_, None) => "could not be checked".to_owned(),
-    };
-    Err(usage(format!("nothing to reproduce: {} {why}", results::shown(source.name()))))
-}
-
 /// The numbers of the history's nodes, and whether they are the whole cluster.
-fn nodes(recording: &Recording, faults: &[Fault]) -> (BTreeMap<String, usize>, bool) {
+fn nodes(
+    source: &HistorySource,
+    recording: &Recording,
+    faults: &[Fault],
+) -> (BTreeMap<String, usize>, bool) {
+    if source.is_etcd_report(&(std::sync::Arc::new(|| false) as _)) {
+        // A report has a directory for each member. The suite's clusters have one or three.
+        let entries = source.name().read_dir().into_iter().flatten().flatten();
+        let members =
+            entries.filter(|it| it.file_name().to_string_lossy().starts_with("server-")).count();
+        return (
+            (0..if members > 0 { members } else { 3 })
+                .map(|at| (format!("n{}", at + 1), at))
+                .collect(),
+            true,
+        );
+    }
     if !recording.logged_nodes.is_empty() {
         return (recording.logged_nodes.iter().cloned().zip(0..).collect(), true);
     }
+
     let mut names: BTreeSet<&str> = recording.nodes.iter().map(String::as_str).collect();
     names.extend(faults.iter().flat_map(Fault::linked));
     let is_complete = !names.is_empty();
@@ -254,37 +271,79 @@ fn nodes(recording: &Recording, faults: &[Fault]) -> (BTreeMap<String, usize>, b
     (faults::number_nodes(names), is_complete)
 }
 
-/// Builds the system. The default mode is lockstep, if the system supports it.
+/// Builds the system, and selects the first suitable workload that it has.
 fn prepare(
-    flags: PartialSettings,
+    flags: &PartialSettings,
+    suitable: &[&str],
+    system: &System,
+    runtime: &Handle,
+    frontend: &'static dyn Frontend,
+) -> Result<(Settings, Prepared, Interrupts), UsageError> {
+    let with =
+        |name: &str| update!(PartialSettings { workload: Some(name.to_owned()), ..flags.clone() });
+    // Whether faults are supported depends on the mode. `write-verify` needs no promise.
+    let plain = resolve(
+        &suitable.first().map_or(flags.clone(), |_| with(judge::WRITE_VERIFY)),
+        flags.mode,
+    )?;
+    let built = frontend.prepare(update!(Settings { faults: Vec::new(), ..plain }))?;
+    let interrupts = Interrupts::listen(runtime, frontend);
+    if suitable.is_empty() {
+        return in_best_mode(flags, &built, frontend).map(|it| (it.0, it.1, interrupts));
+    }
+
+    let mut reasons = Vec::new();
+    for name in suitable {
+        let supported = workload::is_declared(system, name).and_then(|is_declared| {
+            let (base, prepared) =
+                in_best_mode(&with(name), &built, frontend).map_err(|it| it.0)?;
+            if !is_declared {
+                workload::try_out(&base, &prepared, runtime, &interrupts)?;
+            }
+            Ok((base, prepared))
+        });
+        match supported {
+            Ok((base, prepared)) => return Ok((base, prepared, interrupts)),
+            Err(why) => reasons.push(format!("\n{name}: {why}")),
+        }
+    }
+    Err(usage(format!(
+        "{} can run no workload that shows this anomaly:{}",
+        system.name,
+        reasons.concat()
+    )))
+}
+
+fn resolve(flags: &PartialSettings, mode: Option<Mode>) -> Result<Settings, UsageError> {
+    // Clear `budget`, which limits the search and not a run. Lower `min_ok`, because a window
+    // may hold few operations.
+    let scenario = update!(PartialSettings {
+        mode,
+        budget: None,
+        min_ok: flags.min_ok.or(Some(1)),
+        ..flags.clone()
+    });
+    let mut base = run::resolve(scenario).map_err(usage)?;
+    base.time_limit = flags.time_limit.unwrap_or(Span(base.time_limit.0.min(TIME_LIMIT_MAX)));
+    base.clients = flags.clients.unwrap_or(base.clients.max(base.nodes));
+    Ok(base)
+}
+
+/// The default mode is lockstep, if the system supports it.
+fn in_best_mode(
+    flags: &PartialSettings,
+    built: &Prepared,
     frontend: &dyn Frontend,
 ) -> Result<(Settings, Prepared), UsageError> {
-    let resolve = |mode| {
-        // Clear `budget`, which limits the search and not a run. Lower `min_ok`, because a window
-        // may hold few operations.
-        let scenario = update!(PartialSettings {
-            mode,
-            budget: None,
-            min_ok: flags.min_ok.or(Some(1)),
-            ..flags.clone()
-        });
-        let mut base = run::resolve(scenario).map_err(usage)?;
-        base.time_limit = flags.time_limit.unwrap_or(Span(base.time_limit.0.min(TIME_LIMIT_MAX)));
-        base.clients = flags.clients.unwrap_or(base.clients.max(base.nodes));
-        Ok::<_, UsageError>(base)
-    };
-    // Whether the requested faults are supported depends on the mode.
-    let base = resolve(flags.mode)?;
-    let built = frontend.prepare(update!(Settings { faults: Vec::new(), ..base.clone() }))?;
-    let with = |base: Settings| {
+    let with = |mode| {
+        let base = resolve(flags, mode)?;
         let prepared = built.for_scenario(base.clone())?;
         require_privileges(&prepared).map(|()| (base, prepared))
     };
-    if flags.mode.is_none() && built.offers_lockstep() {
-        match resolve(Some(Mode::Lockstep)).and_then(with) {
-            Ok(in_lockstep) => return Ok(in_lockstep),
-            Err(why) => frontend.note(&format!("not using lockstep: {why}")),
-        }
+
+    if flags.mode.is_some() || !built.offers_lockstep() {
+        return with(flags.mode);
     }
-    with(base)
+    with(Some(Mode::Lockstep))
+        .or_else(|why| with(None).inspect(|_| frontend.note(&format!("not using lockstep: {why}"))))
 }

@@ -7,34 +7,14 @@ use std::collections::HashMap;
 
 use checker::history::EventKind;
 use checker::value::Value;
+use checker::{message_stream, revisioned};
+use results::script::ScriptedOp;
 use serde_json::{Value as Json, json};
 use workloads::Keys;
 
-use super::recording::{Operation, Recording};
-
-/// The workload for a model. A set or counter history without keys is assumed to be only eventually
-/// consistent, unless the user named the model.
-pub fn workload<'a>(model: &'a str, is_named: bool, recording: &Recording) -> &'a str {
-    let invocations = || recording.operations.iter().map(|op| &op.invocation);
-    let has = |f: &str| invocations().any(|it| *it.f == *f);
-    let is_linearizable = is_named || recording.has_keys();
-    let decrements = || invocations().any(|it| it.value.as_int().is_some_and(|delta| delta < 0));
-    match model {
-        "cas-register" if has("cas") => "register",
-        "cas-register" => "read-write",
-        "multi-register" | "long-fork" | "causal-reverse" => "rw-register",
-        "kv-append" => "log",
-        "mutex" => "lock",
-        "unordered-queue" | "total-queue" => "queue",
-        "ledger" => "bank",
-        "set" | "counter" if is_linearizable => model,
-        "set" | "set-full" | "g-set" if has("broadcast") => "broadcast",
-        "set" | "set-full" => "g-set",
-        "counter" | "pn-counter" if decrements() => "pn-counter",
-        "counter" | "pn-counter" => "g-counter",
-        _ => model,
-    }
-}
+use super::recording::Operation;
+use super::requests::Requests;
+use crate::judge::WRITE_VERIFY;
 
 fn steps(value: &Value) -> impl Iterator<Item = &[Value]> {
     value.as_list().into_iter().flatten().filter_map(Value::as_list)
@@ -55,17 +35,54 @@ pub struct Translator<'a> {
     /// The latest value written to each register.
     latest: HashMap<Option<Value>, u64>,
     written: u64,
+    requests: Requests,
 }
 
 impl<'a> Translator<'a> {
     pub fn new(workload: &'a str, style: Keys) -> Self {
-        Translator { workload, style, keys: HashMap::new(), latest: HashMap::new(), written: 0 }
+        Translator {
+            workload,
+            style,
+            keys: HashMap::new(),
+            latest: HashMap::new(),
+            written: 0,
+            requests: Requests::default(),
+        }
     }
 
-    /// The function, key and argument, if the workload can script the operation.
-    pub fn translate(&mut self, op: &Operation) -> Option<(&'static str, Option<Json>, Json)> {
+    /// The operation without its client, time and node, if the workload can script it.
+    pub fn translate(&mut self, op: &Operation) -> Option<ScriptedOp> {
+        let (f, key, value) = match self.workload {
+            _ if op.is_final() => return None,
+            revisioned::NAME => return self.requests.revisioned(op),
+            message_stream::NAME => return self.requests.stream(op),
+            _ => self.call(op)?,
+        };
+        Some(update!(ScriptedOp { f: f.into(), key, value, ..ScriptedOp::default() }))
+    }
+
+    /// The function, key and argument.
+    fn call(&mut self, op: &Operation) -> Option<(&'static str, Option<Json>, Json)> {
         let call = &op.invocation;
-        let (f, value) = match (self.workload, &*call.f.to_lowercase()) {
+        let f = call.f.to_lowercase();
+        let writes =
+            ["write", "put", "set", "w", "cas", "add", "append", "broadcast", "enqueue", "send"]
+                .contains(&&*f);
+
+        let (f, value) = match (self.workload, &*f) {
+            // Each write gets its own key, except those of the workload's contended one.
+            (WRITE_VERIFY, _) if writes => {
+                let value = self.fresh();
+                let is_contended = call.key.as_ref().and_then(Value::as_text) == Some("w0");
+                return Some((
+                    "write",
+                    Some(self.name("w", if is_contended { 0 } else { value })),
+                    value.into(),
+                ));
+            }
+            (WRITE_VERIFY, _) if op.is_read() => {
+                return Some(("read", Some(self.name("w", self.written)), Json::Null));
+            }
             ("list-append" | "rw-register", _) => {
                 let steps: Option<Vec<_>> =
                     steps(&call.value).map(|it| self.step(op, it)).collect();
@@ -73,9 +90,6 @@ impl<'a> Translator<'a> {
             }
             ("register" | "read-write" | "set" | "log" | "counter", "read" | "get" | "r") => {
                 ("read", Json::Null)
-            }
-            ("register" | "read-write", "write" | "put" | "set" | "w") => {
-                ("write", self.write(op).into())
             }
             ("register", "cas") => {
                 // Choose the expected value so that the cas has its recorded outcome if the
@@ -85,8 +99,9 @@ impl<'a> Translator<'a> {
                 let expected = latest.copied().unwrap_or(0);
                 ("cas", json!([expected, self.write(op)]))
             }
-            ("set", "add") => ("add", self.fresh().into()),
-            ("log", "append") => ("append", self.fresh().into()),
+            ("register" | "read-write", _) if writes => ("write", self.write(op).into()),
+            ("set", _) if writes => ("add", self.fresh().into()),
+            ("log", _) if writes => ("append", self.fresh().into()),
             ("counter", "add") => ("add", u32::try_from(call.value.as_int()?).ok()?.into()),
             ("queue", "enqueue") => ("enqueue", self.fresh().into()),
             ("queue", "dequeue") => ("dequeue", Json::Null),
@@ -100,7 +115,7 @@ impl<'a> Translator<'a> {
         match (self.workload, step[0].as_name()?) {
             (_, "r" | "read") => Some(json!(["r", key, null])),
             ("list-append", "append") => Some(json!(["append", key, self.fresh()])),
-            ("rw-register", "w" | "write") => Some(json!(["w", key, self.fresh()])),
+            ("rw-register", "w" | "write" | "append") => Some(json!(["w", key, self.fresh()])),
             _ => None,
         }
     }
@@ -109,9 +124,13 @@ impl<'a> Translator<'a> {
         let next = self.keys.len();
         let number =
             *self.keys.entry((op.invocation.key.clone(), of_step.cloned())).or_insert(next);
+        self.name("k", number as u64)
+    }
+
+    fn name(&self, prefix: &str, number: u64) -> Json {
         match self.style {
             Keys::Integers => number.into(),
-            Keys::Text => format!("k{number}").into(),
+            Keys::Text => format!("{prefix}{number}").into(),
         }
     }
 

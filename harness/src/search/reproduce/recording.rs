@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
 use checker::history::{Event, EventKind};
+use checker::value::Value;
 use results::history::{HistoryReader, HistorySource, edn_to_json, for_each_record};
 use results::scenario;
 use serde_json::Value as Json;
@@ -27,12 +28,38 @@ pub type Seconds = f64;
 pub struct Operation {
     pub invocation: Event,
     pub outcome: EventKind,
+    /// Kept only if it is a map, is cited, or belongs to the last reads of a key.
+    pub result: Option<Value>,
     pub start: Seconds,
     pub end: Seconds,
     pub client: u32,
     pub node: Option<String>,
+    /// The node that replied, if the history says so.
+    pub served_by: Option<String>,
     /// Whether the counterexample contains it.
     pub is_cited: bool,
+}
+
+impl Operation {
+    pub fn is_read(&self) -> bool {
+        is_read(&self.invocation)
+    }
+
+    /// Whether it belongs to a final phase, which each run performs itself.
+    pub fn is_final(&self) -> bool {
+        let Event { f, value, .. } = &self.invocation;
+        match &**f {
+            "read" => value.as_text().is_some_and(|node| !node.is_empty()),
+            "scan" | "fetch" | "watch" => {
+                ["until", "drain", "settle"].iter().any(|it| value.field(it).is_some())
+            }
+            f => f == "fence",
+        }
+    }
+}
+
+fn is_read(event: &Event) -> bool {
+    ["read", "get", "r", "range"].iter().any(|it| it.eq_ignore_ascii_case(&event.f))
 }
 
 pub struct NemesisEvent {
@@ -55,6 +82,8 @@ pub struct Recording {
     pub is_timed: bool,
     /// Operations and nemesis events beyond the limits.
     pub omitted: usize,
+    /// The time after which nothing can have caused the anomaly.
+    pub horizon: Option<Seconds>,
 }
 
 /// An event's position among the client events, and its timestamp.
@@ -64,10 +93,10 @@ impl Recording {
     /// Reads a history whose counterexample is on the lines `cited`.
     pub fn read(source: &HistorySource, cited: &BTreeSet<u64>) -> Result<Self, results::Error> {
         let never: Arc<dyn Fn() -> bool + Send + Sync> = Arc::new(|| false);
-        let mut recording = Recording::default();
+        let (mut recording, source) = (Recording::default(), &source.with_late_replies()?);
         let mut reader = HistoryReader::open_source(source, &never)?;
         let mut pending: BTreeMap<i64, (Event, Stamp)> = BTreeMap::new();
-        let mut calls = VecDeque::new();
+        let (mut calls, mut results) = (VecDeque::new(), Results::default());
         let (mut first, mut last, mut unseen) = (None, (0, None), cited.clone());
         while let Some(event) = reader.next().transpose()? {
             last = (last.0 + 1, reader.time_ns().max(last.1));
@@ -78,9 +107,17 @@ impl Recording {
                 pending.insert(event.process, (event, last));
             } else if let Some((invocation, start)) = pending.remove(&event.process) {
                 let is_cited = cited.contains(&event.line);
-                calls.push_back((invocation, start, last, event.kind, is_cited));
+                let outcome = event.kind;
+                results.add(
+                    start.0,
+                    &invocation,
+                    event,
+                    is_cited || cited.contains(&invocation.line),
+                );
+                calls.push_back((invocation, start, last, outcome, is_cited));
                 if calls.len() > OPERATIONS_MAX {
-                    calls.remove(if is_past { OPERATIONS_MAX } else { 0 });
+                    let removed = calls.remove(if is_past { OPERATIONS_MAX } else { 0 });
+                    removed.and_then(|call| results.kept.remove(&call.1.0));
                     recording.omitted += 1;
                 }
             }
@@ -101,10 +138,13 @@ impl Recording {
                 outcome,
                 start: seconds(start),
                 end: seconds(end),
+                result: results.kept.remove(&start.0),
                 client: 0,
                 node: None,
+                served_by: None,
             });
         }
+
         let log = source.jepsen_log(LOG_BYTES_MAX).unwrap_or_default();
         let log = String::from_utf8_lossy(&log);
         let nodes = test_option(&log, "nodes").and_then(|it| serde_json::from_value(it).ok());
@@ -112,33 +152,54 @@ impl Recording {
         let concurrency = test_option(&log, "concurrency").and_then(|it| it.as_i64());
         assign_clients(&mut recording.operations, concurrency);
 
+        recording.read_records(source, &never, seconds)?;
+        if let Some(last) = recording.operations.iter().rfind(|it| it.is_final()).map(|it| it.start)
+        {
+            recording.end_at(last);
+        }
+        Ok(recording)
+    }
+
+    /// Adds the fields that no checker reads: nodes and nemesis events.
+    fn read_records(
+        &mut self,
+        source: &HistorySource,
+        never: &results::ShouldStop,
+        seconds: impl Fn(Stamp) -> Seconds,
+    ) -> Result<(), results::Error> {
         let place =
             |(at, op): (usize, &Operation)| ((op.invocation.line, op.invocation.process), at);
-        let places: HashMap<_, _> = recording.operations.iter().enumerate().map(place).collect();
-        let mut now: Stamp = (0, None);
-        for_each_record(source, &never, &mut |line, record| {
+        let places: HashMap<_, _> = self.operations.iter().enumerate().map(place).collect();
+        let (mut now, mut pending): (Stamp, _) = ((0, None), HashMap::new());
+
+        for_each_record(source, never, &mut |line, record| {
             let text = |names: [&str; 2]| names.into_iter().find_map(|name| record[name].as_str());
             now.1 = record["time"].as_u64().or(record["call"].as_u64()).or(now.1);
             if !text(["process", "client"]).is_some_and(|it| it.to_lowercase().contains("nemesis"))
             {
                 now.0 += 1;
-                let at = record["process"].as_i64().and_then(|it| places.get(&(line, it)));
-                if let (Some(at), Some(node)) = (at, record["node"].as_str()) {
-                    recording.operations[*at].node = Some(node.to_owned());
-                    recording.nodes.insert(node.to_owned());
+                let Some((process, node)) = record["process"].as_i64().zip(record["node"].as_str())
+                else {
+                    return;
+                };
+                self.nodes.insert(node.to_owned());
+                if let Some(&at) = places.get(&(line, process)) {
+                    self.operations[at].node = Some(node.to_owned());
+                    pending.insert(process, at);
+                } else if let Some(at) = pending.remove(&process) {
+                    self.operations[at].served_by = Some(node.to_owned());
                 }
-            } else if recording.nemesis.len() < NEMESIS_EVENTS_MAX {
+            } else if self.nemesis.len() < NEMESIS_EVENTS_MAX {
                 let f = text(["f", "op"]).unwrap_or_default().trim_start_matches(':').to_owned();
                 let value = record["value"].clone();
                 let has_failed = record["type"] == "fail"
                     || !record["error"].is_null()
                     || !record["exception"].is_null();
-                recording.nemesis.push(NemesisEvent { at: seconds(now), f, value, has_failed });
+                self.nemesis.push(NemesisEvent { at: seconds(now), f, value, has_failed });
             } else {
-                recording.omitted += 1;
+                self.omitted += 1;
             }
-        })?;
-        Ok(recording)
+        })
     }
 
     /// The first invocation and the last completion of the counterexample, or else of the history.
@@ -146,11 +207,54 @@ impl Recording {
         let has_cited = self.operations.iter().any(|op| op.is_cited);
         let cited = self.operations.iter().filter(|op| op.is_cited || !has_cited);
         let end = |op: &Operation| if op.outcome == EventKind::Info { op.start } else { op.end };
-        (cited.clone().next().map_or(0.0, |op| op.start), cited.map(end).fold(0.0, f64::max))
+        let (first, last) =
+            (cited.clone().next().map_or(0.0, |op| op.start), cited.map(end).fold(0.0, f64::max));
+        self.horizon.map_or((first, last), |horizon| (first.min(horizon), last.min(horizon)))
+    }
+
+    /// Sets the horizon to the last write or nemesis event before a time.
+    pub fn end_at(&mut self, time: Seconds) {
+        let writes =
+            self.operations.iter().filter(|it| !it.is_read() && !it.is_final()).map(|it| it.start);
+        self.horizon = writes
+            .chain(self.nemesis.iter().map(|it| it.at))
+            .filter(|it| *it <= time)
+            .reduce(f64::max);
     }
 
     pub fn has_keys(&self) -> bool {
         self.operations.iter().any(|op| op.invocation.key.is_some())
+    }
+}
+
+/// The results that are worth their memory. All reads of a set would take quadratic space.
+#[derive(Default)]
+struct Results {
+    /// By the position of the invocation.
+    kept: HashMap<u64, Value>,
+    /// For each key, its latest reads without a write between them, and the count of writes before them.
+    reads: HashMap<Option<Value>, (u64, Vec<u64>)>,
+    writes: u64,
+}
+
+impl Results {
+    fn add(&mut self, position: u64, invocation: &Event, completion: Event, is_cited: bool) {
+        let is_read = is_read(invocation);
+        self.writes += u64::from(!is_read);
+        if completion.kind != EventKind::Ok
+            || !is_read && !matches!(completion.value, Value::Other(_))
+        {
+            return;
+        }
+
+        if is_read && !is_cited {
+            let (writes, reads) = self.reads.entry(invocation.key.clone()).or_default();
+            if std::mem::replace(writes, self.writes) != self.writes {
+                reads.drain(..).for_each(|it| drop(self.kept.remove(&it)));
+            }
+            reads.push(position);
+        }
+        self.kept.insert(position, completion.value);
     }
 }
 

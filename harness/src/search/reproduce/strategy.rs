@@ -4,13 +4,12 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use results::evidence::Evidence;
 use results::history::HistorySource;
-use results::{CheckVerdict, Overall, RunDir, RunVerdict, Settings};
+use results::{Overall, RunDir, RunVerdict, Settings};
 use tokio::runtime::Handle;
 
 use super::candidates::Tactic;
-use super::{Anomaly, Reproduction};
+use super::{Anomaly, Reproduction, subject};
 use crate::judge::{self, HistoryRules};
 use crate::run::{Finished, Prepared, RunResult, UsageError};
 use crate::search::executor::{Strategy, execute, processors};
@@ -22,11 +21,20 @@ use crate::search::launcher::Unwatched;
 const FAILURES_MAX: u32 = 8;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
 
+/// The bounds of a search.
+#[derive(Clone, Copy)]
+pub struct Limits {
+    pub budget: Duration,
+    pub runs: Option<u32>,
+    pub jobs: Option<u32>,
+}
+
 /// A run with a violation.
 pub struct Hit {
     pub run: RunDir,
     pub verdict: Box<RunVerdict>,
     pub tactic: Tactic,
+    pub found: Vec<Anomaly>,
     pub is_same_kind: bool,
 }
 
@@ -93,10 +101,11 @@ impl Strategy for Search<'_> {
             RunResult::Judged(verdict) if verdict.verdict == Overall::Violation => {
                 self.outcome.runs += 1;
                 self.failures_in_a_row = 0;
-                let is_same_kind = self.reproduction.is_shown_by(&run, &verdict);
+                let found = self.reproduction.anomalies(&run, &verdict);
+                let is_same_kind = self.reproduction.is_among(&found);
                 self.is_done = is_same_kind;
                 if is_same_kind || self.outcome.hit.is_none() {
-                    self.outcome.hit = Some(Hit { run, verdict, tactic, is_same_kind });
+                    self.outcome.hit = Some(Hit { run, verdict, tactic, found, is_same_kind });
                     return;
                 }
             }
@@ -111,7 +120,11 @@ impl Strategy for Search<'_> {
                 self.outcome.has_harness_failure = true;
                 self.fail(verdict.harness_failures[0].reason.clone());
             }
-            RunResult::NeverServed(why) | RunResult::Unsupported(why) => self.fail(why),
+            RunResult::NeverServed(why) => self.fail(why),
+            RunResult::Unsupported(why) => {
+                self.fail(why);
+                self.is_done |= self.outcome.runs == 0;
+            }
         }
         let _ = fs::remove_dir_all(run.path());
     }
@@ -129,11 +142,11 @@ impl Strategy for Search<'_> {
 }
 
 impl Reproduction {
-    /// Searches for at most `budget` and `runs_max` runs. Only the resulting run is kept, in `out`.
+    /// Searches within the limits. Only the resulting run is kept, in `out`.
     pub fn search(
         &self,
         first_seed: u64,
-        (budget, runs_max): (Duration, Option<u32>),
+        Limits { budget, runs, jobs }: Limits,
         out: &Path,
         runtime: &Handle,
         frontend: &'static dyn Frontend,
@@ -141,23 +154,23 @@ impl Reproduction {
         let failed = |error| usage(format!("cannot write to {}: {error}", results::shown(out)));
         let scratch = out.join(format!(".replay-{}", std::process::id()));
         fs::create_dir_all(&scratch).map_err(failed)?;
-        let interrupts = Interrupts::listen(runtime, frontend);
+        let interrupts = &self.interrupts;
         let began = Instant::now();
         let mut search = Search {
             reproduction: self,
             spent: self.candidates.tactics().into_iter().map(|it| (it, Duration::ZERO)).collect(),
-            seeds: (first_seed..=u64::MAX).take(runs_max.unwrap_or(u32::MAX) as usize),
+            seeds: (first_seed..=u64::MAX).take(runs.unwrap_or(u32::MAX) as usize),
             failures_in_a_row: 0,
             is_done: false,
             began,
             budget,
-            interrupts: &interrupts,
+            interrupts,
             frontend,
             shown: began,
             outcome: Outcome::default(),
         };
         let workers = if self.prepared.backend().is_deterministic() { processors() } else { 1 };
-        execute(&mut search, workers, |(tactic, scenario)| {
+        execute(&mut search, jobs.map_or(workers, |it| it as usize), |(tactic, scenario)| {
             let seed = scenario.seed.unwrap_or_default();
             let run = |it: Prepared| {
                 runtime.block_on(it.run(seed, &scratch, interrupts.receiver(seed), &mut Unwatched))
@@ -192,23 +205,30 @@ impl Reproduction {
         Ok(prepared)
     }
 
-    /// Whether a failing run has the history's kind of anomaly. The workload's model may differ
-    /// from the history's, such as `lock` for `mutex`. The run is then checked with the history's
-    /// model.
-    fn is_shown_by(&self, run: &RunDir, verdict: &RunVerdict) -> bool {
-        let matches = |verdict: &RunVerdict| {
-            Anomaly::all(verdict).iter().any(|it| self.wanted.iter().any(|w| w.is_same_kind(it)))
-        };
+    fn is_among(&self, found: &[Anomaly]) -> bool {
+        found.iter().any(|it| self.wanted.iter().any(|wanted| wanted.is_same_kind(it)))
+    }
+
+    /// The anomalies of a failing run. The workload's model may differ from the history's, such as
+    /// `lock` for `mutex`. The run is then also checked with the history's model.
+    fn anomalies(&self, run: &RunDir, verdict: &RunVerdict) -> Vec<Anomaly> {
+        let history = HistorySource::path(&run.history());
+        let found = subject::of_run(&history, verdict);
         let is_checked = |wanted: &Anomaly| verdict.checks.iter().any(|it| it.name == wanted.check);
         // Use the history's model only if a violation cites operations. Otherwise, for example
         // after a crash, that model may reject behaviour that the system never promised to avoid.
-        let mut violated = verdict.checks.iter().filter(|it| it.verdict == CheckVerdict::Violation);
-        let cites_operations = violated.any(|it| !Evidence::of(it).lines.is_empty());
-        if matches(verdict) || !cites_operations || self.wanted.iter().all(is_checked) {
-            return matches(verdict);
+        if self.is_among(&found)
+            || subject::cited(verdict).is_empty()
+            || self.wanted.iter().all(|it| is_checked(it) || it.is_loss())
+        {
+            return found;
         }
+
         let rules = HistoryRules { init: None, ..self.rules.clone() };
-        judge::history_file(&HistorySource::path(&run.history()), &rules, judge::Options::default())
-            .is_ok_and(|verdict| matches(&verdict))
+        let again = judge::history_file(&history, &rules, judge::Options::default()).ok();
+        again
+            .map(|it| subject::of_run(&history, &it))
+            .filter(|it| self.is_among(it))
+            .unwrap_or(found)
     }
 }

@@ -126,7 +126,10 @@ fn clients_and_nodes_are_numbered_as_in_the_log() {
     let recorded = || {
         let recording = Recording::read(&HistorySource::path(&history), &BTreeSet::new()).unwrap();
         let clients: Vec<u32> = recording.operations.iter().map(|op| op.client).collect();
-        (clients, super::nodes(&recording, &[]).0.get("db-c").copied())
+        (
+            clients,
+            super::nodes(&HistorySource::path("".as_ref()), &recording, &[]).0.get("db-c").copied(),
+        )
     };
     // No process crashed, so none replaced another.
     assert_eq!(recorded(), (vec![0, 1, 4], None));
@@ -170,6 +173,8 @@ fn scenarios_are_valid_bounded_and_write_no_value_twice() {
         let candidates = Candidates {
             base: Settings::of_mode(results::scenario::Mode::Lockstep),
             scriptable: 300,
+            may_verify: false,
+            quiescence: Default::default(),
             faults: translate(&recording).faults,
             outages: outages(&recording.operations, &[]),
             guesses: GUESSES.into(),
@@ -192,5 +197,125 @@ fn scenarios_are_valid_bounded_and_write_no_value_twice() {
                 assert!(written.insert(op.value.get(1).unwrap_or(&op.value).as_u64().unwrap()));
             }
         }
+    }
+}
+
+/// The anomaly of sequential operations, each `SECONDS F VALUE`. Node `a` is down from 1 s to 2 s.
+fn anomaly(operations: &str) -> super::Anomaly {
+    let mut lines = Vec::new();
+    for text in operations.split("; ").chain([r#"1 kill {"a" ""}"#, r#"2 start {"a" ""}"#]) {
+        let [at, f, value] = Vec::from_iter(text.splitn(3, ' '))[..] else { panic!("{text}") };
+        let (time, is_fault) = ((at.parse::<f64>().unwrap() * 1e9) as u64, value.starts_with('{'));
+        for (time, kind, value) in
+            [(time, "invoke", if f == "read" { "nil" } else { value }), (time + 9, "ok", value)]
+        {
+            let who = if is_fault {
+                ":nemesis :type :info".to_owned()
+            } else {
+                format!("0 :key 1 :type :{kind}")
+            };
+            lines.push((time, format!("{{:time {time} :process {who} :f :{f} :value {value}}}\n")));
+        }
+    }
+    lines.sort();
+
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), String::from_iter(lines.into_iter().map(|it| it.1))).unwrap();
+    let mut rules =
+        crate::judge::HistoryRules { model: None, init: None, min_ok: None, level: None };
+    super::subject::open(&HistorySource::path(file.path()), &mut rules, Default::default())
+        .unwrap()
+        .0
+        .remove(0)
+}
+
+#[test]
+fn a_lost_write_is_the_same_in_every_data_type_and_is_no_lag() {
+    let lost = [
+        "0 write 1; 9 read nil",
+        "0 write 1; 0.5 write 2; 9 read 1",
+        "0 add 1; 9 read []",
+        "0 add 1; 0.2 add 2; 1.5 read [2]",
+    ]
+    .map(anomaly);
+    let lagging = [
+        "0 write 1; 3 read nil; 9 read 1",
+        "0 write 1; 1.5 read nil",
+        "0 write 1; 3 read 1; 9 read nil",
+        "3 write 1; 3.1 read nil",
+        "0 add 1; 3 read []; 9 read [1]",
+    ]
+    .map(anomaly);
+
+    for (group, others, name) in
+        [(&lost[..], &lagging[..], "lost-write"), (&lagging, &lost, "stale-read")]
+    {
+        for one in group {
+            assert!(one.names.contains(name), "{group:?}");
+            assert!(
+                group.iter().all(|it| one.is_same_kind(it))
+                    && !others.iter().any(|it| one.is_same_kind(it))
+            );
+        }
+    }
+}
+
+#[test]
+fn leases_are_renumbered_and_only_writes_have_a_position() {
+    let put = |lease: i64| json!({ "success": [{ "f": "put", "key": "k", "value": "v", "lease": lease }] });
+    let steps = [
+        (
+            "lease-grant",
+            json!({}),
+            json!({ "lease": 7_587_878_000_000_000_001_i64, "revision": 4 }),
+        ),
+        ("txn", put(7_587_878_000_000_000_001), json!({ "succeeded": true, "revision": 5 })),
+        ("txn", put(99), json!({ "succeeded": false, "revision": 5 })),
+        ("lease-revoke", json!({ "lease": 99 }), json!({ "revision": 5 })),
+        (
+            "watch",
+            json!({ "key": "k", "revision": 5, "untimed": true }),
+            json!({ "responses": [{ "progress": 5 }] }),
+        ),
+    ];
+    let event = |kind, f, value| {
+        format!("{}\n", json!({ "process": 0, "type": kind, "f": f, "value": value }))
+    };
+    let recording = read(
+        &steps
+            .map(|(f, request, result)| event("invoke", f, request) + &event("ok", f, result))
+            .concat(),
+        &[],
+    );
+
+    let mut translator = super::operations::Translator::new("revisioned-kv", Keys::Text);
+    let script =
+        Vec::from_iter(recording.operations.iter().filter_map(|it| translator.translate(it)));
+    assert_eq!(Vec::from_iter(script.iter().map(|it| it.position)), [None, Some(5), None, None]);
+    assert_eq!([&script[0].value, &script[1].value], [&json!({ "lease": 1 }), &put(1)]);
+    assert!(!script[2].value.to_string().contains("lease"));
+    assert_eq!(
+        script[3].value,
+        json!({ "key": "k", "revision": 5, "stream": 102, "prev_kv": true, "progress": true })
+    );
+}
+
+#[test]
+fn each_layout_of_a_jepsen_log_has_its_times() {
+    for layout in [
+        "2025-02-03 04:05:0S,250{GMT}\tINFO\t[jepsen worker 0] jepsen.util: OP",
+        "INFO [2025-02-03 04:05:0S,250] jepsen worker 0 - jepsen.util OP",
+        r#"{"@timestamp":"2025-02-03T04:05:0S.250-05:00","message":"OP","logger_name":"jepsen.util"}"#,
+    ] {
+        let events = [
+            ("1", "0 :invoke :read nil"),
+            ("4", ":nemesis :info :kill nil"),
+            ("8", "0 :ok :read 1"),
+        ];
+        let recording = read(
+            &events.map(|(at, op)| layout.replace('S', at).replace("OP", op) + "\n").concat(),
+            &[],
+        );
+        assert_eq!((recording.nemesis[0].at, recording.operations[0].end), (3.0, 7.0), "{layout}");
     }
 }

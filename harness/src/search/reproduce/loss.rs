@@ -1,0 +1,92 @@
+//! Tells a lost write from a stale read. Both violate linearizability in the same way, but a lost
+//! write never returns.
+
+use std::collections::{BTreeMap, HashSet};
+
+use checker::history::EventKind;
+use checker::value::Value;
+
+use super::recording::{Operation, Recording, Seconds};
+
+/// Without faults, replicas are assumed to lag less than this.
+const LAG_MAX: Seconds = 1.0;
+
+/// The writes, and the reads with known results, of one register, set or log.
+#[derive(Default)]
+struct Object<'a> {
+    writes: Vec<&'a Operation>,
+    reads: Vec<(&'a Operation, &'a Value)>,
+}
+
+fn objects(recording: &Recording) -> impl Iterator<Item = Object<'_>> {
+    let mut objects: BTreeMap<_, Object<'_>> = BTreeMap::new();
+    for op in recording.operations.iter().filter(|it| it.outcome != EventKind::Fail) {
+        let object = objects.entry(&op.invocation.key).or_default();
+        match op.is_read() {
+            true => object.reads.extend(op.result.as_ref().map(|it| (op, it))),
+            false => object.writes.push(op),
+        }
+    }
+    objects.into_values()
+}
+
+fn written(write: &Operation) -> &Value {
+    let value = &write.invocation.value;
+    value.as_list().filter(|_| &*write.invocation.f == "cas").and_then(<[_]>::last).unwrap_or(value)
+}
+
+impl<'a> Object<'a> {
+    /// The first write that was acknowledged before a read, and that its result lacks. The flag says
+    /// that the result has a later element, which no lagging replica of a log would have.
+    fn missed(&self, (read, result): (&Operation, &Value)) -> Option<(&'a Operation, bool)> {
+        let writes = || self.writes.iter().copied();
+        let mut earlier = writes().filter(|it| it.outcome == EventKind::Ok && it.end < read.start);
+        let are_all = |names: &[&str]| {
+            writes().all(|it| names.iter().any(|f| f.eq_ignore_ascii_case(&it.invocation.f)))
+        };
+        let is_empty = *result == Value::Null || result.may_be_nothing();
+
+        if are_all(&["add", "append"]) {
+            let shown: HashSet<_> = result.items().or(is_empty.then_some(&[]))?.iter().collect();
+            let missed = earlier.find(|it| !shown.contains(written(it)))?;
+            return Some((
+                missed,
+                writes().any(|it| it.start > missed.end && shown.contains(written(it))),
+            ));
+        }
+
+        // An indeterminate write may take effect at any time.
+        let end = |it: &Operation| if it.outcome == EventKind::Ok { it.end } else { f64::MAX };
+        let sources = writes().filter(|it| written(it) == result && it.start <= read.end);
+        let since = sources.map(end).reduce(f64::max).or(is_empty.then_some(f64::MIN))?;
+        earlier
+            .find(|it| it.start > since)
+            .filter(|_| are_all(&["write", "put", "set", "w", "cas"]))
+            .map(|it| (it, false))
+    }
+}
+
+/// Whether a cited read lacks an acknowledged write.
+pub fn has_stale_read(recording: &Recording) -> bool {
+    objects(recording)
+        .any(|it| it.reads.iter().any(|read| read.0.is_cited && it.missed(*read).is_some()))
+}
+
+/// The first lost write, and the last read of its key. `healed` is the end of the last fault, if
+/// later reads can be taken for converged.
+pub fn lost_write(recording: &Recording, healed: Option<Seconds>) -> Option<[&Operation; 2]> {
+    let last_write = recording.operations.iter().rfind(|it| !it.is_read())?.start;
+    let lost = objects(recording).filter_map(|object| {
+        let &(last, result) = object.reads.last()?;
+        let (write, has_hole) = object.missed((last, result))?;
+        let finals =
+            || object.reads.iter().filter(|it| it.0.start > last_write.max(healed.unwrap_or(0.0)));
+        let is_gone = finals().all(|it| it.1 == result || object.missed(*it).is_some());
+
+        let is_forgotten =
+            finals().any(|it| it.0.served_by.is_some() && it.0.served_by == write.served_by);
+        let is_settled = healed.is_some() && finals().any(|it| it.0.start > write.end + LAG_MAX);
+        (is_gone && (has_hole || is_forgotten || is_settled)).then_some([write, last])
+    });
+    lost.min_by(|a, b| a[0].start.total_cmp(&b[0].start))
+}
