@@ -221,8 +221,10 @@ fn print_translation(reproduction: &Reproduction, budget: Duration) {
     let count = |count: usize, noun| plural(count as u64, noun);
     let mut page = output::results_page();
     page.item(0, (BOLD, "history"), TEXT_AT, &format!("violates {}", listed(wanted)));
-    let mut parts =
-        vec![count(candidates.scriptable, "operation"), count(candidates.faults.len(), "fault")];
+    let mut parts = vec![
+        count(candidates.scriptable, "operation"),
+        count(candidates.faults.len(), "recorded fault"),
+    ];
     if candidates.scriptable == 0 {
         parts[0] = "operations are generated".into();
     }
@@ -266,6 +268,9 @@ fn print_outcome(reproduction: &Reproduction, outcome: &Outcome, verbose: bool) 
             some => format!("not reproduced in {runs} ({some} inconclusive)"),
         };
         page.item(0, (YELLOW, "result"), TEXT_AT, &text);
+        if let [ok, all @ (1..)] = outcome.operations {
+            page.item(0, (BOLD, "tested"), TEXT_AT, &format!("{ok} of {all} operations succeeded"));
+        }
         return output::print(page);
     };
     page.line(String::new());
@@ -275,10 +280,9 @@ fn print_outcome(reproduction: &Reproduction, outcome: &Outcome, verbose: bool) 
         true => {
             let mut same = reproduction.wanted.clone();
             same.retain(|wanted| hit.found.iter().any(|it| wanted.is_same_kind(it)));
-            format!(
-                "reproduced in {runs}: the same kind of anomaly, a violation of {}",
-                listed(&same)
-            )
+            let is_named = same.iter().any(|it| !it.names.is_empty());
+            let what = if is_named { "kind of anomaly" } else { "check, which names no anomaly" };
+            format!("reproduced in {runs}: the same {what}, a violation of {}", listed(&same))
         }
         false => format!(
             "another kind of anomaly: {}; the violation of {} did not recur in {runs}",

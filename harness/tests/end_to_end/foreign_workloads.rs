@@ -48,6 +48,8 @@ fn the_operations_select_the_model_unless_several_disagree() {
     let table = r#"
         0 echo "a" -> ok {:type "echo_ok", :echo "a"} | | valid | model echo
         0 echo "a" -> ok {:type "echo_ok", :echo "b"} | | violation |
+        0 write [1 "a"] -> ok; 0 write [1 "b"] -> ok; 0 read [1 "a"] -> ok | | violation |
+        0 write [1 1] -> ok; 1 read [5000000 nil] -> ok | | valid |
         0 generate nil -> ok 1; 1 generate nil -> ok 1 | | violation | twice
         0 broadcast 1 -> ok; 1 read nil -> ok []; wait; 1 read nil -> ok [1] | | valid | g-set
         0 broadcast 1 -> ok; 0 broadcast 2 -> ok; wait; 1 read nil -> ok nil | | violation | such as 1, 2

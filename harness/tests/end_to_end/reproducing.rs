@@ -2,7 +2,8 @@
 
 use results::exit_code::{UNKNOWN, USAGE, VALID, VIOLATION};
 
-use crate::scene::{Scene, has_python};
+use crate::scene::Scene;
+use crate::stdio::has_python;
 
 /// Jepsen's `history.txt` of a test in which the isolated node `a` serves a stale read.
 fn stale_read() -> String {
@@ -99,7 +100,8 @@ fn the_history_of_each_workload_is_checked_and_reproduced_without_its_run() {
     let Some(scene) = amnesiac("reproduce-workloads") else { return };
     let single = workloads::catalogue::CATALOGUE.iter().map(|it| it.description.name);
 
-    for workload in single.chain(["read-write,write-verify", "set,counter,list-append"]) {
+    for workload in single.chain(["read-write,write-verify", "set,counter,list-append", "bank,set"])
+    {
         let flags = format!("--system s.toml --env WORKLOAD={workload} --seed 1 --out out");
         scene.whitewater(&format!("run {flags} --workload {workload}")).expect(VIOLATION);
         std::fs::copy(scene.path("out/latest/history.jsonl"), scene.path("h.jsonl")).unwrap();

@@ -171,7 +171,12 @@ impl HistoryFile<'_> {
                 part.model.map_or_else(|| file.judge_inferred(), |it| file.judge_with(it))?,
             ))
         };
-        parts.into_iter().map(judge).collect::<Result<_, _>>().map(merge::merge)
+        parts
+            .into_iter()
+            .map(judge)
+            .collect::<Result<_, _>>()
+            .map(merge::merge)
+            .or_else(|_: JudgeError| self.judge_inferred())
     }
 
     /// Infers the checker from the operations.

@@ -2,12 +2,13 @@
 //!
 //! The parts share neither a key nor a process, so each can be judged alone, whoever wrote the file.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use checker::history::{Event, EventKind};
+use checker::value::Value;
 use results::ShouldStop;
 use results::history::{HistoryReader, HistorySource};
-use workloads::catalogue::key_space;
+use workloads::catalogue::{CATALOGUE, key_space};
 
 use super::checker_choice::CheckerChoice;
 
@@ -16,8 +17,32 @@ const SAMPLE: usize = 256;
 
 type Space = (&'static str, u64);
 
-/// The only workload whose reads name no key.
-const BANK: Space = ("account", 0);
+/// The space of a workload whose operations name no key, and its operations besides `read`.
+const KEYLESS: Space = ("-", 0);
+const KEYLESS_WRITES: [&str; 5] = ["transfer", "echo", "generate", "broadcast", "add"];
+
+/// The evidence that a space is that of `write-verify`.
+#[derive(Default)]
+struct Shape {
+    is_foreign: bool,
+    has_final_reads: bool,
+}
+
+impl Shape {
+    /// The workload writes integers, by which it numbers its keys. Its final reads name their node.
+    fn observe(&mut self, event: &Event, (prefix, _): Space, number: u64) {
+        let is_own = |value| prefix == "w" || number == 0 || value == number as i64;
+        let fits = match (&*event.f, &event.value) {
+            ("write", Value::Int(value)) => is_own(*value) && !self.has_final_reads,
+            ("read", Value::Text(node)) => {
+                self.has_final_reads = true;
+                node.starts_with(char::is_alphanumeric)
+            }
+            (f, value) => f == "read" && *value == Value::Null,
+        };
+        self.is_foreign |= !fits || !["w", ""].contains(&prefix);
+    }
+}
 
 /// The events of one workload.
 pub struct Workload {
@@ -33,60 +58,56 @@ pub fn workloads(source: &HistorySource, should_stop: &ShouldStop) -> Option<Vec
         return None;
     }
 
-    let mut owners: HashMap<i64, Space> = HashMap::new();
-    let (mut spaces, mut verified, mut may_verify) = (BTreeSet::new(), BTreeSet::new(), false);
+    let (mut owners, mut shapes) = (HashMap::new(), BTreeMap::<Space, Shape>::new());
     let reader = HistoryReader::open_source(source, should_stop).ok()?;
     let invocations = reader.filter(|it| !it.as_ref().is_ok_and(|it| it.kind != EventKind::Invoke));
     for (count, event) in invocations.enumerate() {
         let event = event.ok()?;
-        let keys = keys(&event);
-        let mut is_owner = |space| *owners.entry(event.process).or_insert(space) == space;
-        if keys.is_empty() && (&*event.f != "read" || !is_owner(BANK)) {
-            return None;
+        for (space, number) in keys(&event)? {
+            if *owners.entry(event.process).or_insert(space) != space {
+                return None;
+            }
+            // Keyless reads alone may be reads of the other keys.
+            if space != KEYLESS || &*event.f != "read" {
+                shapes.entry(space).or_default().observe(&event, space, number);
+            }
         }
-
-        for key in keys {
-            let (space, number) = key_space(&key).filter(|it| is_owner(it.0))?;
-            spaces.insert(space);
-
-            // `write-verify` numbers a key by its value, and a final read names its node.
-            may_verify |= space.0 == "w"
-                || space.0.is_empty() && number > 50 && event.value.as_int() == Some(number as i64);
-            let is_final =
-                &*event.f == "read" && event.value.as_text().is_some_and(|it| !it.is_empty());
-            verified.extend((is_final && ["w", ""].contains(&space.0)).then_some(space));
-        }
-        if count == SAMPLE && spaces.len() < 2 && !may_verify {
+        if count >= SAMPLE && shapes.len() < 2 && shapes.values().all(|it| it.is_foreign) {
             return None;
         }
     }
 
     let mut parts: BTreeMap<Space, HashSet<i64>> = BTreeMap::new();
     for (process, space) in owners {
-        parts.entry(*spaces.get(&space)?).or_default().insert(process);
+        parts.entry(space).or_default().insert(process);
     }
 
-    let workload = |(space @ (prefix, offset), processes): (Space, _)| Workload {
-        name: if prefix.is_empty() {
-            format!("workload {}", offset + 1)
-        } else {
-            format!("keys {prefix}*")
-        },
-        source: source.of_processes(processes),
-        model: verified.contains(&space).then_some(CheckerChoice::WriteVerify),
+    let workload = |(space, processes): (Space, _)| {
+        let shape = shapes.get(&space).filter(|_| space.1 < CATALOGUE.len() as u64)?;
+        let name = match space {
+            KEYLESS => "without keys".to_owned(),
+            ("", offset) => format!("workload {}", offset + 1),
+            (prefix, _) => format!("keys {prefix}*"),
+        };
+        let model =
+            (shape.has_final_reads && !shape.is_foreign).then_some(CheckerChoice::WriteVerify);
+        Some(Workload { name, source: source.of_processes(processes), model })
     };
-    let is_split = (2..=workloads::catalogue::CATALOGUE.len()).contains(&parts.len());
-    (is_split || parts.len() == 1 && !verified.is_empty())
-        .then(|| parts.into_iter().map(workload).collect())
+    let all: Vec<Workload> = parts.into_iter().map(workload).collect::<Option<_>>()?;
+    (all.len() > 1 || all.first()?.model.is_some()).then_some(all)
 }
 
-fn keys(event: &Event) -> Vec<checker::value::Value> {
-    let steps = event.value.as_list().into_iter().flatten();
+/// The space and number of each key; `None` if no built-in workload has such an operation.
+fn keys(event: &Event) -> Option<Vec<(Space, u64)>> {
     match (&event.key, &*event.f) {
-        (Some(key), _) => vec![key.clone()],
-        (None, "transfer") => {
-            ["from", "to"].iter().filter_map(|it| event.value.field(it)).collect()
-        }
-        (None, _) => steps.filter_map(|step| step.as_list()?.get(1).cloned()).collect(),
+        (Some(key), _) => Some(vec![key_space(key)?]),
+        (None, "txn") => event
+            .value
+            .as_list()
+            .filter(|it| !it.is_empty())?
+            .iter()
+            .map(|step| key_space(step.as_list()?.get(1)?))
+            .collect(),
+        (None, f) => (f == "read" || KEYLESS_WRITES.contains(&f)).then(|| vec![(KEYLESS, 0)]),
     }
 }

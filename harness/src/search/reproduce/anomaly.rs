@@ -47,7 +47,9 @@ impl Anomaly {
 
     /// Whether an acknowledged write is lost, in whatever data type.
     pub fn is_loss(&self) -> bool {
-        [LOST_WRITE, "lost-element", "lost-append"].iter().any(|it| self.names.contains(*it))
+        [LOST_WRITE, "lost-element", "lost-append", "lost-message (no copy)"]
+            .iter()
+            .any(|it| self.names.contains(*it))
     }
 
     pub fn is_same_kind(&self, other: &Anomaly) -> bool {

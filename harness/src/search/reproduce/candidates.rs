@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
+use checker::message_stream;
 use protocol::NodeId;
 use results::script::{EventTrigger, Roles, ScriptedFault, ScriptedOp};
 use results::{Settings, Span};
@@ -39,6 +40,8 @@ const TRIGGER_SLACK: Seconds = 0.2;
 /// Operations per second above which a history is thinned, if the scenario has no rate.
 const RATE_MAX: f64 = 500.0;
 
+/// A new cluster may be unable to place a stream at once, and a script does not retry.
+const STREAM_DELAY: Seconds = 3.0;
 /// The time between the polls of a watch.
 const POLL_INTERVAL: Seconds = 0.5;
 /// Watches get this many clients of their own, because opening one may block.
@@ -97,12 +100,14 @@ struct Window {
     start: Seconds,
     end: Seconds,
     scale: f64,
+    /// The idle time before it.
+    delay: Seconds,
 }
 
 impl Window {
     /// Converts a recorded time to a time in the scenario.
     fn at(&self, time: Seconds) -> Seconds {
-        (time.min(self.end) - self.start).max(0.0) * self.scale
+        (time.min(self.end) - self.start).max(0.0) * self.scale + self.delay
     }
 
     /// The times at which a watch is opened and polled. A report has only those of its responses.
@@ -203,7 +208,8 @@ impl Candidates {
         // choose one of the two ends.
         let latest = (end - length).max(start);
         let start = choices.of(&[latest, (first - length / 2.0).clamp(start, latest)]);
-        Window { start, end: start + length, scale }
+        let delay = if self.base.workload == message_stream::NAME { STREAM_DELAY } else { 0.0 };
+        Window { start, end: start + length, scale, delay }
     }
 
     /// The operations of the window, thinned to the rate.
@@ -250,20 +256,26 @@ impl Candidates {
             Vec::from_iter(chosen.iter().copied().filter(|it| &*it.invocation.f == "compact"));
         let (mut translator, mut scripts) = (Translator::new(workload, self.keys), Vec::new());
 
+        // With one client per stream, a `fetch` follows its `subscribe`, and an `ack` its `fetch`.
+        let (is_serial, mut streams) =
+            (workload == message_stream::NAME && choices.of(&[true, false]), BTreeMap::new());
+
         for op in chosen {
             let Some(mut script) = translator.translate(op) else { continue };
             let recorded = op.node.as_ref().and_then(|name| self.names.get(name));
             let node = recorded.filter(|_| keeps_nodes).unwrap_or(self.home(op.client));
-            // One client keeps the operations before the window in order.
-            let is_setup = op.start < window.start && script.f != "watch";
-            (script.client, script.node) =
-                (if is_setup { 0 } else { op.client }, Some(node.clone()));
+            (script.client, script.node) = (op.client, Some(node.clone()));
+            if is_serial || ["create", "subscribe"].contains(&&*script.f) {
+                let next = streams.len() as u32 % clients;
+                script.client = *streams.entry(&op.invocation.key).or_insert(next);
+            }
             if script.value.get("node").is_some() || is_whole_watch(op) {
                 let pinned = script.value["node"].as_str().and_then(|it| self.names.get(it));
                 script.value["node"] = pinned.unwrap_or(node).as_str().into();
             }
 
-            let mut times = vec![window.at(op.start)];
+            let mut times =
+                vec![window.at(op.start) - if script.f == "create" { TAIL } else { 0.0 }];
             if is_whole_watch(op) {
                 script.client = watchers.next().unwrap_or(0);
                 times = window.polls(op, watch_lead, &compactions);

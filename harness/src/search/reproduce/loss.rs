@@ -10,6 +10,8 @@ use super::recording::{Operation, Recording, Seconds};
 
 /// Without faults, replicas are assumed to lag less than this.
 const LAG_MAX: Seconds = 1.0;
+/// Only the last reads of this many clients are examined, since each costs a pass over the writes.
+const READERS_MAX: usize = 32;
 
 /// The writes, and the reads with known results, of one register, set or log.
 #[derive(Default)]
@@ -37,7 +39,7 @@ fn written(write: &Operation) -> &Value {
 
 impl<'a> Object<'a> {
     /// The first write that was acknowledged before a read, and that its result lacks. The flag says
-    /// that the result has a later element, which no lagging replica of a log would have.
+    /// that the result has a later element, which a lagging replica rarely has.
     fn missed(&self, (read, result): (&Operation, &Value)) -> Option<(&'a Operation, bool)> {
         let writes = || self.writes.iter().copied();
         let mut earlier = writes().filter(|it| it.outcome == EventKind::Ok && it.end < read.start);
@@ -68,8 +70,14 @@ impl<'a> Object<'a> {
 
 /// Whether a cited read lacks an acknowledged write.
 pub fn has_stale_read(recording: &Recording) -> bool {
-    objects(recording)
-        .any(|it| it.reads.iter().any(|read| read.0.is_cited && it.missed(*read).is_some()))
+    objects(recording).any(|it| {
+        it.reads
+            .iter()
+            .rev()
+            .filter(|read| read.0.is_cited)
+            .take(READERS_MAX)
+            .any(|read| it.missed(*read).is_some())
+    })
 }
 
 /// The first lost write, and the last read of its key. `healed` is the end of the last fault, if
@@ -79,14 +87,25 @@ pub fn lost_write(recording: &Recording, healed: Option<Seconds>) -> Option<[&Op
     let lost = objects(recording).filter_map(|object| {
         let &(last, result) = object.reads.last()?;
         let (write, has_hole) = object.missed((last, result))?;
-        let finals =
-            || object.reads.iter().filter(|it| it.0.start > last_write.max(healed.unwrap_or(0.0)));
-        let is_gone = finals().all(|it| it.1 == result || object.missed(*it).is_some());
+
+        // Each client's last read, if no write or fault can have changed its result.
+        let since =
+            healed.map_or(last_write, |it| it.max(object.writes[object.writes.len() - 1].start));
+        let mut clients = HashSet::new();
+        let finals = object
+            .reads
+            .iter()
+            .rev()
+            .filter(|it| it.0.start > since && clients.insert((it.0.client, &it.0.served_by)));
+        let finals = Vec::from_iter(finals.take(READERS_MAX));
+        let is_gone = !finals.is_empty() && finals.iter().all(|it| object.missed(**it).is_some());
 
         let is_forgotten =
-            finals().any(|it| it.0.served_by.is_some() && it.0.served_by == write.served_by);
-        let is_settled = healed.is_some() && finals().any(|it| it.0.start > write.end + LAG_MAX);
-        (is_gone && (has_hole || is_forgotten || is_settled)).then_some([write, last])
+            write.served_by.is_some() && finals.iter().any(|it| it.0.served_by == write.served_by);
+        let is_late = recording.is_timed && last.start > write.end + LAG_MAX;
+        let is_quiet = recording.nemesis.last().is_none_or(|it| last.start > it.at + LAG_MAX);
+        let is_settled = is_late && (has_hole && is_quiet || healed.is_some());
+        (is_gone && (is_forgotten || is_settled)).then_some([write, last])
     });
     lost.min_by(|a, b| a[0].start.total_cmp(&b[0].start))
 }

@@ -43,7 +43,7 @@ use crate::system::{Reads, System};
 
 /// The default time limit of a scenario is at most this.
 const TIME_LIMIT_MAX: Duration = Duration::from_secs(20);
-/// An eventually consistent set may lack an element for 5 s.
+/// A set may lack an element for up to 5 s before that counts as a loss.
 const QUIESCENCE: Duration = Duration::from_secs(6);
 /// Faults that destroy data. Whether a node may safely lose its data depends on the run, so their
 /// targets are drawn again.
@@ -112,7 +112,9 @@ impl Reproduction {
         let may_verify = suitable.contains(&judge::WRITE_VERIFY)
             && ["register", "read-write"].contains(&&*base.workload);
 
-        let is_eventual = base.workload == "set" && system.promises.reads == Reads::Eventual;
+        let must_settle = ["set", "log"].contains(&&*base.workload)
+            && (system.promises.reads == Reads::Eventual
+                || suitable.contains(&judge::WRITE_VERIFY));
 
         let nodes = system.nodes(base.nodes);
         let named = |(name, at): (String, usize)| Some((name, nodes.get(at)?.clone()));
@@ -125,7 +127,7 @@ impl Reproduction {
             options: prepared.nodes_options().clone(),
             scriptable: 0,
             may_verify,
-            quiescence: if is_eventual { QUIESCENCE } else { Duration::ZERO },
+            quiescence: if must_settle { QUIESCENCE } else { Duration::ZERO },
             faults: Vec::new(),
             outages: Vec::new(),
             guesses: Vec::new(),
@@ -165,7 +167,7 @@ impl Reproduction {
         }
 
         // A script of reads tests nothing, so the operations are generated instead.
-        if dropped_writes > kept_writes {
+        if dropped_writes >= kept_writes {
             *scriptable = 0;
         }
         if recording.omitted > 0 {

@@ -59,7 +59,9 @@ impl Operation {
 }
 
 fn is_read(event: &Event) -> bool {
-    ["read", "get", "r", "range"].iter().any(|it| it.eq_ignore_ascii_case(&event.f))
+    let is_step = |step: &Value| step.as_list().and_then(|it| it.first()?.as_name()) == Some("r");
+    &*event.f == "txn" && event.value.as_list().is_some_and(|steps| steps.iter().all(is_step))
+        || ["read", "get", "r", "range"].iter().any(|it| it.eq_ignore_ascii_case(&event.f))
 }
 
 pub struct NemesisEvent {

@@ -3,7 +3,7 @@
 //! Revisions and sequence numbers stay as recorded. Each write carries the one that it returned as
 //! its `position`, by which the run translates later references.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use checker::value::Value;
 use checker::{message_stream, revisioned};
@@ -33,6 +33,7 @@ pub struct Requests {
     /// The new id of each recorded lease.
     leases: HashMap<Option<i64>, u64>,
     streams: HashSet<Value>,
+    revisions: BTreeSet<u64>,
     last_id: u64,
 }
 
@@ -85,6 +86,19 @@ impl Requests {
         }
 
         let position = position_in(&result).filter(|_| has_written(f, &value, &result));
+        self.revisions.extend(position);
+        // One missing write would otherwise fail all later comparisons of its key.
+        if position.is_some() && result["succeeded"] == true && value.get("compare").is_some() {
+            value["failure"] = value["success"].clone();
+        }
+        if let Some(revision) = value["revision"]
+            .as_u64()
+            .filter(|it| *it > 0 && f != "watch" && result["error"] != "future-revision")
+        {
+            value["revision"] =
+                self.revisions.range(..=revision).next_back().copied().unwrap_or(1).into();
+        }
+
         let is_complete = f != "lease-revoke" || value.get("lease").is_some();
         is_complete
             .then(|| update!(ScriptedOp { f: f.into(), value, position, ..ScriptedOp::default() }))

@@ -44,6 +44,8 @@ pub struct Outcome {
     pub runs: u32,
     /// Runs whose verdict is `unknown`.
     pub inconclusive: u32,
+    /// The operations of the runs without a violation: those that succeeded, and all.
+    pub operations: [u64; 2],
     /// Attempts without a verdict.
     pub failed: u32,
     pub last_failure: Option<String>,
@@ -113,6 +115,9 @@ impl Strategy for Search<'_> {
             _ if self.should_stop() => {}
             RunResult::Judged(verdict) if verdict.harness_failures.is_empty() => {
                 self.outcome.runs += 1;
+                for (sum, name) in self.outcome.operations.iter_mut().zip(["ok", "operations"]) {
+                    *sum += verdict.stats.get(name).and_then(|it| it.as_u64()).unwrap_or(0);
+                }
                 self.outcome.inconclusive += u32::from(verdict.verdict != Overall::Valid);
                 self.failures_in_a_row = 0;
             }

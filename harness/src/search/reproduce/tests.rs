@@ -235,13 +235,13 @@ fn a_lost_write_is_the_same_in_every_data_type_and_is_no_lag() {
         "0 write 1; 9 read nil",
         "0 write 1; 0.5 write 2; 9 read 1",
         "0 add 1; 9 read []",
-        "0 add 1; 0.2 add 2; 1.5 read [2]",
+        "0 write 1; 3 read 1; 9 read nil",
     ]
     .map(anomaly);
     let lagging = [
         "0 write 1; 3 read nil; 9 read 1",
         "0 write 1; 1.5 read nil",
-        "0 write 1; 3 read 1; 9 read nil",
+        "3 add 1; 3.2 add 2; 3.3 read [2]",
         "3 write 1; 3.1 read nil",
         "0 add 1; 3 read []; 9 read [1]",
     ]
@@ -262,7 +262,7 @@ fn a_lost_write_is_the_same_in_every_data_type_and_is_no_lag() {
 
 #[test]
 fn leases_are_renumbered_and_only_writes_have_a_position() {
-    let put = |lease: i64| json!({ "success": [{ "f": "put", "key": "k", "value": "v", "lease": lease }] });
+    let put = |lease: i64| json!({ "compare": [], "success": [{ "f": "put", "key": "k", "value": "v", "lease": lease }] });
     let steps = [
         (
             "lease-grant",
@@ -271,6 +271,7 @@ fn leases_are_renumbered_and_only_writes_have_a_position() {
         ),
         ("txn", put(7_587_878_000_000_000_001), json!({ "succeeded": true, "revision": 5 })),
         ("txn", put(99), json!({ "succeeded": false, "revision": 5 })),
+        ("range", json!({ "key": "k", "revision": 7 }), json!({ "revision": 8 })),
         ("lease-revoke", json!({ "lease": 99 }), json!({ "revision": 5 })),
         (
             "watch",
@@ -291,11 +292,18 @@ fn leases_are_renumbered_and_only_writes_have_a_position() {
     let mut translator = super::operations::Translator::new("revisioned-kv", Keys::Text);
     let script =
         Vec::from_iter(recording.operations.iter().filter_map(|it| translator.translate(it)));
-    assert_eq!(Vec::from_iter(script.iter().map(|it| it.position)), [None, Some(5), None, None]);
-    assert_eq!([&script[0].value, &script[1].value], [&json!({ "lease": 1 }), &put(1)]);
+    assert_eq!(
+        Vec::from_iter(script.iter().map(|it| it.position)),
+        [None, Some(5), None, None, None]
+    );
+    assert_eq!(
+        [&script[0].value, &script[1].value["failure"]],
+        [&json!({ "lease": 1 }), &put(1)["success"]]
+    );
+    assert_eq!(script[3].value["revision"], 5);
     assert!(!script[2].value.to_string().contains("lease"));
     assert_eq!(
-        script[3].value,
+        script[4].value,
         json!({ "key": "k", "revision": 5, "stream": 102, "prev_kv": true, "progress": true })
     );
 }
