@@ -89,7 +89,7 @@ class Series:
                 self.history.mkdir(exist_ok=True)
                 (save_as_etcd_report if is_report else save_as_jepsen)(Path(self.out, "latest"), self.history)
                 # Jepsen would not have seen a violation that needs late replies.
-                if output(self.whitewater, "check", str(self.history))["verdict"] != "valid":
+                if output(self.whitewater, "check", str(self.history))[0]["verdict"] != "valid":
                     return {"seed": seed}
         raise SystemExit(f"{self.name}: no run failed")
 

@@ -98,9 +98,9 @@ fn a_failure_in_a_branch_repeats_from_its_scenario_alone() {
 fn a_strike_hits_its_node_at_once_and_changes_nothing_before() {
     let scene = Scene::new("search-strike");
     let records = |out: &str, branch: &str| {
-        let file = scene.file("s.toml", format!("heuristics = [\"all\"]\n{branch}"));
+        let file = scene.file("s.toml", format!("seed = 2\nheuristics = [\"all\"]\n{branch}"));
         scene
-            .whitewater(&format!("run {file} {SHORT} --faults delay-node --seed 2 --out {out}"))
+            .whitewater(&format!("run {file} {SHORT} --faults delay-node --out {out}"))
             .expect(VALID);
         ["history.jsonl", "faults.jsonl"].map(|it| lines(&scene.path(out).join("latest").join(it)))
     };

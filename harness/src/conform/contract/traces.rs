@@ -74,6 +74,7 @@ pub fn check(subject: &Subject, run: &Run, found: &mut Findings) {
         |it: &Check| ["vacuity", "observers"].contains(&&*it.name) && it.verdict == Unknown;
     let is_decidable = manifest.outcome == RunOutcome::Completed
         && manifest.byzantine.is_empty()
+        && subject.system.model.family != "none"
         && run.checks.iter().all(|it| it.verdict != Violation && !is_doubtful(it));
     let names: Vec<&str> = match subject.system.family() {
         family if *family == raft::FAMILY => Invariant::ALL.map(Invariant::name).into(),
