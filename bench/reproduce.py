@@ -49,9 +49,9 @@ CASES = {
     "nats-7564": Case(NATS.format(23, "2m") + POWER, NATS.format(23, "2m"), "--nodes 3 --workload set",
                       "--mode lockstep --rate 10 --faults kill --time-limit 20s", "lost-element"),
     "pysyncobj-kills": Case("pysyncobj@0.3.12", "pysyncobj --option snapshot_entries=5000", "--nodes 3",
-                            "--faults kill,partition --no-trace", "linearizable"),
+                            "--faults kill,partition --no-trace --op-timeout 5s", "linearizable"),
     "pysyncobj-partitions": Case("pysyncobj --option snapshot_entries=10", "pysyncobj --option snapshot_entries=5000", "--nodes 3",
-                                 "--faults partition", "linearizable"),
+                                 "--faults partition --no-trace --op-timeout 5s", "linearizable"),
 }
 
 
@@ -110,7 +110,7 @@ class Series:
         cached(self.history.with_suffix(".json"), self.record)
         searches = [cached(self.history.with_suffix(f".search.{it}"), partial(self.reproduce, case.system, it)) for it in seeds]
         plains = [cached(self.history.with_suffix(f".plain.{it}"), partial(self.plain, it)) for it in seeds]
-        safe = cached(self.history.with_suffix(".safe"), partial(self.reproduce, case.safe, seeds[0], "--runs", "6"))
+        safe = cached(self.history.with_suffix(".safe"), partial(self.reproduce, case.safe, seeds[0], "--runs", "4"))
 
         times = [[min(it["cpu_seconds"], self.limit) if it["same_kind"] else self.limit for it in trials] for trials in (searches, plains)]
         cells = [", ".join(f"{it:.1f}" if it < self.limit else f">{self.limit}" for it in trials) for trials in times]

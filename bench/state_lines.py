@@ -13,7 +13,7 @@ from measure import children_cpu_s, counts
 ROOT = Path(__file__).resolve().parent.parent
 FLAGS = ["--mode", "lockstep", "--time-limit", "5s", "--rate", "60", "--min-ok", "10"]
 SEEDS = {"raft": 1000, "etcd-raft": 200, "raft-rs": 200}
-BUG_SEEDS = 5
+BUG_SEEDS = 4
 
 
 def with_lines(system: str, directory: Path) -> list[str]:

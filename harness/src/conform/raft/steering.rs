@@ -127,7 +127,7 @@ pub fn snapshot_conflict(script: &mut Script, short_conflict: bool) {
 
     // A successor sends a snapshot of an older term, and has no entries in a blocked connection.
     // But its first request may shorten the conflicting log.
-    let leader = if script.attempt % 4 == 0 { 2 } else { 3 };
+    let leader = if script.attempt.is_multiple_of(4) { 2 } else { 3 };
     if leader == 3 {
         script.elect(3, &[4, 5]);
     }

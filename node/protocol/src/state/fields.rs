@@ -64,7 +64,7 @@ impl Fields {
             false => (self.voters, "`voters`"),
         };
         let (vote, matched) = ((self.votes, "`vote`"), (self.matched, "`match`"));
-        let clauses: [(&str, &str, &[(bool, &str)]); 7] = [
+        let clauses: [(&str, &str, &[_]); 7] = [
             ("election-safety", "double votes, votes across a crash", &[vote]),
             ("election-safety", "election quorums", &[vote, voters]),
             ("log-matching", "the payloads of entries", &[(self.hashes, "hashes")]),
