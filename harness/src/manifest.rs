@@ -41,6 +41,32 @@ pub fn operation_kind<'a>(f: &'a str, value: &Json) -> &'a str {
     if f == "txn" && steps.any(|step| step[0] != "r") { WRITING_TXN } else { f }
 }
 
+/// The operation kinds that do not write. Any other kind is assumed to write, including the kinds
+/// of a user's workload.
+const READS: [&str; 16] = [
+    "committed",
+    "contains",
+    "dequeue",
+    "drain",
+    "echo",
+    "fetch",
+    "get",
+    "list",
+    "poll",
+    "query",
+    "range",
+    "read",
+    "scan",
+    "select",
+    "txn",
+    "watch",
+];
+
+/// Whether operations of this kind may write.
+pub fn may_write(kind: &str) -> bool {
+    !kind.to_lowercase().split(['-', '_']).any(|word| READS.contains(&word))
+}
+
 /// Whether an operation with this error was executed, and observed the state.
 pub fn is_observation(error: &str) -> bool {
     matches!(error, "precondition-failed" | "key-does-not-exist")
@@ -152,6 +178,23 @@ pub struct Internal {
     /// The system file's known bugs of the version under test.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub known_bugs: Vec<OpenBug>,
+    /// Whether polling threads and slow ports are awaited; see [`Quirks`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_events: bool,
+    /// `model.needs_majority`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_majority: bool,
+    /// When the faults first left no connected majority of nodes that had rejoined.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub majority_lost_at: Option<u64>,
+    /// The signals that the tracer saw before some of the `exits`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub crashes: Vec<Crash>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unclear_outputs: Vec<UnclearOutput>,
+    /// Why the cluster did not serve yet, if the run was interrupted during its start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub obstacle: Option<String>,
     /// Fields of newer versions.
     #[serde(flatten)]
     unknown: Map<String, Json>,
@@ -226,6 +269,31 @@ pub struct OpenBug {
     pub is_candidate: bool,
     /// Its title and link.
     pub name: String,
+}
+
+/// The signal that led to a node's exit. The last four fields are those of `tracer::Crash`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Crash {
+    pub node: NodeId,
+    pub incarnation: u32,
+    pub signal: String,
+    pub was_handled: bool,
+    pub place: String,
+    pub offset: Option<u64>,
+}
+
+/// Similar outputs of successful reads, which may be values or error texts.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct UnclearOutput {
+    pub example: String,
+    pub count: u64,
+    /// How many of them came outside faults and recovery.
+    pub while_calm: u64,
+}
+
+impl UnclearOutput {
+    /// The built-in clients report such an output as an error whose text begins with this.
+    pub const PREFIX: &str = "neither a value nor a known error, ";
 }
 
 /// Why the nodes were not ready in time.

@@ -122,7 +122,7 @@ pub use {
     network::packet::{ConnectionId, Packet, PacketKind, Side},
     network::udp::Datagram,
     process::builder::ProgramBuilder,
-    process::program::{Exit, Host, Output, ProcessId, Program},
+    process::program::{Crash, Exit, Host, Output, ProcessId, Program},
 };
 
 /// This build has no tracer.

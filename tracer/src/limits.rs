@@ -12,6 +12,10 @@ pub const STEPS_MAX: usize = 10_000;
 pub(crate) const STEPS_FIRST: usize = 2_500;
 /// Watchdog interrupts after which a CPU-bound thread is preempted.
 pub const WORK_INTERRUPTS_MAX: u32 = 20;
+/// The same for a thread that runs more than [`TIGHT_LOOP_MAX`] distinct instructions. It probably
+/// waits for nothing, as in the generation of an RSA key, and a preemption would not repeat.
+pub(crate) const COMPUTATION_INTERRUPTS_MAX: u32 = 80;
+pub(crate) const TIGHT_LOOP_MAX: usize = 200;
 /// Consecutive forced preemptions after which the run fails.
 pub const PREEMPTED_MAX: u32 = 10;
 /// Initial backoff of a spinning thread, in virtual time. It doubles each time.
@@ -22,6 +26,12 @@ pub const SPIN_NS_MAX: u64 = 100_000_000;
 pub(crate) const STARVED_ROUNDS_MAX: u32 = 4;
 /// Consecutive polls with a zero timeout after which a thread is busy-polling.
 pub const BUSY_POLLS: u64 = 8;
+/// Polls without other syscalls or a wait between them, after which a thread may be idle.
+pub(crate) const IDLE_POLLS: u32 = 128;
+/// A poll with a timeout counts as this many. A thread with other work would not offer to wait.
+pub(crate) const WAITING_POLL_WEIGHT: u32 = 8;
+/// The first delay of an idle thread. It doubles up to [`TURN_NS`].
+pub(crate) const IDLE_NS: u64 = 100_000;
 /// Repetitions of `sched_yield`, or of `stat` for one file, after which a thread is busy-waiting.
 pub(crate) const BUSY_WAITS: u64 = 2_000;
 /// The growth of a busy-waiting thread's delay per repetition.

@@ -245,10 +245,13 @@ pub fn main() -> ExitCode {
     })
 }
 
-/// Prints a usage or configuration error and returns its exit code.
+/// Prints a usage or configuration error and returns its exit code. A full disk is neither.
 fn usage_error(error: &dyn std::fmt::Display) -> u8 {
     output::print_error(error);
-    exit_code::USAGE
+    match storage::lack_of_space(&error.to_string()) {
+        Some(_) => exit_code::HARNESS_FAILURE,
+        None => exit_code::USAGE,
+    }
 }
 
 /// Prints an error with its context and returns its exit code.

@@ -413,11 +413,14 @@ fn unknown(page: &mut Page, verdict: &RunVerdict, run: Option<&str>) {
         return;
     }
 
-    // A breach of the node contract may be the cause of all other unknowns.
-    let is_about_contract =
-        |(_, checks): &(&str, Vec<&Check>)| checks.iter().any(|it| it.name == "node-contract");
-    groups.sort_by_key(|group| !is_about_contract(group));
-    let is_breach = groups.first().is_some_and(is_about_contract);
+    // A breach of the node contract, or else an early end, may be the cause of all other unknowns.
+    let rank = |(_, checks): &(&str, Vec<&Check>)| {
+        ["completed", "node-contract"]
+            .iter()
+            .rposition(|name| checks.iter().any(|it| it.name == *name))
+    };
+    groups.sort_by_key(|group| std::cmp::Reverse(rank(group)));
+    let has_one_cause = rank(&groups[0]).is_some();
 
     let mut label = "unknown";
     let mut remedies: Vec<(Option<Remedy>, String)> = Vec::new();
@@ -434,7 +437,7 @@ fn unknown(page: &mut Page, verdict: &RunVerdict, run: Option<&str>) {
         let remedy = meaning.map(|meaning| meaning.remedy);
         let remedy = match crate::judge::is_out_of_budget(checks[0]) {
             true => Some(Remedy::Budget),
-            false => remedy.filter(|it| *it != Remedy::Budget),
+            false => remedy.filter(|it| has_evidence(*it, verdict)),
         };
         let own = checks.iter().find_map(|check| Evidence::of(check).to_do);
         if remedy.is_none() || remedies.iter().all(|(known, _)| *known != remedy) {
@@ -442,7 +445,7 @@ fn unknown(page: &mut Page, verdict: &RunVerdict, run: Option<&str>) {
             remedies.extend(words.map(|words| (remedy, words)));
         }
     }
-    if is_breach {
+    if has_one_cause {
         remedies.truncate(1);
     }
 
@@ -454,6 +457,17 @@ fn unknown(page: &mut Page, verdict: &RunVerdict, run: Option<&str>) {
             page.line(format!("{:TEXT_AT$}  whitewater check {run} --budget 10m,8GiB", ""));
         }
         label = "";
+    }
+}
+
+/// Whether the general remedy of a check can apply to this run.
+fn has_evidence(remedy: Remedy, verdict: &RunVerdict) -> bool {
+    match remedy {
+        Remedy::Budget => false,
+        // The machine's load does not affect virtual time.
+        Remedy::QuietMachine => !verdict.stats.contains_key("digest"),
+        Remedy::MoreActivity => nothing_succeeded(verdict).is_none(),
+        _ => true,
     }
 }
 

@@ -22,6 +22,7 @@ use super::pacing::Pacing;
 use super::plan::ClientPlan;
 use super::successes::{Period, Successes};
 use super::totals::Totals;
+use super::unclear::Unclear;
 use crate::manifest::{NodeAnswers, Responses};
 
 /// The share of operations that bypass the client's home node. They expose nodes that serve when
@@ -62,6 +63,7 @@ pub struct Clients {
     /// The node that acknowledged the latest write of a register, with `follows_writes`.
     pub writer: Option<NodeId>,
     pub overdue: Overdue,
+    pub unclear: Unclear,
     pacing: Pacing,
     /// The deadline for repeating final reads that miss an acknowledged write.
     confirm_until: Option<Nanos>,
@@ -112,6 +114,7 @@ impl Clients {
             healed_at: Nanos::MAX,
             writer: None,
             overdue: Overdue::default(),
+            unclear: Unclear::default(),
             pacing: Pacing::default(),
             confirm_until: None,
             plan,

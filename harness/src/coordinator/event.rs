@@ -87,6 +87,8 @@ pub enum Event {
     Init { node: NodeId, incarnation: u32, is_done: bool },
     /// A request to a node's supervisor took effect.
     Supervised { node: NodeId, request: Request },
+    /// The client program reports a mistake in its configuration, which no retry can mend.
+    Misconfigured(String),
     /// A node could not be started.
     StartFailed { node: NodeId, incarnation: u32, why: String },
     /// A node's process is confirmed to be stopped.
@@ -364,6 +366,11 @@ pub enum Note {
     Service(crate::manifest::Service),
     /// The nodes were not ready in time.
     Unready(crate::manifest::Unready),
+    /// Why the cluster did not serve yet when the run was interrupted.
+    Obstacle(String),
+    /// The faults leave no connected majority, for the first time.
+    MajorityLost,
+    Unclear(Vec<crate::manifest::UnclearOutput>),
     /// The cluster serves; the workload begins.
     WorkloadBegan,
     /// A node exited by itself.
@@ -378,7 +385,11 @@ pub enum Note {
         log_tail: Vec<String>,
     },
     /// A node broke the contract.
-    Breach { node: NodeId, kind: BreachKind, what: String },
+    Breach {
+        node: NodeId,
+        kind: BreachKind,
+        what: String,
+    },
     /// All faults are healed, and the wait for progress begins.
     Healed,
     /// The intervals of the fault phase in which probes of the host were late or missing.

@@ -3,6 +3,7 @@
 mod directed;
 mod evidence;
 mod injection;
+mod majority;
 mod planning;
 mod quiet;
 mod records;
@@ -52,6 +53,7 @@ pub struct Faults {
     pub plan: FaultPlan,
     pub operator: Operator,
     pub restarts: Restarts,
+    pub rejoining: majority::Rejoining,
     choices: Stream,
     /// Selects the faults that trigger a rush of the clients.
     rushes: Stream,
@@ -87,6 +89,8 @@ struct ActiveFault {
     rounds: Option<Rounds>,
     /// Its effect on the quorum, in a run with `availability`.
     impact: Option<Impact>,
+    /// Its effect on the nodes that faults can hit.
+    on_members: Impact,
     targets: Vec<NodeId>,
     links: Vec<(NodeId, NodeId, Effect)>,
     clocks: Vec<(NodeId, ClockSetting)>,
@@ -151,6 +155,7 @@ impl Faults {
             choices: Stream::new(seed, CHOICES),
             rushes: Stream::new(seed, RUSHES),
             triggers_rush: false,
+            rejoining: Default::default(),
             queue,
             traps: Traps::new(stalls, seed),
             respite: respite::Respite::new(seed, plan.heuristics),
@@ -187,7 +192,9 @@ impl Faults {
     }
 
     /// Marks the start of the workload.
-    pub fn begin(&mut self, now: Nanos) {
+    pub fn begin(&mut self, now: Nanos, nodes: &Nodes) {
+        // The workload may begin before every node has joined.
+        self.rejoining.healed(now, nodes.ids.iter().filter(|_| self.plan.keeps_majority.is_some()));
         self.queue.begin(now);
         self.fixed.drain(..).for_each(|(at, it)| _ = self.queue.add(now.saturating_add(at), it));
         self.traps.begin(now);
@@ -269,7 +276,9 @@ impl Faults {
             }
             let may_wait = pending.postponed < nanos(limits::TURN_TIMEOUT);
             let awaits_turn = pending.turn.is_some() && may_wait && !nodes.are_serving();
-            match awaits_turn || self.must_wait(&pending, now, nodes) {
+            let awaits_node =
+                may_wait && pending.is_independent() && self.awaited(nodes).next().is_some();
+            match awaits_turn || awaits_node || self.must_wait(&pending, now, nodes) {
                 true => self.postpone(pending, now),
                 false => self.inject(pending, now, nodes, out),
             }
@@ -406,6 +415,15 @@ impl Faults {
     fn heal(&mut self, id: FaultId, now: Nanos, nodes: &mut Nodes, out: &mut Vec<Action>) {
         let Some(fault) = self.active.remove(&id) else { return };
         self.respite.iter_mut().for_each(|it| it.healed(now));
+        let kept = fault.on_members.majority();
+        self.rejoining.healed(
+            now,
+            (0..)
+                .zip(&nodes.ids[..nodes.ids.len() - nodes.spared])
+                .filter(|it| kept >> it.0 & 1 == 0)
+                .map(|it| it.1),
+        );
+
         let end = fault.ends_with.as_ref().and_then(|it| it.trigger.site.as_deref());
         out.extend(self.unreached(fault.kind, end));
         if !fault.links.is_empty() {

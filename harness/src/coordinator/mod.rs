@@ -44,6 +44,7 @@ mod support;
 mod tests;
 mod totals;
 mod transient;
+mod unclear;
 
 use std::time::Duration;
 
@@ -425,11 +426,21 @@ impl Coordinator {
                 if let Some(commands) = self.commands.as_mut().filter(|_| !is_stopping) {
                     return commands.answered(now, client, &reply, out);
                 }
+                if let Some((node, invoked_at)) = self.clients.attempt(client, msg_id) {
+                    self.count_if_unclear(&reply, &node, invoked_at);
+                }
+
                 let workload = &mut self.workload;
                 let (served, breach) =
                     self.clients.answered(client, msg_id, &reply, now, workload, out);
                 if let (Some(served), Phase::Recovering(wait)) = (served, &mut self.phase) {
                     wait.served(served);
+                }
+                if let Some(served) = served
+                    && let Some(Action::Complete(operation)) =
+                        out.iter().rfind(|it| matches!(it, Action::Complete(_)))
+                {
+                    self.faults.rejoining.completed(operation, served.invoked_at);
                 }
                 if let Some(writer) = self.clients.writer.take() {
                     self.nodes.presumed_leader = self.nodes.ids.iter().position(|it| *it == writer);
@@ -473,7 +484,14 @@ impl Coordinator {
                     self.stop(now, Ending::Unsupported(why), out);
                 }
             }
+            Event::Misconfigured(why) if matches!(self.phase, Phase::Starting { .. }) => {
+                self.stop(now, Ending::Unsupported(why), out)
+            }
+            Event::Misconfigured(_) => {}
             Event::Problem { node, problem, suspect } => {
+                if let Phase::Starting { .. } = self.phase {
+                    self.clients.unclear.seen_at_startup(&problem);
+                }
                 self.startup.suspect = suspect.or(self.startup.suspect);
                 self.nodes.set_problem(&node, problem);
             }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use protocol::NodeId;
 
 use super::Coordinator;
+use super::client::TargetedOp;
 use super::director::Director;
 use super::event::{Action, Ending, Nanos, Note, Report, nanos};
 use super::limits;
@@ -156,6 +157,9 @@ impl Coordinator {
                     self.clients.rush();
                 }
                 self.faults.take_bursts(now).iter().for_each(|node| self.clients.burst(node));
+                for node in self.faults.take_probes(now, &self.nodes) {
+                    self.clients.aim(&node, TargetedOp::Any);
+                }
                 self.clients.arm(now, &self.nodes);
             }
 
@@ -261,7 +265,8 @@ impl Coordinator {
             self.clients.watch_nodes();
         }
 
-        self.faults.begin(now);
+        self.faults.rejoining.is_blind = self.commands.is_some();
+        self.faults.begin(now, &self.nodes);
         self.exits.plan.doomed.iter().for_each(|node| self.nodes.stay_down(node));
         let is_directed = self.director.is_some();
         match &mut self.commands {
@@ -444,6 +449,11 @@ impl Coordinator {
     }
 
     fn begin_stop(&mut self, now: Nanos, ending: Ending, out: &mut Vec<Action>) -> Phase {
+        if matches!((&self.phase, &ending), (Phase::Starting { .. }, Ending::Interrupted)) {
+            out.push(Action::Note(Note::Obstacle(self.why_not_serving())));
+        }
+        out.extend(self.clients.unclear.take().map(Action::Note));
+
         let orderly = ending == Ending::Completed;
         self.commands.iter().for_each(|it| it.note_results(out));
         let support = self.support.as_ref().filter(|_| orderly);

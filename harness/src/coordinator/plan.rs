@@ -88,6 +88,9 @@ pub struct FaultPlan {
     pub upgrade_hook: Option<[Option<String>; 2]>,
     /// Whether the run has a verdict even if a scripted fault waits in vain for its site.
     pub optional_sites: bool,
+    /// With `model.needs_majority`: the kinds that may take the majority away, because the scenario
+    /// names them.
+    pub keeps_majority: Option<Vec<&'static str>>,
     /// Whether records name the leader, because a replay may elect another.
     pub records_leaders: bool,
 }

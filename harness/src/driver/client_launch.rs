@@ -222,6 +222,7 @@ impl Launcher {
             cwd,
             records: folder.to_owned(),
             start_limit: self.start_limit,
+            awaits_ports: !self.quirks.short_port_wait,
             is_project: commands.is_project,
             ..Default::default()
         };

@@ -185,6 +185,20 @@ impl HealthCheck {
                         let node = self.node.clone();
                         events.insert(0, Event::ProbeRejected { node, request: asked });
                     }
+                    if let (
+                        Asked::Setup,
+                        AnyReply::Known(Reply::Error {
+                            code: error_code::MALFORMED_REQUEST,
+                            text,
+                            ..
+                        }),
+                    ) = (self.asked, &answer.reply)
+                    {
+                        events.push(Event::Misconfigured(format!(
+                            "the client cannot use {}: {text}",
+                            self.node
+                        )));
+                    }
                     events
                 }
                 None => Vec::new(),

@@ -7,6 +7,11 @@ use crate::coordinator::Snapshot;
 
 /// Receives snapshots of a run in progress.
 pub trait Watcher {
+    /// Whether a run that has not begun is no longer wanted.
+    fn is_cancelled(&self) -> bool {
+        false
+    }
+
     /// Called once the run has its directory.
     fn begin(&mut self, _run: &results::RunDir) {}
 

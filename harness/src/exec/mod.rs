@@ -114,6 +114,7 @@ impl Setup<'_> {
         machine.hide_computer();
         machine.pass_descriptors();
         machine.delay_syncs();
+        machine.tell_waits_from_work();
         machine.limit_delays(self.max_stall.as_nanos().try_into().unwrap_or(u64::MAX));
         if self.keeps_journal {
             machine.keep_journal();

@@ -58,3 +58,23 @@ pub(crate) fn fresh_seed() -> u64 {
 pub fn entropy() -> u64 {
     SysRng.try_next_u64().unwrap_or_else(|_| unix_ns() ^ u64::from(std::process::id()))
 }
+
+/// The available memory in bytes, within the limit of this container, if it is one.
+pub fn free_memory() -> Option<u64> {
+    let number = |path: &str, name: &str| {
+        let text = std::fs::read_to_string(path).ok()?;
+        text.lines().find_map(|line| {
+            line.strip_prefix(name)?.trim_end_matches("kB").trim().parse::<u64>().ok()
+        })
+    };
+    let of_container = number("/sys/fs/cgroup/memory.max", "").map(|limit| {
+        let used =
+            ["anon ", "shmem "].map(|it| number("/sys/fs/cgroup/memory.stat", it).unwrap_or(0));
+        limit.saturating_sub(used.iter().sum())
+    });
+    number("/proc/meminfo", "MemAvailable:")
+        .map(|kib| kib << 10)
+        .into_iter()
+        .chain(of_container)
+        .min()
+}

@@ -20,6 +20,10 @@ pub struct Quirks {
     pub host_mounts: bool,
     /// Traced programs see the host's `/etc`, limits, kernel and file systems, and nothing records them.
     pub host_settings: bool,
+    /// A traced thread that polls without progress spins for its whole time slice.
+    pub busy_polls: bool,
+    /// A container has 20 s to open an exposed port.
+    pub short_port_wait: bool,
     /// The digest has format 1, which omits the observers' events.
     pub digest_without_events: bool,
     /// The run has no [`super::Service`]: it makes no surveys, and a test command succeeds even if
@@ -42,6 +46,8 @@ impl Manifest {
             host_paths: is_lockstep && self.internal.repeats_with.is_none(),
             host_mounts: is_lockstep && !self.internal.hides_computer,
             host_settings: is_lockstep && self.internal.host.is_none(),
+            busy_polls: is_lockstep && !self.internal.awaits_events,
+            short_port_wait: is_lockstep && !self.internal.awaits_events,
             digest_without_events: self.internal.digest_format.is_none_or(|it| it <= 1),
             no_service_evidence: predates_service,
             short_recovery: predates_service,

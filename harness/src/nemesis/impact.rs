@@ -118,6 +118,13 @@ impl Impact {
         core
     }
 
+    /// The running nodes that all reach each other, if they are a majority. A partial partition has
+    /// none, because either end of a broken link may be expelled.
+    pub fn majority(&self) -> NodeSet {
+        let core = self.core(self.reaches.len() / 2 + 1);
+        if members(core).all(|node| self.reaches[node] & core == core) { core } else { 0 }
+    }
+
     fn degree(&self, node: usize, among: NodeSet) -> usize {
         let peers = members(self.reaches[node] & among);
         peers.filter(|&peer| (self.reaches[peer] >> node) & 1 == 1).count()

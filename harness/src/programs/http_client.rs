@@ -10,7 +10,7 @@ use serde_json::{Value as Json, json};
 use ureq::Agent;
 use ureq::http::Request;
 
-use super::request_loop::{self, error_reply, fill, io_error_reply};
+use super::request_loop::{self, error_reply, fill, io_error_reply, unclear_reply};
 use crate::system::{Exchange, Http};
 
 /// The hidden subcommand.
@@ -102,22 +102,13 @@ fn interpret(exchange: &Exchange, kind: &str, status: u16, text: &str) -> Json {
         }
         200..300 => {
             let Some(pointer) = &exchange.value else { return done(None) };
-            let all: Json = match serde_json::from_str(text) {
-                Ok(all) => all,
-                Err(error) => {
-                    return error_reply(error_code::TIMEOUT, &format!("{error}: {}", detail()));
-                }
+            let Ok(all) = serde_json::from_str::<Json>(text) else {
+                return unclear_reply(error_code::TIMEOUT, &detail());
             };
 
             let value = all.pointer(pointer).cloned();
             match (value, exchange.is_base64) {
-                (Some(Json::String(value)), true) => match decoded(&value) {
-                    Some(value) => done(Some(value)),
-                    None => error_reply(
-                        error_code::TIMEOUT,
-                        &format!("no base64 of JSON: {value:.200}"),
-                    ),
-                },
+                (Some(Json::String(value)), true) => done(decoded(&value).or(Some(value.into()))),
                 (value, _) => done(value.map(restore_numbers)),
             }
         }
@@ -185,6 +176,7 @@ mod tests {
                 r#"{"v":"a"}"#,
                 json!({ "type": "read_ok", "value": "a" }),
             ),
+            (read, "read", 200, r#"[{"Value":"*"}]"#, json!({ "type": "read_ok", "value": "*" })),
             (read, "read", 404, "", json!({ "type": "read_ok", "value": null })),
             (write, "write", 204, "", json!({ "type": "write_ok" })),
         ] {
@@ -192,7 +184,6 @@ mod tests {
         }
         for (exchange, status, text, code) in [
             (read, 200, "<html>", error_code::TIMEOUT),
-            (read, 200, r#"[{"Value":"*"}]"#, error_code::TIMEOUT),
             (write, 500, "", error_code::TIMEOUT),
             (write, 409, "", error_code::PRECONDITION_FAILED),
             (write, 429, "", error_code::TEMPORARILY_UNAVAILABLE),

@@ -9,6 +9,8 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use protocol::error_code;
 use serde_json::{Value as Json, json};
 
+use crate::manifest::UnclearOutput;
+
 /// Serves requests until EOF. `answer` takes the destination node and the whole message, and
 /// returns the reply body.
 pub fn serve(answer: impl Fn(&str, &Json) -> Json + Send + Sync + 'static) {
@@ -64,4 +66,17 @@ pub fn io_error_reply(address: &str, error: &std::io::Error) -> Json {
         }
         _ => error_reply(error_code::TIMEOUT, &error.to_string()),
     }
+}
+
+/// Whether a text calls itself an error.
+pub fn names_error(text: &str) -> bool {
+    let text = text.to_lowercase();
+    text.split(|it: char| !it.is_alphabetic())
+        .any(|word| matches!(word, "err" | "error" | "exception" | "failed" | "fatal"))
+}
+
+/// The reply to a successful read whose output holds no value that could be recognised.
+pub fn unclear_reply(code: u32, output: &str) -> Json {
+    let prefix = if names_error(output) { "" } else { UnclearOutput::PREFIX };
+    error_reply(code, &format!("{prefix}{output}"))
 }

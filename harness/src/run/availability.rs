@@ -67,10 +67,21 @@ impl Prepared {
         })
     }
 
+    /// Whether one fault of this kind leaves no connected majority.
+    pub(super) fn takes_majority(&self, kind: &FaultKind) -> bool {
+        let mut nodes = self.nodes();
+        nodes.truncate(nodes.len() - self.built.system.spared(&nodes));
+        typical_impact(kind, &nodes, None).is_some_and(|it| it.majority() == 0)
+    }
+
     /// The fault kinds to draw from. With `availability`, `all` selects only the kinds under which
     /// progress is required, and a fault group selects only the kinds that the system tolerates.
     pub(super) fn tolerated_kinds(&self, seed: u64) -> Vec<&'static FaultKind> {
         let mut kinds = self.kinds(seed);
+        if self.built.system.model.needs_majority {
+            kinds.retain(|it| self.is_named(it) || !self.takes_majority(it));
+        }
+
         let Some(terms) = self.availability(seed) else { return kinds };
         // A Byzantine node already counts as faulty, so a fault on it adds no faulty node.
         // Byzantine nodes are therefore ignored here, and accounted for when a fault is admitted.

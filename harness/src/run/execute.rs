@@ -8,6 +8,7 @@ use results::manifest::RunOutcome;
 use results::{HarnessFailure, Overall, RunDir, RunVerdict};
 use tokio::sync::mpsc;
 
+use super::admission::Admission;
 use super::{Prepared, UsageError};
 use crate::coordinator::event::Ending;
 use crate::driver::Watcher;
@@ -95,6 +96,13 @@ impl Prepared {
     ) -> Result<Finished, UsageError> {
         let drawn = self.drawn_settings(seed).map(|it| self.for_scenario(it)).transpose()?;
         let drawn = drawn.as_ref().unwrap_or(self);
+
+        let _admission = match self.backend().is_traced() {
+            true => {
+                Some(Admission::wait(|| !interrupts.is_empty() || watcher.is_cancelled()).await)
+            }
+            false => None,
+        };
 
         let epoch_ns = machine::unix_ns();
         let began = Instant::now();

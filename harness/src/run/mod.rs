@@ -1,5 +1,6 @@
 //! Executes one scenario: resolves its defaults, prepares the system, drives runs and judges them.
 
+mod admission;
 mod availability;
 mod built;
 mod byzantine;

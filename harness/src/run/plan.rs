@@ -79,6 +79,13 @@ impl Prepared {
             membership: system.membership.clone(),
             upgrade_hook: hooked_upgrade.map(|it| it.versions),
             optional_sites: self.hooks.optional_sites,
+            keeps_majority: system.model.needs_majority.then(|| {
+                let kinds = self.kinds(seed).into_iter();
+                kinds
+                    .filter(|it| self.is_named(it) && self.takes_majority(it))
+                    .map(|it| it.name)
+                    .collect()
+            }),
             records_leaders: !can.virtual_time,
         }
     }

@@ -34,7 +34,8 @@ impl Prepared {
     /// The version of the schedule that runs follow; `None` if quirks or another host change it.
     pub fn schedule_version(&self) -> Option<u32> {
         let is_elsewhere = self.quirks.host_settings || self.restored.is_some() || self.is_packed();
-        let is_old = self.quirks.short_recovery || self.backend().is_traced() && is_elsewhere;
+        let is_old = self.quirks.short_recovery
+            || self.backend().is_traced() && (is_elsewhere || self.quirks.busy_polls);
         (!is_old).then_some(crate::host::release::SCHEDULE)
     }
 

@@ -200,7 +200,7 @@ impl Prepared {
             ),
             real_election_timeout_ms_max: Some(self.timing().election_timeout_ms_max),
             several_leaders_a_term: self.built.system.terms == system::Terms::SeveralLeaders,
-            ..RunManifest::new(run_dir.id(), scenario, model, self.built.system.model.clone())
+            ..RunManifest::new(run_dir.id(), scenario, model, self.built.system.model.recorded())
         }));
 
         if self.backend().is_traced() {
@@ -211,6 +211,8 @@ impl Prepared {
             manifest.internal.hides_computer = !self.quirks.host_mounts;
         }
 
+        manifest.internal.awaits_events = !self.quirks.busy_polls;
+        manifest.internal.needs_majority = self.built.system.model.needs_majority;
         manifest.internal.commit = release::commit().map(str::to_owned);
         manifest.internal.draws_datagram_faults = !self.quirks.no_datagram_faults
             && self.built.system.loses_only_datagrams(self.scenario.mode);

@@ -40,13 +40,10 @@ pub struct Machine {
 impl Machine {
     /// The current resources of this machine.
     pub fn here() -> Machine {
-        let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
-        let free = meminfo.lines().find_map(|line| line.strip_prefix("MemAvailable:"));
-        let free = free.and_then(|kib| kib.trim().trim_end_matches(" kB").parse::<f64>().ok());
         Machine {
             processors: super::executor::processors(),
             // If free memory is unknown, it imposes no limit.
-            memory: free.map_or(f64::INFINITY, |kib| kib * 1024.0),
+            memory: crate::host::machine::free_memory().map_or(f64::INFINITY, |it| it as f64),
         }
     }
 

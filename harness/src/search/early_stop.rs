@@ -1,4 +1,6 @@
-//! Stops a lockstep run as soon as it shows the failure that a search is looking for.
+//! Stops a run once its search is over, and a lockstep run once it shows the wanted failure.
+//!
+//! A lockstep run never yields to its task, so only its watcher can notice either.
 
 use std::time::{Duration, Instant};
 
@@ -25,8 +27,10 @@ pub struct Question<'a> {
 
 /// Judges the partial records of a run, and interrupts the run once they show the failure.
 pub struct EarlyStop<'a> {
-    question: Option<Question<'a>>,
-    interrupt: mpsc::Sender<()>,
+    failure: Option<&'a Signature>,
+    should_stop: &'a dyn Fn() -> bool,
+    /// Taken when the run is interrupted.
+    interrupt: Option<mpsc::Sender<()>>,
     run: Option<RunDir>,
     next_check: Instant,
     /// Whether the records have shown the failure.
@@ -34,31 +38,47 @@ pub struct EarlyStop<'a> {
 }
 
 impl<'a> EarlyStop<'a> {
-    /// If `question` is `None`, the run is never interrupted.
-    pub fn new(question: Option<Question<'a>>, interrupt: mpsc::Sender<()>) -> Self {
+    /// Without a `failure`, the records are not judged.
+    pub fn new(
+        failure: Option<&'a Signature>,
+        should_stop: &'a dyn Fn() -> bool,
+        interrupt: mpsc::Sender<()>,
+    ) -> Self {
         let next_check = Instant::now() + Duration::from_secs(1);
-        EarlyStop { question, interrupt, run: None, next_check, has_found: false }
+        EarlyStop {
+            failure,
+            should_stop,
+            interrupt: Some(interrupt),
+            run: None,
+            next_check,
+            has_found: false,
+        }
     }
 }
 
 impl Watcher for EarlyStop<'_> {
+    fn is_cancelled(&self) -> bool {
+        (self.should_stop)()
+    }
+
     fn begin(&mut self, run: &RunDir) {
         self.run = Some(run.clone());
     }
 
     fn show(&mut self, _: Duration, _: &Snapshot) {
-        let (Some(question), Some(run)) = (self.question, &self.run) else { return };
         let began = Instant::now();
-        if began >= self.next_check {
+        if let (Some(failure), Some(run), Some(_)) = (self.failure, &self.run, &self.interrupt)
+            && began >= self.next_check
+        {
             let options = judge::Options { limits: Some(BUDGET), ..judge::Options::default() };
             let verdict = judge::run_dir(run, options);
-            self.has_found = verdict.is_ok_and(|it| question.failure.find(&it).is_some());
+            self.has_found = verdict.is_ok_and(|it| failure.find(&it).is_some());
             self.next_check = Instant::now() + began.elapsed() * INTERVAL_FACTOR;
         }
-        if self.has_found || (question.is_cancelled)() {
-            // The channel is full if the run has already been interrupted.
-            let _ = self.interrupt.try_send(());
-            self.question = None;
+
+        if let Some(interrupt) = self.interrupt.take_if(|_| self.has_found || (self.should_stop)())
+        {
+            let _ = interrupt.try_send(());
         }
     }
 }

@@ -18,9 +18,6 @@ use crate::host::{doctor, panics};
 use crate::judge::signature::{Signature, findings};
 use crate::run::{Finished, Prepared, Repeated, RunResult, UsageError};
 
-/// The interval at which `should_stop` is polled.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
 /// Runs scenarios of one system.
 #[derive(Clone, Copy)]
 pub struct Launcher<'a> {
@@ -29,7 +26,7 @@ pub struct Launcher<'a> {
     /// The parent directory for run directories.
     pub out: &'a Path,
     pub runtime: &'a Handle,
-    /// True once no more runs are needed. Real-time runs in progress are then interrupted.
+    /// True once no more runs are needed. Runs in progress are then interrupted.
     pub should_stop: &'a (dyn Fn() -> bool + Sync),
     /// Caps the scenario's recovery limit. A cluster that a bug has broken may never recover, and
     /// most findings do not depend on recovery.
@@ -128,24 +125,16 @@ impl<'a> Launcher<'a> {
 
         let (interrupt, interrupts) = mpsc::channel(1);
         let question = self.question.filter(|_| prepared.backend().is_deterministic());
-        let mut watcher = EarlyStop::new(question, interrupt.clone());
-        let finished = self.runtime.block_on(async {
-            let run = prepared.run(seed, self.out, interrupts, &mut watcher);
-            tokio::pin!(run);
-            loop {
-                tokio::select! {
-                    finished = &mut run => return finished.ok(),
-                    () = tokio::time::sleep(POLL_INTERVAL) => {
-                        if (self.should_stop)() || self.question.is_some_and(|it| (it.is_cancelled)()) {
-                            // The channel is full if the run has already been interrupted.
-                            let _ = interrupt.try_send(());
-                        }
-                    }
-                }
-            }
-        })?;
+        let should_stop =
+            || (self.should_stop)() || self.question.is_some_and(|it| (it.is_cancelled)());
+        let mut watcher =
+            EarlyStop::new(question.map(|it| it.failure), &should_stop, interrupt.clone());
+        let finished =
+            self.runtime.block_on(prepared.run(seed, self.out, interrupts, &mut watcher)).ok()?;
+
         if let (Some(question), RunResult::Judged(verdict)) = (question, &finished.result)
             && watcher.has_found
+            && !should_stop()
             && shows_failure(verdict, question.failure).is_none()
         {
             // The run was stopped early, but its final records no longer show the failure. Repeat
@@ -196,7 +185,7 @@ pub fn shows_failure(verdict: &RunVerdict, failure: &Signature) -> Option<bool> 
     let is_cut =
         |one: &results::Check| one.name == "completed" && one.verdict == CheckVerdict::Unknown;
     let is_whole = verdict.harness_failures.is_empty() && !verdict.checks.iter().any(is_cut);
-    is_whole.then_some(false)
+    (is_whole && !failure.may_be_untraced_in(verdict)).then_some(false)
 }
 
 /// The names of the violated checks.

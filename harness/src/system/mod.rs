@@ -53,7 +53,7 @@ use protocol::NodeId;
 use protocol::describe::{Describe, NodeOption};
 use protocol::framing::Framing;
 use results::Span;
-use results::manifest::{PeerDelivery, SystemModel};
+use results::manifest::PeerDelivery;
 use results::scenario::{Mode, PartialSettings};
 use serde::{Deserialize, Serialize};
 use workloads::Keys;
@@ -254,7 +254,7 @@ pub struct System {
     pub promises: Promises,
     /// The protocol family and fault model: how many nodes may fail, and the assumptions about
     /// storage, retries and message delivery.
-    pub model: SystemModel,
+    pub model: model::Model,
 }
 
 /// How many leaders a term may have.

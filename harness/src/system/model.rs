@@ -1,7 +1,45 @@
-//! Validation of the free-text keys of `[model]`: `family` and `tolerates`.
+//! The table `[model]`, and the validation of its free-text keys: `family` and `tolerates`.
 
 use checker::families::{self, Failures, Family, Progress};
-use results::manifest::SystemModel;
+use results::Span;
+use results::manifest::{PeerDelivery, SystemModel};
+use serde::{Deserialize, Serialize};
+
+/// The fault model of a system file. [`SystemModel`] describes the fields that it shares.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Model {
+    pub family: String,
+    pub durable: bool,
+    pub retry_safe: bool,
+    #[serde(default = "yes")]
+    pub forwards: bool,
+    pub peer_delivery: PeerDelivery,
+    pub clock_bound: Option<Span>,
+    #[serde(default)]
+    pub notices_damage: bool,
+    #[serde(default = "minority")]
+    pub tolerates: String,
+    /// The system needs an operator once it has lost its majority.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_majority: bool,
+}
+
+fn yes() -> bool {
+    true
+}
+
+fn minority() -> String {
+    "(n-1)/2".to_owned()
+}
+
+impl Model {
+    /// The part that `run.json` has as `system_model`, where released readers refuse other keys.
+    pub fn recorded(&self) -> SystemModel {
+        let shared = serde_json::json!(Model { needs_majority: false, ..self.clone() });
+        SystemModel::deserialize(shared).expect("the other fields are the same")
+    }
+}
 
 const PRECEDENCE: &[[char; 2]] = &[['+', '-'], ['*', '/']];
 
@@ -17,7 +55,7 @@ pub fn tolerated_failures(formula: &str, nodes: u32) -> Option<u32> {
 }
 
 /// How many nodes may fail: `tolerates`, capped in a Byzantine family so that a quorum remains.
-pub fn tolerated(model: &SystemModel, nodes: u32) -> Option<u32> {
+pub fn tolerated(model: &Model, nodes: u32) -> Option<u32> {
     let declared = tolerated_failures(&model.tolerates, nodes)?;
     let quorum =
         families::by_name(&model.family).and_then(|it| byzantine_quorum(it, nodes as usize));
@@ -25,7 +63,7 @@ pub fn tolerated(model: &SystemModel, nodes: u32) -> Option<u32> {
 }
 
 /// How many Byzantine nodes are within the model: none in a crash family.
-pub fn tolerated_byzantine(model: &SystemModel, nodes: u32) -> u32 {
+pub fn tolerated_byzantine(model: &Model, nodes: u32) -> u32 {
     match families::by_name(&model.family) {
         Some(family) if family.failures == Failures::Crash => 0,
         _ => tolerated(model, nodes).unwrap_or(0),
@@ -40,8 +78,8 @@ pub fn byzantine_quorum(family: &Family, members: usize) -> Option<usize> {
 }
 
 /// Warnings about values that are accepted but have no meaning.
-pub fn warnings(model: &SystemModel, nodes: u32) -> Vec<String> {
-    let SystemModel { family, tolerates, .. } = model;
+pub fn warnings(model: &Model, nodes: u32) -> Vec<String> {
+    let Model { family, tolerates, .. } = model;
     let mut warnings = Vec::new();
     if family != "none" && families::by_name(family).is_none() {
         warnings.push(format!(

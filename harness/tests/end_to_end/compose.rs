@@ -313,3 +313,16 @@ fn a_start_error_names_the_service_its_dependency_and_the_end_of_its_log() {
         "{error}"
     );
 }
+
+#[test]
+fn a_service_that_opens_its_port_late_is_awaited() {
+    let Some(scene) = project("compose-slow") else { return };
+    scene.file("compose.yml", r#"services: { db: { image: ./image, expose: [7001], command: [/scripts/db], volumes: ["./scripts:/scripts:ro"] } }"#);
+    script(&scene, "scripts/db", "sleep 30; exec /scripts/serve");
+    script(&scene, "ask", crate::test_commands::ASK);
+    whitewater(&scene, &format!("{RUN} --commands ./ask --mode lockstep --faults none --out out"))
+        .expect(VALID);
+    let ready =
+        crate::scene::read_json(&scene.path("out/latest/run.json"))["times"]["ready"].as_u64();
+    assert!(ready > Some(30_000_000_000), "{ready:?}");
+}

@@ -72,6 +72,7 @@ mod soak;
 mod state_lines;
 mod stdio;
 mod stores;
+mod strangers;
 mod system_files;
 #[cfg(target_arch = "x86_64")]
 mod test_commands;

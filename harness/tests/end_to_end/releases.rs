@@ -7,8 +7,11 @@ use crate::scene::{Scene, read_json};
 
 /// For each version of the schedule, the hashes of runs in protocol lockstep and under the tracer.
 /// Never change a row: raise `SCHEDULE`, and add one.
-const SCHEDULES: [[&str; 2]; SCHEDULE as usize] =
-    [["cfedacb93d678b78", "c7ca7a30da5d96e7"], ["e3a829f855fb02bc", "c7ca7a30da5d96e7"]];
+const SCHEDULES: [[&str; 2]; SCHEDULE as usize] = [
+    ["cfedacb93d678b78", "c7ca7a30da5d96e7"],
+    ["e3a829f855fb02bc", "c7ca7a30da5d96e7"],
+    ["e3a829f855fb02bc", "c7ca7a30da5d96e7"],
+];
 
 fn assert_unchanged(column: usize, record: &str) {
     let hash = format!("{:.16}", blake3::hash(record.as_bytes()).to_hex().as_str());

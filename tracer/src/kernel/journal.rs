@@ -187,14 +187,16 @@ impl Journal {
         let (Actor { program, host_name, .. }, (aspect, path)) =
             (&self.actors[first.actor as usize], source(first));
         let mut text = format!(
-            "First differing input: the {aspect} of {}, for {program} on {host_name}. Likely source: {}",
+            "First differing input: the {aspect} of {}, for {program} on {host_name}. {} source: {}",
             path.display(),
+            if caveat.is_some() { "Its" } else { "Likely" },
             origin(path)
         );
         for (aspect, path) in later.iter().map(|it| source(it)) {
             text += &format!(". The {aspect} of {} differed too", path.display());
         }
-        text + &caveat.map(|it| format!(". Also, {it}")).unwrap_or_default()
+        // An input may differ without any effect, so a known source of divergence comes first.
+        caveat.map(|it| format!("Likely source: {it}. ")).unwrap_or_default() + &text
     }
 }
 

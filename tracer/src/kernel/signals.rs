@@ -80,7 +80,12 @@ impl Kernel {
         let deliverable = signals.deliverable(signals.blocked);
         if matches!(
             thread.condition(),
-            None | Some(Condition::Disk | Condition::Descheduled | Condition::Writer(_))
+            None | Some(
+                Condition::Disk
+                    | Condition::Descheduled
+                    | Condition::Idle(_)
+                    | Condition::Writer(_)
+            )
         ) {
             thread.is_signalled |= deliverable != 0;
             if deliverable != 0 {
@@ -215,6 +220,7 @@ impl Kernel {
     /// Hashes and logs a signal that is about to be delivered.
     pub(crate) fn note_signal(&mut self, at: usize, signal: i32) {
         self.processes[self.scheduler[at].process].measure_cpu_time();
+        self.examine_signal(at, signal);
         self.digest.mix_signal(self.scheduler[at].number, signal);
         self.log(at, |log, id, now| log.on_signal(id, now, signal));
     }

@@ -1,11 +1,23 @@
-//! The public interface for running commands to completion: streams, delays and deadlocks.
+//! The public interface for running commands to completion: streams, delays, crashes and deadlocks.
 
 use std::io::{self, PipeReader, PipeWriter};
 
 use super::api::Machine;
+use crate::process::program::{Crash, ProcessId};
 use crate::time::Nanos;
 
 impl Machine {
+    /// Lets a thread that polls sockets without progress wait for its next input, and does not take
+    /// a loop over localtime(3) for a busy-wait. This changes the schedule of a seed.
+    pub fn tell_waits_from_work(&mut self) {
+        self.kernel.scheduler.tells_waits_from_work = true;
+    }
+
+    /// Takes the latest crash among a program's processes.
+    pub fn take_crash(&mut self, program: ProcessId) -> Option<Crash> {
+        self.kernel.programs[program].crash.take()
+    }
+
     /// Creates a pipe for a program's stdout or stderr. The sinks of all such pipes receive their
     /// data in the order of the writes, and may block without affecting the run.
     ///

@@ -20,8 +20,8 @@ use crate::scheduler::spin::{Loop, LoopFinder, control_flow, first_instruction};
 use crate::scheduler::thread::{Condition, Thread};
 use crate::strace::log::SyscallLog;
 use crate::syscalls::dispatch::{handle_syscall, is_preemption_point};
-use crate::syscalls::sync;
 use crate::syscalls::time::emulate_rdtsc;
+use crate::syscalls::{idle, sync};
 use crate::tracee::{self, CloneKind, Stop, Until, Visit};
 
 /// Runs a thread until it blocks, is preempted or exits.
@@ -139,8 +139,18 @@ fn delays_busy_thread(kernel: &mut Kernel, at: usize, r: &Registers) -> bool {
         kernel.caveat(at, what, false);
         kernel.busy_loop = kernel.busy_loop.take().or(kernel.caveats.last().cloned());
     }
-    let path =
-        |index| tracee::read_path(id, r.arg(index)).map(|it| hash(it.as_os_str().as_bytes()));
+
+    let is_discerning = kernel.scheduler.tells_waits_from_work;
+    if is_discerning && idle::delays(kernel, at, r) {
+        return true;
+    }
+
+    let path = |index| {
+        // Each call of glibc's localtime(3) checks this file.
+        let path = tracee::read_path(id, r.arg(index))
+            .filter(|it| !is_discerning || it.as_os_str() != "/etc/localtime");
+        path.map(|it| hash(it.as_os_str().as_bytes()))
+    };
     let call = match r.number() {
         libc::SYS_sched_yield => Some(0),
         libc::SYS_stat | libc::SYS_lstat => path(0),
@@ -268,8 +278,22 @@ fn check_spinning(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
         }
     }
 
-    if interrupts < limits::WORK_INTERRUPTS_MAX {
+    if !interrupts.is_multiple_of(limits::WORK_INTERRUPTS_MAX) {
         return Ok(true);
+    }
+    if interrupts < limits::COMPUTATION_INTERRUPTS_MAX
+        && !kernel.scheduler[at].spin_state().was_preempted()
+    {
+        let mut instructions = BTreeSet::new();
+        for _ in 0..limits::STEPS_MAX {
+            match single_step(kernel, at)? {
+                Ok(state) => instructions.insert(state[0]),
+                Err(stop) => return handle_stop(kernel, at, stop),
+            };
+            if instructions.len() > limits::TIGHT_LOOP_MAX {
+                return Ok(true);
+            }
+        }
     }
     if kernel.scheduler[at].spin_state().preempt() > limits::PREEMPTED_MAX {
         return Err(kernel.stuck(at, "computing".to_owned()));
@@ -291,7 +315,7 @@ fn check_spinning(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
         }
     }
 
-    let seconds = (limits::SPIN_TIME * limits::WORK_INTERRUPTS_MAX).as_secs();
+    let seconds = (limits::SPIN_TIME * interrupts).as_secs();
     let what =
         format!("was preempted by real time, after {seconds} s of CPU time without a syscall");
     kernel.caveat(at, what, true);

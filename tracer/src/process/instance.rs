@@ -9,6 +9,7 @@ use nix::unistd::Pid;
 use crate::fs::disk::Disk;
 use crate::fs::loss::PowerLoss;
 use crate::network::udp::UdpInjector;
+use crate::process::program::Crash;
 use crate::random::Random;
 use crate::tracee;
 
@@ -33,6 +34,7 @@ pub(crate) struct Instance {
     /// If the computer's mounts are hidden from it, the mount points of its own folders.
     pub(crate) mount_points: Option<Vec<PathBuf>>,
     pub(crate) hostname: String,
+    pub(crate) crash: Option<Crash>,
     random: Random,
 }
 
@@ -60,6 +62,7 @@ impl Instance {
             image_mounts: None,
             mount_points: None,
             hostname: String::new(),
+            crash: None,
             random,
         }
     }

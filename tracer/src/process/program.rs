@@ -56,6 +56,24 @@ pub enum Output {
     Exited(ProcessId, Exit),
 }
 
+/// The signal that led to the end of a process.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Crash {
+    /// The first fault from whose handler the process did not return, or else the fatal signal.
+    pub signal: i32,
+    /// Whether a handler ran for that signal.
+    pub was_handled: bool,
+    /// The innermost function of the product at that signal, or its file if it has no symbol.
+    pub place: String,
+    /// Without a symbol: the offset of the instruction in that file.
+    pub offset: Option<u64>,
+    /// How the process ended.
+    pub exit: Exit,
+    /// The virtual time of its end.
+    pub time: crate::time::Nanos,
+}
+
 /// An exit status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {

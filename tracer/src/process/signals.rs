@@ -32,6 +32,7 @@ pub(crate) struct Signals {
     pub(crate) blocked: u64,
     /// Ignored signals. The kernel still queues them for a traced process.
     ignored: u64,
+    pub(crate) caught: u64,
     pub(crate) is_in_ptrace_stop: bool,
 }
 
@@ -49,6 +50,7 @@ impl Signals {
             shared,
             blocked,
             ignored: ignored | IGNORED_BY_DEFAULT & !caught,
+            caught,
             is_in_ptrace_stop: status.contains("\nState:\tt"),
         }
     }

@@ -37,6 +37,8 @@ pub(crate) struct Scheduler {
     /// No thread is runnable, and no timer is pending.
     pub(crate) is_quiescent: bool,
     pub(crate) throttles_polling: bool,
+    /// See [`crate::Machine::tell_waits_from_work`].
+    pub(crate) tells_waits_from_work: bool,
     threads_started: u32,
     waits: u64,
     calls: u64,
@@ -237,6 +239,9 @@ impl Scheduler {
 
     pub(crate) fn block(&mut self, at: usize, deadline: Option<Nanos>, on: Condition) {
         self.waits += 1;
+        if !matches!(on, Condition::Descheduled | Condition::Idle(_)) {
+            self.threads[at].idling = Default::default();
+        }
         self.has_contenders |= matches!(on, Condition::Release);
         self.threads[at].state = State::Blocked(Wait { deadline, on, number: self.waits });
     }

@@ -30,6 +30,10 @@ impl SpinState {
         self.interrupts
     }
 
+    pub(crate) fn was_preempted(&self) -> bool {
+        self.preempted > 0
+    }
+
     /// Counts a forced preemption. Returns the count since the last syscall.
     pub(crate) fn preempt(&mut self) -> u32 {
         self.interrupts = 0;
@@ -118,6 +122,28 @@ impl BusyPolling {
         self.streak = if std::mem::take(&mut self.calls) == 1 { self.streak + 1 } else { 0 };
         let excess = self.streak.checked_sub(limits::BUSY_POLLS)?;
         Some(((excess + 1) * limits::SPIN_NS).min(limits::TURN_NS))
+    }
+}
+
+/// Detects a loop of polls that never block, such as one that waits for input with `POLLOUT`.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct IdlePolling {
+    polls: u32,
+    delay: Nanos,
+}
+
+impl IdlePolling {
+    /// Counts a poll. Returns whether the thread has reached the limit.
+    pub(crate) fn count(&mut self, weight: u32) -> bool {
+        self.polls += weight;
+        self.polls >= limits::IDLE_POLLS
+    }
+
+    /// The next delay, which grows unless the thread has made progress.
+    pub(crate) fn back_off(&mut self, has_progressed: bool) -> Nanos {
+        let delay = if has_progressed { 0 } else { self.delay * 2 };
+        *self = IdlePolling { polls: 0, delay: delay.clamp(limits::IDLE_NS, limits::TURN_NS) };
+        self.delay
     }
 }
 

@@ -11,7 +11,7 @@ use crate::clock::host::ClockKind;
 use crate::error::TraceError;
 use crate::fs::directory::Inode;
 use crate::process::table::ProcessIndex;
-use crate::scheduler::spin::{BusyPolling, BusyWaiting, SpinState, Starvation};
+use crate::scheduler::spin::{BusyPolling, BusyWaiting, IdlePolling, SpinState, Starvation};
 use crate::time::Nanos;
 use crate::tracee;
 use crate::tracee::Until;
@@ -54,6 +54,9 @@ pub(crate) struct Thread {
     pub(crate) starvation: Starvation,
     pub(crate) polling: BusyPolling,
     pub(crate) waiting: BusyWaiting,
+    pub(crate) idling: IdlePolling,
+    /// The latest faults whose handlers it entered: the signal, and the instruction pointer.
+    pub(crate) handled_faults: Vec<(i32, u64)>,
     /// The time slice for which a polled descriptor is known to be ready.
     pub(crate) ready_in: Option<u64>,
     /// Whether the thread called `exit`, as opposed to `exit_group`.
@@ -101,6 +104,8 @@ pub(crate) enum Condition {
     Disk,
     /// A delay imposed by the scheduler.
     Descheduled,
+    /// Such a delay, which also ends when one of these descriptors becomes ready.
+    Idle(Descriptors),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -144,6 +149,8 @@ impl Thread {
             starvation: Starvation::default(),
             polling: BusyPolling::default(),
             waiting: BusyWaiting::default(),
+            idling: IdlePolling::default(),
+            handled_faults: Vec::new(),
             ready_in: None,
             is_exiting: false,
         }
@@ -175,7 +182,9 @@ impl Thread {
 
     /// Ends a scheduler delay or a wait for a FIFO's writer. The thread resumes where it stopped.
     pub(crate) fn end_delay(&mut self) {
-        if let Some(Condition::Descheduled | Condition::Writer(_)) = self.condition() {
+        if let Some(Condition::Descheduled | Condition::Idle(_) | Condition::Writer(_)) =
+            self.condition()
+        {
             self.state = State::Runnable;
         }
     }

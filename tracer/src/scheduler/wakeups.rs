@@ -24,7 +24,7 @@ impl Scheduler {
         let mut whose = Vec::with_capacity(self.threads.len());
         for (at, thread) in self.threads.iter().enumerate() {
             if let State::Blocked(wait) = &thread.state
-                && let Condition::Descriptors(descriptors) = &wait.on
+                && let Condition::Descriptors(descriptors) | Condition::Idle(descriptors) = &wait.on
                 && !self.is_paused(thread)
             {
                 for (descriptor, flags) in descriptors {
@@ -42,8 +42,12 @@ impl Scheduler {
             .filter(|(requested, (_, flags))| is_ready(requested, *flags));
         let ready: Vec<usize> = ready.map(|(_, (at, _))| at).collect();
         for at in &ready {
-            self.threads[*at].retry();
-            self.threads[*at].ready_in = Some(self.slices + 1);
+            let thread = &mut self.threads[*at];
+            if let Some(Condition::Descriptors(_)) = thread.condition() {
+                thread.retry();
+                thread.ready_in = Some(self.slices + 1);
+            }
+            thread.end_delay();
         }
         !ready.is_empty()
     }
@@ -67,7 +71,7 @@ impl Scheduler {
             match &wait.on {
                 Condition::Futex { .. } => thread.wake(-(Errno::ETIMEDOUT as i64)),
                 Condition::Time => thread.wake(0),
-                Condition::Descheduled => thread.state = State::Runnable,
+                Condition::Descheduled | Condition::Idle(_) => thread.state = State::Runnable,
                 // The handler polls once more and produces the timeout result.
                 _ => thread.retry(),
             }

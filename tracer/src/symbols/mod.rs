@@ -3,6 +3,7 @@
 //! Go binaries are read through their pclntab, and others through ELF symbols and DWARF.
 
 mod code;
+pub(crate) mod frames;
 mod go;
 mod native;
 

@@ -69,6 +69,31 @@ pub(super) fn read(
     }
 }
 
+/// See [`super::frames::place`].
+pub(super) fn place(
+    elf: &Elf<'_>,
+    path: &Path,
+    address: u64,
+    offset: u64,
+) -> Option<(String, Option<u64>)> {
+    // Only the name counts, because a product may install its libraries in /usr/lib.
+    let file_name = path.file_name()?.to_string_lossy();
+    if let Some(NoSites::Foreign) = origin::refusal(Path::new(""), &file_name) {
+        return None;
+    }
+
+    let text = Text::read(elf, None)?;
+    let Some(Function { name, .. }) = text.function_at(address) else {
+        return Some((file_name.into_owned(), Some(offset)));
+    };
+    let is_own = Product::new(&text, file_name.into(), false).is_own(&Frame {
+        name,
+        file: &"".into(),
+        line: 0,
+    });
+    is_own.then(|| (name.text.to_string(), None))
+}
+
 /// The separate debug file, where GDB looks for it. The caller compares the build IDs.
 fn debug_file(elf: &Elf<'_>, path: &Path) -> Option<File> {
     let id: String = elf.build_id().ok()??.iter().map(|it| format!("{it:02x}")).collect();

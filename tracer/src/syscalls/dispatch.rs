@@ -11,6 +11,7 @@ use crate::kernel::journal::Step;
 use crate::kernel::state::Kernel;
 use crate::limits;
 use crate::patching::patcher::is_patchable;
+use crate::process::program::Exit;
 use crate::scheduler::thread::Condition;
 use crate::syscalls::action::Action;
 use crate::syscalls::futex::sys_futex;
@@ -204,6 +205,7 @@ fn dispatch(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, Trac
         libc::SYS_rt_sigsuspend | libc::SYS_pause => sys_sigsuspend(kernel, at, &r),
         libc::SYS_exit => return sys_exit(kernel, at),
         libc::SYS_exit_group => {
+            kernel.examine_end(at, Exit::Code(r.arg(0) as i32 & 0xff));
             kernel.processes[kernel.scheduler[at].process].measure_cpu_time();
             Action::Passthrough
         }

@@ -9,6 +9,7 @@ pub(crate) mod dispatch;
 mod file_sites;
 mod files;
 mod futex;
+pub(crate) mod idle;
 mod ipc;
 mod mmap;
 mod netlink;

@@ -25,7 +25,7 @@ const MILLISECOND: u64 = 1_000_000;
 /// Events that are reported without being requested.
 pub(super) const ERR_OR_HUP: PollFlags = PollFlags::POLLERR.union(PollFlags::POLLHUP);
 
-enum WaitLimit {
+pub(super) enum WaitLimit {
     None,
     /// In nanoseconds.
     For(u64),
@@ -142,7 +142,7 @@ fn poll_now(
     Ok(Action::Done)
 }
 
-fn poll_timeout(kernel: &Kernel, at: usize, r: &Registers) -> WaitLimit {
+pub(super) fn poll_timeout(kernel: &Kernel, at: usize, r: &Registers) -> WaitLimit {
     let id = kernel.scheduler[at].id;
     let in_milliseconds = |timeout: u64| match timeout as i32 {
         0 => WaitLimit::None,
@@ -188,7 +188,11 @@ fn with_zero_timeout(kernel: &Kernel, at: usize, r: Registers) -> Registers {
 }
 
 /// The poll set of the syscall. `None` if a descriptor is not open.
-fn polled_descriptors(kernel: &mut Kernel, at: usize, r: &Registers) -> Option<Descriptors> {
+pub(super) fn polled_descriptors(
+    kernel: &mut Kernel,
+    at: usize,
+    r: &Registers,
+) -> Option<Descriptors> {
     let process = &mut kernel.processes[kernel.scheduler[at].process];
     let id = kernel.scheduler[at].id;
     match r.number() {
@@ -228,6 +232,6 @@ fn read_words(thread: nix::unistd::Pid, address: u64, count: u64) -> Option<Vec<
     is_read.then(|| bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect())
 }
 
-fn is_epoll(call: i64) -> bool {
+pub(super) fn is_epoll(call: i64) -> bool {
     matches!(call, libc::SYS_epoll_wait | libc::SYS_epoll_pwait | libc::SYS_epoll_pwait2)
 }

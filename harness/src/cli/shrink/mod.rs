@@ -23,6 +23,8 @@ use crate::search::launcher::Launcher;
 use crate::search::replay::{extracted, filled_in, locate, restore_host};
 use crate::search::shrink::job::{Job, target};
 use crate::search::shrink::minimize;
+use crate::search::shrink::outcome::Unsaved;
+use crate::words::shown;
 
 /// Flags of `shrink`.
 #[derive(Args)]
@@ -104,6 +106,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let scratch = Scratch::new("shrink").context("cannot create a temporary directory")?;
     let stop = listen(&runtime);
     let storage_problem = OnceLock::new();
+    let earlier = keep_earlier(&out)?;
     let found = minimize(&Job {
         frontend: &Terminal,
         display: |check, began, budget| {
@@ -126,12 +129,41 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         is_interrupted: &|| stop.load(Ordering::Relaxed) || storage_problem.get().is_some(),
     });
 
+    let is_confirmed = found.as_ref().is_ok_and(|it| it.confirmation.violated.is_some());
+    match earlier {
+        Some(copy)
+            if is_confirmed && storage_problem.get().is_none()
+                || std::fs::read(&copy).ok() == std::fs::read(&out).ok() =>
+        {
+            _ = std::fs::remove_file(copy)
+        }
+        Some(copy) => output::print_note(&format!("the earlier file is kept as {}", shown(&copy))),
+        None => {}
+    }
+    if let Some(unsaved) = found.as_ref().err().and_then(|it| it.downcast_ref::<Unsaved>()) {
+        anstream::eprintln!("{}", unsaved.text);
+    }
+
     // Report a storage problem as an error: a run that could not be recorded is no evidence that
     // its scenario passes.
     if let Some(problem) = storage_problem.get() {
+        found
+            .inspect(|_| output::print_note(&format!("the result so far is in {}", shown(&out))))
+            .ok();
         anyhow::bail!("{problem}");
     }
     Ok(conclude::conclude(&found?, arguments.format))
+}
+
+/// Copies the file at `out`, which the first intermediate result would replace.
+fn keep_earlier(out: &Path) -> anyhow::Result<Option<PathBuf>> {
+    let mut names =
+        (1..u32::MAX).map(|number| PathBuf::from(format!("{}.~{number}~", out.display())));
+    let Some(copy) = names.find(|it| !it.exists()).filter(|_| out.is_file()) else {
+        return Ok(None);
+    };
+    results::write_atomically(&copy, &std::fs::read(out)?)?;
+    Ok(Some(copy))
 }
 
 /// The default of `--out`.

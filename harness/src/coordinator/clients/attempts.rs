@@ -225,6 +225,11 @@ impl Clients {
         true
     }
 
+    /// The node of an attempt in flight, and the invocation time of its operation.
+    pub fn attempt(&self, at: ClientIndex, msg_id: u64) -> Option<(NodeId, Nanos)> {
+        self.current_attempt(at, msg_id).map(|it| (self.plan.nodes[it.node].clone(), it.invoked_at))
+    }
+
     /// The client's pending operation, if `msg_id` identifies its attempt in flight.
     fn current_attempt(&self, at: ClientIndex, msg_id: u64) -> Option<&PendingOp> {
         self.clients.get(at)?.current.as_ref().filter(|current| {

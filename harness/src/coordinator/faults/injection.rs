@@ -39,6 +39,10 @@ impl Faults {
             Ok(admitted) => admitted,
             Err(Skip(why)) => return out.push(skip(pending, now, SkipReason::Other(why))),
         };
+        let on_members = Faults::impact_on_members(&pending, &plan, nodes);
+        if let Err(Skip(why)) = self.keep_majority(&pending, &on_members, nodes, out) {
+            return out.push(skip(pending, now, SkipReason::Other(why)));
+        }
         storage::mark_corrupt(&plan, nodes);
 
         // Write-ahead: the record is flushed before the fault is applied, so that it survives a
@@ -52,7 +56,7 @@ impl Faults {
 
         let is_rival = stall::is_rival(&pending.cause)
             && self.active.values().any(|it| stall::is_stall(it.kind));
-        let mut fault = ActiveFault::new(&pending, &plan, impact, is_rival, now);
+        let mut fault = ActiveFault::new(&pending, &plan, impact, on_members, is_rival, now);
         self.apply(plan.action, &pending, &mut fault, nodes, out);
         if is_rival {
             self.operator.prefer(pending.id);
@@ -181,6 +185,7 @@ impl ActiveFault {
         pending: &PendingFault,
         plan: &Plan,
         impact: Option<Impact>,
+        on_members: Impact,
         is_rival: bool,
         now: Nanos,
     ) -> ActiveFault {
@@ -208,6 +213,7 @@ impl ActiveFault {
             flap: Flap::begin(pending.kind, &plan.params, now),
             rounds: Rounds::begin(pending.kind, &plan.params, now),
             impact,
+            on_members,
             targets: plan.targets.clone(),
             links: Vec::new(),
             clocks: Vec::new(),

@@ -142,7 +142,7 @@ mod tests {
             for id in &ids {
                 nodes.started(id, 0);
             }
-            faults.begin(0);
+            faults.begin(0, &nodes);
             faults.advance(0, &mut nodes, out);
             assert_eq!(nodes.iter().filter(|it| it.is_corrupt).count(), tolerates, "{out:?}");
         }

@@ -45,7 +45,7 @@ pub(super) fn scripted(scripts: &[Json], timing: &Timing) -> Faults {
 fn all_in_force(scripts: &[Json], timing: &Timing) -> (Faults, Nodes) {
     let mut faults = scripted(scripts, timing);
     let mut nodes = Nodes::new(&[NodeId::new("n1"), NodeId::new("n2")]);
-    faults.begin(0);
+    faults.begin(0, &nodes);
     let mut out = Vec::new();
     faults.advance(0, &mut nodes, &mut out);
     assert!(!faults.is_healed(), "{out:?}");

@@ -19,7 +19,7 @@ fn injected(targets: &[&str], params: &Json) -> FaultEvent {
     for id in &ids {
         nodes.started(id, 0);
     }
-    faults.begin(0);
+    faults.begin(0, &nodes);
     faults.advance(0, &mut nodes, &mut out);
     match out.swap_remove(0) {
         Action::Fault(event) => event,

@@ -228,6 +228,9 @@ impl Recorder {
         match note {
             Note::WorkloadBegan => manifest.times.ready = Some(time),
             Note::Unready(unready) => manifest.internal.unready = Some(unready),
+            Note::Obstacle(why) => manifest.internal.obstacle = Some(why),
+            Note::MajorityLost => manifest.internal.majority_lost_at = Some(time),
+            Note::Unclear(outputs) => manifest.internal.unclear_outputs = outputs,
             Note::Healed => manifest.times.healed_at = Some(time),
             Note::UnexpectedExit { node, incarnation, status, excuse, log_tail } => {
                 manifest.exits.push(results::manifest::UnexpectedExit {

@@ -8,7 +8,9 @@ mod memory_fault;
 
 use std::collections::BTreeSet;
 
-pub use identity::{LAST_LINE, continues, identify, identify_first, identify_plain};
+pub use identity::{
+    LAST_LINE, continues, identify, identify_first, identify_plain, is_distinctive,
+};
 pub use memory_fault::is_memory_fault;
 
 /// Lines that an excerpt keeps from the cause onwards, and from the end of the log.

@@ -13,27 +13,6 @@ use crate::judge::history::tally::FaultTimes;
 use crate::judge::signature::text;
 use crate::manifest::{Manifest, Outcomes, STOPPED, is_observation, operation_kind};
 
-/// The operation kinds that do not write. Any other kind is assumed to write, including the kinds
-/// of a user's workload.
-const READS: [&str; 16] = [
-    "committed",
-    "contains",
-    "dequeue",
-    "drain",
-    "echo",
-    "fetch",
-    "get",
-    "list",
-    "poll",
-    "query",
-    "range",
-    "read",
-    "scan",
-    "select",
-    "txn",
-    "watch",
-];
-
 #[derive(Deserialize)]
 struct Line {
     process: Json,
@@ -99,11 +78,6 @@ impl Kind {
     pub fn failed(&self) -> u64 {
         self.before_heal.failed + self.after_heal.failed
     }
-}
-
-/// Whether operations of this kind may write.
-pub fn may_write(kind: &str) -> bool {
-    !kind.to_lowercase().split(['-', '_']).any(|word| READS.contains(&word))
 }
 
 impl Activity {

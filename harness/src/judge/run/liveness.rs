@@ -281,6 +281,14 @@ fn stuck(manifest: &Manifest, activity: &Activity, recovery: &Recovery) -> Check
     if manifest.internal.service.as_ref().is_some_and(|it| it.were_all_running) {
         check.evidence[WERE_ALL_RUNNING] = true.into();
     }
+    // A system with traces implements a protocol that recovers by itself.
+    if let Some(time) = manifest
+        .internal
+        .majority_lost_at
+        .filter(|_| verdict == CheckVerdict::Violation && !manifest.traces)
+    {
+        check = check.with_advice(&format!("The faults left no majority after {:.1} s. If the system then needs an operator by design, set `model.needs_majority = true`.", time as f64 / 1e9));
+    }
     if manifest.byzantine_leader.is_some() {
         check = check.with_advice(
             "Let correct nodes answer clients themselves, or name other nodes with --byzantine.",
@@ -326,6 +334,9 @@ fn has_late_probes(recovery: &Recovery) -> bool {
 fn why_undecided(manifest: &Manifest, recovery: &Recovery) -> Option<String> {
     if let Some(exit) = manifest.exits.iter().find(|exit| exit.excuse.is_some()) {
         return Some(format!("node {} was down because of the harness or the host", exit.node));
+    }
+    if manifest.internal.needs_majority && manifest.internal.majority_lost_at.is_some() {
+        return Some("the requested faults left no majority, which the system needs (`model.needs_majority`)".into());
     }
     if let Some(breach) = manifest.breaches.first() {
         return Some(format!(

@@ -8,6 +8,7 @@ pub(super) mod commands;
 mod confidentiality;
 pub(super) mod context;
 pub(super) mod disruption;
+mod exits;
 mod family;
 mod fault_effects;
 mod gst;
@@ -249,7 +250,7 @@ impl RunJudge<'_> {
             commands::require_oracle(check, manifest, scanned);
         }
 
-        checks.push(run_checks::unexpected_exits(manifest));
+        checks.push(exits::check(manifest));
         checks.push(tested.liveness);
         checks.extend(availability::check(run, manifest, faults, damage));
         checks.extend(confidentiality::check(run, faults, damage));
@@ -272,6 +273,7 @@ impl RunJudge<'_> {
         let RunJudge { run, manifest, faults, .. } = *self;
         let mut caveats = outside_files::judge(manifest, &mut checks);
         caveats.extend(manifest.caveats.clone());
+        caveats.extend(run_checks::unclear_outputs(manifest, false));
         caveats.extend(manifest.internal.commands.iter().flat_map(|it| it.notes.clone()));
         mark_outside_model(manifest, &mut checks);
 
@@ -282,9 +284,6 @@ impl RunJudge<'_> {
         }
         if let exceptions @ [_, ..] = &alarms::exceptions(run, manifest)[..] {
             verdict.stats.insert(EXCEPTIONS.to_owned(), exceptions.into());
-        }
-        if let Some(seen) = Disruption::measure(run, manifest, faults) {
-            verdict.stats.insert(disruption::STAT.to_owned(), serde_json::json!(seen));
         }
 
         power_loss::explain(run, faults, &mut verdict);
@@ -315,6 +314,9 @@ impl RunJudge<'_> {
         stats.extend(manifest.internal.repeats_with.clone().map(|it| ("repeat".into(), it.into())));
         stats.insert("directory".to_owned(), run.path().display().to_string().into());
 
+        if let Some(seen) = Disruption::measure(run, manifest, faults, verdict) {
+            verdict.stats.insert(disruption::STAT.to_owned(), serde_json::json!(seen));
+        }
         verdict.faults = results::vacuity::count_faults(faults);
         let signatures = Vec::from_iter(causes(verdict).into_iter().map(|it| it.signature));
         if !signatures.is_empty() {

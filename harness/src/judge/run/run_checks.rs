@@ -6,15 +6,17 @@ use results::scenario::Mode;
 use results::{Check, CheckVerdict, FaultEvent, FaultOp, HarnessFailure, RunDir};
 use serde_json::json;
 
-use crate::host::crash_log;
 use crate::judge::JudgeError;
 use crate::manifest::Manifest;
+use crate::words::plural;
 
 /// The check that no node exits unexpectedly.
 pub const UNEXPECTED_EXIT: &str = "unexpected-exit";
 
 /// The check that no node logs an alarm.
 pub const LOG_ALARMS: &str = "log-alarms";
+
+const QUOTED_MAX: usize = 3;
 
 /// The run's fault log; empty if the run ended before it was created.
 ///
@@ -64,24 +66,6 @@ pub fn between_faults_ms(manifest: &Manifest, faults: &[FaultEvent]) -> Option<u
     (span / 1_000_000).checked_div(injected)
 }
 
-/// `unexpected-exit`: nodes exit only when a fault stops them.
-pub fn unexpected_exits(manifest: &Manifest) -> Check {
-    let exits: Vec<_> = manifest.exits.iter().filter(|exit| exit.excuse.is_none()).collect();
-    let Some(first) = exits.first() else {
-        return Check::new(UNEXPECTED_EXIT, CheckVerdict::Valid, "");
-    };
-    let tail =
-        crash_log::cause(&first.log_tail).map(|line| format!(": {line}")).unwrap_or_default();
-    let reason = format!(
-        "node {} (incarnation {}) exited unexpectedly {:.3} s into the run: {}{tail}",
-        first.node,
-        first.incarnation,
-        first.time as f64 / 1e9,
-        first.status,
-    );
-    Check::new(UNEXPECTED_EXIT, CheckVerdict::Violation, reason).with_evidence(json!(exits))
-}
-
 /// A skipped check for each optional operation type that the system lacks.
 pub fn untested(manifest: &Manifest) -> Vec<Check> {
     let types = manifest.untested.clone();
@@ -95,14 +79,49 @@ pub fn untested(manifest: &Manifest) -> Vec<Check> {
 /// `node-contract`: the nodes' replies follow the protocol.
 pub fn node_contract(manifest: &Manifest) -> Check {
     let Some(first) = manifest.breaches.first() else {
-        return Check::new("node-contract", CheckVerdict::Valid, "");
+        let Some(reason) = unclear_outputs(manifest, true) else {
+            return Check::new("node-contract", CheckVerdict::Valid, "");
+        };
+        return Check::new("node-contract", CheckVerdict::Unknown, reason).with_advice("If this is an error message, list it in `read.unavailable`. Otherwise the system has returned a value that nobody wrote.");
     };
     Check::new("node-contract", CheckVerdict::Unknown, first.what.clone())
         .with_evidence(json!(manifest.breaches))
 }
 
+/// Quotes the unclear outputs that came outside faults and recovery, or else the others.
+pub fn unclear_outputs(manifest: &Manifest, is_calm: bool) -> Option<String> {
+    let outputs = manifest.internal.unclear_outputs.iter();
+    let counted = outputs
+        .map(|it| (if is_calm { it.while_calm } else { it.count - it.while_calm }, &it.example));
+    let mut counted = Vec::from_iter(counted.filter(|it| it.0 > 0));
+    counted.sort_by_key(|it| u64::MAX - it.0);
+
+    let reads = plural(counted.iter().map(|it| it.0).reduce(u64::saturating_add)?, "read");
+    let quoted =
+        Vec::from_iter(counted.iter().take(QUOTED_MAX).map(|it| format!("{:?}", it.1))).join(", ");
+    let when =
+        if is_calm { "outside faults and recovery" } else { "under faults or during recovery" };
+    Some(format!("{when}, {reads} returned neither a value nor a known error, such as {quoted}"))
+}
+
 /// `completed`: the run went through all its phases.
 pub fn completed(manifest: &Manifest) -> Check {
+    let mut check = extent(manifest);
+    if let Some(why) = &manifest.internal.obstacle {
+        check.reason += &format!("; the cluster had not served yet: {why}");
+    }
+    match (manifest.stopped_at_wall_limit, &manifest.internal.obstacle) {
+        (Some(_), _) => check.with_advice(
+            "Raise --wall-limit, or make the run cheaper (--time-limit, --rate, --nodes).",
+        ),
+        (None, Some(_)) => {
+            check.with_advice("Remove this obstacle, unless the cluster was only slow to start.")
+        }
+        (None, None) => check,
+    }
+}
+
+fn extent(manifest: &Manifest) -> Check {
     if let Some(limit) = manifest.stopped_at_wall_limit {
         let end_s = manifest.times.end.unwrap_or(0) as f64 / 1e9;
         let of_time =
@@ -161,16 +180,16 @@ mod tests {
     #[test]
     fn an_exit_is_a_finding_unless_it_is_excused() {
         let with = |exits| update!(Manifest { exits, ..manifest() });
-        assert_eq!(unexpected_exits(&with(vec![])).verdict, CheckVerdict::Valid);
+        assert_eq!(super::super::exits::check(&with(vec![])).verdict, CheckVerdict::Valid);
 
         let excused = with(vec![exit(Some("the disk is full"))]);
-        assert_eq!(unexpected_exits(&excused).verdict, CheckVerdict::Valid);
+        assert_eq!(super::super::exits::check(&excused).verdict, CheckVerdict::Valid);
         let failures = harness_failures(&excused);
         assert!(failures.len() == 1 && failures[0].reason.contains("the disk is full"));
 
         // A storage problem that excuses one exit does not excuse another.
         let both = with(vec![exit(Some("the disk is full")), exit(None)]);
-        let check = unexpected_exits(&both);
+        let check = super::super::exits::check(&both);
         assert_eq!(check.verdict, CheckVerdict::Violation);
         assert!(check.reason.contains("node n2 (incarnation 1)"), "{}", check.reason);
         assert!(check.reason.contains("1.500 s") && check.reason.ends_with(": panicked"));

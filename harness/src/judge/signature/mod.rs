@@ -28,6 +28,7 @@ use super::run::replicas::{self, REPLICAS};
 use super::run::run_checks::{LOG_ALARMS, UNEXPECTED_EXIT};
 use super::{AVAILABILITY, CheckerChoice, LIVENESS, REGRESSION};
 use crate::host::crash_log;
+use crate::manifest::Crash;
 
 /// The check name in the signature of a crash, which `unexpected-exit` or `log-alarms` reports.
 const CRASH: &str = "crash";
@@ -103,11 +104,13 @@ pub fn findings(verdict: &RunVerdict) -> Vec<Finding<'_>> {
     // If an alarm's text is part of an exit's message, both are the same crash, and share the
     // exit's signature.
     let exits = all.iter().filter(|it| it.check.name == UNEXPECTED_EXIT);
-    let exits: Vec<Signature> = exits.map(|it| it.signature.clone()).collect();
+    let exits = Vec::from_iter(
+        exits.map(|it| (it.by_log().unwrap_or(it.signature.clone()), it.signature.clone())),
+    );
     for Finding { signature, .. } in all.iter_mut().filter(|it| it.check.name == LOG_ALARMS) {
-        let exact = exits.iter().find(|exit| exit.cause == signature.cause);
-        if let Some(exit) = exact.or_else(|| exits.iter().find(|exit| exit.has_part(signature))) {
-            signature.clone_from(exit);
+        let exact = exits.iter().find(|exit| exit.0.cause == signature.cause);
+        if let Some(exit) = exact.or_else(|| exits.iter().find(|exit| exit.0.has_part(signature))) {
+            signature.clone_from(&exit.1);
         }
     }
     all
@@ -131,6 +134,13 @@ pub fn causes(verdict: &RunVerdict) -> Vec<Finding<'_>> {
 }
 
 impl Finding<'_> {
+    /// For a crash that the tracer has identified: the signature that its log alone gives, as in
+    /// real time and in the files of earlier versions.
+    pub fn by_log(&self) -> Option<Signature> {
+        let evidence = (self.check.name == UNEXPECTED_EXIT).then(|| Evidence::of(&self.check))?;
+        evidence.records().first().filter(|it| it.signature.is_some()).map(Signature::of_exit)
+    }
+
     /// The findings of a violated check: one for each signature, and at least one.
     fn all(check: &Check) -> Vec<Finding<'_>> {
         let mut seen = std::collections::BTreeSet::new();
@@ -166,11 +176,16 @@ fn parts(check: &Check) -> Vec<(Signature, Check)> {
     };
 
     match name {
-        UNEXPECTED_EXIT => of_records(&|it| {
-            (
+        UNEXPECTED_EXIT => of_records(&|it| match it.signature.as_deref().map(Signature::from) {
+            Some(traced) => {
+                let reason =
+                    format!("node {} crashed with {}, {}", node(it), traced.cause, ending(it));
+                (traced, reason)
+            }
+            None => (
                 Signature::of_exit(it),
                 format!("node {} exited unexpectedly {}", node(it), ending(it)),
-            )
+            ),
         }),
         LOG_ALARMS => of_records(&|it| {
             let of_text = || Signature::of_alarm(std::slice::from_ref(&it.text));
@@ -208,6 +223,31 @@ impl Signature {
         let message = crash_log::identify(log).or_else(plain);
         let cause = message.map(|it| text::of(&it)).filter(|it| !it.is_empty());
         Signature::new(CRASH, cause.unwrap_or_else(|| text::of(&status)))
+    }
+
+    /// The signature of a crash that the tracer saw, unless its log identifies it better.
+    pub(super) fn of_crash(crash: &Crash, log: &[String]) -> Option<Signature> {
+        // Programs abort through a helper, which first prints the reason.
+        let has_reason = crash.signal == "SIGABRT"
+            && !crash.was_handled
+            && crash_log::identify(log).or_else(|| crash_log::identify_plain(log, false)).is_some();
+        let offset = crash.offset.map(|it| format!(" [offset {it}]")).unwrap_or_default();
+        let cause = text::of(&format!("{} in {}{offset}", crash.signal, crash.place));
+        (!has_reason && !crash_log::is_distinctive(log)).then(|| Signature::new(CRASH, cause))
+    }
+
+    /// Whether it has the form of [`Signature::of_crash`].
+    fn is_traced(&self) -> bool {
+        self.check == CRASH
+            && matches!(Vec::from_iter(self.cause.split(' '))[..], [signal, "in", place, ..] if signal.starts_with("SIG") && place != "process")
+    }
+
+    /// Whether a run may have this crash under another signature, because no tracer saw it.
+    pub fn may_be_untraced_in(&self, verdict: &RunVerdict) -> bool {
+        self.is_traced()
+            && findings(verdict)
+                .iter()
+                .any(|it| it.signature.check == CRASH && !it.signature.is_traced())
     }
 
     /// The signature of an alarm, given its log line and the lines that follow.
@@ -250,7 +290,7 @@ impl Signature {
     pub fn is_vague(&self) -> bool {
         let is_status =
             ["SIG", "exit code #", "signal #"].iter().any(|it| self.cause.starts_with(it));
-        let is_status = is_status && !self.cause.contains(':');
+        let is_status = is_status && !self.cause.contains(':') && !self.is_traced();
         self.check == CRASH && (is_status || self.cause.ends_with(crash_log::LAST_LINE))
     }
 
@@ -321,7 +361,10 @@ impl Signature {
     pub fn describes(&self, finding: &Finding<'_>) -> bool {
         match self.cause.is_empty() && self.check != CRASH {
             true => self.check == finding.check.name,
-            false => self.matches(&finding.signature),
+            false => {
+                self.matches(&finding.signature)
+                    || finding.by_log().is_some_and(|it| self.matches(&it))
+            }
         }
     }
 

@@ -32,17 +32,17 @@ pub fn of_verdict(check: &Check) -> String {
     of(&VALUES.replace_all(&reason[..reason.floor_char_boundary(INPUT_BYTES_MAX)], "#"))
 }
 
-/// Replaces the source line in a cause with a wildcard.
+/// Replaces the source line or the offset in a cause with a wildcard.
 pub fn with_any_line(cause: &str) -> String {
-    static LINE: LazyLock<Regex> = LazyLock::new(|| regex(r" \[line [0-9]+\]$"));
-    LINE.replace(cause, " [line *]").into_owned()
+    static LINE: LazyLock<Regex> = LazyLock::new(|| regex(r" \[(line|offset) [0-9]+\]$"));
+    LINE.replace(cause, " [$1 *]").into_owned()
 }
 
 /// The same as [`of`], but keeps wildcards. It is idempotent.
 pub fn of_pattern(message: &str) -> String {
     // `crash_log` appends these suffixes. Their numbers identify the crash, and are kept.
     static PLACE: LazyLock<Regex> =
-        LazyLock::new(|| regex(r"^ \[(?:(?:line|signal) [0-9]{1,9}|last line)\]$"));
+        LazyLock::new(|| regex(r"^ \[(?:(?:line|offset|signal) [0-9]{1,9}|last line)\]$"));
     let start =
         message.rfind(" [").filter(|start| *start > 0 && PLACE.is_match(&message[*start..]));
     let (message, place) = message.split_at(start.unwrap_or(message.len()));

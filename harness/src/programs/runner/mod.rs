@@ -13,7 +13,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use ::protocol::any::{AnyReply, AnyRequest};
 use ::protocol::{NodeId, error_code};
@@ -146,6 +146,8 @@ struct State {
     killed: BTreeSet<u32>,
     /// When the ports of each incarnation were first tried.
     waits: BTreeMap<String, Instant>,
+    /// The nodes that have opened an exposed port, with the time that they first needed.
+    opened: BTreeMap<String, Duration>,
     /// The signs of readiness that were given up, by node.
     notes: BTreeMap<String, String>,
     /// The entrypoint's running time and exit, or its spawn error.

@@ -31,6 +31,9 @@ pub struct Spec {
     /// Whether any container may signal `setup_complete`.
     pub is_project: bool,
     pub start_limit: Duration,
+    /// Whether exposed ports are awaited until the start limit.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_ports: bool,
     /// The run directory, as the runner sees it.
     pub records: PathBuf,
     pub nodes: BTreeMap<String, Readiness>,

@@ -17,7 +17,7 @@ use crate::host::supervisor::container::{Marker, POLL};
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// `commands.ready` is killed after this many polls without output.
 const READY_POLLS: usize = 40;
-/// The timeout for an exposed port, which a container need not open.
+/// The least time for an exposed port, which a container need not open.
 const PORT_GRACE: Duration = Duration::from_secs(20);
 /// A failing health check is given up this long before the start limit.
 const CHECK_MARGIN: Duration = Duration::from_secs(2);
@@ -108,8 +108,34 @@ impl Runner {
             self.state().notes.entry(node.to_owned()).or_insert(note);
         }
         let first_asked = *self.state().waits.entry(subject).or_insert_with(Instant::now);
-        closed(node, &state.ports)
-            .filter(|_| has_waited && incarnation == 0 || first_asked.elapsed() <= PORT_GRACE)
+        let Some(why) = closed(node, &state.ports) else {
+            if self.spec.awaits_ports {
+                self.state().opened.entry(node.to_owned()).or_insert(first_asked.elapsed());
+            }
+            return None;
+        };
+        (has_waited && incarnation == 0 || self.may_open(node, first_asked.elapsed()))
+            .then_some(why)
+    }
+
+    /// Whether a container may still open an exposed port.
+    fn may_open(&self, node: &str, waited: Duration) -> bool {
+        if waited <= PORT_GRACE || !self.spec.awaits_ports {
+            return waited <= PORT_GRACE;
+        }
+        if let Some(first) = self.state().opened.get(node) {
+            return waited <= *first * 2;
+        }
+
+        let has_time = self.began.elapsed() + CHECK_MARGIN <= self.spec.start_limit;
+        if !has_time {
+            let note = format!(
+                "{node} opened none of its exposed ports within {} (--start-limit), so the tests began without it",
+                Span(self.spec.start_limit)
+            );
+            self.state().notes.entry(node.to_owned()).or_insert(note);
+        }
+        has_time && !has_signalled_setup(&self.spec.records)
     }
 
     /// Returns once a container has signalled `setup_complete`, or none will.

@@ -43,6 +43,8 @@ const SEARCH_MAX: Duration = Duration::from_mins(1);
 const RECORDED_FAULT_SEEDS: u64 = 24;
 /// Runs that check that the result fails every time.
 const CONFIRMATIONS: u32 = 3;
+/// The first of them may exceed the budget by this much.
+const OVERTIME: Duration = Duration::from_secs(5);
 /// The share of the budget that is left for [`robust`], those runs and the [`Trials`].
 const RESERVE_DIVISOR: u32 = 3;
 /// The share of the budget after which [`robust`] ends.
@@ -137,14 +139,17 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
     let rest = Launcher { should_stop: &should_stop, question, ..job.launcher };
     let more = (1..CONFIRMATIONS).take_while(|_| !should_stop());
     let confirm = |_| confirm_once(&rest, &smallest, &check, detail(job));
-    let confirmation = more.map(confirm).fold(first, Confirmation::and);
-    if confirmation.rate.failed == 0 {
-        let _ = std::fs::remove_file(job.out);
-        return Err(format!(
-            "the shrunk scenario violated {check} in none of {} confirmation runs: nothing is \
-             written",
-            confirmation.rate.runs
-        ));
+    let mut confirmation = more.map(confirm).fold(first, Confirmation::and);
+    match confirmation.rate {
+        // No run could be completed, which leaves the run that selected this scenario.
+        Rate { runs: 0, .. } => confirmation.rate.add(true),
+        Rate { runs, failed: 0 } => {
+            let out = results::shown(job.out);
+            return Err(format!(
+                "the scenario in {out} violated {check} once, but in none of {runs} confirmation runs"
+            ));
+        }
+        _ => {}
     }
 
     job.frontend.step("trying the result with other seeds, and in real time");
@@ -310,22 +315,24 @@ fn confirm_or_fall_back(job: &Job<'_>, clock: &Clock<'_>, reduced: &mut Reduced)
     let confirm = |launcher, it: &Settings| confirm_once(launcher, it, check, detail);
 
     // A broken cluster can make the rest of a run very slow, so the run may be cut short. Only if it
-    // has not failed by then is it repeated without a limit, because there is no result without it.
+    // has not failed by then is it repeated, because the timeline and the bug report need it.
     let is_late = || clock.is_past(clock.limit.mul_f64(0.9));
     let limited = Launcher { should_stop: &is_late, ..job.launcher };
+    let is_overdue = || clock.is_past(clock.limit + OVERTIME);
+    let last = Launcher { should_stop: &is_overdue, ..job.launcher };
     let mut first = if is_late() { Confirmation::default() } else { confirm(&limited, smallest) };
-    if first.rate.runs == 0 {
+    if first.rate.runs == 0 && !is_overdue() {
         let question = Some(Question { failure: check, is_cancelled: &|| false });
-        first = confirm_once(&Launcher { question, ..job.launcher }, smallest, check, detail);
+        first = confirm_once(&Launcher { question, ..last }, smallest, check, detail);
     }
 
     // Candidate runs stop at the failure. In a complete run, the check may report a different
     // failure instead. If so, fall back to a larger scenario.
     while first.rate == (Rate { runs: 1, failed: 0 })
-        && !clock.is_past(clock.limit * 2)
+        && !is_overdue()
         && let Some(next) = larger.pop()
     {
-        (first, *smallest, *is_minimal) = (confirm(&job.launcher, &next), next, false);
+        (first, *smallest, *is_minimal) = (confirm(&last, &next), next, false);
     }
     first
 }

@@ -112,8 +112,11 @@ impl Shrunk {
         comments.push(String::new());
         comments.extend(self.confirmation.steps.iter().map(Step::to_string));
         let rate = self.trials.other_seeds.unwrap_or(self.confirmation.rate);
-        write(job, self.scenario.clone(), (self.violated(), &self.check), rate, &comments)
-            .map_err(anyhow::Error::msg)?;
+        let text =
+            render(job, self.scenario.clone(), (self.violated(), &self.check), rate, &comments);
+        results::write_atomically(job.out, text.as_bytes())
+            .map_err(|error| Unsaved { error, text })?;
+
         if let Some(issue) = &self.confirmation.issue {
             let page = issue.page(
                 &self.trials,
@@ -216,14 +219,23 @@ impl Confirmation {
     }
 }
 
-/// Writes a scenario file with a comment header and an `[expect]` table.
-fn write(
+/// The result could not be written.
+#[derive(Debug, thiserror::Error)]
+#[error("{error}")]
+pub struct Unsaved {
+    error: results::Error,
+    /// The scenario file.
+    pub text: String,
+}
+
+/// A scenario file with a comment header and an `[expect]` table.
+fn render(
     job: &Job<'_>,
     scenario: Settings,
     (violated, check): (&str, &Signature),
     Rate { failed, runs }: Rate,
     comments: &[String],
-) -> Result<(), results::Error> {
+) -> String {
     let signature = (!check.cause().is_empty()).then(|| check.to_string());
     let (schedule, binaries) = (job.prepared.schedule_version(), job.prepared.build());
     let mut expect = Expectation::new(violated.to_owned(), signature);
@@ -232,12 +244,11 @@ fn write(
 
     let expect = Some(expect);
     let scenario = update!(Settings { expect, ..scenario });
-    let text = originals::restore(
+    originals::restore(
         scenario.to_toml_for(comments, &crate::run::resolve),
         &scenario,
         &job.prepared.build(),
-    );
-    results::write_atomically(job.out, text.as_bytes())
+    )
 }
 
 /// Writes the best scenario so far, so that it survives even SIGKILL.
@@ -247,8 +258,8 @@ pub fn checkpoint(job: &Job<'_>, best: &Settings, check: &Signature, rate: Rate)
         format!("It failed in {} of {} runs.", rate.failed, rate.runs),
     ];
     let unmeasured = Rate::default();
-    if let Err(error) = write(job, job.marked(best), (check.check(), check), unmeasured, &comments)
-    {
+    let text = render(job, job.marked(best), (check.check(), check), unmeasured, &comments);
+    if let Err(error) = results::write_atomically(job.out, text.as_bytes()) {
         job.frontend.note(&error.to_string());
     }
 }

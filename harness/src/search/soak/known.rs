@@ -230,7 +230,8 @@ impl Known {
     /// entry without a signature.
     pub fn accept<'a>(&self, record: &'a Record, cell: &str) -> Acceptance<'a> {
         let shows = |known: &KnownFailure, cause: &Cause| {
-            known.pattern.matches_logged(&cause.signature, &cause.reason)
+            let mut signatures = cause.by_log.iter().chain([&cause.signature]);
+            signatures.any(|it| known.pattern.matches_logged(it, &cause.reason))
         };
         let mut parts = Vec::new();
         for cause in &record.causes {

@@ -118,9 +118,12 @@ pub struct Record {
 }
 
 /// A failure of a run.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Cause {
     pub signature: Signature,
+    /// See [`crate::judge::signature::Finding::by_log`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub by_log: Option<Signature>,
     /// The reason of its finding.
     pub reason: String,
 }
@@ -343,8 +346,11 @@ pub mod tests {
 
     /// A run that failed with these signatures.
     pub fn failed(run: u64, signatures: &[&str]) -> Record {
-        let cause =
-            |text: &&str| Cause { signature: (*text).into(), reason: format!("why {text}") };
+        let cause = |text: &&str| Cause {
+            signature: (*text).into(),
+            reason: format!("why {text}"),
+            ..Cause::default()
+        };
         let causes: Vec<Cause> = signatures.iter().map(cause).collect();
         let checks = BTreeSet::from_iter(causes.iter().map(|cause| cause.signature.check()));
         let record = record(run, Overall::Violation, &Vec::from_iter(checks));

@@ -158,7 +158,7 @@ pub fn record(place: Place, result: &RunResult, thresholds: Thresholds) -> Recor
     let cause = |found: signature::Finding<'_>| {
         let reason = &found.check.reason;
         let reason = reason[..reason.floor_char_boundary(REASON_BYTES_MAX)].to_owned();
-        Cause { signature: found.signature, reason }
+        Cause { by_log: found.by_log(), signature: found.signature, reason }
     };
 
     let mut record = Record {
@@ -182,7 +182,7 @@ pub fn record(place: Place, result: &RunResult, thresholds: Thresholds) -> Recor
         for check in thresholds.unmet(&record) {
             if check.verdict == CheckVerdict::Violation {
                 let (signature, reason) = (check.name.as_str().into(), check.reason.clone());
-                record.causes.push(Cause { signature, reason });
+                record.causes.push(Cause { signature, reason, ..Cause::default() });
             }
 
             let (names, verdict) = match check.verdict {

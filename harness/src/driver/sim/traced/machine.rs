@@ -203,6 +203,9 @@ impl Traced {
         for path in launcher.outside_paths() {
             outside::spellings(&path).for_each(|path| machine.allow_outside(path));
         }
+        if !launcher.quirks.busy_polls {
+            machine.tell_waits_from_work();
+        }
         if stdio.is_some() {
             machine.throttle_busy_polling();
         }
@@ -571,12 +574,19 @@ impl Traced {
     /// Records a node's exit and reports it one network latency later.
     pub(super) fn ended(&mut self, at: usize, status: ExitStatus, by_us: bool) {
         let Node { id, incarnation, program, senders, .. } = &mut self.nodes[at];
+        let crash = program.and_then(|it| self.machine.take_crash(it));
         match program.take().and_then(|program| self.machine.take_power_loss(program)) {
             Some(loss) => self.sim.power_losses.insert(id.clone(), power_loss::evidence(&loss)),
             None => self.sim.power_losses.remove(id),
         };
         let event =
             self.sim.exited(id.clone(), *incarnation, status, by_us, senders.contains(incarnation));
+        if let Some(crash) = crash.and_then(|it| super::crashes::behind(&event, it, self.sim.now)) {
+            self.sim
+                .records
+                .write(|recorder| recorder.update(|it| it.internal.crashes.push(crash)));
+        }
+
         let hung_up = self.stdio.iter_mut().flat_map(|it| it.router.ended(id, *incarnation));
         for event in hung_up.chain([event]) {
             self.sim.post(self.sim.now + LATENCY.min_ns, event);

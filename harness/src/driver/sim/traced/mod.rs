@@ -13,6 +13,7 @@ mod actions;
 mod caveats;
 mod client;
 mod command_traffic;
+mod crashes;
 mod disk_faults;
 mod elections;
 mod limits;

@@ -4,14 +4,14 @@
 //! error reply, and `consul kv get` with 1 for an absent key. So a result counts as a success only
 //! if a pattern says so, or if it has the shape of a result that was verified during setup.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::error_code;
 use serde_json::{Value as Json, json};
 
-use super::shape::{Shapes, text_of, words};
+use super::shape::{Shapes, delimiters, text_of, words};
 use crate::programs::http_client::decoded;
-use crate::programs::request_loop::error_reply;
+use crate::programs::request_loop::{error_reply, names_error, unclear_reply};
 use crate::programs::runner::process::Printed;
 use crate::system::{CommandLine, Sign};
 
@@ -29,6 +29,13 @@ pub struct Examples {
     present: Shapes,
     /// The position of the value among the words of a present key.
     value_at: usize,
+    /// The punctuation on both sides of that value.
+    delimiters: [String; 2],
+    /// The words that surround a value, and that an absent key does not give.
+    labels: BTreeSet<String>,
+    absent_words: BTreeSet<String>,
+    /// What reads printed before they returned a value.
+    errors: Shapes,
     /// By request type.
     acknowledgements: BTreeMap<String, Shapes>,
 }
@@ -70,6 +77,8 @@ impl Printed {
 impl Examples {
     /// Records the result of reading a key that does not exist.
     pub fn learn_absent(&mut self, line: &CommandLine, request: &Json, printed: &Printed) {
+        self.absent_words.extend(words(&printed.stdout).map(str::to_owned));
+
         // Many tools have one exit code for all errors. A message that names the key is specific.
         let key = text_of(&request["key"]);
         let names_key = printed.stdout.contains(&key) || printed.stderr.contains(&key);
@@ -94,6 +103,13 @@ impl Examples {
                 self.present = Shapes::default();
             }
             self.present.learn(request, printed);
+            self.delimiters = delimiters(&printed.stdout, at);
+            self.labels = words(&printed.stdout)
+                .filter(|it| !it.contains(char::is_numeric))
+                .map(str::to_owned)
+                .collect();
+        } else if !printed.stdout.contains(char::is_numeric) {
+            self.errors.learn(request, printed);
         }
     }
 
@@ -103,13 +119,24 @@ impl Examples {
     }
 
     fn value(&self, line: &CommandLine, printed: &Printed) -> Option<Json> {
+        let has_shape = self.present.admit(printed);
         let text = match &line.value {
             Some(pattern) => pattern.0.captures(&printed.stdout)?.get(1)?.as_str(),
-            None => {
-                words(&printed.stdout).nth(self.value_at).filter(|_| self.present.admit(printed))?
+            None if has_shape && delimiters(&printed.stdout, self.value_at) == self.delimiters => {
+                words(&printed.stdout).nth(self.value_at)?
             }
+            None => return None,
         };
-        if line.is_base64 { decoded(text) } else { text.parse::<u64>().ok().map(Json::from) }
+
+        // Other text is a value only if the output labels it as one. A bare word may be an error.
+        let is_labelled = has_shape
+            && !self.labels.is_subset(&self.absent_words)
+            && text.contains(char::is_numeric)
+            && !names_error(text)
+            && !printed.shows(&line.unavailable);
+        let written =
+            if line.is_base64 { decoded(text) } else { text.parse::<u64>().ok().map(Json::from) };
+        written.or_else(|| is_labelled.then(|| text.into()))
     }
 
     /// Translates a command's result to a reply body.
@@ -129,6 +156,12 @@ impl Examples {
             return match self.value(line, printed).filter(|_| printed.is_success() && !is_absent) {
                 Some(value) => json!({ "type": "read_ok", "value": value }),
                 None if is_absent => json!({ "type": "read_ok", "value": null }),
+                None if printed.is_success()
+                    && failure.is_none()
+                    && !self.errors.admit(printed) =>
+                {
+                    unclear_reply(error_code::TEMPORARILY_UNAVAILABLE, &printed.describe())
+                }
                 // A read has no effect, so its failure is definite.
                 None if printed.code.is_some() => error(error_code::TEMPORARILY_UNAVAILABLE),
                 None => error(error_code::TIMEOUT),

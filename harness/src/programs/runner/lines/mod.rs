@@ -9,7 +9,7 @@ mod shape;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write as _};
 use std::process::Stdio;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -41,6 +41,27 @@ const NOWHERE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The length of a command's output in the log.
 const LOGGED_CHARS: usize = 3_000;
 
+/// So many trials must show a mistake. One alone may have met a change of leader.
+const MISTAKES_MAX: u32 = 3;
+
+/// Why a trial failed.
+#[derive(Clone)]
+struct Problem {
+    why: String,
+    /// Whether the commands are at fault, as opposed to a node that is not ready.
+    is_mistake: bool,
+}
+
+impl From<String> for Problem {
+    fn from(why: String) -> Problem {
+        Problem { why, is_mistake: false }
+    }
+}
+
+fn mistake(why: String) -> Problem {
+    Problem { why, is_mistake: true }
+}
+
 /// The progress of the trials.
 #[derive(Default)]
 pub struct Trials {
@@ -51,7 +72,8 @@ pub struct Trials {
     /// The nodes whose trial is running or waiting.
     busy: Mutex<BTreeSet<String>>,
     /// Why the last trial at each node failed.
-    problems: Mutex<BTreeMap<String, String>>,
+    problems: Mutex<BTreeMap<String, Problem>>,
+    mistakes: AtomicU32,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
@@ -93,10 +115,21 @@ impl Runner {
                     reply
                 })
             }
-            (Some(_), None) => Err("the setup is not complete".to_owned()),
+            (Some(_), None) => Err("the setup is not complete".to_owned().into()),
             (None, _) => self.set_up(lines, node).map(|()| json!({ "type": "setup_ok" })),
         };
-        reply.unwrap_or_else(|why| error_reply(error_code::TEMPORARILY_UNAVAILABLE, &why))
+        reply.unwrap_or_else(|Problem { why, is_mistake }| {
+            let is_final =
+                is_mistake && line.is_none() && self.trials.mistakes.load(Relaxed) >= MISTAKES_MAX;
+            error_reply(
+                if is_final {
+                    error_code::MALFORMED_REQUEST
+                } else {
+                    error_code::TEMPORARILY_UNAVAILABLE
+                },
+                &why,
+            )
+        })
     }
 
     /// Fails only if the command cannot be started.
@@ -106,12 +139,12 @@ impl Runner {
         line: &CommandLine,
         node: &str,
         request: &Json,
-    ) -> Result<Printed, String> {
+    ) -> Result<Printed, Problem> {
         let host = lines.hosts.get(node).map_or(node, String::as_str);
         let filled = |text: &String| fill(&text.replace("{node}", host), request);
         let mut command = self.command(&Vec::from_iter(line.run.iter().map(filled)));
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = spawn(&mut command).map_err(|it| it.to_string())?;
+        let mut child = spawn(&mut command).map_err(|it| mistake(it.to_string()))?;
         // The command need not read its input.
         let _ = child.stdin.take().map(|mut it| it.write_all(filled(&line.stdin).as_bytes()));
         let timeout = if request["type"] == "setup" { SETUP_TIMEOUT } else { TIMEOUT };
@@ -122,26 +155,33 @@ impl Runner {
     }
 
     /// Succeeds once a trial has succeeded at any node. A backup may fail all of its own.
-    fn set_up(&self, lines: &Lines, node: &str) -> Result<(), String> {
-        let Trials { examples, count, busy, problems, .. } = &self.trials;
+    fn set_up(&self, lines: &Lines, node: &str) -> Result<(), Problem> {
+        let Trials { examples, count, busy, problems, mistakes, .. } = &self.trials;
         if examples.get().is_none() && lock(busy).insert(node.to_owned()) {
             let mut count = lock(count);
             *count += 1;
             let spare = SPARE + *count * 10;
             match examples.get().is_none().then(|| self.try_lines(lines, node, spare)) {
                 Some(Ok(learned)) => drop(examples.set(learned)),
-                Some(Err(why)) => drop(lock(problems).insert(node.to_owned(), why)),
+                Some(Err(problem)) => {
+                    mistakes.fetch_add(problem.is_mistake.into(), Relaxed);
+                    lock(problems).insert(node.to_owned(), problem);
+                }
                 None => {}
             }
             lock(busy).remove(node);
         }
-        let problem =
-            || lock(problems).get(node).cloned().unwrap_or("a command is still running".into());
+        let problem = || {
+            lock(problems)
+                .get(node)
+                .cloned()
+                .unwrap_or("a command is still running".to_owned().into())
+        };
         examples.get().map(drop).ok_or_else(problem)
     }
 
     /// Runs `setup`, and then tries the other commands on the key with the number `spare`.
-    fn try_lines(&self, lines: &Lines, node: &str, spare: u64) -> Result<Examples, String> {
+    fn try_lines(&self, lines: &Lines, node: &str, spare: u64) -> Result<Examples, Problem> {
         let setup = lines.commands.setup.as_ref();
         let setup = setup.map(|it| self.run_line(lines, it, node, &json!({ "type": "setup" })));
         // After a success, a failure probably means that the table exists.
@@ -151,8 +191,10 @@ impl Runner {
         let mut trial = Trial { runner: self, lines, node, spare, examples: Examples::default() };
         match (trial.run(), failure) {
             (Ok(()), _) => Ok(trial.examples),
-            (Err(_), Some(printed)) => Err(format!("`setup` fails: {}", printed.describe())),
-            (Err(why), None) => Err(why),
+            (Err(Problem { is_mistake: false, .. }), Some(printed)) => {
+                Err(format!("`setup` fails: {}", printed.describe()).into())
+            }
+            (Err(problem), _) => Err(problem),
         }
     }
 }
@@ -174,7 +216,7 @@ impl Trial<'_> {
         line: &CommandLine,
         key: u64,
         mut request: Json,
-    ) -> Result<(Json, Printed), String> {
+    ) -> Result<(Json, Printed), Problem> {
         request["key"] =
             if self.lines.has_integer_keys { json!(key) } else { json!(format!("k{key}")) };
         request["node"] = json!(self.lines.hosts.get(self.node));
@@ -183,18 +225,25 @@ impl Trial<'_> {
         Ok((request, printed))
     }
 
-    fn run(&mut self) -> Result<(), String> {
+    fn run(&mut self) -> Result<(), Problem> {
         let (all, spare) = (&self.lines.commands, self.spare);
         self.change(&all.write, json!({ "type": "write", "value": spare + 1 }), spare + 1)?;
-        self.change(&all.write, json!({ "type": "write", "value": spare + 2 }), spare + 2)
-            .map_err(|why| format!("a second write must replace the value: {why}"))?;
+        if let Err(Problem { why, .. }) =
+            self.change(&all.write, json!({ "type": "write", "value": spare + 2 }), spare + 2)
+        {
+            let why = format!("a second write must replace the value: {why}");
+            return Err(self.mistake_if_served(spare + 6, why));
+        }
+
         for key in [spare + 8, spare + 9] {
             let (read, printed) = self.send(&all.read, key, json!({ "type": "read" }))?;
             self.examples.learn_absent(&all.read, &read, &printed);
             let reply = self.examples.interpret(&all.read, &read, &printed);
             if reply.get("value") != Some(&Json::Null) || !self.examples.is_absence_uniform() {
                 let why = "list an exit code or a pattern in `read.missing` that only an absent key gives";
-                return Err(format!("{why}; one gives {}", printed.describe()));
+                return Err(
+                    self.mistake_if_served(key, format!("{why}; one gives {}", printed.describe()))
+                );
             }
         }
         // The sign of an absent key must not match a present one.
@@ -210,22 +259,29 @@ impl Trial<'_> {
             == error_code::PRECONDITION_FAILED
         {
             true => Ok(()),
-            false => Err(format!(
+            false => Err(mistake(format!(
                 "`cas.refused` must match a mismatch, and only that ({})",
                 printed.describe()
-            )),
+            ))),
         }
     }
 
+    /// Blames the commands if the node serves this key, whose shard might not have been ready.
+    fn mistake_if_served(&mut self, key: u64, why: String) -> Problem {
+        self.spare = key;
+        let write = json!({ "type": "write", "value": key });
+        Problem { why, is_mistake: self.change(&self.lines.commands.write, write, key).is_ok() }
+    }
+
     /// Checks that the commands do not hide a failed connection, as a shell pipeline would.
-    fn try_without_node(&mut self) -> Result<(), String> {
+    fn try_without_node(&mut self) -> Result<(), Problem> {
         let (all, node) = (&self.lines.commands, std::mem::replace(&mut self.node, NOWHERE));
         let (read, printed) = self.send(&all.read, self.spare, json!({ "type": "read" }))?;
         if self.examples.interpret(&all.read, &read, &printed).get("value") == Some(&Json::Null) {
-            return Err(format!(
+            return Err(mistake(format!(
                 "`read` must tell an absent key from a node that is down, which gives {}",
                 printed.describe()
-            ));
+            )));
         }
         let (key, value) = (self.spare + 7, self.spare + 7);
         let (write, printed) =
@@ -239,27 +295,30 @@ impl Trial<'_> {
         let verified = self.verify(value);
         self.spare = spare;
         verified.map_err(|_| {
-            format!(
+            mistake(format!(
                 "`write` must tell a success from a node that is down, which gives {}",
                 printed.describe()
-            )
+            ))
         })
     }
 
     /// Performs a write or a compare-and-set, after which the key must have `value`.
-    fn change(&mut self, line: &CommandLine, request: Json, value: u64) -> Result<(), String> {
+    fn change(&mut self, line: &CommandLine, request: Json, value: u64) -> Result<(), Problem> {
         let (request, printed) = self.send(line, self.spare, request)?;
         let (kind, result) = (request["type"].as_str().unwrap_or_default(), printed.describe());
         self.examples.learn_acknowledgement(&request, &printed);
         if self.examples.interpret(line, &request, &printed)["type"] == "error" {
-            return Err(format!("`{kind}` fails ({result})"));
+            // A shell gives these codes if it cannot run the tool.
+            let is_mistake = matches!(printed.code, Some(126 | 127));
+            return Err(Problem { why: format!("`{kind}` fails ({result})"), is_mistake });
         }
-        self.verify(value).map_err(|why| format!("{why} after `{kind}` ({result})"))
+        self.verify(value)
+            .map_err(|it| Problem { why: format!("{} after `{kind}` ({result})", it.why), ..it })
     }
 
     /// Reads the key until it has this value.
-    fn verify(&mut self, value: u64) -> Result<(), String> {
-        let (line, mut last) = (&self.lines.commands.read, String::new());
+    fn verify(&mut self, value: u64) -> Result<(), Problem> {
+        let (line, mut last, mut is_mistake) = (&self.lines.commands.read, String::new(), false);
         for _ in 0..TRIAL_READS {
             let (mut read, printed) = self.send(line, self.spare, json!({ "type": "read" }))?;
             read["value"] = value.into();
@@ -268,10 +327,16 @@ impl Trial<'_> {
                 return Ok(());
             }
             last = printed.describe();
+            is_mistake = matches!(printed.code, Some(126 | 127))
+                || printed.is_success()
+                    && ["{value}", "{value.base64}"]
+                        .iter()
+                        .any(|it| printed.stdout.contains(&fill(it, &read)));
             std::thread::sleep(TRIAL_PAUSE);
         }
-        Err(format!(
+        let why = format!(
             "`read` does not return {value}, or needs `value` or `is_base64` to find it ({last})"
-        ))
+        );
+        Err(Problem { why, is_mistake })
     }
 }

@@ -33,6 +33,17 @@ pub fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|it: char| !it.is_alphanumeric()).filter(|it| !it.is_empty())
 }
 
+/// The punctuation that directly precedes and follows the word at this position.
+pub fn delimiters(text: &str, at: usize) -> [String; 2] {
+    let Some(word) = words(text).nth(at) else { return Default::default() };
+    let (before, rest) = text.split_at(word.as_ptr().addr() - text.as_ptr().addr());
+    let is_mark = |it: &char| !it.is_alphanumeric() && !it.is_whitespace();
+    [
+        before.chars().rev().take_while(is_mark).collect(),
+        rest[word.len()..].chars().take_while(is_mark).collect(),
+    ]
+}
+
 /// A field of a request, as a command line has it.
 pub fn text_of(field: &Json) -> String {
     field.as_str().map_or_else(|| field.to_string(), str::to_owned)

@@ -1,0 +1,173 @@
+//! Stores that behave as unfamiliar products do. These tests are skipped without the tracer.
+
+use nix::sys::signal::{Signal, kill};
+use results::exit_code::{HARNESS_FAILURE, UNKNOWN, USAGE, VALID, VIOLATION};
+
+use crate::fixes::shell;
+use crate::full_disk::{can_mount, with_a_tiny_disk};
+use crate::own_networks::allows_with;
+use crate::scene::{Scene, check, read_json};
+use crate::support::{wait_until, whitewater};
+
+const SYSTEM: &str = r#"
+name = "relay"
+command = ["{system_dir}/relay", "serve", "{id}", "{options.trait}"]
+ports.client = 7000
+timing = { election_timeout_ms_min = 50, election_timeout_ms_max = 50 }
+options.trait = { summary = "how it misbehaves", default = "none" }
+client.command.write.run = ["{system_dir}/relay", "ask", "{node}", "{key}", "{value}"]
+client.command.read.run = ["{system_dir}/relay", "ask", "{node}", "{key}"]
+[defaults]
+mode = "lockstep"
+nodes = 1
+workload = "read-write"
+faults = []
+rate = 20
+time_limit = "3s"
+recovery_limit = "2s"
+op_timeout = "200ms"
+[model]
+family = "none"
+durable = true
+retry_safe = false
+peer_delivery = "fifo"
+"#;
+const RUN: &str = "run --system relay.toml --seed 1 --out out --option trait";
+
+fn scene() -> Option<Scene> {
+    let scene = Some(Scene::new("strangers"))
+        .filter(|it| allows_with(it, "traced-programs", Some("cc")))?;
+    scene.file("relay.c", include_str!("../fixtures/relay.c"));
+    scene.file("relay.toml", SYSTEM);
+    shell(&scene, "cc -o relay relay.c");
+    Some(scene)
+}
+
+#[test]
+fn a_garbled_value_is_a_violation_if_it_is_labelled_and_else_undecided() {
+    let Some(scene) = scene() else { return };
+    for (traits, code, quoted) in [
+        ("labels", VALID, ""),
+        ("labels+garbles", VIOLATION, "zq"),
+        ("garbles", UNKNOWN, "zq\""),
+        ("marks", UNKNOWN, "?\""),
+    ] {
+        let done = scene.whitewater(&format!("{RUN}={traits}")).expect(code);
+        assert!(done.words().contains(quoted), "{done}");
+    }
+    scene.whitewater(&format!("{RUN}=garbles --faults pause --time-limit 8s")).expect(UNKNOWN);
+    scene.file("relay.toml", format!("client.command.read.unavailable = ['zq']{SYSTEM}"));
+    scene.whitewater(&format!("{RUN}=garbles")).expect(VALID);
+}
+
+#[test]
+fn default_faults_keep_the_majority_that_a_store_needs() {
+    let Some(scene) = scene() else { return };
+    let run = |faults: &str| {
+        scene.whitewater(&format!(
+            "{RUN}=group --nodes 3 --rate 10 --fault-interval 400ms --faults {faults}"
+        ))
+    };
+    assert!(run("kill-all").expect(VIOLATION).words().contains("`model.needs_majority = true`"));
+    run("kill").expect(VIOLATION);
+
+    scene.file("relay.toml", format!("{SYSTEM}needs_majority = true"));
+    run("kill").expect(VALID);
+    assert!(run("kill-all").expect(UNKNOWN).words().contains("requested faults left no majority"));
+}
+
+#[test]
+fn a_crash_is_identified_by_the_signal_that_the_process_did_not_survive() {
+    let Some(scene) = scene() else { return };
+    for (traits, cause) in [
+        ("", "SIGSEGV in in_own_code"),
+        ("libc+exits", "SIGSEGV in in_a_libc_call"),
+        ("quits", "cannot go on"),
+        ("panics", "no table"),
+    ] {
+        let verdict = scene.whitewater(&format!("{RUN}=crashes+{traits} --format json")).json();
+        assert_eq!(verdict["stats"]["signatures"][0], format!("crash: {cause}"));
+    }
+
+    for (signature, accepted) in
+        [("this report may fail", 1), ("SIGSEGV in in_own_code", 1), ("SIGSEGV in main", 0)]
+    {
+        scene.file(
+            "known.toml",
+            format!(
+                "[[failure]]\nsignature = 'crash: {signature}'\nreason = 'r'\nuntil = 2999-01-01"
+            ),
+        );
+        let soak = "soak --system relay.toml --option trait=crashes --runs 1 --shrink 0s --known known.toml --format json";
+        assert_eq!(scene.whitewater(soak).json()["known_runs"], accepted, "{signature}");
+    }
+}
+
+#[test]
+fn a_loop_over_a_socket_waits_and_one_over_dates_does_not() {
+    let Some(scene) = scene() else { return };
+    for traits in ["spins", "spins+polls+dates"] {
+        scene
+            .whitewater(&format!("{RUN}={traits} --nodes 2 --time-limit 1s --start-limit 5s"))
+            .expect(VALID);
+        let log = std::fs::read_to_string(scene.path("out/latest/nodes/n2/log")).unwrap();
+        let most =
+            log.lines().filter_map(|it| it.strip_prefix("rounds ")?.parse::<u32>().ok()).max();
+        assert!(most.unwrap() < 1_000, "{traits}: {most:?}");
+    }
+}
+
+#[test]
+fn a_mistake_ends_the_trial_and_an_obstacle_survives_an_interrupt() {
+    let Some(scene) = scene() else { return };
+    let log = || std::fs::read_to_string(scene.path("out/latest/client.log")).unwrap_or_default();
+    let refused = scene.whitewater(&format!("{RUN}=terse")).expect(USAGE);
+    assert!(refused.errors().concat().contains("read.missing") && log().lines().count() < 30);
+
+    let running = scene.start_with(&format!("{RUN}=warms --start-limit 100h"), &[]);
+    wait_until("several trials", || log().matches("not in a group").count() > 5);
+    kill(running.pid(), Signal::SIGINT).unwrap();
+    let words = running.finish().expect(UNKNOWN).words();
+    assert!(words.contains("not in a group") && !words.contains("Run longer"), "{words}");
+    let verdict = read_json(&scene.path("out/latest/verdict.json"));
+    assert!(check(&verdict, "completed")["reason"].to_string().contains("not in a group"));
+}
+
+#[test]
+fn a_budget_stops_an_endless_run_and_leaves_an_earlier_result() {
+    let Some(scene) = scene() else { return };
+    scene.file("endless.toml", "system = 'relay.toml'\ntime_limit = '100h'");
+    scene.file("small.toml", "earlier");
+    scene.whitewater("shrink endless.toml --budget 1s --out small.toml").expect(UNKNOWN);
+    assert_eq!(shell(&scene, "cat small.toml*"), "earlier");
+}
+
+#[test]
+fn a_full_disk_is_exit_code_4_and_loses_no_result_of_shrinking() {
+    let Some(scene) = scene().map(Scene::allowing_harness_failure).filter(can_mount) else {
+        return;
+    };
+    scene.whitewater(&format!("{RUN}=crashes")).expect(VIOLATION);
+    let on = |mount_point, body: &str| {
+        let body = body.replace("whitewater", &format!("'{}'", whitewater().display()));
+        scene
+            .spawn(with_a_tiny_disk(mount_point, 16 << 20, &body), &body, &[])
+            .finish()
+            .expect(HARNESS_FAILURE)
+    };
+
+    for command in ["export out/latest --format edn", "report out/latest", "replay out/latest"] {
+        on("disk", &format!("cat /dev/zero >disk/filler; whitewater {command} --out disk/x"));
+    }
+    let done = on(
+        "disk",
+        "cat /dev/zero >disk/filler; whitewater shrink out/latest --budget 2s --out disk/x",
+    );
+    assert!(done.stderr.contains("[expect]"), "{done}");
+
+    scene.file("small.toml", "earlier");
+    on("/dev/shm", "whitewater shrink out/latest --out small.toml & job=$!
+        while kill -0 $job; do grep -q expect small.toml && cat /dev/zero >>/dev/shm/filler; done 2>/dev/null
+        wait $job");
+    assert_eq!(shell(&scene, "grep -q expect small.toml; cat small.toml.~1~"), "earlier");
+}
