@@ -17,7 +17,7 @@ REDIS = (Path(__file__).resolve().parent.parent / "docs/examples/redis/replicate
 SYSTEMS = {
     "redis.toml": REDIS,
     "snapshots.toml": REDIS.replace('"--appendonly", "yes"', '"--save", "1", "1"'),
-    "primary.toml": 'client.nodes = ["n1"]\n' + REDIS,
+    "primary.toml": 'client.nodes = ["primary"]\n' + REDIS,
 }
 TRIALS = 3
 

@@ -30,6 +30,8 @@ pub const BUSY_POLLS: u64 = 8;
 pub(crate) const IDLE_POLLS: u32 = 128;
 /// A poll with a timeout counts as this many. A thread with other work would not offer to wait.
 pub(crate) const WAITING_POLL_WEIGHT: u32 = 8;
+/// `read` may bypass the tracer, so only one syscall in this many is examined, and counts for all.
+pub(crate) const READ_SAMPLE_CALLS: u32 = 61;
 /// The first delay of an idle thread. It doubles up to [`TURN_NS`].
 pub(crate) const IDLE_NS: u64 = 100_000;
 /// Repetitions of `sched_yield`, or of `stat` for one file, after which a thread is busy-waiting.

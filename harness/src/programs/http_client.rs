@@ -10,7 +10,7 @@ use serde_json::{Value as Json, json};
 use ureq::Agent;
 use ureq::http::Request;
 
-use super::request_loop::{self, error_reply, fill, io_error_reply, unclear_reply};
+use super::request_loop::{self, error_reply, error_words, fill, io_error_reply, unclear_reply};
 use crate::system::{Exchange, Http};
 
 /// The hidden subcommand.
@@ -19,6 +19,9 @@ pub const SUBCOMMAND: &str = "http-client";
 /// The timeout of an HTTP request. The harness times out earlier, and treats the operation as
 /// indeterminate.
 const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Parts of the error messages that stand for an absent key.
+const ABSENCE: [&str; 5] = ["found", "exist", "no such", "missing", "key"];
 
 /// Runs the client if `argv[1]` selects it. The other arguments are the port, and the `Http`
 /// table as JSON.
@@ -68,7 +71,7 @@ fn answer(agent: &Agent, node: &str, http: &Http, request: &Json) -> Json {
         Err(error) => return error_reply(error_code::MALFORMED_REQUEST, &error.to_string()),
     };
     let answered = agent.run(call).and_then(|mut answer| {
-        let text = answer.body_mut().read_to_string()?;
+        let text = String::from_utf8_lossy(&answer.body_mut().read_to_vec()?).into_owned();
         Ok((answer.status().as_u16(), text))
     });
     match answered {
@@ -103,12 +106,18 @@ fn interpret(exchange: &Exchange, kind: &str, status: u16, text: &str) -> Json {
         200..300 => {
             let Some(pointer) = &exchange.value else { return done(None) };
             let Ok(all) = serde_json::from_str::<Json>(text) else {
-                return unclear_reply(error_code::TIMEOUT, &detail());
+                return unclear_reply(error_code::TIMEOUT, &detail(), 0);
             };
 
             let value = all.pointer(pointer).cloned();
             match (value, exchange.is_base64) {
                 (Some(Json::String(value)), true) => done(decoded(&value).or(Some(value.into()))),
+                (None, _)
+                    if error_words(text) > 0
+                        && !ABSENCE.iter().any(|it| text.to_lowercase().contains(it)) =>
+                {
+                    error_reply(error_code::TIMEOUT, &detail())
+                }
                 (value, _) => done(value.map(restore_numbers)),
             }
         }
@@ -177,6 +186,13 @@ mod tests {
                 json!({ "type": "read_ok", "value": "a" }),
             ),
             (read, "read", 200, r#"[{"Value":"*"}]"#, json!({ "type": "read_ok", "value": "*" })),
+            (
+                read,
+                "read",
+                200,
+                r#"{"error":"not found"}"#,
+                json!({ "type": "read_ok", "value": null }),
+            ),
             (read, "read", 404, "", json!({ "type": "read_ok", "value": null })),
             (write, "write", 204, "", json!({ "type": "write_ok" })),
         ] {
@@ -184,6 +200,7 @@ mod tests {
         }
         for (exchange, status, text, code) in [
             (read, 200, "<html>", error_code::TIMEOUT),
+            (read, 200, r#"{"error":"no leader"}"#, error_code::TIMEOUT),
             (write, 500, "", error_code::TIMEOUT),
             (write, 409, "", error_code::PRECONDITION_FAILED),
             (write, 429, "", error_code::TEMPORARILY_UNAVAILABLE),

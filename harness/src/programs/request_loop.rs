@@ -2,11 +2,13 @@
 //! thread, and writes the replies to stdout.
 
 use std::io::Write as _;
+use std::sync::LazyLock;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use protocol::error_code;
+use regex_lite::Regex;
 use serde_json::{Value as Json, json};
 
 use crate::manifest::UnclearOutput;
@@ -68,15 +70,18 @@ pub fn io_error_reply(address: &str, error: &std::io::Error) -> Json {
     }
 }
 
-/// Whether a text calls itself an error.
-pub fn names_error(text: &str) -> bool {
-    let text = text.to_lowercase();
-    text.split(|it: char| !it.is_alphabetic())
-        .any(|word| matches!(word, "err" | "error" | "exception" | "failed" | "fatal"))
+/// How often a text speaks of an error. A field such as `"error": null` does not.
+pub fn error_words(text: &str) -> usize {
+    static WORD: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r#"(?i)\b(?:err|error|exception|failed|fatal)\b("?: ?(?:null|false|0|""))?"#)
+            .expect("a constant pattern")
+    });
+    WORD.captures_iter(text).filter(|it| it.get(1).is_none()).count()
 }
 
 /// The reply to a successful read whose output holds no value that could be recognised.
-pub fn unclear_reply(code: u32, output: &str) -> Json {
-    let prefix = if names_error(output) { "" } else { UnclearOutput::PREFIX };
+/// `usual` counts the [`error_words`] of a read that returns a value.
+pub fn unclear_reply(code: u32, output: &str, usual: usize) -> Json {
+    let prefix = if error_words(output) > usual { "" } else { UnclearOutput::PREFIX };
     error_reply(code, &format!("{prefix}{output}"))
 }

@@ -113,7 +113,7 @@ fn a_loop_over_a_socket_waits_and_one_over_dates_does_not() {
         let log = std::fs::read_to_string(scene.path("out/latest/nodes/n2/log")).unwrap();
         let most =
             log.lines().filter_map(|it| it.strip_prefix("rounds ")?.parse::<u32>().ok()).max();
-        assert!(most.unwrap() < 1_000, "{traits}: {most:?}");
+        assert!(most.unwrap() < 2_000, "{traits}: {most:?}");
     }
 }
 

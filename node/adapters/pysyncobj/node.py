@@ -41,7 +41,7 @@ class Server(ww.Handler):
             connectionTimeout=float("inf"),
             appendEntriesPeriod=self.heartbeat_ms / 1000,
             appendEntriesUseBatch=launch.options.get("batch", True),
-            logCompactionMinEntries=launch.options.get("snapshot_entries", 5000),
+            logCompactionMinEntries=max(2, launch.options.get("snapshot_entries", 5000)),
             journalFile=os.path.join(launch.data_dir, "journal"),
             fullDumpFile=os.path.join(launch.data_dir, "snapshot"),
         )

@@ -219,13 +219,15 @@ impl Scheduler {
             return 0;
         }
         let left = limits::TURN_CALLS_MAX.saturating_sub(self.slice_calls);
-        self.policy.calls_until_preemption(self.calls).min(left.into())
+        let left = self.threads[at].idling.until_sample().min(left.into());
+        self.policy.calls_until_preemption(self.calls).min(left)
     }
 
     pub(crate) fn count_calls(&mut self, at: usize, calls: u64) {
         self.calls += calls;
         self.threads[at].polling.calls += calls;
         self.threads[at].waiting.calls += calls;
+        self.threads[at].idling.calls += calls;
         self.threads[at].starvation.calls += calls;
         self.threads[at].spinning = SpinState::default();
     }

@@ -129,10 +129,18 @@ impl BusyPolling {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct IdlePolling {
     polls: u32,
+    /// The syscalls since the thread last waited, including those that bypassed the tracer.
+    pub(super) calls: u64,
     delay: Nanos,
 }
 
 impl IdlePolling {
+    /// The number of syscalls before the next one that the tracer must see.
+    pub(crate) fn until_sample(&self) -> u64 {
+        let interval = u64::from(limits::READ_SAMPLE_CALLS);
+        interval - 1 - self.calls % interval
+    }
+
     /// Counts a poll. Returns whether the thread has reached the limit.
     pub(crate) fn count(&mut self, weight: u32) -> bool {
         self.polls += weight;
@@ -142,7 +150,11 @@ impl IdlePolling {
     /// The next delay, which grows unless the thread has made progress.
     pub(crate) fn back_off(&mut self, has_progressed: bool) -> Nanos {
         let delay = if has_progressed { 0 } else { self.delay * 2 };
-        *self = IdlePolling { polls: 0, delay: delay.clamp(limits::IDLE_NS, limits::TURN_NS) };
+        *self = IdlePolling {
+            polls: 0,
+            calls: 0,
+            delay: delay.clamp(limits::IDLE_NS, limits::TURN_NS),
+        };
         self.delay
     }
 }

@@ -21,7 +21,11 @@ use crate::syscalls::poll::{WaitLimit, is_epoll, poll_timeout, polled_descriptor
 pub(crate) fn delays(kernel: &mut Kernel, at: usize, r: &Registers) -> bool {
     let is_receive = matches!(
         r.number(),
-        libc::SYS_recvfrom | libc::SYS_recvmsg | libc::SYS_accept | libc::SYS_accept4
+        libc::SYS_read
+            | libc::SYS_recvfrom
+            | libc::SYS_recvmsg
+            | libc::SYS_accept
+            | libc::SYS_accept4
     );
     let weight = match r.number() {
         libc::SYS_poll | libc::SYS_ppoll | libc::SYS_select | libc::SYS_pselect6 => {
@@ -30,10 +34,13 @@ pub(crate) fn delays(kernel: &mut Kernel, at: usize, r: &Registers) -> bool {
                 _ => limits::WAITING_POLL_WEIGHT,
             }
         }
-        call if is_receive || is_epoll(call) => 1,
         // The schedule must not depend on which syscalls bypass the tracer.
-        libc::SYS_getsockopt | libc::SYS_clock_gettime | libc::SYS_gettimeofday => return false,
+        libc::SYS_read if kernel.scheduler[at].idling.until_sample() == 0 => {
+            limits::READ_SAMPLE_CALLS
+        }
         _ if is_patchable(r) => return false,
+        call if is_receive || is_epoll(call) => 1,
+        libc::SYS_getsockopt | libc::SYS_clock_gettime | libc::SYS_gettimeofday => return false,
         _ => return reset(kernel, at),
     };
     if !kernel.scheduler[at].idling.count(weight) {

@@ -22,6 +22,8 @@ use crate::nemesis::{Plan, Skip};
 /// The interval of the operations that ask a node whether it has rejoined.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
+/// A node that has never served, as a standby, is taken to have rejoined after this time.
+const STANDBY_TIME: Duration = Duration::from_secs(10);
 const WRITES_KEPT: usize = 32;
 
 #[derive(Default)]
@@ -84,7 +86,11 @@ impl Rejoining {
     }
 
     fn is_absent(&self, node: &Node) -> bool {
-        self.returned.get(&node.id).is_some_and(|it| !self.is_back(node, &self.knows, *it))
+        let Some(&returned) = self.returned.get(&node.id) else { return false };
+        let is_standby = !self.served.contains_key(&node.id)
+            && node.report != Report::Silent
+            && self.next_probe > returned + nanos(STANDBY_TIME);
+        !is_standby && !self.is_back(node, &self.knows, returned)
     }
 }
 

@@ -85,12 +85,14 @@ pub fn identify(log: &[String]) -> Option<String> {
     Some(identity(&lines, &locate_crash(&lines)?))
 }
 
-/// Whether a log ends with a panic, an assertion or a report that names a function. Any other
+/// Whether a log ends with a panic, an assertion or a report that names this function. Any other
 /// message may be the fixed text of a signal handler.
-pub fn is_distinctive(log: &[String]) -> bool {
+pub fn is_distinctive(log: &[String], function: &str) -> bool {
     let lines = plain(log);
     let first = locate_crash(&lines).map(|located| located[0]);
-    first.is_some_and(|at| panic_at(&lines, at).is_some() || frame(&lines, at).is_some())
+    first.is_some_and(|at| {
+        panic_at(&lines, at).is_some() || frame(&lines, at).is_some_and(|it| it.1 == function)
+    })
 }
 
 /// Identifies an exit without a crash message by a diagnostic among the log's last messages. The

@@ -144,7 +144,10 @@ impl Disruption {
             (false, false, None) => format!("no outage{hint}"),
             (false, false, Some(outage)) => outage,
         };
-        format!("the longest fault lasted {}; clients saw {seen}", span(self.longest_fault_ms))
+        format!(
+            "the longest effective fault lasted {}; clients saw {seen}",
+            span(self.longest_fault_ms)
+        )
     }
 }
 

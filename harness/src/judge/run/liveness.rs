@@ -335,6 +335,9 @@ fn why_undecided(manifest: &Manifest, recovery: &Recovery) -> Option<String> {
     if let Some(exit) = manifest.exits.iter().find(|exit| exit.excuse.is_some()) {
         return Some(format!("node {} was down because of the harness or the host", exit.node));
     }
+    if manifest.internal.unclear_outputs.iter().any(|it| it.while_calm > 0) {
+        return Some("some reads could not be understood: see node-contract".into());
+    }
     if manifest.internal.needs_majority && manifest.internal.majority_lost_at.is_some() {
         return Some("the requested faults left no majority, which the system needs (`model.needs_majority`)".into());
     }

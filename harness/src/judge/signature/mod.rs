@@ -230,10 +230,13 @@ impl Signature {
         // Programs abort through a helper, which first prints the reason.
         let has_reason = crash.signal == "SIGABRT"
             && !crash.was_handled
-            && crash_log::identify(log).or_else(|| crash_log::identify_plain(log, false)).is_some();
+            && crash_log::identify(log)
+                .or_else(|| crash_log::identify_plain(log, false))
+                .is_some_and(|it| !it.to_lowercase().contains("warn"));
         let offset = crash.offset.map(|it| format!(" [offset {it}]")).unwrap_or_default();
         let cause = text::of(&format!("{} in {}{offset}", crash.signal, crash.place));
-        (!has_reason && !crash_log::is_distinctive(log)).then(|| Signature::new(CRASH, cause))
+        (!has_reason && !crash_log::is_distinctive(log, &crash.place))
+            .then(|| Signature::new(CRASH, cause))
     }
 
     /// Whether it has the form of [`Signature::of_crash`].

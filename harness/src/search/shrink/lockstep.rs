@@ -120,7 +120,12 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
     let clock = Clock::of(job);
     let mut reduced = minimise(job, &clock, start);
 
-    job.frontend.step("looking for a form that fails under more seeds");
+    let step = |text| {
+        if !(job.is_interrupted)() {
+            job.frontend.step(text)
+        }
+    };
+    step("looking for a form that fails under more seeds");
     let is_late = || clock.is_past(clock.limit.mul_f64(ROBUST_UNTIL));
     let phase = Job { launcher: Launcher { should_stop: &is_late, ..job.launcher }, ..*job };
     if let Some(better) = robust::choose(&phase, &reduced.smallest, &reduced.larger, &reduced.check)
@@ -128,7 +133,7 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
         reduced.larger.push(std::mem::replace(&mut reduced.smallest, better));
     }
 
-    job.frontend.step("confirming the result");
+    step("confirming the result");
     let first = confirm_or_fall_back(job, &clock, &mut reduced);
     let Reduced { smallest, check, runs, is_minimal, .. } = reduced;
 
@@ -152,7 +157,7 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
         _ => {}
     }
 
-    job.frontend.step("trying the result with other seeds, and in real time");
+    step("trying the result with other seeds, and in real time");
     let deadline = job.began + clock.limit;
     let trials = Trials::of(&rest, &smallest, &check, RATE_SEEDS_MAX, job.workers(), deadline);
 

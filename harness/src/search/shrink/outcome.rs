@@ -64,6 +64,9 @@ impl Shrunk {
     pub fn reduction(&self) -> String {
         match self.is_smaller() {
             true => format!("shrunk to {}", size(&self.scenario)),
+            false if self.runs == 0 => {
+                format!("no run ended in time, which leaves its {}", size(&self.original))
+            }
             false => format!("nothing could be removed from its {}", size(&self.original)),
         }
     }
@@ -72,6 +75,10 @@ impl Shrunk {
     pub fn how_often(&self) -> String {
         let rate = self.confirmation.rate;
         match self.is_deterministic {
+            true if self.confirmation.violated.is_none() => {
+                "failed once, and no time was left for a confirmation, a timeline or a bug report"
+                    .to_owned()
+            }
             true => format!("fails in {} of {} runs", rate.failed, rate.runs),
             false => format!("fails in {rate}"),
         }

@@ -9,6 +9,8 @@ use crate::manifest::Crash;
 
 /// A shell or a supervisor passes on the status of its child within this time.
 const DELAY_MAX: Nanos = 1_000_000_000;
+/// A pipeline ends with another status, but at once.
+const OTHER_STATUS_DELAY_MAX: Nanos = 50_000_000;
 
 /// `None` if the node has survived this crash of one of its processes.
 pub(super) fn behind(exited: &Event, crash: tracer::Crash, now: Nanos) -> Option<Crash> {
@@ -19,7 +21,8 @@ pub(super) fn behind(exited: &Event, crash: tracer::Crash, now: Nanos) -> Option
         (own, ExitStatus::Signal { signal, .. }) => own == Exit::Signal(signal),
     };
 
-    (has_same_status && now <= crash.time + DELAY_MAX).then_some(Crash {
+    let delay = if has_same_status { DELAY_MAX } else { OTHER_STATUS_DELAY_MAX };
+    (now <= crash.time + delay).then_some(Crash {
         node: node.clone(),
         incarnation: *incarnation,
         signal: Signal::try_from(crash.signal).ok()?.to_string(),

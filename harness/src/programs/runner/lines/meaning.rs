@@ -11,7 +11,7 @@ use serde_json::{Value as Json, json};
 
 use super::shape::{Shapes, delimiters, text_of, words};
 use crate::programs::http_client::decoded;
-use crate::programs::request_loop::{error_reply, names_error, unclear_reply};
+use crate::programs::request_loop::{error_reply, error_words, unclear_reply};
 use crate::programs::runner::process::Printed;
 use crate::system::{CommandLine, Sign};
 
@@ -36,6 +36,8 @@ pub struct Examples {
     absent_words: BTreeSet<String>,
     /// What reads printed before they returned a value.
     errors: Shapes,
+    /// How often a successful read speaks of an error, as in a warning.
+    error_words: usize,
     /// By request type.
     acknowledgements: BTreeMap<String, Shapes>,
 }
@@ -95,6 +97,7 @@ impl Examples {
 
     /// Records the result of reading a key that has the request's `value`.
     pub fn learn_present(&mut self, request: &Json, printed: &Printed) {
+        self.error_words = error_words(&printed.describe());
         let value = text_of(&request["value"]);
         if let Some(at) =
             words(&printed.stdout).position(|it| it == value).filter(|_| printed.is_success())
@@ -108,7 +111,7 @@ impl Examples {
                 .filter(|it| !it.contains(char::is_numeric))
                 .map(str::to_owned)
                 .collect();
-        } else if !printed.stdout.contains(char::is_numeric) {
+        } else if self.present.count() == 0 && !printed.stdout.contains(char::is_numeric) {
             self.errors.learn(request, printed);
         }
     }
@@ -120,19 +123,26 @@ impl Examples {
 
     fn value(&self, line: &CommandLine, printed: &Printed) -> Option<Json> {
         let has_shape = self.present.admit(printed);
-        let text = match &line.value {
+        let word = words(&printed.stdout).nth(self.value_at).filter(|_| has_shape);
+        let captured = match &line.value {
             Some(pattern) => pattern.0.captures(&printed.stdout)?.get(1)?.as_str(),
-            None if has_shape && delimiters(&printed.stdout, self.value_at) == self.delimiters => {
-                words(&printed.stdout).nth(self.value_at)?
-            }
-            None => return None,
+            None => word?,
         };
+
+        // A pattern may capture the intact part of a damaged value. Padding may replace a delimiter.
+        let word = word.filter(|it| it.contains(captured));
+        let mut sides =
+            delimiters(&printed.stdout, self.value_at).into_iter().zip(&self.delimiters);
+        if word.is_some() && sides.any(|(now, then)| !now.is_empty() && now != *then) {
+            return None;
+        }
+        let text = word.unwrap_or(captured);
 
         // Other text is a value only if the output labels it as one. A bare word may be an error.
         let is_labelled = has_shape
             && !self.labels.is_subset(&self.absent_words)
             && text.contains(char::is_numeric)
-            && !names_error(text)
+            && error_words(text) == 0
             && !printed.shows(&line.unavailable);
         let written =
             if line.is_base64 { decoded(text) } else { text.parse::<u64>().ok().map(Json::from) };
@@ -160,7 +170,11 @@ impl Examples {
                     && failure.is_none()
                     && !self.errors.admit(printed) =>
                 {
-                    unclear_reply(error_code::TEMPORARILY_UNAVAILABLE, &printed.describe())
+                    unclear_reply(
+                        error_code::TEMPORARILY_UNAVAILABLE,
+                        &printed.describe(),
+                        self.error_words,
+                    )
                 }
                 // A read has no effect, so its failure is definite.
                 None if printed.code.is_some() => error(error_code::TEMPORARILY_UNAVAILABLE),
@@ -242,6 +256,7 @@ mod tests {
             )
         };
         let banner = ["(nil)", "OK", "77"].map(greets);
+        let table = ["none", "OK", "v |77|"].map(|it| printed(0, it, ""));
         let status = ["404", "200", "77 200"].map(|it| printed(0, it, ""));
         let refusal = printed(0, "READONLY You can't write against a read only replica.", "");
         for (tool, keys, kind, result, expected) in [
@@ -285,6 +300,9 @@ mod tests {
             (&consul, "", "read", printed(1, "", "Error! No key exists at: k5"), Json::Null),
             (&consul, "", "read", printed(1, "", "Error querying agent: /v1/kv/k5"), json!("fail")),
             (&terse, "", "read", printed(1, "", "error"), json!("fail")),
+            (&table, "", "read", printed(0, "v |  5|", ""), json!(5)),
+            (&table, "", "read", printed(0, "v |-5|", ""), json!("fail")),
+            (&table, r"value = '(\d+)'", "read", printed(0, "v |5zq|", ""), json!("5zq")),
             (&terse, "missing = [1]", "read", printed(1, "", "error"), Json::Null),
             (&terse, "", "read", printed(0, "k5\n5", ""), json!(5)),
             (
@@ -297,5 +315,22 @@ mod tests {
         ] {
             assert_eq!(meaning(tool, keys, kind, &result), expected, "{kind} {keys} {result:?}");
         }
+    }
+
+    #[test]
+    fn a_constant_warning_and_a_garbled_trial_excuse_nothing() {
+        let (mut examples, read) =
+            (Examples::default(), json!({ "type": "read", "key": "k9", "value": 77 }));
+        let warned = |stdout| printed(0, stdout, "failed to load settings");
+        ["LOADING", "77", "zq", "77"]
+            .iter()
+            .for_each(|it| examples.learn_present(&read, &warned(it)));
+        let is_unclear = |stdout| {
+            examples
+                .interpret(&CommandLine::default(), &read, &warned(stdout))
+                .to_string()
+                .contains("neither")
+        };
+        assert_eq!(["zq", "LOADING", "ERR busy"].map(is_unclear), [true, false, false]);
     }
 }

@@ -228,9 +228,12 @@ impl Trial<'_> {
     fn run(&mut self) -> Result<(), Problem> {
         let (all, spare) = (&self.lines.commands, self.spare);
         self.change(&all.write, json!({ "type": "write", "value": spare + 1 }), spare + 1)?;
-        if let Err(Problem { why, .. }) =
+        if let Err(Problem { why, is_mistake }) =
             self.change(&all.write, json!({ "type": "write", "value": spare + 2 }), spare + 2)
         {
+            if is_mistake {
+                return Err(mistake(why));
+            }
             let why = format!("a second write must replace the value: {why}");
             return Err(self.mistake_if_served(spare + 6, why));
         }
@@ -240,7 +243,12 @@ impl Trial<'_> {
             self.examples.learn_absent(&all.read, &read, &printed);
             let reply = self.examples.interpret(&all.read, &read, &printed);
             if reply.get("value") != Some(&Json::Null) || !self.examples.is_absence_uniform() {
-                let why = "list an exit code or a pattern in `read.missing` that only an absent key gives";
+                let why = match all.read.missing.is_empty() {
+                    true => {
+                        "list an exit code or a pattern in `read.missing` that only an absent key gives"
+                    }
+                    false => "`read.missing` does not match an absent key",
+                };
                 return Err(
                     self.mistake_if_served(key, format!("{why}; one gives {}", printed.describe()))
                 );
@@ -310,7 +318,14 @@ impl Trial<'_> {
         if self.examples.interpret(line, &request, &printed)["type"] == "error" {
             // A shell gives these codes if it cannot run the tool.
             let is_mistake = matches!(printed.code, Some(126 | 127));
-            return Err(Problem { why: format!("`{kind}` fails ({result})"), is_mistake });
+            return Err(
+                match printed.is_success() && line.ok.is_some() && self.verify(value).is_ok() {
+                    true => mistake(format!(
+                        "`{kind}.ok` does not match a `{kind}` that took effect ({result})"
+                    )),
+                    false => Problem { why: format!("`{kind}` fails ({result})"), is_mistake },
+                },
+            );
         }
         self.verify(value)
             .map_err(|it| Problem { why: format!("{} after `{kind}` ({result})", it.why), ..it })
@@ -334,9 +349,12 @@ impl Trial<'_> {
                         .any(|it| printed.stdout.contains(&fill(it, &read)));
             std::thread::sleep(TRIAL_PAUSE);
         }
-        let why = format!(
-            "`read` does not return {value}, or needs `value` or `is_base64` to find it ({last})"
-        );
+        let why = match is_mistake && line.value.is_some() {
+            true => format!("the first group of `read.value` does not capture {value} ({last})"),
+            false => format!(
+                "`read` does not return {value}, or needs `value` or `is_base64` to find it ({last})"
+            ),
+        };
         Err(Problem { why, is_mistake })
     }
 }
