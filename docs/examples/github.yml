@@ -7,6 +7,7 @@ on:
   workflow_dispatch:
 permissions:
   contents: read
+  actions: read
 jobs:
   soak:
     runs-on: ubuntu-24.04
@@ -24,9 +25,18 @@ jobs:
           pwd >> "$GITHUB_PATH"
       - name: Allow user namespaces, which Ubuntu 24.04 restricts
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+      - name: Restore the last night
+        # Only the default branch has scheduled runs. The first night has nothing to restore.
+        continue-on-error: true
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          last=$(gh run list --workflow soak --event schedule --status completed --limit 1 --json databaseId --jq '.[].databaseId')
+          gh run download "${last:?no earlier night}" --name soak --dir earlier
+          tar -xzf earlier/soak.tar.gz -C earlier
       - name: Soak
         # Cancellation signals only the step's own process, hence `exec`.
-        run: exec whitewater soak --for 5h --min-runs 100 --system ./system.toml --mode lockstep --out soaks
+        run: exec whitewater soak --for 5h --min-runs 100 --system ./system.toml --mode lockstep --out soaks --earlier earlier
       - name: Show the summary
         if: always()
         run: if [ -d soaks/latest ]; then cat soaks/latest/summary.md >> "$GITHUB_STEP_SUMMARY"; fi

@@ -81,7 +81,7 @@ pub fn picture(operations: &[&CitedOp], marked: Option<&CitedOp>, has_records: b
             span .key.ok {} " took effect  "
             span .key.failed {} " did not take effect  "
             span .key.unknown {} " outcome unknown  "
-            span .key.marked {} " cannot be linearized: no legal order gives this result"
+            span .key.marked {} " shows the violation"
         }
         p .hint { "Events are in real-time order from left to right; widths are not durations. Overlapping operations are concurrent." }
     }

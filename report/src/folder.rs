@@ -72,11 +72,34 @@ const REASON_CHARS: usize = 200;
 
 /// Renders the list.
 pub fn page(list: &List) -> String {
+    page_after_soak(list, "", &serde_json::Value::Null)
+}
+
+/// Renders the list below the causes in the `summary.json` of a soak.
+pub fn page_after_soak(list: &List, soak: &str, summary: &serde_json::Value) -> String {
+    let text = |it: &serde_json::Value| it.as_str().unwrap_or_default().to_owned();
     let title = format!("{} · whitewater", list.folder);
     let content = html! {
         h1 { "Runs in " (Shown(&list.folder)) }
         @if !list.in_progress.is_empty() {
             p { "In progress: " @for (address, name) in &list.in_progress { a href=(address) { (Shown(name)) } " " } }
+        }
+        @if let Some(causes) = summary["causes"].as_array().filter(|it| !it.is_empty()) {
+            table #causes {
+                caption { "Causes in the latest soak " (Shown(soak)) }
+                tr { th { "cause" } th { "damage" } th { "runs" } th { "since earlier soaks" } }
+                @for cause in causes {
+                    tr {
+                        td { (Shown(&text(&cause["signature"]))) @if cause["is_known"] == true { " (known)" } }
+                        td {
+                            (Shown(&text(&cause["damage"])))
+                            @for later in cause["consequences"].as_array().into_iter().flatten() { "; then " (Shown(&text(later))) }
+                        }
+                        td { (cause["count"].to_string()) " of " (summary["runs"].to_string()) }
+                        td { (Shown(cause["status"].as_str().unwrap_or("no earlier soak"))) }
+                    }
+                }
+            }
         }
         @if !list.coverage.is_empty() {
             p { "Code coverage of soaks: " @for (address, name) in &list.coverage { a href=(address) { (Shown(name)) } " " } }

@@ -115,8 +115,7 @@ pub fn of_run(
     };
 
     if !is_partial {
-        page.finding_time =
-            page.findings.first().and_then(|check| Evidence::of(check).last_time(run));
+        page.finding_time = page.findings.first().and_then(|check| Subject::onset_of(run, check));
         page.sequence = page.sequence(run, manifest);
     }
     page.render().into_string()
@@ -180,10 +179,10 @@ fn is_running(verdict: &RunVerdict) -> bool {
     matches!(&verdict.checks[..], [check] if check.name == IN_PROGRESS)
 }
 
-/// The violated checks, sorted by the time of their last evidence. Checks without a time come last.
+/// The violated checks, sorted by the time of their first symptom. Checks without a time come last.
 fn sorted_by_time<'a>(run: &RunDir, verdict: &'a RunVerdict) -> Vec<&'a Check> {
     let mut findings: Vec<&Check> = violations(verdict).collect();
-    findings.sort_by_cached_key(|check| Evidence::of(check).last_time(run).unwrap_or(u64::MAX));
+    findings.sort_by_cached_key(|check| Subject::onset_of(run, check).unwrap_or(u64::MAX));
     findings
 }
 
@@ -437,8 +436,8 @@ impl Page<'_> {
         let none = Activity::default();
         let activity = if run.as_ref() == self.run.map(|it| it.0) { &self.activity } else { &none };
         let story = run.as_ref().and_then(|run| {
-            let lead_up = (!self.is_partial).then(|| Subject::of(run, check).lead_up(run));
-            story::list(run, &evidence, lead_up.unwrap_or_default(), &cited, activity)
+            let subject = (!self.is_partial).then(|| Subject::of(run, check));
+            story::list(run, &evidence, subject.as_ref(), &cited, activity)
         });
         let around = run.map(|run| story::around(&run, &evidence));
 
@@ -464,7 +463,7 @@ impl Page<'_> {
                     h3 { "Dependency cycle: each transaction must precede the next" }
                     (cycle::picture(&evidence.cycle, &evidence.edges))
                 } @else if !cited.is_empty() {
-                    (counterexample::picture(&cited, marked, !self.records.is_empty()))
+                    (counterexample::picture(&cited, marked,  !self.records.is_empty()))
                 }
                 @if let Some(story) = story {
                     h3 { "Sequence of events" }

@@ -32,7 +32,7 @@ struct Step {
 pub fn list(
     run: &RunDir,
     evidence: &Evidence,
-    lead_up: Vec<timeline::Step>,
+    subject: Option<&timeline::Subject>,
     operations: &[&CitedOp],
     activity: &Activity,
 ) -> Option<Markup> {
@@ -40,7 +40,17 @@ pub fn list(
     steps.extend(of_events(run, evidence));
     let times = steps.iter().map(|step| step.time).chain(evidence.first_record_time());
     let (begin, last) = (times.clone().min()?, times.max()?);
-    let times = begin.saturating_sub(BEFORE_NS)..=last;
+    let lead_up = subject.map(|it| it.lead_up(run)).unwrap_or_default();
+
+    // A lasting failure may have any earlier cause, and nothing after its onset explains it.
+    let onset = subject.map(|it| it.onset).filter(|it| *it < begin);
+    let times = onset.map_or(begin.saturating_sub(BEFORE_NS)..=last, |it| 0..=it);
+    steps.extend(onset.map(|time| Step {
+        time,
+        text: "the request fails, as do all later attempts".to_owned(),
+        is_evidence: true,
+        is_event: false,
+    }));
 
     let carried = EntryOps::of_run(run, &times);
     for step in &mut steps {
@@ -55,7 +65,7 @@ pub fn list(
 
     let nodes = evidence.places.iter().map(|place| &place.node).chain(&evidence.nodes);
     let nodes: Vec<_> = nodes.cloned().collect();
-    let mut causes = timeline::faults_before(run, last, &nodes);
+    let mut causes = timeline::faults_before(run, *times.end(), &nodes);
     causes.extend(lead_up.iter().cloned());
     let mut outline = timeline::faults_before(run, *times.start(), &nodes);
     outline.extend(timeline::outline_between(run, &times));

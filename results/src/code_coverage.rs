@@ -159,6 +159,15 @@ impl CodeCoverage {
         self.builds.is_empty() && self.unsupported.is_empty()
     }
 
+    /// The name, file and line of each function that some run reached.
+    pub fn reached(&self) -> impl Iterator<Item = (&str, &str, u32)> {
+        let files = self.builds.iter().flat_map(|(build, hits)| build.files_with(hits));
+        files.flat_map(|(file, runs)| {
+            let reached = file.functions.iter().zip(runs).filter(|it| *it.1 > 0);
+            reached.map(|((line, name, _), _)| (name.as_str(), file.path.as_str(), *line))
+        })
+    }
+
     /// Adds the coverage of other runs. Commutative and associative.
     pub fn merge(&mut self, other: CodeCoverage) {
         self.combine(other, u64::saturating_add);

@@ -106,10 +106,11 @@ impl Rule for CommitSafety {
             coverage.add(Clause::CommitTerm);
         }
         let (entry, voters) = ((idx, fact.entry_term), observed.configuration());
-        let Some(why) = rule_violation(place.node(), term, entry, &fact.matched, voters, cluster)
-        else {
-            return;
-        };
+        let check =
+            |entry| rule_violation(place.node(), term, entry, &fact.matched, voters, cluster);
+        // A later entry on a quorum may be of the leader's term, and then commits this one.
+        let may_be_covered = voters.is_some() && check((idx.saturating_add(1), None)).is_none();
+        let Some(why) = check(entry).filter(|_| !may_be_covered) else { return };
         let violation = || observed.violation(why);
         if fact.entry_term == Some(term) {
             self.violations.offer(idx, place, violation);

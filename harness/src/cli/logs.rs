@@ -8,8 +8,8 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use protocol::NodeId;
 use regex_lite::Regex;
 use results::checkpoints::Lengths;
-use results::evidence::Evidence;
 use results::marks::RunTimes;
+use results::timeline::Subject;
 use results::timeline::merged::{self, Entry, Filter, Kind};
 use results::trace_file::shown_group;
 use results::{CheckVerdict, RunDir, RunVerdict, Span, exit_code};
@@ -160,7 +160,7 @@ fn first_finding(run: &RunDir) -> Result<u64, String> {
     checks.retain(|check| check.verdict == CheckVerdict::Violation);
     let first = checks.first().ok_or("this run has no finding: give --around a time")?;
     let timed =
-        checks.iter().filter_map(|check| Some((Evidence::of(check).last_time(run)?, &check.name)));
+        checks.iter().filter_map(|check| Some((Subject::onset_of(run, check)?, &check.name)));
     let untimed = || format!("the finding of {} has no time: give --around one", first.name);
     let (time, name) = timed.min_by_key(|(time, _)| *time).ok_or_else(untimed)?;
     output::print_note(&format!("the first finding ({name}) is at {}", seconds(time)));

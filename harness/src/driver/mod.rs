@@ -5,7 +5,7 @@
 
 mod client_launch;
 mod client_program;
-mod container;
+pub(crate) mod container;
 pub(crate) mod data_dir;
 mod drive_error;
 mod health_check;

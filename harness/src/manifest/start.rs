@@ -1,8 +1,10 @@
 //! `starts.jsonl`: the command line, variables and files with which each node was started.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
 use std::path::PathBuf;
+use std::sync::{Mutex, PoisonError};
 
 use protocol::NodeId;
 use results::json_log::{FormatOne, read_json_log};
@@ -11,6 +13,11 @@ use serde::{Deserialize, Serialize};
 
 const FILE: &str = "starts.jsonl";
 const OMITTED: &str = "OMITTED";
+/// Shorter values, such as `1` and `true`, occur in any log.
+const SECRET_BYTES_MIN: usize = 6;
+
+/// The values that this process has omitted, longest first. No file may hold them.
+static SECRETS: Mutex<BTreeSet<(Reverse<usize>, String)>> = Mutex::new(BTreeSet::new());
 
 /// The start of one incarnation.
 #[derive(Debug, Serialize, Deserialize)]
@@ -42,17 +49,34 @@ pub fn suggests_secret(name: &str) -> bool {
         || PARTS.iter().any(|it| name.contains(it))
 }
 
+fn omit(text: &mut String) {
+    let values = text.lines().flat_map(|it| [it, it.split_once('=').unwrap_or_default().1]);
+    let values = values
+        .map(|it| it.trim_matches([' ', '"', '\'']))
+        .filter(|it| it.len() >= SECRET_BYTES_MIN);
+    let mut secrets = SECRETS.lock().unwrap_or_else(PoisonError::into_inner);
+    secrets.extend(values.map(|it| (Reverse(it.len()), it.to_owned())));
+
+    OMITTED.clone_into(text);
+}
+
 impl Start {
+    /// A node's output, without the values that this process has omitted from any start.
+    pub fn masked(text: &str) -> String {
+        let secrets = SECRETS.lock().unwrap_or_else(PoisonError::into_inner);
+        secrets.iter().fold(text.to_owned(), |text, (_, it)| text.replace(it, OMITTED))
+    }
+
     /// Replaces what may be a secret. An image's variables and arguments may come from the user's
     /// `.env` file, so it loses all of the former, and the values of flags such as `--requirepass`.
     #[must_use]
     pub fn without_secrets(mut self, has_image: bool) -> Start {
-        self.env.retain(|_, _| !has_image);
+        self.env.extract_if(.., |_, _| has_image).for_each(|(_, mut text)| omit(&mut text));
         let files = self.files.iter_mut().map(|(path, text)| (path.to_string_lossy(), text));
         for (name, text) in self.env.iter_mut().map(|(name, text)| (name.into(), text)).chain(files)
         {
             if name.split('/').any(suggests_secret) || text.contains("PRIVATE KEY") {
-                OMITTED.clone_into(text);
+                omit(text);
             }
         }
         let mut is_value = false;
@@ -61,9 +85,10 @@ impl Start {
             let is_flag = name.starts_with('-')
                 && (suggests_secret(&name) || name.ends_with("pass") || name.ends_with("auth"));
             if std::mem::replace(&mut is_value, is_flag && name == *word) {
-                OMITTED.clone_into(word);
+                omit(word);
             } else if is_flag && name != *word {
-                *word = format!("{name}={OMITTED}");
+                omit(&mut word.split_off(name.len() + 1));
+                *word += OMITTED;
             }
         }
         self

@@ -142,3 +142,39 @@ fn an_empty_field_is_no_edit_and_a_damaged_side_file_is_named() {
     shell(&scene, "sed -i s/SIGKILL/SIGTERM/ old/latest/faults.jsonl");
     scene.whitewater("replay old/latest --out new").expect(UNKNOWN);
 }
+
+#[test]
+#[ignore = "second tier"]
+fn nights_name_what_precedes_a_failure_and_call_it_new_recurring_and_gone() {
+    let Some(scene) = failure() else { return };
+    scene.file("system.toml", format!("{SYSTEM}env = {{ TOKEN = 'open-sesame' }}"));
+    let night = |flags, runs, code, status: Option<&str>| {
+        build(&scene, flags);
+        let soak = format!("soak {TEST} --seed {runs} --out nights --format json");
+        let summary = scene.whitewater(&soak).expect(code).json();
+        assert_eq!(summary["causes"][0]["status"].as_str(), status, "{summary}");
+        std::fs::read_to_string(scene.path("nights/latest/summary.md")).unwrap()
+    };
+
+    night("-DFIXED", "1 --runs 1 --shrink 0s", VALID, None);
+    let page = night("", "1 --runs 30 --shrink 0s", VIOLATION, Some("new"));
+    assert!(page.contains("others: `<b>spare</b> shard for OMITTED`"), "{page}");
+    let passes =
+        |seed: &u32| !scene.whitewater(&format!("run {TEST} --seed {seed}")).is_violation();
+    let lucky =
+        format!("soak {TEST} --seed {} --runs 1 --shrink 1s", (1..99).find(passes).unwrap());
+    scene.whitewater(&format!("{lucky} --out alone")).expect(VALID);
+    scene.whitewater(&format!("{lucky} --out retried --earlier nights")).expect(VIOLATION);
+
+    night("-DBANNER", "1 --runs 30 --shrink 0s", VIOLATION, Some("recurring"));
+    night("-DFIXED", "1 --runs 2 --shrink 0s", VALID, Some("not seen"));
+    night("-DFIXED", "1 --runs 2", VALID, Some("gone"));
+
+    let page = night("-DTWO", "1 --runs 30 --shrink 0s", VIOLATION, Some("new"));
+    for text in ["shard has no table", "CORRUPT"] {
+        let has_title = |it: &&str| it.lines().next().unwrap().contains(text);
+        let section = page.split("\n## ").find(has_title).unwrap();
+        let link = section.split('`').find(|it| it.contains("/issue.")).unwrap();
+        assert!(has_title(&std::fs::read_to_string(scene.path(link)).unwrap().as_str()), "{page}");
+    }
+}

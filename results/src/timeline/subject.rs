@@ -65,7 +65,10 @@ impl Op {
             ("ok", value) if self.is_read() || *value != self.invoked["value"] => value.to_string(),
             ("ok", _) => "ok".to_owned(),
             ("fail", _) => format!("failed ({})", text(&self.completed, "error")),
-            _ => "unknown outcome".to_owned(),
+            _ => match text(&self.completed, "error") {
+                "" => "unknown outcome".to_owned(),
+                error => format!("unknown outcome ({error})"),
+            },
         }
     }
 
@@ -83,6 +86,8 @@ pub struct Subject {
     pub nodes: BTreeSet<NodeId>,
     /// When its evidence was complete; `u64::MAX` if that is unknown.
     pub time: u64,
+    /// The first symptom. It precedes `time` if the evidence is the last of many failed attempts.
+    pub onset: u64,
     /// The operations of the counterexample.
     pub cited: Vec<Op>,
     reason: String,
@@ -101,6 +106,18 @@ fn has_field(value: &Json, name: &str, is_it: &dyn Fn(&Json) -> bool) -> bool {
     }
 }
 
+/// If no cited operation succeeded: when the unbroken series of such failures began.
+fn first_attempt(cited: &[Op], history: impl Iterator<Item = Op>) -> Option<u64> {
+    let is_ok = |it: &Op| it.completed["type"] == "ok";
+    let last = cited.last().filter(|_| !cited.iter().any(is_ok))?;
+
+    // A read's argument may select a replica, whereas each write has a new one.
+    let fields = if last.is_read() { &["f", "key", "value"][..] } else { &["f", "key"] };
+    let is_same = |op: &Op| fields.iter().all(|it| op.invoked[it] == last.invoked[it]);
+    let attempts = history.take_while(|it| it.line != last.line).filter(is_same);
+    attempts.fold(None, |first, op| first.or(op.completed["time"].as_u64()).filter(|_| !is_ok(&op)))
+}
+
 impl Subject {
     /// The subject of a violated check.
     pub fn of(run: &RunDir, check: &Check) -> Subject {
@@ -114,7 +131,14 @@ impl Subject {
         let nodes = placed.chain(records.flat_map(|it| &it.node)).cloned().chain(served).collect();
         let time = evidence.first_record_time().or_else(|| evidence.last_time(run));
         let (reason, revision) = (check.reason.clone(), evidence.revision);
-        Subject { nodes, time: time.unwrap_or(u64::MAX), cited, reason, revision }
+        let time = time.unwrap_or(u64::MAX);
+        let onset = first_attempt(&cited, Op::all(run)).map_or(time, |it| it.min(time));
+        Subject { nodes, time, onset, cited, reason, revision }
+    }
+
+    /// The time of a violated check's first symptom, if its evidence has one.
+    pub fn onset_of(run: &RunDir, check: &Check) -> Option<u64> {
+        Some(Subject::of(run, check).onset).filter(|it| *it != u64::MAX)
     }
 
     /// Whether the counterexample has this operation.
@@ -155,15 +179,22 @@ impl Subject {
             latest.drain(..latest.len().saturating_sub(STEPS_PER_KIND));
         };
         let is_write = |it: &Op| !it.is_read() && it.completed["type"] != "fail";
-        for op in Op::all(run).filter(|it| it.time() <= self.time && is_write(it)) {
+        for op in Op::all(run).filter(|it| it.time() <= self.onset && is_write(it)) {
             if self.is_touched_by(&op) && !self.cites(&op) {
                 let (client, f) = (text(&op.invoked, "client"), text(&op.invoked, "f"));
                 let step =
                     format!("client {client}: {:.300} -> {:.200}", op.request(), op.outcome());
-                keep(format!("{f} {}", self.has_revision(&op)), Step::new(op.time(), client, step));
+                // A refusal may be a reply of another shape, and must not displace a success.
+                let reply = &op.completed["value"];
+                let fields = reply.as_object().map(|it| Vec::from_iter(it.keys()));
+                let shape = (&op.completed["type"], reply.is_string(), fields);
+                keep(
+                    format!("{f} {} {shape:?}", self.has_revision(&op)),
+                    Step::new(op.time(), client, step),
+                );
             }
         }
-        for call in ApiCalls::of_operator(run).into_iter().filter(|it| it.time <= self.time) {
+        for call in ApiCalls::of_operator(run).into_iter().filter(|it| it.time <= self.onset) {
             if call.key.as_deref().is_none_or(|key| self.has_key(&key.into())) {
                 let has_failed = call.results.iter().any(|it| it.1.is_err());
                 keep(
@@ -175,5 +206,25 @@ impl Subject {
         let mut steps = Vec::from_iter(kinds.into_values().flatten());
         steps.sort_by(|a, b| (a.time, &a.text).cmp(&(b.time, &b.text)));
         steps.split_off(steps.len().saturating_sub(STEPS_MAX))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_onset_is_the_first_failure_after_the_last_success() {
+        let op = |(line, (key, kind)): (u64, (&str, &str))| Op {
+            line,
+            invoked: serde_json::json!({"f": "write", "key": key, "value": line}),
+            completed: serde_json::json!({"type": kind, "time": line}),
+        };
+        let ops =
+            [("a", "fail"), ("a", "ok"), ("a", "info"), ("b", "ok"), ("a", "fail"), ("a", "fail")];
+        let ops = Vec::from_iter((1..).zip(ops).map(op));
+
+        assert_eq!(first_attempt(&ops[5..], ops.iter().cloned()), Some(3));
+        assert_eq!(first_attempt(&ops[1..], ops.iter().cloned()), None);
     }
 }

@@ -163,7 +163,15 @@ impl Server {
             before: number.checked_sub(1).map(page_at),
             behind: (number + 1 < pages).then(|| page_at(number + 1)),
         };
-        Page::of(StatusCode::OK, folder::page(&list))
+        let soak = table.soaks.first().map_or("", String::as_str);
+        let summary = self.summary(soak).unwrap_or_default();
+        Page::of(StatusCode::OK, folder::page_after_soak(&list, soak, &summary))
+    }
+
+    fn summary(&self, soak: &str) -> Option<serde_json::Value> {
+        let file =
+            Some(self.folder.join(soak).join("summary.json")).filter(|it| !it.is_symlink())?;
+        serde_json::from_slice(&std::fs::read(file).ok()?).ok()
     }
 
     fn run_in_list(&self, table: &Table, run: u32) -> Run {

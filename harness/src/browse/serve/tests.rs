@@ -126,6 +126,8 @@ fn the_list_links_the_code_coverage_of_soaks_inside_the_folder() {
     for soak in ["served/a soak", "outside"].map(|name| temp.path().join(name)) {
         std::fs::create_dir_all(&soak).unwrap();
         coverage.write_in(&soak).unwrap();
+        std::fs::write(soak.join("summary.json"), r#"{"causes":[{"status":"recurring"}]}"#)
+            .unwrap();
     }
     let folder = temp.path().join("served");
     std::os::unix::fs::symlink("../outside", folder.join("link")).unwrap();
@@ -134,6 +136,7 @@ fn the_list_links_the_code_coverage_of_soaks_inside_the_folder() {
     table.soaks = vec!["a soak".to_owned(), "untraced".to_owned()];
     let list = server.page("/", "", &table).text;
     assert!(list.contains("\"/coverage/a%20soak\"") && !list.contains("untraced"), "{list}");
+    assert!(list.contains("<td>recurring</td>"), "{list}");
     assert!(server.page("/coverage/a%20soak", "", &table).text.contains("recover"));
     for path in ["/coverage/untraced", "/coverage/link", "/coverage/../outside"] {
         assert_eq!(server.page(path, "", &table).status, StatusCode::NOT_FOUND, "{path}");

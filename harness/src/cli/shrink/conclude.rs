@@ -29,7 +29,7 @@ pub fn conclude(shrunk: &Shrunk, format: Format) -> u8 {
                 "is_least": is_minimal, "failed": rate.failed, "confirmations": rate.runs, "interval_95": rate.interval(),
                 "depends_on_seed": shrunk.depends_on_seed(),
                 "other_seeds": shrunk.trials.other_seeds.map(|it| json!({ "runs": it.runs, "failed": it.failed })),
-                "is_smaller": shrunk.is_smaller(),
+                "is_smaller": shrunk.is_smaller(), "needs": shrunk.needs(),
                 "real_time": shrunk.trials.real_time.as_ref().and_then(|it| it.as_ref().ok()),
                 "issue": confirmation.issue.as_ref().map(|_| issue::beside(path)),
                 "account": Vec::from_iter(steps.iter().map(ToString::to_string)),
@@ -68,6 +68,7 @@ fn describe(page: &mut Page, shrunk: &Shrunk, size: &str, how_often: &str) {
 
     page.gap();
     let effort = format!("{} in {:.1} s", plural(*runs, "run"), elapsed.as_secs_f64());
+    shrunk.needs().iter().for_each(|it| page.item(0, (BOLD, "needs"), TEXT_AT, it));
     page.item(0, (BOLD, "size"), TEXT_AT, &format!("{size}; it {how_often}"));
     if shrunk.is_smaller() {
         page.item(

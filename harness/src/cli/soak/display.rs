@@ -233,6 +233,10 @@ fn failure(page: &mut Page, summary: &Summary, group: &GroupSummary, folder: &Pa
         page.paragraph(TEXT_AT, &versions);
     }
     page.paragraph(TEXT_AT, &first.reason);
+    group.follows.iter().for_each(|it| page.item(0, (BOLD, "follows"), TEXT_AT, &it.to_string()));
+    if let Some(clue) = group.clues.first() {
+        page.item(0, (BOLD, "peculiar"), TEXT_AT, &format!("{}: {}", clue.counts(), clue.text));
+    }
     group.candidates.iter().for_each(|bug| page.item(0, (BOLD, "may be"), TEXT_AT, bug));
     if let Some(path) = group.issue_page(folder) {
         page.item(0, (BOLD, "issue"), TEXT_AT, &shown(path));

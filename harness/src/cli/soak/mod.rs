@@ -66,6 +66,9 @@ pub struct Arguments {
     /// Also continue from the corpora of the soaks below this directory, such as other shards'.
     #[arg(long, value_name = "DIR", help_heading = "Soak")]
     corpus: Vec<PathBuf>,
+    /// Also compare with the soaks below this directory, and retry their failures.
+    #[arg(long, value_name = "DIR", help_heading = "Soak")]
+    earlier: Vec<PathBuf>,
     /// Parallel runs [default: the number of CPUs; in real time, based on measured load].
     #[arg(long, help_heading = "Soak", value_parser = clap::value_parser!(u32).range(1..=1000))]
     jobs: Option<u32>,
@@ -102,7 +105,7 @@ pub struct Arguments {
         help_heading = "Output"
     )]
     pack: crate::pack::Scope,
-    /// Start a new soak instead of resuming an interrupted one, and without the corpus of --out.
+    /// Start a new soak instead of resuming an interrupted one, and ignore the earlier soaks in --out.
     #[arg(long, help_heading = "Output")]
     fresh: bool,
     /// Output format.
@@ -254,6 +257,7 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
         criteria: arguments.criteria.criteria(),
         out: arguments.out.clone(),
         corpus: arguments.corpus.clone(),
+        earlier: arguments.earlier.clone(),
         fresh: arguments.fresh,
         keep: arguments.keep,
         pack: arguments.pack,

@@ -3,9 +3,12 @@
 //! [`setup`] and [`steps`] say how to reproduce the failure with the product alone, and [`trials`]
 //! measures how readily it occurs. All text from the run goes through [`super::markdown`].
 
+pub mod damage;
 mod setup;
 mod steps;
 pub mod trials;
+
+pub use steps::fault_name;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -17,40 +20,26 @@ use results::timeline::Subject;
 use results::{Check, RunDir, RunVerdict, Settings};
 
 use super::markdown::{block, code, escaped};
+use crate::driver::container::NODE_FOLDER;
 use crate::judge::KNOWN_BUGS;
 use crate::judge::signature::{Signature, causes};
-use crate::manifest::Manifest;
+use crate::manifest::{Manifest, Start};
 use crate::words::truncate;
 use trials::Trials;
 
 /// The page's name in a run that a soak keeps.
 pub const FILE_NAME: &str = "issue.md";
 
+/// The trigger of a failure that no fault precedes.
+pub const NO_FAULT: &str = "no fault";
+
 const TITLE_CHARS: usize = 160;
 const LINE_CHARS: usize = 500;
 const LOG_LINES: usize = 10;
+const CONSEQUENCES_MAX: usize = 16;
 /// Marks of a log line's severity, the highest first.
 const SEVERITIES: [&[&str]; 2] =
     [&["panic", "fatal", "[ftl]", "[err", "\"error\",", " error "], &["warn", "[wrn]"]];
-
-/// The behaviour of a correct system, in terms that need no knowledge of the check.
-const EXPECTED: [(&str, &str); 3] = [
-    (
-        "linearizable",
-        "each operation takes effect at one instant between its request and its reply, so that a read \
-         reflects every write that was acknowledged before it began",
-    ),
-    (
-        checker::revisioned::NAME,
-        "all replies agree with one order of atomic writes, and a watch delivers each event from its \
-         start revision once and in order, unless it is cancelled",
-    ),
-    (
-        checker::message_stream::NAME,
-        "the stream is available, each replica has an acknowledged message exactly until a request \
-         or the retention policy removes it, and a consumer delivers it until its ack",
-    ),
-];
 
 /// Where the page of a shrunk scenario is written.
 pub fn beside(scenario: &Path) -> PathBuf {
@@ -61,6 +50,8 @@ pub fn beside(scenario: &Path) -> PathBuf {
 #[derive(Debug)]
 pub struct Issue {
     text: String,
+    /// The faults before the first symptom, if they are few.
+    pub trigger: Option<String>,
     repeats_with: Option<String>,
 }
 
@@ -77,8 +68,17 @@ impl Issue {
         let sentences = check.reason.split(". ").enumerate();
         let sentences = sentences.filter(|(at, text)| *at == 0 || !text.contains("`promises."));
         let sentences = Vec::from_iter(sentences.map(|it| it.1));
-        let title =
-            format!("{}: {}", setup::product(&manifest), truncate(sentences[0], TITLE_CHARS));
+        let trigger = steps::trigger(run, &manifest, subject.onset);
+        let after = trigger
+            .as_ref()
+            .filter(|it| *it != NO_FAULT)
+            .map(|it| format!(", after {it}"))
+            .unwrap_or_default();
+        let title = format!(
+            "{}: {}{after}",
+            setup::product(&manifest),
+            truncate(&damage::headline(&check.name, &check.reason), TITLE_CHARS)
+        );
 
         let mut text = format!(
             "# {}\n\nThe fault-injection tool whitewater found this. The steps below do not need it.\n",
@@ -90,7 +90,10 @@ impl Issue {
         text += &setup::section(run, &manifest);
 
         // If only traces or logs show the violation, the steps go on to what clients saw of it.
-        let mut seen = causes(verdict).into_iter().map(|it| Subject::of(run, &it.check));
+        let mut seen = causes(verdict)
+            .into_iter()
+            .take(CONSEQUENCES_MAX)
+            .map(|it| Subject::of(run, &it.check));
         let later = |it: &Subject| {
             subject.cited.is_empty() && !it.cited.is_empty() && it.time > subject.time
         };
@@ -98,9 +101,8 @@ impl Issue {
         text += &steps::section(run, &manifest, &seen);
 
         text += "\n## What happened\n\n";
-        let of_model = EXPECTED.iter().find(|it| it.0 == check.name).map(|it| it.1);
-        let expected = of_model.or(report::meaning::meaning(&check.name).map(|it| it.expected));
-        if let Some(expected) = expected.filter(|it| !it.is_empty()) {
+        let (_, expected) = damage::of(&check.name, &check.reason);
+        if !expected.is_empty() {
             let _ = writeln!(text, "Expected: {expected}.\n");
         }
         let _ = writeln!(
@@ -126,7 +128,9 @@ impl Issue {
             evidence.records().first().map(|it| &it.log_tail).filter(|it| !it.is_empty())
         {
             let from = log.iter().position(|it| severity(it) == Some(0)).unwrap_or(0);
-            let crash = Vec::from_iter(log[from..].iter().map(|it| truncate(it, 4 * LINE_CHARS)));
+            let crash = Vec::from_iter(
+                log[from..].iter().map(|it| truncate(&Start::masked(it), 4 * LINE_CHARS)),
+            );
             let _ = write!(text, "\nThe log ends with:\n\n{}", block("text", &crash));
         }
         list(
@@ -143,7 +147,9 @@ impl Issue {
             }
         }
 
-        Ok(Issue { text, repeats_with: manifest.internal.repeats_with })
+        // The tracer mounts each node's working directory there.
+        let text = text.replace(NODE_FOLDER, ".");
+        Ok(Issue { text, trigger, repeats_with: manifest.internal.repeats_with })
     }
 
     /// The whole page. It embeds `scenario`, which repeats the run.
@@ -181,16 +187,26 @@ pub fn first_cause(verdict: &RunVerdict) -> Option<(Signature, Check)> {
     Some((pattern, first.check.clone().into_owned()))
 }
 
-/// Writes the page of a run's first cause into its directory, without trials.
+/// The name of the page of a cause that is not its run's first.
+pub fn file_name_of(signature: &Signature) -> String {
+    format!("issue.{}.md", &blake3::hash(signature.to_string().as_bytes()).to_hex()[..8])
+}
+
+/// Writes a page for each of a run's causes into its directory, without trials.
 ///
 /// # Errors
-/// The manifest cannot be read, or the page cannot be written.
+/// The manifest cannot be read, or a page cannot be written.
 pub fn keep(run: &RunDir, verdict: &RunVerdict) -> Result<(), results::Error> {
-    let Some((_, check)) = first_cause(verdict) else { return Ok(()) };
     let manifest = Manifest::read(&run.manifest())?;
     let scenario = update!(Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() });
-    let page = Issue::of(run, verdict, &check)?.page(&Trials::default(), &scenario);
-    results::write_atomically(&run.path().join(FILE_NAME), page.as_bytes())
+
+    // `issue.md` is written last, because it stands for any cause without a page of its own.
+    for (at, cause) in causes(verdict).iter().enumerate().rev() {
+        let page = Issue::of(run, verdict, &cause.check)?.page(&Trials::default(), &scenario);
+        let name = if at == 0 { FILE_NAME.to_owned() } else { file_name_of(&cause.signature) };
+        results::write_atomically(&run.path().join(name), page.as_bytes())?;
+    }
+    Ok(())
 }
 
 fn seconds(ns: u64) -> String {
@@ -219,8 +235,9 @@ fn log_lines(run: &RunDir, manifest: &Manifest, subject: &Subject) -> Vec<String
     let mut kinds: BTreeMap<String, (bool, usize, u64, (u64, String))> = BTreeMap::new();
     for node in &manifest.nodes {
         for (time, line) in clock.log(run, node, 0..=subject.time) {
-            let line = truncate(String::from_utf8_lossy(&line).trim_end(), LINE_CHARS);
+            let line = String::from_utf8_lossy(&line);
             let Some(severity) = severity(&line) else { continue };
+            let line = truncate(&Start::masked(line.trim_end()), LINE_CHARS);
             let words = line.split(|it: char| !it.is_alphanumeric());
             let kind = words.filter(|it| it.chars().all(char::is_lowercase)).take(24).collect();
             let seen = kinds.entry(kind).or_default();

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use results::calls::{ApiCall, ApiCalls};
 use results::fault_group::Group;
 use results::fault_log::{Cause, FaultParams, MatchedEvent};
@@ -16,13 +17,14 @@ use crate::host::shell::quoted;
 use crate::manifest::{Manifest, Start};
 use crate::nemesis::HALT_KEYS;
 use crate::run::inputs;
-use crate::search::markdown::{block, code, escaped};
+use crate::search::markdown::{code, escaped};
 use crate::words::{plural, truncate};
 
 /// A run with more random operations shows only the latest on the finding's objects.
 const OPERATIONS_MAX: usize = 50;
 const STEPS_MAX: usize = 200;
 const REQUEST_CHARS: usize = 2_000;
+const TRIGGERS_MAX: usize = 3;
 
 /// A time, the step as Markdown, and the lines below it.
 type Step = (u64, String, Vec<String>);
@@ -51,10 +53,9 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest, subject: &Subject) -> S
     let mut steps = events(run, manifest, &faults, !calls.is_empty());
     steps.retain(|it| it.0 <= subject.time);
     steps.extend(calls.iter().map(|it| of_call(it, subject.time)));
-    let mut commands = None;
     if calls.iter().all(|it| it.is_operator) {
-        steps.extend(ops.iter().map(of_operation));
-        commands = client_commands(run, manifest);
+        let commands = client_commands(run, manifest).unwrap_or_default();
+        steps.extend(ops.iter().map(|it| of_operation(it, &commands)));
     }
     steps.sort_by_key(|it| it.0);
 
@@ -63,10 +64,6 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest, subject: &Subject) -> S
     if faults.iter().any(|(it, _)| it.time <= subject.time && !lost_writes(it).is_empty()) {
         text += " A loss of unsynced writes simulates a power loss: undo those writes before the \
                  restart. The runs in real time below have no power loss.";
-    }
-    if let Some(commands) = commands {
-        let commands = block("sh", &commands);
-        let _ = write!(text, " The requests are these commands:\n\n{}", commands.trim_end());
     }
 
     let early = steps.len().saturating_sub(STEPS_MAX);
@@ -84,6 +81,24 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest, subject: &Subject) -> S
         below.iter().for_each(|line| _ = writeln!(text, "     - {line}"));
     }
     text
+}
+
+/// `action-update, then kill of all nodes`: the faults up to a time, unless there are many.
+pub(super) fn trigger(run: &RunDir, manifest: &Manifest, until: u64) -> Option<String> {
+    let faults = timeline::fault_steps(run).into_iter().map(|it| it.0);
+    let faults = faults.filter(|it| it.op == FaultOp::Inject && it.time <= until);
+    let mut names = Vec::from_iter(faults.map(|it| fault_name(&it, manifest)));
+    names.dedup();
+    names.extend(names.is_empty().then(|| super::NO_FAULT.to_owned()));
+    (names.len() <= TRIGGERS_MAX).then(|| names.join(", then "))
+}
+
+/// A fault's kind, and whether it stopped the whole cluster.
+pub fn fault_name(event: &FaultEvent, manifest: &Manifest) -> String {
+    let stops = matches!(Group::of_fault(&event.fault), Some(Group::Kill | Group::Pause));
+    let is_total = stops && event.targets.len() >= manifest.nodes.len().max(2);
+    let is_implied = event.fault.ends_with("-all");
+    event.fault.clone() + if is_total && !is_implied { " of all nodes" } else { "" }
 }
 
 /// The operations to show, and the number of others before the finding. Reads after the last heal
@@ -157,29 +172,47 @@ fn of_call(call: &ApiCall, until: u64) -> Step {
     )
 }
 
-/// The `[client.command]` of the run's system file, as lines of a shell script.
-fn client_commands(run: &RunDir, manifest: &Manifest) -> Option<Vec<String>> {
+/// The `[client.command]` of the run's system file.
+fn client_commands(run: &RunDir, manifest: &Manifest) -> Option<toml::Table> {
     let bundles = manifest.internal.inputs.as_ref()?.bundles.iter().enumerate();
     let (at, bundle) = bundles.into_iter().find(|it| it.1.name == manifest.scenario.system)?;
     let copy = run.path().join(inputs::directory(at)).join(&bundle.files.first()?.path);
     let system: toml::Table = std::fs::read_to_string(copy).ok()?.parse().ok()?;
-    let commands = system.get("client")?.get("command")?.as_table()?.iter();
-    let scripts = commands.filter_map(|(name, command)| {
-        let words = command.get("run")?.as_array()?.iter().filter_map(toml::Value::as_str);
-        let line = Vec::from_iter(words.map(quoted)).join(" ");
-        Some(match command.get("stdin").and_then(toml::Value::as_str) {
-            Some(input) => {
-                let input = input.strip_suffix('\n').unwrap_or(input);
-                format!("# {name}\n{line} <<'END_OF_INPUT'\n{input}\nEND_OF_INPUT")
-            }
-            None => format!("# {name}\n{line}"),
-        })
-    });
-    Some(scripts.collect())
+    system.get("client")?.get("command")?.as_table().cloned()
+}
+
+/// An operation as a line for a shell.
+fn shell_line(op: &Op, commands: &toml::Table) -> Option<String> {
+    let (command, value) = (commands.get(op.invoked["f"].as_str()?)?, &op.invoked["value"]);
+    let node = op.completed.get("node").unwrap_or(&op.invoked["node"]);
+    let fields = [
+        ("node", node),
+        ("key", &op.invoked["key"]),
+        ("value", value),
+        ("from", &value[0]),
+        ("to", &value[1]),
+    ];
+    let filled = |template: &str| {
+        let text = fields.iter().fold(template.to_owned(), |text, (name, value)| {
+            let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+            text.replace(&format!("{{{name}}}"), &value)
+                .replace(&format!("{{{name}.base64}}"), &BASE64_STANDARD.encode(&value))
+        });
+        quoted(&text).into_owned()
+    };
+
+    let words = command.get("run")?.as_array()?.iter().filter_map(toml::Value::as_str);
+    let line = Vec::from_iter(words.map(filled)).join(" ");
+    let Some(input) = command.get("stdin").and_then(toml::Value::as_str) else { return Some(line) };
+    let format = if input.contains('\n') { "%s\\n" } else { "%s" };
+    Some(format!(
+        "printf '{format}' {} | {line}",
+        Vec::from_iter(input.lines().map(filled)).join(" ")
+    ))
 }
 
 /// The history has only the time of an operation's first attempt, and the node of its last.
-fn of_operation(op: &Op) -> Step {
+fn of_operation(op: &Op, commands: &toml::Table) -> Step {
     let [first, last] = [&op.invoked, &op.completed].map(|it| it["node"].as_str());
     let (request, node) = (truncate(&op.request(), REQUEST_CHARS), first.or(last));
     let mut step = format!("Do {} at {}.", code(&request), escaped(node.unwrap_or("any node")));
@@ -190,7 +223,12 @@ fn of_operation(op: &Op) -> Step {
     }
     let end = op.completed["time"].as_u64().map(|it| format!(" at {}", seconds(it)));
     let result = code(&truncate(&op.outcome(), LINE_CHARS));
-    (op.time(), step, vec![format!("Result{}: {result}", end.unwrap_or_default())])
+    let below = shell_line(op, commands).map(|it| code(&it)).into_iter();
+    (
+        op.time(),
+        step,
+        below.chain([format!("Result{}: {result}", end.unwrap_or_default())]).collect(),
+    )
 }
 
 /// The faults, restarts and elections. Recorded calls replace the faults that request them.

@@ -43,6 +43,16 @@ pub struct Shrunk {
 }
 
 impl Shrunk {
+    /// The faults that remain before the failure, if they are few.
+    pub fn needs(&self) -> Option<String> {
+        let trigger = self.confirmation.issue.as_ref()?.trigger.as_deref()?;
+        Some(if self.is_minimal || trigger == issue::NO_FAULT {
+            trigger.to_owned()
+        } else {
+            format!("at most {trigger}")
+        })
+    }
+
     /// The name of the violated check.
     pub fn violated(&self) -> &str {
         self.confirmation.violated.as_ref().map_or(self.check.check(), |check| &check.name)

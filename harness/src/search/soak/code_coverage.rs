@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use results::code_coverage::{self, CodeCoverage, Report};
 use results::{Error, write_atomically};
 
+use super::contrast::Contrast;
 use super::plan::Plan;
 use super::tally::Tally;
 
@@ -23,7 +24,7 @@ pub fn caveat(error: &Error) -> String {
     format!("code coverage is incomplete: {error}")
 }
 
-/// Reads the coverage of these soaks into a tally. Soaks of the same shard repeat each other's
+/// Reads the coverage and the contrast of these soaks. Soaks of the same shard repeat each other's
 /// runs, so each function gets the highest of their counts.
 pub fn load<'a>(tally: &mut Tally, soaks: impl IntoIterator<Item = (&'a PathBuf, &'a Plan)>) {
     let mut shards: BTreeMap<u64, Vec<&PathBuf>> = BTreeMap::new();
@@ -32,13 +33,17 @@ pub fn load<'a>(tally: &mut Tally, soaks: impl IntoIterator<Item = (&'a PathBuf,
     }
     for folders in shards.into_values() {
         let mut shard = CodeCoverage::default();
-        for folder in folders {
+        for folder in &folders {
             match CodeCoverage::read(folder) {
                 Ok(coverage) => shard.merge_overlapping(coverage),
                 Err(error) => _ = tally.caveats.insert(caveat(&error)),
             }
         }
         tally.code_coverage_mut().merge(shard);
+
+        let read = |it: &&PathBuf| Contrast::read(it).map_err(|why| tally.caveats.insert(why)).ok();
+        let longest = folders.iter().filter_map(read).max_by_key(|it| it.runs);
+        tally.contrast.merge(longest.unwrap_or_default());
     }
 }
 

@@ -26,7 +26,7 @@ use crate::search::frontend::Frontend;
 use crate::search::interrupts::Interrupts;
 use crate::words::{plural, shown};
 
-/// A soak that is ready to start. The last six fields are the flags of the same names.
+/// A soak that is ready to start. The fields from `out` on are the flags of the same names.
 pub struct Soak {
     pub requested: Plan,
     /// The built system of each cell.
@@ -35,6 +35,7 @@ pub struct Soak {
     pub criteria: Criteria,
     pub out: PathBuf,
     pub corpus: Vec<PathBuf>,
+    pub earlier: Vec<PathBuf>,
     pub fresh: bool,
     pub keep: u64,
     pub pack: crate::pack::Scope,
@@ -115,6 +116,7 @@ impl Soak {
             criteria,
             out,
             mut corpus,
+            earlier: mut nights,
             fresh,
             keep,
             pack,
@@ -157,7 +159,11 @@ impl Soak {
         // Leave half of the free space for runs in progress, the log, and other users of the disk.
         let free = storage::free_bytes(store.folder()).unwrap_or(u64::MAX);
         let disk_max = store.kept_bytes().saturating_add(free / 2);
-        let store = store.with_quotas(keep, disk_max).with_packs(pack);
+        let mut store = store.with_quotas(keep, disk_max).with_packs(pack);
+        nights.extend((!fresh).then(|| out.clone()));
+        if let Err(error) = store.log_earlier(&nights) {
+            frontend.note(&storage::explain(&error));
+        }
 
         corpus.extend((!fresh).then_some(out));
         let guides = Guides::load(store.plan(), &corpus, frontend);

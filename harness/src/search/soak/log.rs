@@ -27,7 +27,7 @@ const LINE_BYTES_MAX: u64 = 1 << 20;
 pub enum Line {
     /// A finished run.
     Run(Record),
-    /// A failed run, repeated on another version of the system.
+    /// A failed run, repeated on another version of the system, or a retry of an earlier soak's.
     Rerun(Record),
     /// Checks that appeared in a cell's runs for the first time.
     Checks { cell: usize, checks: Vec<String> },
@@ -41,6 +41,8 @@ pub enum Line {
     /// A `sometimes` assertion or a log pattern. Logged when first seen, and when first exercised.
     #[serde(rename = "coverage")]
     Exercised(Coverage),
+    /// The failures of earlier soaks with the same settings.
+    Earlier { failures: super::earlier::Earlier },
     /// A kind of line that a later version added.
     #[serde(other)]
     Unknown,
@@ -117,6 +119,15 @@ pub struct Record {
     pub kept: Option<PathBuf>,
 }
 
+impl Record {
+    /// The lowest number of a run that retries an earlier soak's failure. No plan reaches it.
+    pub const FIRST_RETRY: u64 = 1 << 40;
+
+    pub fn is_retry(&self) -> bool {
+        (Record::FIRST_RETRY..2 * Record::FIRST_RETRY).contains(&self.run)
+    }
+}
+
 /// A failure of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Cause {
@@ -175,6 +186,9 @@ pub struct ShrinkResult {
     /// The number of operations in the shrunk scenario.
     #[serde(default)]
     pub operations: u64,
+    /// The faults that remain before the failure, if they are few.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub needs: Option<String>,
     /// Why there is no shrunk scenario.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub problem: String,

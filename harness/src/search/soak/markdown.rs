@@ -9,6 +9,7 @@ use std::time::Duration;
 use results::Span;
 use results::code_coverage::{Binary, Report, Totals};
 
+use super::features::Kind;
 use super::junit::is_flaky;
 use super::known::{Day, utc};
 use super::log::{FaultTally, ShrinkResult};
@@ -41,8 +42,20 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
         let _ = write!(out, "\nUndecided: {}\n", escaped(why));
     }
 
-    for group in &counting {
+    out += &super::causes::table(&summary.causes, summary.runs);
+    let follows = |it: &GroupSummary, cause: &GroupSummary| {
+        it.follows.is_some() && it.follows == cause.signature
+    };
+    for group in counting.iter().filter(|it| !counting.iter().any(|cause| follows(it, cause))) {
         let _ = write!(out, "\n## {}\n\n{}", escaped(&group.title), body(summary, group, folder));
+        for later in counting.iter().filter(|it| follows(it, group)) {
+            let _ = write!(
+                out,
+                "\n### Then {}\n\n{}",
+                escaped(&later.title),
+                body(summary, later, folder)
+            );
+        }
     }
     if !counting.is_empty() {
         out += &suggested_entries(summary, &counting);
@@ -121,9 +134,6 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
             let _ = writeln!(out, "- {}", escaped(&line));
         }
     }
-    if let Some(report) = &summary.code_coverage {
-        out += &code_coverage(report, summary.state);
-    }
 
     if let Some(episodes) = &summary.episodes {
         let _ = write!(
@@ -180,6 +190,9 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
         }
     }
 
+    if let Some(report) = &summary.code_coverage {
+        out += &code_coverage(report, summary.state);
+    }
     out
 }
 
@@ -361,6 +374,14 @@ pub fn headline(summary: &Summary) -> String {
 pub fn frequency(group: &GroupSummary) -> String {
     let (low, high) = group.interval_95;
     let runs = if group.count == 1 { "run" } else { "runs" };
+    if !group.rates.is_empty() {
+        let rates = group
+            .rates
+            .iter()
+            .map(|(name, (failed, all))| format!("{failed} of {all} with {name}"));
+        return format!("{} {runs}: {}", group.count, Vec::from_iter(rates).join(", "));
+    }
+
     format!(
         "{} {runs}: {} (95 % confidence interval: {} to {})",
         group.count,
@@ -469,7 +490,20 @@ fn toml(value: &impl serde::Serialize) -> String {
 
 fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     let first = &group.first;
-    let mut out = format!("{}\n\n- {}\n", escaped(&first.reason), frequency(group));
+    let mut out = format!("{}\n\n- {}\n", escaped(&first.reason), escaped(&frequency(group)));
+    if let Some(needs) = group.shrunk.as_ref().and_then(|it| it.needs.as_ref()) {
+        let _ = writeln!(out, "- needs {}", escaped(needs));
+    }
+    for clue in group.clues.iter().filter(|_| group.follows.is_none()) {
+        let kind = match clue.kind {
+            Kind::Log => "logged before it",
+            Kind::Function => "reached, before or after it",
+            Kind::Fault => "injected before it",
+            Kind::Option => "set",
+        };
+        let _ = writeln!(out, "- {kind}, {}: {}", clue.counts(), code(&clue.text));
+    }
+
     let _ = writeln!(out, "- first seen with seed {} ({})", first.seed_text, escaped(&first.cell));
     if group.signature.is_some() {
         let _ = writeln!(out, "- its runs violate {}", escaped(&group.checks.join(", ")));
@@ -536,6 +570,17 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
         let command = shrink_command(group, &shell_path(folder, kept))
             + packed.map_or("", |_| " --trust-embedded");
         let _ = writeln!(out, "- next: {}", code(&command));
+    }
+    let mut new = summary.causes.iter().filter(|it| it.status == Some("new"));
+    if let Some(cause) = new.find(|it| Some(&it.signature) == group.signature.as_ref())
+        && let Some(kept) = group.kept.as_ref().filter(|_| !group.is_threshold())
+    {
+        let (kept, signature) = (shell_path(folder, kept), cause.signature.to_string());
+        let command = format!(
+            "whitewater replay {kept} --variants 40 --same-failure={} --binary OLDER",
+            quoted(&signature)
+        );
+        let _ = writeln!(out, "- try it on an older build: {}", code(&command));
     }
     if let Some(kept) = &group.kept {
         let _ = writeln!(out, "- complete record: {}", code(&results::shown(&folder.join(kept))));

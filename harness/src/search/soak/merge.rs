@@ -202,6 +202,7 @@ fn add_up(
                 shrink_result.push(one);
             }
             Line::Exercised(exercised) => tally.add_exercised(exercised),
+            Line::Earlier { failures } => tally.add_earlier(failures),
             Line::Unknown => {}
         })?;
     }

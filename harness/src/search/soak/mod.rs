@@ -7,13 +7,20 @@
 //! The outcome depends on the accepted failures ([`known`]), the fixed ones ([`versions`]), and
 //! whether enough was tested ([`criteria`]). The [`summary`] states it, and [`reports`] writes it
 //! as JSON, [`markdown`] and [`junit`].
+//!
+//! The summary's `causes` rest on the `contrast` between the `features` of failing and other runs,
+//! and on `earlier` soaks. Only the `retries` of their failures can affect the outcome.
 
+mod causes;
 mod cell;
 mod code_coverage;
 mod compat;
+mod contrast;
 pub mod criteria;
 pub mod discovery;
 mod downtime;
+mod earlier;
+mod features;
 mod folders;
 mod groups;
 pub mod guides;
@@ -28,6 +35,7 @@ pub mod observe;
 pub mod pattern;
 pub mod plan;
 pub mod reports;
+mod retries;
 mod shrinker;
 pub mod store;
 mod strategy;

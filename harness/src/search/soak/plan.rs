@@ -339,9 +339,9 @@ impl Plan {
     /// Whether a record's run number, cell and seed belong to this plan. This detects some corrupt
     /// lines.
     pub fn has(&self, record: &Record) -> bool {
-        self.runs.is_none_or(|runs| record.run < runs)
-            && record.cell == self.cell_of(record.run)
-            && record.seed == self.seed_of(record.run)
+        let is_planned = self.runs.is_none_or(|runs| record.run < runs)
+            && record.seed == self.seed_of(record.run);
+        (is_planned || record.is_retry()) && record.cell == self.cell_of(record.run)
     }
 
     /// Whether the plan has a limit on runs or time, so that stopping can leave it unfinished.

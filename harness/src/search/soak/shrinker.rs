@@ -40,6 +40,10 @@ impl Shrinker {
         self.budget != Some(Duration::ZERO)
     }
 
+    pub fn budget(&self, is_deterministic: bool) -> Duration {
+        self.budget.unwrap_or(if is_deterministic { BUDGET } else { BUDGET_IN_REAL_TIME })
+    }
+
     /// Shrinks a failure until `is_over`. Returns `None` if it was interrupted without a result.
     /// `earlier` counts the signatures of the same run that were already shrunk into its directory.
     pub fn shrink(
@@ -50,10 +54,7 @@ impl Shrinker {
         is_deterministic: bool,
         is_over: impl Fn() -> bool,
     ) -> Option<ShrinkResult> {
-        let budget = self.budget.unwrap_or(match is_deterministic {
-            true => BUDGET,
-            false => BUDGET_IN_REAL_TIME,
-        });
+        let budget = self.budget(is_deterministic);
         let unshrunk = |problem: String| ShrinkResult {
             run: failure.run,
             violated: failure.violated.clone(),
@@ -63,6 +64,7 @@ impl Shrinker {
             shrunk: None,
             fault_events: 0,
             operations: 0,
+            needs: None,
             problem,
         };
 
@@ -93,6 +95,7 @@ impl Shrinker {
                 shrunk: Some(relative.to_owned()),
                 fault_events: number("fault_events"),
                 operations: number("operations"),
+                needs: report["needs"].as_str().map(str::to_owned),
                 ..unshrunk(String::new())
             });
         }

@@ -26,10 +26,13 @@ use results::{Error, Overall, RunDir, RunId, RunVerdict, compressed};
 
 use super::code_coverage;
 use super::criteria::Criteria;
+use super::features::Features;
 use super::folders::{KnownStatus, folder_of};
 use super::groups::{Group, GroupKey};
 use super::known::Day;
+use super::log::Cause;
 use super::log::{Line, Record, RunLog, ShrinkResult, read};
+use super::pattern;
 use super::plan::Plan;
 use super::reports::{Reported, io, write_reports, write_scenarios};
 use super::summary::{State, Summary};
@@ -99,6 +102,8 @@ type Kind = (KnownStatus, Option<Signature>);
 /// The maximum number of distinct caveats. They name nodes and paths, so there can be many.
 const CAVEATS_MAX: usize = 10;
 
+/// The most messages of one signature that get a kept run each.
+const VARIETIES_MAX: usize = 4;
 /// The files that `replay` needs.
 const REPLAY_FILES: [&str; 3] = ["run.json", "faults.jsonl", "verdict.json"];
 
@@ -213,14 +218,14 @@ impl Store {
         let (mut tally, mut kept) = (self.tally.clone(), Vec::new());
         let mut take = |line: Line| match line {
             Line::Run(record) => {
-                if self.plan.has(&record) && ended.insert(record.run) {
+                if self.plan.has(&record) && !record.is_retry() && ended.insert(record.run) {
                     let name = self.plan.cells.get(record.cell).map_or("", |cell| &cell.name);
                     tally.add(&record, name);
                     kept.extend(record.kept.is_some().then_some(record));
                 }
             }
             Line::Rerun(record) => {
-                if self.plan.has(&record) && ended.contains(&record.run) {
+                if self.plan.has(&record) && (record.is_retry() || ended.contains(&record.run)) {
                     tally.add_rerun(&record, &self.plan.cells[record.cell].name);
                     kept.extend(record.kept.is_some().then_some(record));
                 }
@@ -230,6 +235,7 @@ impl Store {
             Line::Unchecked { cell, properties } => _ = tally.add_unchecked(cell, properties),
             Line::ShrinkResult(shrink_result) => tally.add_shrink_result(shrink_result),
             Line::Exercised(exercised) => tally.add_exercised(exercised),
+            Line::Earlier { failures } => tally.add_earlier(failures),
             Line::Unknown => {}
         };
         read(&self.folder.join("runs.jsonl"), &mut take)?;
@@ -326,14 +332,14 @@ impl Store {
                 Ok(read) => functions = read,
                 Err(error) => self.log_caveat(&code_coverage::caveat(&error))?,
             }
-            record.kept = match is_first {
+            record.kept = match is_first || self.differs(&record, run) {
                 true => self.keep(run, &record, &folder),
                 false => self.keep_replay_files(run, &record, &folder),
             };
         }
 
         let name = self.plan.cells.get(cell).map_or("", |cell| &cell.name);
-        if self.tally.groups.values().any(|group| group.failures.contains_key(&record.run)) {
+        if record.is_retry() || self.tally.failed_in(record.run) {
             self.log.add(&Line::Rerun(record.clone()))?;
             self.tally.add_rerun(&record, name);
         } else {
@@ -373,6 +379,23 @@ impl Store {
             }
         }
         self.occupied.insert(folder.to_owned());
+    }
+
+    /// Whether a run shows a new failure with another message, and half of the quota is still free.
+    fn differs(&self, record: &Record, run: &RunDir) -> bool {
+        let differs = |cause: &Cause| {
+            let key = GroupKey {
+                is_known: false,
+                signature: Some(cause.signature.clone()),
+                violated: Vec::new(),
+            };
+            let seen = self.tally.groups.get(&key).map(|it| &it.patterns);
+            seen.is_some_and(|it| {
+                it.len() < VARIETIES_MAX && !it.contains_key(&pattern::of(&cause.reason))
+            })
+        };
+        record.causes.iter().any(differs)
+            && self.kept_bytes + size_of(run.path()) <= self.keep_max / 2
     }
 
     /// The failures of a run, unaccepted ones first.
@@ -447,6 +470,24 @@ impl Store {
         Ok(())
     }
 
+    /// Counts the features of a decided run that is in the log.
+    pub fn add_features(&mut self, features: Features) {
+        self.tally.contrast.merge(features.into());
+    }
+
+    /// Logs the failures of the earlier soaks below `folders`.
+    ///
+    /// # Errors
+    /// The log cannot be written.
+    pub fn log_earlier(&mut self, folders: &[PathBuf]) -> Result<(), Error> {
+        let Some(failures) = super::earlier::read(folders, &self.plan) else { return Ok(()) };
+        self.tally.add_earlier(failures.clone());
+
+        // A line has a limited length, so each failure gets its own.
+        let mut lines = failures.into_iter().map(|it| [it].into()).chain([BTreeMap::new()]);
+        lines.try_for_each(|failures| self.log.add(&Line::Earlier { failures }))
+    }
+
     /// Logs the result of shrinking a failure.
     ///
     /// # Errors
@@ -484,8 +525,7 @@ impl Store {
             }
             let _ = page::keep(&run, &verdict);
             let _ = issue::keep(&run, &verdict);
-            let pages = [report::FILE_NAME, issue::FILE_NAME];
-            self.kept_bytes += pages.iter().map(|it| size_of(&target.join(it))).sum::<u64>();
+            self.kept_bytes += size_of(&target).saturating_sub(bytes);
 
             let scope = if folder.starts_with("failures") { self.pack } else { pack::Scope::None };
             match pack::keep(
@@ -535,6 +575,7 @@ impl Store {
     /// [`Error::Io`].
     pub fn report(&self, summary: &Summary) -> Result<(), Error> {
         code_coverage::save(&self.folder, &self.tally.code_coverage)?;
+        self.tally.contrast.write(&self.folder)?;
         write_reports(&self.folder, summary)
     }
 

@@ -9,10 +9,13 @@ use tokio::runtime::Handle;
 
 use super::criteria::Criteria;
 use super::downtime;
+use super::features::Features;
 use super::guides::Guides;
 use super::known::Day;
+use super::log::Record;
 use super::log::ShrinkResult;
 use super::observe::{self, Place, Thresholds};
+use super::retries::Retries;
 use super::shrinker::Shrinker;
 use super::store::{self, FirstFailure, Store};
 use super::summary::{Problem, State, Summary};
@@ -77,7 +80,7 @@ enum Job {
 }
 
 enum Output {
-    Run(Place, Result<Repeated, Failure>, Option<(Proposal, Option<Reached>)>),
+    Run(Place, Result<Repeated, Failure>, Option<(Proposal, Option<Reached>)>, Option<Features>),
     Shrink(Option<ShrinkResult>),
 }
 
@@ -95,6 +98,7 @@ struct Scheduler<'a, D> {
     systems: Vec<(FileStamps, String)>,
     /// Failed runs to repeat on the current version, scheduled before new runs.
     reruns: BTreeSet<u64>,
+    retries: Retries,
     /// Runs that an interruption left unfinished.
     missing: VecDeque<u64>,
     next: u64,
@@ -129,6 +133,7 @@ pub fn run(
     let workers = setup.jobs.or_else(|| is_deterministic.then(executor::processors));
     let folder = store.folder().to_owned();
     let running = folder.join("running");
+    let cells = store.plan().cells.clone();
     let mut scheduler = Scheduler {
         setup,
         failures: store.unshrunk_failures(today()).into(),
@@ -140,6 +145,7 @@ pub fn run(
         cpu_recorded: 0,
         systems: Vec::new(),
         reruns: BTreeSet::new(),
+        retries: Retries::default(),
         missing: finished.missing.into(),
         next: finished.next,
         is_shrinking: false,
@@ -164,7 +170,7 @@ pub fn run(
         Job::Run(place, guided, garbage) => {
             let _ = garbage.map(std::fs::remove_dir_all);
             let (proposal, scenario) = guided.map(|it| *it).unzip();
-            let mut reached = None;
+            let (mut reached, mut features) = (None, None);
             let repeated = caught(|| {
                 let cell = &setup.prepared[place.cell];
                 let own = scenario.map(|it| cell.for_search(it)).transpose()?;
@@ -175,11 +181,17 @@ pub fn run(
                 let repeated = setup.runtime.block_on(run)?;
                 reached =
                     own.zip(repeated.runs.first()).and_then(|(own, it)| guide::reached(it, &own));
+                if let Some(run) = repeated.runs.first()
+                    && let RunResult::Judged(verdict) = &run.result
+                    && matches!(verdict.verdict, Overall::Valid | Overall::Violation)
+                {
+                    features = Features::read(&run.run_dir, verdict, &cells[place.cell].name);
+                }
                 Ok(repeated)
             });
 
             let place = Place { ended_unix_ms: machine::unix_ns() / 1_000_000, ..place };
-            Output::Run(place, repeated, proposal.map(|it| (it, reached)))
+            Output::Run(place, repeated, proposal.map(|it| (it, reached)), features)
         }
         Job::Shrink(failure, earlier, is_deterministic) => Output::Shrink(setup.shrinker.shrink(
             &failure,
@@ -223,10 +235,24 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
         if self.running >= self.workers.saturating_sub(usize::from(self.is_shrinking)).max(1) {
             return None;
         }
-        let rerun = self.reruns.pop_first();
+        // Retries come late, because most earlier failures recur without them.
+        let left = self.setup.deadline.map(|it| it.saturating_duration_since(Instant::now()));
+        let is_late = left.zip(plan.length).is_some_and(|(left, length)| left < length.0 / 4)
+            || self.running == 0 && self.missing.is_empty() && plan.next_from(self.next).is_none();
+        let budget = |cell: usize| {
+            self.setup.shrinker.budget(self.setup.prepared[cell].backend().is_deterministic())
+        };
+        let retry = (is_late && !self.is_shrinking)
+            .then(|| self.retries.next(self.store.tally(), plan, budget));
+        let (retry, origin) = retry.flatten().unzip();
+
+        let rerun = retry.or_else(|| self.reruns.pop_first());
         let run = rerun.or_else(|| self.missing.pop_front());
         let run = run.or_else(|| plan.next_from(self.next).inspect(|run| self.next = run + 1))?;
-        let (cell, seed) = (plan.cell_of(run), plan.seed_of(run));
+        let origin = origin.or_else(|| self.store.tally().failed_branches.get(&run).cloned());
+        let origin = origin.unwrap_or(Origin::fresh(plan.seed_of(run)));
+        let seed = if run < Record::FIRST_RETRY { plan.seed_of(run) } else { origin.seed };
+        let cell = plan.cell_of(run);
 
         // The system may be replaced during the soak.
         if self.systems[cell].0 != self.setup.prepared[cell].system_stamps() {
@@ -237,14 +263,7 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
         let system = self.systems[cell].1.clone();
         let proposal = match self.guides.of(cell).filter(|_| rerun.is_none()) {
             Some(guide) => guide.propose(seed),
-            None => self
-                .store
-                .tally()
-                .failed_branches
-                .get(&run)
-                .cloned()
-                .unwrap_or(Origin::fresh(seed))
-                .into(),
+            None => origin.into(),
         };
 
         let plan = self.store.plan();
@@ -262,13 +281,19 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
 
     fn observe(&mut self, output: Output) {
         match output {
-            Output::Run(place, repeated, guided) => {
+            Output::Run(place, repeated, guided, features) => {
                 self.running -= 1;
+                self.retries.running.take_if(|it| *it == place.run);
                 if let Some(gauge) = self.gauge.take() {
                     let nodes = self.store.plan().cells[place.cell].scenario.nodes;
                     self.workers = Machine::here().fits(gauge.stop(1, nodes));
                 }
+
+                let runs = self.store.tally().counts.runs;
                 self.record(place, repeated, guided);
+                if let Some(features) = features.filter(|_| self.store.tally().counts.runs > runs) {
+                    self.store.add_features(features);
+                }
             }
             Output::Shrink(shrink_result) => {
                 self.is_shrinking = false;

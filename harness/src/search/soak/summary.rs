@@ -9,6 +9,8 @@ use results::coverage::{Coverage, Report};
 use results::{Settings, exit_code};
 use serde::Serialize;
 
+use super::causes::{self, CauseSummary};
+use super::contrast::Clue;
 use super::criteria::{Criteria, Outcome};
 use super::discovery::Discovery;
 use super::groups::{Group, GroupKey, RunSet};
@@ -102,6 +104,8 @@ pub struct Summary {
     pub unchecked_properties: BTreeSet<String>,
     /// The distinct caveats of the runs, up to a limit.
     pub caveats: BTreeSet<String>,
+    /// The failures that follow no other, and those of earlier soaks.
+    pub causes: Vec<CauseSummary>,
     /// Failures by signature: new ones first, then the most frequent. A run may be in several.
     pub groups: Vec<GroupSummary>,
     /// The undecided runs, grouped by their undecided checks.
@@ -187,6 +191,13 @@ pub struct GroupSummary {
     pub cells: Vec<String>,
     pub systems: BTreeMap<String, u64>,
     pub patterns: Vec<PatternSummary>,
+    /// What is peculiar to its runs.
+    pub clues: Vec<Clue>,
+    /// The cause under which reports present it.
+    pub follows: Option<Signature>,
+    /// The failures and the runs of each version, if the soak tested several.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub rates: BTreeMap<String, (u64, u64)>,
     /// The `reason` of each known failure that matches one of its runs.
     pub known: Vec<String>,
     /// The system file's bugs that can have this signature, and are not accepted.
@@ -202,7 +213,9 @@ impl GroupSummary {
     /// The bug report of the shrunk scenario, or else of the kept run, in the soak's `folder`.
     pub fn issue_page(&self, folder: &Path) -> Option<PathBuf> {
         let shrunk = self.shrunk.iter().flat_map(|it| &it.shrunk).map(|it| issue::beside(it));
-        let pages = shrunk.chain(self.kept.iter().map(|it| it.join(issue::FILE_NAME)));
+        let names = self.signature.iter().map(issue::file_name_of).chain([issue::FILE_NAME.into()]);
+        let kept = self.kept.as_ref().filter(|_| !self.is_threshold());
+        let pages = shrunk.chain(names.filter_map(|it| Some(kept?.join(it))));
         pages.map(|it| folder.join(it)).find(|it| it.is_file())
     }
 
@@ -367,6 +380,7 @@ impl Summary {
         let unchecked = tally.cells.iter().filter_map(|cell| cell.unchecked.clone());
 
         Summary {
+            causes: causes::all(tally, plan),
             caveats: tally.caveats.clone(),
             ok: tally.ok,
             ok_under_faults: tally.ok_under_faults,
@@ -499,7 +513,7 @@ impl Names<'_> {
 
     fn group(&self, key: &GroupKey, group: &Group, tally: &Tally, today: Day) -> GroupSummary {
         let counts = |number: u64| u32::try_from(number).unwrap_or(u32::MAX);
-        let runs = tally.counts.runs;
+        let runs = tally.counts.runs.max(group.all.count);
         let mut patterns: Vec<PatternSummary> = group
             .patterns
             .iter()
@@ -545,6 +559,13 @@ impl Names<'_> {
             first: self.example(&group.all),
             cells: group.cells.keys().map(|cell| self.name(*cell)).collect(),
             systems: group.systems.clone(),
+            clues: key.signature.iter().flat_map(|it| tally.contrast.clues(it)).collect(),
+            follows: key.signature.as_ref().and_then(|it| causes::origin(tally, it)).cloned(),
+            rates: (tally.systems.iter().filter(|_| tally.systems.len() > 1))
+                .map(|(name, all)| {
+                    (name.clone(), (*group.systems.get(name).unwrap_or(&0), all.runs))
+                })
+                .collect(),
             patterns,
             known: known.map(|(_, known)| known.reason.clone()).collect(),
             kept: group.kept.as_ref().map(|(_, path)| path.clone()),
@@ -640,6 +661,7 @@ pub mod tests {
             shrunk: Some("failures/linearizable/shrunk.toml".into()),
             fault_events: 2,
             operations: 7,
+            needs: None,
             problem: String::new(),
         });
         Summary::new(&plan, &tally, State::Ended, 1_801_396_800_000, DEFAULTS)

@@ -7,6 +7,8 @@ use results::Overall;
 use results::code_coverage::CodeCoverage;
 use results::coverage::Coverage;
 
+use super::contrast::Contrast;
+use super::earlier::Earlier;
 use super::groups::{Accepted, FirstRun, Group, GroupKey, PATTERNS_MAX, RunSet, add_to};
 use super::ineffective::Ineffective;
 use super::known::{Acceptance, Day, Known};
@@ -106,6 +108,11 @@ pub struct Tally {
     pub exercised: Option<Coverage>,
     /// The functions reached. Summaries share the table, which is large.
     pub code_coverage: Arc<CodeCoverage>,
+    pub contrast: Contrast,
+    /// `None` without an earlier soak.
+    pub earlier: Option<Earlier>,
+    /// The cell, seed and verdict of each retry of their failures, by run number.
+    pub retries: BTreeMap<u64, (usize, u64, Overall)>,
     pub versions: Versions,
     /// The number of new states in each second of Unix time; `None` outside the guided search.
     pub discoveries: Option<BTreeMap<u64, u64>>,
@@ -151,6 +158,9 @@ impl Tally {
             known_undecided: 0,
             exercised: None,
             code_coverage: Arc::default(),
+            contrast: Contrast::default(),
+            earlier: None,
+            retries: BTreeMap::new(),
             versions: Versions::default(),
             discoveries: None,
             branches: 0,
@@ -236,11 +246,19 @@ impl Tally {
     pub fn add_rerun(&mut self, record: &Record, cell_name: &str) {
         let acceptance = self.known.accept(record, cell_name);
         let is_known = acceptance.entry.is_some() && !record.cut_short;
-        self.versions.add_rerun(record, is_known);
+        // A retry must not help a soak to meet its criteria.
+        if !record.is_retry() || self.failed_in(record.run) {
+            self.versions.add_rerun(record, is_known);
+        }
         self.add_cpu_time(record);
         self.systems.entry(record.system.clone()).or_default().add(record.verdict);
         self.last_unix_ms = self.last_unix_ms.max(record.ended_unix_ms);
         self.add_failure(record, &acceptance, true);
+
+        if record.is_retry() {
+            self.retries.insert(record.run, (record.cell, record.seed, record.verdict));
+            self.failed_branches.entry(record.run).or_insert(Origin::fresh(record.seed));
+        }
     }
 
     /// Adds a second result of a run that is already counted. Only its new signatures are added.
@@ -328,6 +346,19 @@ impl Tally {
     /// Adds `sometimes` assertions and log patterns.
     pub fn add_exercised(&mut self, exercised: Coverage) {
         self.exercised.get_or_insert_default().add(exercised);
+    }
+
+    /// Adds failures of earlier soaks. Each keeps its latest sighting.
+    pub fn add_earlier(&mut self, mut failures: Earlier) {
+        let all = self.earlier.get_or_insert_default();
+        failures.retain(|signature, seen| {
+            all.get(signature).is_none_or(|it| it.began_unix_ms < seen.began_unix_ms)
+        });
+        all.extend(failures);
+    }
+
+    pub fn failed_in(&self, run: u64) -> bool {
+        self.groups.values().any(|group| group.failures.contains_key(&run))
     }
 
     pub fn code_coverage_mut(&mut self) -> &mut CodeCoverage {

@@ -1,0 +1,83 @@
+//! A failure in the product's terms: its damage, and what should have happened.
+
+/// By the name of an anomaly, or else of its check: the damage, and the expected behaviour.
+const TERMS: [(&str, &str, &str); 14] = [
+    (
+        "unavailable-stream",
+        "A stream is lost or permanently unavailable",
+        "the stream accepts and returns messages once all servers are up and connected",
+    ),
+    (
+        "unavailable-consumer",
+        "A consumer is lost or permanently unavailable",
+        "the consumer answers once all servers are up and connected",
+    ),
+    ("stuck-consumer", "A consumer stops delivering", "the consumer delivers its pending messages"),
+    (
+        "lagging-replica",
+        "A replica never catches up",
+        "each replica reaches the stream's last sequence",
+    ),
+    (
+        "lost-message",
+        "An acknowledged message is lost",
+        "the read below returns that message, which nothing has removed",
+    ),
+    ("resurrected-message", "A removed message returns", "the read below omits that message"),
+    (
+        "redelivery-after-ack",
+        "A message is delivered after its ack",
+        "that message is not delivered again",
+    ),
+    (
+        "inconsistent-sequence",
+        "Two messages share a sequence",
+        "all replies below have the same message at that sequence",
+    ),
+    (
+        "watch-reliable",
+        "A watch misses or alters an event",
+        "the watch below delivers exactly the events that were written, or is cancelled",
+    ),
+    (
+        "watch-resumable",
+        "A watch does not start at its revision",
+        "the watch below begins with the first event from its start revision on, or is cancelled",
+    ),
+    ("watch-unique", "A watch repeats an event", "the watch below delivers that event once"),
+    (
+        "linearizable",
+        "",
+        "each operation takes effect at one instant between its request and its reply, so that a read \
+         reflects every write that was acknowledged before it began",
+    ),
+    (
+        checker::revisioned::NAME,
+        "",
+        "all replies agree with one order of atomic writes, and a watch delivers each event from its \
+         start revision once and in order, unless it is cancelled",
+    ),
+    (
+        checker::message_stream::NAME,
+        "",
+        "the stream is available, each replica has an acknowledged message exactly until a request \
+         or the retention policy removes it, and a consumer delivers it until its ack",
+    ),
+];
+
+/// The damage and the expected behaviour. Either may be empty.
+pub fn of(check: &str, reason: &str) -> (&'static str, &'static str) {
+    let anomaly = reason.split([' ', ':']).next().unwrap_or_default();
+    let terms = TERMS.iter().find(|it| it.0 == anomaly || it.0 == check);
+    let general = report::meaning::meaning(check).map_or("", |it| it.expected);
+    terms.map_or(("", general), |it| (it.1, it.2))
+}
+
+/// The first sentence of a finding. Its damage replaces the name of the anomaly.
+pub fn headline(check: &str, reason: &str) -> String {
+    let first = reason.split(". ").next().unwrap_or_default();
+    match (of(check, reason).0, first.split_once(": ")) {
+        ("", _) | (_, None) => first.to_owned(),
+        (damage, Some((_, detail))) => format!("{damage}: {detail}"),
+    }
+}

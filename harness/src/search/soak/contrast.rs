@@ -1,0 +1,299 @@
+//! What sets the runs of a failure apart from the other decided runs.
+//!
+//! This is statistical debugging (Liblit et al., PLDI 2005), with the [`Features`] of a run as its
+//! predicates. Only counts are kept, so their size does not depend on the number of runs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read as _;
+use std::path::Path;
+
+use results::json_log::FormatOne;
+use results::{Error, write_atomically};
+use serde::{Deserialize, Serialize};
+
+use super::features::{FEATURES_MAX, Features, Kind, SIGNATURES_MAX, words};
+use crate::judge::signature::Signature;
+
+const FILE_NAME: &str = "contrast.json.zst";
+const BYTES_MAX: u64 = 512 << 20;
+/// The p-value that a feature must reach, however few features were compared.
+const SIGNIFICANCE: f64 = 0.01;
+/// The accepted chance of a spurious feature among all those of one kind (Bonferroni).
+const FAMILY_SIGNIFICANCE: f64 = 0.1;
+const SHOWN: [(Kind, usize); 4] =
+    [(Kind::Log, 5), (Kind::Function, 5), (Kind::Fault, 2), (Kind::Option, 2)];
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Contrast {
+    v: FormatOne,
+    pub runs: u32,
+    /// Whether features were dropped. An absent one may then have occurred.
+    is_full: bool,
+    /// By hash: the kind, the runs that had it, and its text in a failing run.
+    features: BTreeMap<u64, (Kind, u32, String)>,
+    failures: BTreeMap<Signature, Failing>,
+}
+
+/// The runs of one signature.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Failing {
+    runs: u32,
+    /// By hash: the runs that had it, those that had it before the symptom, and the sum of those times in ms.
+    features: BTreeMap<u64, [u32; 3]>,
+    /// By an earlier failure: the runs in which it had the same object, and the same key.
+    follows: BTreeMap<Signature, [u32; 2]>,
+}
+
+/// A feature that is peculiar to the runs of a failure.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Clue {
+    pub kind: Kind,
+    pub text: String,
+    /// The failing runs that had it, and all of them.
+    pub failing: (u32, u32),
+    /// Likewise for the other runs.
+    pub others: (u32, u32),
+}
+
+impl Clue {
+    pub fn counts(&self) -> String {
+        let Clue { failing: (with, failing), others: (also, others), .. } = self;
+        format!("in {with} of {failing} failing runs, and {also} of {others} others")
+    }
+
+    /// Fisher's exact test, one-sided.
+    fn p_value(&self) -> f64 {
+        let Clue { failing: (with, failing), others: (also, others), .. } = *self;
+        let ln_choose = |n: u32, k: u32| -> f64 {
+            (0..k.min(n - k)).map(|it| (f64::from(n - it) / f64::from(it + 1)).ln()).sum()
+        };
+        let observed = ln_choose(failing, with) + ln_choose(others, also)
+            - ln_choose(failing + others, with + also);
+
+        let (mut term, mut sum) = (observed.exp(), 0.0);
+        for more in 0..=also.min(failing - with) {
+            sum += term;
+            term *= f64::from(failing - with - more) * f64::from(also - more);
+            term /= f64::from(with + more + 1) * f64::from(others - also + more + 1);
+        }
+        sum
+    }
+}
+
+fn add_counts<K: Ord, const N: usize>(
+    sums: &mut BTreeMap<K, [u32; N]>,
+    more: impl IntoIterator<Item = (K, [u32; N])>,
+) {
+    for (key, counts) in more {
+        let sums = sums.entry(key).or_insert([0; N]);
+        sums.iter_mut().zip(counts).for_each(|(sum, it)| *sum = sum.saturating_add(it));
+    }
+}
+
+impl From<Features> for Contrast {
+    fn from(Features { by_hash, symptoms }: Features) -> Contrast {
+        let failures = symptoms.into_iter().map(|symptom| {
+            let features = by_hash.iter().map(|(hash, it)| match it.time <= symptom.time {
+                true => (*hash, [1, 1, (it.time / 1_000_000) as u32]),
+                false => (*hash, [1, 0, 0]),
+            });
+            let follows = symptom.follows.into_iter().map(|(it, is_key)| (it, [1, is_key.into()]));
+            (
+                symptom.signature,
+                Failing { runs: 1, features: features.collect(), follows: follows.collect() },
+            )
+        });
+        let failures = failures.collect();
+
+        let features =
+            by_hash.into_iter().map(|(hash, it)| (hash, (it.kind, 1, it.text))).collect();
+        Contrast { runs: 1, features, failures, ..Contrast::default() }
+    }
+}
+
+impl Contrast {
+    /// Adds other runs. A feature that either side may have dropped is dropped, so counts stay exact.
+    pub fn merge(&mut self, other: Contrast) {
+        if other.is_full {
+            self.features.retain(|hash, _| other.features.contains_key(hash));
+        }
+        for (hash, (kind, runs, text)) in other.features {
+            if let Some((_, sum, own)) = self.features.get_mut(&hash) {
+                *sum = sum.saturating_add(runs);
+                if own.is_empty() || !text.is_empty() && text < *own {
+                    *own = text;
+                }
+            } else if !self.is_full {
+                self.features.insert(hash, (kind, runs, text));
+                self.is_full = self.features.len() >= FEATURES_MAX;
+            }
+        }
+        self.is_full |= other.is_full;
+        self.runs = self.runs.saturating_add(other.runs);
+
+        for (signature, more) in other.failures {
+            if self.failures.len() < SIGNATURES_MAX || self.failures.contains_key(&signature) {
+                let own = self.failures.entry(signature).or_default();
+                let features =
+                    more.features.into_iter().filter(|it| self.features.contains_key(&it.0));
+                add_counts(&mut own.features, features);
+                add_counts(&mut own.follows, more.follows);
+                own.runs = own.runs.saturating_add(more.runs);
+                own.follows.retain(|_, [runs, _]| *runs == own.runs);
+            }
+        }
+    }
+
+    /// The features of most runs of a failure that chance does not explain. Those of each kind are
+    /// sorted by their p-value, and then by time.
+    pub fn clues(&self, signature: &Signature) -> Vec<Clue> {
+        let Some(own) = self.failures.get(signature) else { return Vec::new() };
+        let others = self.runs.saturating_sub(own.runs);
+        let message = BTreeSet::from_iter(words(signature.cause().as_bytes()));
+        let is_symptom = |text: &str| {
+            signature.is_message()
+                && !message.is_empty()
+                && message.is_subset(&words(text.as_bytes()).collect())
+        };
+
+        let candidate = |(hash, &[any, before, ms]): (&u64, &[u32; 3])| {
+            let (kind, runs, text) = self.features.get(hash)?;
+            let also = runs.checked_sub(any).filter(|it| *it < others)?;
+            let is_typical = (own.runs.div_ceil(2).max(2)..=own.runs).contains(&before);
+            let increase =
+                f64::from(before) / f64::from(own.runs) - f64::from(also) / f64::from(others);
+            (is_typical && increase >= 0.25 && !text.is_empty() && !is_symptom(text)).then(|| {
+                let clue = Clue {
+                    kind: *kind,
+                    text: text.clone(),
+                    failing: (before, own.runs),
+                    others: (also, others),
+                };
+                (clue.p_value(), ms / before, clue)
+            })
+        };
+        let mut all = Vec::from_iter(own.features.iter().filter_map(candidate));
+        all.sort_by(|a, b| a.0.total_cmp(&b.0).then((a.1, &a.2.text).cmp(&(b.1, &b.2.text))));
+
+        let of_kind = |(kind, most)| {
+            let varying =
+                self.features.values().filter(|it| it.0 == kind && (2..self.runs).contains(&it.1));
+            let limit = SIGNIFICANCE.min(FAMILY_SIGNIFICANCE / varying.count() as f64);
+            all.iter().filter(move |it| it.2.kind == kind && it.0 <= limit).take(most)
+        };
+        SHOWN.into_iter().flat_map(of_kind).map(|it| it.2.clone()).collect()
+    }
+
+    /// The failure that preceded this one in all its runs: on the same key, or on the same node more
+    /// often than chance explains.
+    pub fn predecessor(&self, signature: &Signature) -> Option<&Signature> {
+        let own = self.failures.get(signature)?;
+        let is_telling = |(earlier, [_, same_key]): &(&Signature, &[u32; 2])| {
+            let runs = self.failures.get(earlier).map_or(self.runs, |it| it.runs);
+            let chance = (f64::from(runs) / f64::from(self.runs)).powf(own.runs.into());
+            *same_key == own.runs || chance <= FAMILY_SIGNIFICANCE
+        };
+        own.follows.iter().find(is_telling).map(|it| it.0)
+    }
+
+    /// The counts in a soak's directory. An older soak has none.
+    pub fn read(folder: &Path) -> Result<Contrast, String> {
+        let path = folder.join(FILE_NAME);
+        if !path.exists() {
+            return Ok(Contrast::default());
+        }
+
+        let read = || -> std::io::Result<Contrast> {
+            let text = zstd::Decoder::new(std::fs::File::open(&path)?)?.take(BYTES_MAX);
+            Ok(serde_json::from_reader(std::io::BufReader::new(text))?)
+        };
+        read().map_err(|error| {
+            format!("some runs are not compared: {}: {error}", results::shown(&path))
+        })
+    }
+
+    pub fn write(&self, folder: &Path) -> Result<(), Error> {
+        let text = serde_json::to_vec(self).expect("the keys are text or numbers");
+        let bytes = zstd::encode_all(&text[..], 1).expect("a slice can be read");
+        write_atomically(&folder.join(FILE_NAME), &bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::features::Symptom;
+    use super::*;
+
+    /// A run that logs one line per unit of time, and fails at time 2.
+    fn run(failures: &[&str], lines: &[&str]) -> Contrast {
+        let symptom = |(at, name): (usize, &&str)| Symptom {
+            signature: (*name).into(),
+            time: 2,
+            follows: failures[..at].iter().map(|it| ((*it).into(), false)).collect(),
+        };
+        let mut all = Features {
+            symptoms: failures.iter().enumerate().map(symptom).collect(),
+            ..Features::default()
+        };
+        for (time, line) in (0..).zip(lines) {
+            all.add(Kind::Log, words(line.as_bytes()), time, || (*line).to_owned());
+        }
+        all.into()
+    }
+
+    fn sum(runs: impl IntoIterator<Item = Contrast>) -> Contrast {
+        let mut all = Contrast::default();
+        runs.into_iter().for_each(|it| all.merge(it));
+        all
+    }
+
+    #[test]
+    fn only_a_peculiar_line_before_the_symptom_is_a_clue_in_any_order_of_shards() {
+        let failing = |it| {
+            run(
+                &["crash: no table"],
+                &["ready", &format!("drop {it}"), "panic: no table", "restart"],
+            )
+        };
+        let (failed, passed) =
+            (sum((0..5).map(failing)), sum((0..40).map(|_| run(&[], &["ready"]))));
+        let all = sum([failed.clone(), passed.clone()]);
+        assert_eq!(all, sum([passed.clone(), failed]));
+
+        let signature = "crash: no table".into();
+        let [clue] = &all.clues(&signature)[..] else { panic!("{all:?}") };
+        assert_eq!((&*clue.text, clue.failing, clue.others), ("drop 0", (5, 5), (0, 40)));
+        assert_eq!(sum([failing(0), passed]).clues(&signature), []);
+        assert_eq!(sum([failing(0), failing(1), run(&[], &[])]).clues(&signature), []);
+    }
+
+    #[test]
+    fn the_p_value_is_that_of_the_lady_tasting_tea() {
+        let clue = Clue { kind: Kind::Log, text: String::new(), failing: (3, 4), others: (1, 4) };
+        assert!((clue.p_value() - 17.0 / 70.0).abs() < 1e-12);
+    }
+
+    #[test]
+    fn a_failure_follows_another_only_in_all_its_runs_and_not_by_chance() {
+        let mut all = sum((0..3).map(|_| run(&["a", "b"], &[])));
+        assert_eq!(all.predecessor(&"b".into()), None);
+
+        all.merge(sum((0..9).map(|_| run(&[], &[]))));
+        assert_eq!(all.predecessor(&"b".into()), Some(&"a".into()));
+
+        all.merge(run(&["b"], &[]));
+        assert_eq!(all.predecessor(&"b".into()), None);
+    }
+
+    #[test]
+    fn the_counts_are_bounded_and_a_dropped_feature_is_no_clue() {
+        let features = (0..2 * FEATURES_MAX as u64).map(|it| (it, (Kind::Log, 1, String::new())));
+        let full =
+            sum([Contrast { runs: 99, features: features.collect(), ..Contrast::default() }]);
+        let failed = sum((0..9).map(|_| run(&["a"], &["rare"])));
+
+        for all in [sum([full.clone(), failed.clone()]), sum([failed, full])] {
+            assert_eq!((all.features.len(), all.clues(&"a".into())), (FEATURES_MAX, vec![]));
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Reads the failures of earlier soaks with the same system and settings.
+//!
+//! Only counts, seeds and schedules are taken from them, never a program or a system file.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+use super::log::{self, Line};
+use super::merge;
+use super::plan::Plan;
+use crate::judge::signature::Signature;
+use crate::search::guide::Origin;
+
+const SOAKS_MAX: usize = 30;
+const FAILURES_MAX: usize = 500;
+
+/// A failure in the latest soak that had it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sighting {
+    pub began_unix_ms: u64,
+    pub failed: u32,
+    pub runs: u32,
+    /// The versions that failed.
+    pub systems: BTreeSet<String>,
+    /// Its first run.
+    pub cell: usize,
+    pub origin: Origin,
+}
+
+pub type Earlier = BTreeMap<Signature, Sighting>;
+
+/// The fields of `summary.json` that say what failed.
+#[derive(Deserialize)]
+struct Night {
+    runs: u32,
+    groups: Vec<Entry>,
+    #[serde(default)]
+    causes: Vec<Entry>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Entry {
+    signature: Option<Signature>,
+    count: u32,
+    systems: BTreeMap<String, u64>,
+    status: Option<String>,
+    last_seen: Option<Sighting>,
+    first: serde_json::Value,
+}
+
+/// The failures of the soaks below `folders` that none has found gone; `None` without such a soak.
+pub fn read(folders: &[PathBuf], plan: &Plan) -> Option<Earlier> {
+    let soaks = folders.chunks(1).flat_map(merge::find).flatten();
+    let soaks = BTreeSet::from_iter(soaks.filter_map(|folder| {
+        let then = Plan::read(&folder.join("plan.json")).ok()?;
+        let is_same = (then.shard, then.limits, then.cells.len())
+            == (plan.shard, plan.limits, plan.cells.len())
+            && plan
+                .cells
+                .iter()
+                .zip(&then.cells)
+                .all(|(now, then)| now.differences(then).is_empty());
+        (is_same && then.began_unix_ms < plan.began_unix_ms).then_some((then.began_unix_ms, folder))
+    }));
+
+    let mut earlier: Option<Earlier> = None;
+    for (began_unix_ms, folder) in soaks.into_iter().rev().take(SOAKS_MAX).rev() {
+        let text = std::fs::read(folder.join("summary.json")).unwrap_or_default();
+        let Ok(Night { runs: runs @ 1.., groups, causes }) = serde_json::from_slice(&text) else {
+            continue;
+        };
+
+        let all = earlier.get_or_insert_default();
+        for Entry { signature, status, last_seen, .. } in causes {
+            match signature.zip(last_seen) {
+                Some((signature, _)) if status.as_deref() == Some("gone") => {
+                    _ = all.remove(&signature)
+                }
+                unseen => all.extend(unseen),
+            }
+        }
+
+        let mut origins = origins(&folder, &groups);
+        for Entry { signature, count, systems, first, .. } in groups {
+            let Some((run, seed)) = first["run"].as_u64().zip(first["seed"].as_u64()) else {
+                continue;
+            };
+            let origin = origins.entry(run).or_insert(Origin::fresh(seed)).clone();
+            let (failed, systems, cell) =
+                (count.min(runs), systems.into_keys().collect(), plan.cell_of(run));
+            all.extend(
+                signature.map(|it| {
+                    (it, Sighting { began_unix_ms, failed, runs, systems, cell, origin })
+                }),
+            );
+        }
+    }
+    earlier.map(|all| {
+        all.into_iter().filter(|it| it.1.cell < plan.cells.len()).take(FAILURES_MAX).collect()
+    })
+}
+
+/// The branches and episodes of the groups' first runs.
+fn origins(folder: &Path, groups: &[Entry]) -> BTreeMap<u64, Origin> {
+    let searched = groups.iter().filter(|it| it.first["scenario"].is_string());
+    let wanted = BTreeSet::from_iter(searched.filter_map(|it| it.first["run"].as_u64()));
+
+    let mut all = BTreeMap::new();
+    if !wanted.is_empty() {
+        // Without the log, a retry has only the seed.
+        let _ = log::read(&folder.join("runs.jsonl"), |line| {
+            if let Line::Run(run) | Line::Rerun(run) = line
+                && wanted.contains(&run.run)
+            {
+                all.extend(run.origin.map(|it| (run.run, it)));
+            }
+        });
+    }
+    all
+}

@@ -1,0 +1,144 @@
+//! Reads what [`super::contrast`] counts in one run: its features, and when each failure began.
+
+use std::collections::BTreeMap;
+
+use results::code_coverage::CodeCoverage;
+use results::marks::RunTimes;
+use results::timeline::{self, Subject};
+use results::{FaultOp, RunDir, RunVerdict, window};
+use serde::{Deserialize, Serialize};
+
+use crate::judge::signature::{Signature, causes};
+use crate::manifest::{Manifest, Start};
+use crate::search::issue::fault_name;
+use crate::words::truncate;
+
+/// The most features of a run, and of a soak.
+pub const FEATURES_MAX: usize = 100_000;
+/// The most failures of a run, and of a soak, that are compared.
+pub const SIGNATURES_MAX: usize = 64;
+const TEXT_CHARS: usize = 300;
+/// The words that identify a kind of log line.
+const WORDS_MAX: usize = 24;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Kind {
+    Log,
+    Function,
+    Fault,
+    Option,
+}
+
+/// The first occurrence of a feature in a run.
+#[derive(Debug)]
+pub struct Feature {
+    pub kind: Kind,
+    /// 0 for options, and for functions, whose time is not recorded.
+    pub time: u64,
+    /// Empty in a run without failures.
+    pub text: String,
+}
+
+#[derive(Debug)]
+pub struct Symptom {
+    pub signature: Signature,
+    /// When its evidence was complete.
+    pub time: u64,
+    /// The earlier failures on the same object, and whether that is a key, rather than a node.
+    pub follows: Vec<(Signature, bool)>,
+}
+
+#[derive(Debug, Default)]
+pub struct Features {
+    pub by_hash: BTreeMap<u64, Feature>,
+    pub symptoms: Vec<Symptom>,
+}
+
+/// The words of a log line, without numbers and identifiers.
+pub fn words(line: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let is_constant = |word: &&[u8]| {
+        let capitals = word.iter().skip(1).filter(|it| it.is_ascii_uppercase()).count();
+        let is_random = capitals * 3 > word.len() && word.iter().any(u8::is_ascii_lowercase);
+        word.len() > 1 && !is_random && !word.iter().any(u8::is_ascii_digit)
+    };
+    line.split(|it| it.is_ascii() && !it.is_ascii_alphanumeric()).filter(is_constant)
+}
+
+/// FNV-1a, because the hashes are stored.
+fn hash<'a>(kind: Kind, parts: impl IntoIterator<Item = &'a [u8]>) -> u64 {
+    let bytes = parts.into_iter().flatten().copied().chain([kind as u8]);
+    bytes.fold(0xcbf2_9ce4_8422_2325, |sum, it| (sum ^ u64::from(it)).wrapping_mul(0x100_0000_01b3))
+}
+
+impl Features {
+    /// `None` if a file is unreadable, since absent features would count as evidence.
+    pub fn read(run: &RunDir, verdict: &RunVerdict, cell: &str) -> Option<Features> {
+        let manifest = Manifest::read(&run.manifest()).ok()?;
+        let mut all = Features { symptoms: symptoms(run, verdict), ..Features::default() };
+
+        let options = manifest.internal.changed_options.iter().map(String::as_str);
+        for option in options.chain(cell.split(' ')) {
+            all.add(Kind::Option, [option.as_bytes()], 0, || Start::masked(option));
+        }
+
+        for (event, _) in timeline::fault_steps(run).iter().filter(|it| it.0.op == FaultOp::Inject)
+        {
+            let family = event.fault.split('-').next().unwrap_or_default();
+            for name in [fault_name(event, &manifest), format!("{family} of any kind")] {
+                all.add(Kind::Fault, [name.as_bytes()], event.time, || name.clone());
+            }
+        }
+
+        for (name, file, line) in CodeCoverage::read(run.path()).ok()?.reached() {
+            all.add(Kind::Function, [name.as_bytes()], 0, || match file.rsplit('/').next() {
+                None | Some("") => name.to_owned(),
+                Some(file) => format!("{name} ({file}:{line})"),
+            });
+        }
+
+        let clock = RunTimes::read(run);
+        for (time, line) in manifest.nodes.iter().flat_map(|it| clock.log(run, it, window::ALWAYS))
+        {
+            let text = || Start::masked(String::from_utf8_lossy(&line).trim());
+            all.add(Kind::Log, words(&line).take(WORDS_MAX), time, text);
+        }
+        (all.by_hash.len() < FEATURES_MAX).then_some(all)
+    }
+
+    pub fn add<'a>(
+        &mut self,
+        kind: Kind,
+        identity: impl IntoIterator<Item = &'a [u8]>,
+        time: u64,
+        text: impl FnOnce() -> String,
+    ) {
+        let hash = hash(kind, identity);
+        if self.by_hash.get(&hash).map_or(self.by_hash.len() < FEATURES_MAX, |it| time < it.time) {
+            let text = if self.symptoms.is_empty() {
+                String::new()
+            } else {
+                truncate(&text(), TEXT_CHARS)
+            };
+            self.by_hash.insert(hash, Feature { kind, time, text });
+        }
+    }
+}
+
+fn symptoms(run: &RunDir, verdict: &RunVerdict) -> Vec<Symptom> {
+    let causes = causes(verdict).into_iter().take(SIGNATURES_MAX);
+    let mut all = Vec::from_iter(causes.map(|it| (Subject::of(run, &it.check), it.signature)));
+    all.sort_by_key(|it| it.0.onset);
+
+    let symptom = |(at, (own, signature)): (usize, &(Subject, Signature))| {
+        let earlier = all[..at].iter().filter(|it| it.0.onset != u64::MAX);
+        let follows = earlier.filter_map(|(other, name)| {
+            let shares_key = own.cited.iter().any(|it| other.has_key(&it.invoked["key"]));
+            let has_keys = !own.cited.is_empty() && !other.cited.is_empty();
+            let shares_node = own.nodes.is_empty() || !own.nodes.is_disjoint(&other.nodes);
+            (shares_key || shares_node && !has_keys).then(|| (name.clone(), shares_key))
+        });
+        Symptom { signature: signature.clone(), time: own.time, follows: follows.collect() }
+    };
+    all.iter().enumerate().map(symptom).collect()
+}
