@@ -164,7 +164,10 @@ fn nights_name_what_precedes_a_failure_and_call_it_new_recurring_and_gone() {
     let lucky =
         format!("soak {TEST} --seed {} --runs 1 --shrink 1s", (1..99).find(passes).unwrap());
     scene.whitewater(&format!("{lucky} --out alone")).expect(VALID);
-    scene.whitewater(&format!("{lucky} --out retried --earlier nights")).expect(VIOLATION);
+    let retried =
+        scene.whitewater(&format!("{lucky} --out retried --earlier nights --format json"));
+    let cause = &retried.expect(VIOLATION).json()["causes"][0];
+    assert_eq!([&cause["count"], &cause["last_seen"]["runs"]], [0, 30], "{cause}");
 
     night("-DBANNER", "1 --runs 30 --shrink 0s", VIOLATION, Some("recurring"));
     night("-DFIXED", "1 --runs 2 --shrink 0s", VALID, Some("not seen"));
@@ -177,4 +180,12 @@ fn nights_name_what_precedes_a_failure_and_call_it_new_recurring_and_gone() {
         let link = section.split('`').find(|it| it.contains("/issue.")).unwrap();
         assert!(has_title(&std::fs::read_to_string(scene.path(link)).unwrap().as_str()), "{page}");
     }
+
+    // Without its alarm, a failure is not seen, but not gone.
+    scene.file("system.toml", SYSTEM.replace("alarms", "# alarms"));
+    build(&scene, "-DFIXED -DTWO");
+    let done =
+        scene.whitewater(&format!("soak {TEST} --runs 12 --out nights --format json")).json();
+    let mut causes = done["causes"].as_array().unwrap().iter();
+    assert_eq!(causes.find(|it| it.to_string().contains("CORRUPT")).unwrap()["status"], "not seen");
 }

@@ -239,6 +239,8 @@ fn each_clause_of_unordered_facts_has_its_boundary() {
 
         commit-safety | n1 0 2 commit idx=5 voters=ALL match={'n2':?} | 4 | 5
 
+        commit-safety | n1 0 3 commit idx=5 entry_term=2 voters=ALL match={'n2':?} | 5 | 6
+
         commit-safety | n2 0 2 commit idx=?;
             n1 0 3 commit idx=5 entry_term=2 voters=ALL match={'n2':5} | 4 | 5
 

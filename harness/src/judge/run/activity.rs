@@ -171,6 +171,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::manifest::may_write;
 
     #[test]
     fn operations_are_counted_by_kind_and_by_the_time_of_their_invocation() {

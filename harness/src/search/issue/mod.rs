@@ -65,7 +65,8 @@ impl Issue {
         let subject = Subject::of(run, check);
 
         // Advice on the system file means nothing to the product's maintainers.
-        let sentences = check.reason.split(". ").enumerate();
+        let reason = Start::masked(&check.reason);
+        let sentences = reason.split(". ").enumerate();
         let sentences = sentences.filter(|(at, text)| *at == 0 || !text.contains("`promises."));
         let sentences = Vec::from_iter(sentences.map(|it| it.1));
         let trigger = steps::trigger(run, &manifest, subject.onset);
@@ -77,7 +78,7 @@ impl Issue {
         let title = format!(
             "{}: {}{after}",
             setup::product(&manifest),
-            truncate(&damage::headline(&check.name, &check.reason), TITLE_CHARS)
+            truncate(&damage::headline(&check.name, &reason), TITLE_CHARS)
         );
 
         let mut text = format!(
@@ -122,7 +123,11 @@ impl Issue {
         let cited = cited.chain(evidence.summaries.iter().cloned()).chain(replicas);
         list(&mut text, "These observations show it", cited);
         let others = causes(verdict).into_iter().filter(|it| it.check.reason != check.reason);
-        list(&mut text, "The same run also showed", others.map(|it| it.check.reason.clone()));
+        list(
+            &mut text,
+            "The same run also showed",
+            others.map(|it| Start::masked(&it.check.reason)),
+        );
 
         if let Some(log) =
             evidence.records().first().map(|it| &it.log_tail).filter(|it| !it.is_empty())

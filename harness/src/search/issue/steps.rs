@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
 use results::calls::{ApiCall, ApiCalls};
 use results::fault_group::Group;
 use results::fault_log::{Cause, FaultParams, MatchedEvent};
@@ -16,6 +15,7 @@ use super::{LINE_CHARS, seconds, setup};
 use crate::host::shell::quoted;
 use crate::manifest::{Manifest, Start};
 use crate::nemesis::HALT_KEYS;
+use crate::programs::request_loop::fill;
 use crate::run::inputs;
 use crate::search::markdown::{code, escaped};
 use crate::words::{plural, truncate};
@@ -184,22 +184,9 @@ fn client_commands(run: &RunDir, manifest: &Manifest) -> Option<toml::Table> {
 /// An operation as a line for a shell.
 fn shell_line(op: &Op, commands: &toml::Table) -> Option<String> {
     let (command, value) = (commands.get(op.invoked["f"].as_str()?)?, &op.invoked["value"]);
-    let node = op.completed.get("node").unwrap_or(&op.invoked["node"]);
-    let fields = [
-        ("node", node),
-        ("key", &op.invoked["key"]),
-        ("value", value),
-        ("from", &value[0]),
-        ("to", &value[1]),
-    ];
-    let filled = |template: &str| {
-        let text = fields.iter().fold(template.to_owned(), |text, (name, value)| {
-            let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-            text.replace(&format!("{{{name}}}"), &value)
-                .replace(&format!("{{{name}.base64}}"), &BASE64_STANDARD.encode(&value))
-        });
-        quoted(&text).into_owned()
-    };
+    let node = op.completed.get("node").unwrap_or(&op.invoked["node"]).as_str()?;
+    let request = serde_json::json!({ "key": op.invoked["key"], "value": value, "from": value[0], "to": value[1] });
+    let filled = |it: &str| quoted(&fill(&it.replace("{node}", node), &request)).into_owned();
 
     let words = command.get("run")?.as_array()?.iter().filter_map(toml::Value::as_str);
     let line = Vec::from_iter(words.map(filled)).join(" ");

@@ -4,9 +4,11 @@ use results::Overall;
 use serde::Serialize;
 
 use super::earlier::Sighting;
+use super::log::Record;
 use super::plan::Plan;
 use super::tally::Tally;
 use crate::judge::signature::Signature;
+use crate::manifest::Start;
 use crate::search::issue::damage;
 use crate::search::markdown::escaped;
 use crate::search::recurrence::{Presence, Recurrence};
@@ -20,6 +22,7 @@ pub struct CauseSummary {
     pub signature: Signature,
     /// The finding of its first run; empty if this soak did not see it.
     pub damage: String,
+    /// The planned runs that had it.
     pub count: u64,
     pub is_known: bool,
     /// `new`, `recurring`, `not seen` or `gone`; null without an earlier soak.
@@ -54,8 +57,8 @@ pub fn all(tally: &Tally, plan: &Plan) -> Vec<CauseSummary> {
         let was_seen = tally.earlier.as_ref().map(|it| it.contains_key(signature));
         CauseSummary {
             signature: signature.clone(),
-            damage: truncate(&damage, DAMAGE_CHARS),
-            count: group.all.count,
+            damage: truncate(&Start::masked(&damage), DAMAGE_CHARS),
+            count: group.failures.range(..Record::FIRST_RETRY).count() as u64,
             is_known: key.is_known,
             status: was_seen.map(|it| if it { "recurring" } else { "new" }),
             consequences: origins
@@ -64,7 +67,9 @@ pub fn all(tally: &Tally, plan: &Plan) -> Vec<CauseSummary> {
                 .map(|it| it.0.clone())
                 .collect(),
             recurrence: None,
-            last_seen: None,
+            last_seen: (tally.earlier.as_ref().and_then(|it| it.get(signature)))
+                .filter(|_| group.all.first.run >= Record::FIRST_RETRY)
+                .cloned(),
         }
     }));
     rows.sort_by_key(|it| (it.is_known, it.status, u64::MAX - it.count));
@@ -72,7 +77,7 @@ pub fn all(tally: &Tally, plan: &Plan) -> Vec<CauseSummary> {
     let absent =
         tally.earlier.iter().flatten().filter(|(name, _)| groups.clone().all(|it| it.0 != *name));
     rows.extend(absent.map(|(signature, seen)| {
-        let recurrence = recurrence(tally, plan, seen);
+        let recurrence = recurrence(tally, plan, signature, seen);
         let is_gone = recurrence.is_some_and(|it| it.presence == Presence::Gone);
         CauseSummary {
             signature: signature.clone(),
@@ -88,14 +93,23 @@ pub fn all(tally: &Tally, plan: &Plan) -> Vec<CauseSummary> {
     rows
 }
 
-/// `None` until the failure's own seed has passed on another build, and if a search chooses the runs,
-/// whose rates then differ between soaks. Only valid runs are evidence: any other may hide the failure.
-pub fn recurrence(tally: &Tally, plan: &Plan, seen: &Sighting) -> Option<Recurrence> {
+/// `None` unless the soak tests one other build with the same check, and the failure's own seed has
+/// passed. The rates of a search differ between soaks, so both must have random runs. Only valid
+/// runs are evidence, because any other may hide the failure.
+pub fn recurrence(
+    tally: &Tally,
+    plan: &Plan,
+    signature: &Signature,
+    seen: &Sighting,
+) -> Option<Recurrence> {
     let retries = tally.retries.values().filter(|it| it.0 == seen.cell);
     let passed = retries.clone().filter(|it| it.2 == Overall::Valid);
     if !(plan.guided.is_empty() && plan.episodes.is_empty())
+        || seen.is_searched
+        || !tally.cells.get(seen.cell)?.checks.iter().any(|it| signature.is_of(it))
+        || tally.systems.len() > 1
         || seen.systems.iter().any(|it| tally.systems.contains_key(it))
-        || passed.clone().all(|it| it.1 != seen.origin.seed)
+        || passed.clone().all(|it| it.1 != seen.origin)
     {
         return None;
     }
@@ -114,7 +128,11 @@ pub fn table(causes: &[CauseSummary], runs: u64) -> String {
     let row = |cause: &CauseSummary| {
         let known = if cause.is_known { " (known)" } else { "" };
         let later = String::from_iter(cause.consequences.iter().map(|it| format!("; then {it}")));
-        let evidence = cause.recurrence.map(|it| format!(": {it}")).unwrap_or_default();
+        let evidence = match cause.recurrence {
+            Some(it) => format!(": {it}"),
+            None if cause.count == 0 && !cause.damage.is_empty() => ", in a retry".to_owned(),
+            None => String::new(),
+        };
         format!(
             "| {}{known} | {} | {} of {runs} | {}{evidence} |\n",
             escaped(&cause.signature.to_string()),

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+use super::log::Record;
 use super::log::{self, Line};
 use super::merge;
 use super::plan::Plan;
@@ -24,6 +25,8 @@ pub struct Sighting {
     pub runs: u32,
     /// The versions that failed.
     pub systems: BTreeSet<String>,
+    /// Whether a search chose the runs.
+    pub is_searched: bool,
     /// Its first run.
     pub cell: usize,
     pub origin: Origin,
@@ -52,7 +55,7 @@ struct Entry {
 }
 
 /// The failures of the soaks below `folders` that none has found gone; `None` without such a soak.
-pub fn read(folders: &[PathBuf], plan: &Plan) -> Option<Earlier> {
+pub fn read(folders: &[PathBuf], plan: &Plan, caveats: &mut Vec<String>) -> Option<Earlier> {
     let soaks = folders.chunks(1).flat_map(merge::find).flatten();
     let soaks = BTreeSet::from_iter(soaks.filter_map(|folder| {
         let then = Plan::read(&folder.join("plan.json")).ok()?;
@@ -63,13 +66,22 @@ pub fn read(folders: &[PathBuf], plan: &Plan) -> Option<Earlier> {
                 .iter()
                 .zip(&then.cells)
                 .all(|(now, then)| now.differences(then).is_empty());
-        (is_same && then.began_unix_ms < plan.began_unix_ms).then_some((then.began_unix_ms, folder))
+        let is_searched = !(then.guided.is_empty() && then.episodes.is_empty());
+        (is_same && then.began_unix_ms < plan.began_unix_ms).then_some((
+            then.began_unix_ms,
+            folder,
+            is_searched,
+        ))
     }));
 
     let mut earlier: Option<Earlier> = None;
-    for (began_unix_ms, folder) in soaks.into_iter().rev().take(SOAKS_MAX).rev() {
+    for (began_unix_ms, folder, is_searched) in soaks.into_iter().rev().take(SOAKS_MAX).rev() {
         let text = std::fs::read(folder.join("summary.json")).unwrap_or_default();
-        let Ok(Night { runs: runs @ 1.., groups, causes }) = serde_json::from_slice(&text) else {
+        let Ok(Night { runs, groups, causes }) = serde_json::from_slice(&text) else {
+            caveats.push(format!(
+                "the earlier soak {} has no readable summary",
+                results::shown(&folder)
+            ));
             continue;
         };
 
@@ -88,14 +100,20 @@ pub fn read(folders: &[PathBuf], plan: &Plan) -> Option<Earlier> {
             let Some((run, seed)) = first["run"].as_u64().zip(first["seed"].as_u64()) else {
                 continue;
             };
+            // A retry measures no rate.
+            if run >= Record::FIRST_RETRY
+                && let Some(seen) = signature.as_ref().and_then(|it| all.get_mut(it))
+            {
+                seen.systems = systems.into_keys().collect();
+                continue;
+            }
+
             let origin = origins.entry(run).or_insert(Origin::fresh(seed)).clone();
             let (failed, systems, cell) =
                 (count.min(runs), systems.into_keys().collect(), plan.cell_of(run));
-            all.extend(
-                signature.map(|it| {
-                    (it, Sighting { began_unix_ms, failed, runs, systems, cell, origin })
-                }),
-            );
+            all.extend(signature.map(|it| {
+                (it, Sighting { began_unix_ms, failed, runs, systems, is_searched, cell, origin })
+            }));
         }
     }
     earlier.map(|all| {

@@ -1,8 +1,9 @@
 //! Reads what [`super::contrast`] counts in one run: its features, and when each failure began.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use results::code_coverage::CodeCoverage;
+use results::evidence::Evidence;
 use results::marks::RunTimes;
 use results::timeline::{self, Subject};
 use results::{FaultOp, RunDir, RunVerdict, window};
@@ -98,8 +99,16 @@ impl Features {
         }
 
         let clock = RunTimes::read(run);
+        let crashes = Vec::from_iter(
+            verdict.checks.iter().flat_map(|it| Evidence::of(it).records().to_vec()),
+        );
+        let reports = BTreeSet::from_iter(
+            crashes.iter().flat_map(|it| crash_report(&it.log_tail)).map(|it| it.trim().as_bytes()),
+        );
         for (time, line) in manifest.nodes.iter().flat_map(|it| clock.log(run, it, window::ALWAYS))
         {
+            // A stack trace is part of the symptom.
+            let time = if reports.contains(line.trim_ascii()) { u64::MAX } else { time };
             let text = || Start::masked(String::from_utf8_lossy(&line).trim());
             all.add(Kind::Log, words(&line).take(WORDS_MAX), time, text);
         }
@@ -141,4 +150,11 @@ fn symptoms(run: &RunDir, verdict: &RunVerdict) -> Vec<Symptom> {
         Symptom { signature: signature.clone(), time: own.time, follows: follows.collect() }
     };
     all.iter().enumerate().map(symptom).collect()
+}
+
+/// The end of a log, from the first line of a panic or a crash report on.
+fn crash_report(tail: &[String]) -> impl Iterator<Item = &String> {
+    const MARKS: [&str; 6] =
+        ["panic", "fatal", "traceback", "exception in", "assertion", "bug report"];
+    tail.iter().skip_while(|line| !MARKS.iter().any(|it| line.to_lowercase().contains(it)))
 }

@@ -160,9 +160,12 @@ impl Soak {
         let free = storage::free_bytes(store.folder()).unwrap_or(u64::MAX);
         let disk_max = store.kept_bytes().saturating_add(free / 2);
         let mut store = store.with_quotas(keep, disk_max).with_packs(pack);
+        let has_nights = !nights.is_empty();
         nights.extend((!fresh).then(|| out.clone()));
         if let Err(error) = store.log_earlier(&nights) {
             frontend.note(&storage::explain(&error));
+        } else if has_nights && store.tally().earlier.is_none() {
+            frontend.note("--earlier has no soak with this system and these settings");
         }
 
         corpus.extend((!fresh).then_some(out));

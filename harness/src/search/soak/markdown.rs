@@ -17,6 +17,7 @@ use super::summary::{GroupSummary, KnownSummary, State, Summary};
 use crate::host::shell::quoted;
 use crate::judge::unchecked_text;
 use crate::manifest::Listing;
+use crate::manifest::Start;
 use crate::search::markdown::{code, escaped};
 use crate::words::successes;
 
@@ -374,6 +375,9 @@ pub fn headline(summary: &Summary) -> String {
 pub fn frequency(group: &GroupSummary) -> String {
     let (low, high) = group.interval_95;
     let runs = if group.count == 1 { "run" } else { "runs" };
+    if group.first.run >= super::log::Record::FIRST_RETRY {
+        return "only in a retry of an earlier soak's failure".to_owned();
+    }
     if !group.rates.is_empty() {
         let rates = group
             .rates
@@ -490,7 +494,8 @@ fn toml(value: &impl serde::Serialize) -> String {
 
 fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     let first = &group.first;
-    let mut out = format!("{}\n\n- {}\n", escaped(&first.reason), escaped(&frequency(group)));
+    let mut out =
+        format!("{}\n\n- {}\n", escaped(&Start::masked(&first.reason)), escaped(&frequency(group)));
     if let Some(needs) = group.shrunk.as_ref().and_then(|it| it.needs.as_ref()) {
         let _ = writeln!(out, "- needs {}", escaped(needs));
     }

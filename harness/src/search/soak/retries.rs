@@ -38,10 +38,11 @@ impl Retries {
                 continue;
             }
 
-            let run = (free..).take(plan.cells.len()).find(|it| plan.cell_of(*it) == seen.cell)?;
+            let run = (free..2 * Record::FIRST_RETRY)
+                .find(|it| plan.cell_of(*it) == seen.cell && plan.is_in_shard(*it))?;
             let is_retried =
-                tally.retries.values().any(|it| (it.0, it.1) == (seen.cell, seen.origin.seed));
-            let origin = match causes::recurrence(tally, plan, seen) {
+                tally.retries.values().any(|it| it.0 == seen.cell && it.1 == seen.origin);
+            let origin = match causes::recurrence(tally, plan, signature, seen) {
                 _ if !is_retried => seen.origin.clone(),
                 Some(it) if it.presence == Presence::Undecided && !it.has_lookalike => {
                     Origin::fresh(plan.seed_of(run))

@@ -480,7 +480,10 @@ impl Store {
     /// # Errors
     /// The log cannot be written.
     pub fn log_earlier(&mut self, folders: &[PathBuf]) -> Result<(), Error> {
-        let Some(failures) = super::earlier::read(folders, &self.plan) else { return Ok(()) };
+        let mut caveats = Vec::new();
+        let failures = super::earlier::read(folders, &self.plan, &mut caveats);
+        caveats.iter().try_for_each(|it| self.log_caveat(it))?;
+        let Some(failures) = failures else { return Ok(()) };
         self.tally.add_earlier(failures.clone());
 
         // A line has a limited length, so each failure gets its own.

@@ -238,6 +238,7 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
         // Retries come late, because most earlier failures recur without them.
         let left = self.setup.deadline.map(|it| it.saturating_duration_since(Instant::now()));
         let is_late = left.zip(plan.length).is_some_and(|(left, length)| left < length.0 / 4)
+            && self.setup.criteria.unmet(self.store.tally(), false).is_none()
             || self.running == 0 && self.missing.is_empty() && plan.next_from(self.next).is_none();
         let budget = |cell: usize| {
             self.setup.shrinker.budget(self.setup.prepared[cell].backend().is_deterministic())
@@ -267,7 +268,9 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
         };
 
         let plan = self.store.plan();
-        let is_plain = plan.search_of(cell) == Search::Random && !plan.profiles.contains_key(&cell);
+        let is_plain = plan.search_of(cell) == Search::Random
+            && !plan.profiles.contains_key(&cell)
+            && proposal.origin == Origin::fresh(seed);
         let guided = (!is_plain).then(|| {
             let scenario = proposal.origin.of(&plan.scenario(cell));
             Box::new((proposal, scenario))
@@ -433,7 +436,12 @@ impl<D> Scheduler<'_, D> {
                     || record.faults.iter().flatten().all(|it| it.1.effective == 0)
                     || record.ok < plan.cells[record.cell].scenario.min_ok);
 
-            if let Some(((proposal, reached), guide)) = guided.zip(self.guides.of(record.cell)) {
+            if record.is_retry() {
+                record.origin =
+                    guided.map(|it| it.0.origin).filter(|it| *it != Origin::fresh(record.seed));
+            } else if let Some(((proposal, reached), guide)) =
+                guided.zip(self.guides.of(record.cell))
+            {
                 record.new_states = guide.learn(&proposal, reached.as_ref());
                 // The episodes of a valid run are not worth their space in the log.
                 let is_cited = record.verdict != Overall::Valid;

@@ -111,8 +111,8 @@ pub struct Tally {
     pub contrast: Contrast,
     /// `None` without an earlier soak.
     pub earlier: Option<Earlier>,
-    /// The cell, seed and verdict of each retry of their failures, by run number.
-    pub retries: BTreeMap<u64, (usize, u64, Overall)>,
+    /// The cell, origin and verdict of each retry of their failures, by run number.
+    pub retries: BTreeMap<u64, (usize, Origin, Overall)>,
     pub versions: Versions,
     /// The number of new states in each second of Unix time; `None` outside the guided search.
     pub discoveries: Option<BTreeMap<u64, u64>>,
@@ -256,8 +256,9 @@ impl Tally {
         self.add_failure(record, &acceptance, true);
 
         if record.is_retry() {
-            self.retries.insert(record.run, (record.cell, record.seed, record.verdict));
-            self.failed_branches.entry(record.run).or_insert(Origin::fresh(record.seed));
+            let origin = record.origin.clone().unwrap_or(Origin::fresh(record.seed));
+            self.retries.insert(record.run, (record.cell, origin.clone(), record.verdict));
+            self.failed_branches.insert(record.run, origin);
         }
     }
 
