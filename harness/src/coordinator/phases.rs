@@ -66,6 +66,10 @@ impl Phase {
 }
 
 impl Coordinator {
+    pub(super) fn is_past_recovery(&self) -> bool {
+        self.is_healed() && !matches!(self.phase, Phase::Recovering(_))
+    }
+
     /// The latest time at which the driver must report [`super::Event::Wakeup`].
     pub fn next_wakeup(&self, now: Nanos) -> Option<Nanos> {
         let phase = match &self.phase {

@@ -13,7 +13,6 @@ use regex_lite::Regex;
 use super::Coordinator;
 use super::event::{Nanos, Note};
 use super::nodes::{Node, Process};
-use super::phases::Phase;
 use crate::manifest::UnclearOutput;
 
 /// The distinct texts that are kept. Further outputs are counted together.
@@ -70,7 +69,7 @@ impl Coordinator {
         let Some(output) = text.strip_prefix(UnclearOutput::PREFIX) else { return };
 
         // A backup may never serve, so only this node matters once the cluster has recovered.
-        let has_recovered = self.is_healed() && !matches!(self.phase, Phase::Recovering(_));
+        let has_recovered = self.is_past_recovery();
         let witnesses = self.nodes.iter().filter(|it| !has_recovered || it.id == *node);
         let is_up = |it: &Node| it.process == Process::Running || it.has_completed;
         let is_calm = self.nodes.iter().all(is_up)

@@ -74,7 +74,7 @@ fn a_stale_read_points_to_the_promise_that_leaves_only_convergence() {
     let page = strict.whitewater("export out/latest --format issue --budget 0s").expect(VALID);
     let observed = page.stdout.lines().find(|it| it.starts_with("Observed:")).unwrap();
     assert!(observed.contains("Stale read") && !observed.contains("promises"), "{page}");
-    for said in ["/tool' '{node}' set '{key}' '{value}'\n", "the result is from the last, at n1"] {
+    for said in ["`./tool n1 set k0 ", "the result is from the last, at n1"] {
         assert!(page.stdout.contains(said), "`{said}`: {page}");
     }
     let keys = format!("{LINES}\npromises.reads = 'eventual'");

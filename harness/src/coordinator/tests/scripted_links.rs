@@ -21,6 +21,7 @@ fn injected(targets: &[&str], params: &Json) -> FaultEvent {
     }
     faults.begin(0, &nodes);
     faults.advance(0, &mut nodes, &mut out);
+    out.retain(|it| !matches!(it, Action::Note(_)));
     match out.swap_remove(0) {
         Action::Fault(event) => event,
         other => panic!("{other:?}"),

@@ -186,7 +186,10 @@ fn shell_line(op: &Op, commands: &toml::Table) -> Option<String> {
     let (command, value) = (commands.get(op.invoked["f"].as_str()?)?, &op.invoked["value"]);
     let node = op.completed.get("node").unwrap_or(&op.invoked["node"]).as_str()?;
     let request = serde_json::json!({ "key": op.invoked["key"], "value": value, "from": value[0], "to": value[1] });
-    let filled = |it: &str| quoted(&fill(&it.replace("{node}", node), &request)).into_owned();
+    let filled = |it: &str| {
+        quoted(&fill(&it.replace("{node}", node).replace("{system_dir}", "."), &request))
+            .into_owned()
+    };
 
     let words = command.get("run")?.as_array()?.iter().filter_map(toml::Value::as_str);
     let line = Vec::from_iter(words.map(filled)).join(" ");

@@ -3,8 +3,7 @@
 use results::Overall;
 use serde::Serialize;
 
-use super::earlier::Sighting;
-use super::log::Record;
+use super::log::{Record, Sighting};
 use super::plan::Plan;
 use super::tally::Tally;
 use crate::judge::signature::Signature;

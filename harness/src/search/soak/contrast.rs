@@ -149,7 +149,9 @@ impl Contrast {
     pub fn clues(&self, signature: &Signature) -> Vec<Clue> {
         let Some(own) = self.failures.get(signature) else { return Vec::new() };
         let others = self.runs.saturating_sub(own.runs);
-        let message = BTreeSet::from_iter(words(signature.cause().as_bytes()));
+        let message = BTreeSet::from_iter(words(
+            signature.cause().trim_end_matches("[last line]").as_bytes(),
+        ));
         let is_symptom = |text: &str| {
             signature.is_message()
                 && !message.is_empty()

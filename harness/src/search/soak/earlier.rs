@@ -5,10 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
-use super::log::Record;
-use super::log::{self, Line};
+use super::log::{self, Earlier, Line, Record, Sighting};
 use super::merge;
 use super::plan::Plan;
 use crate::judge::signature::Signature;
@@ -16,23 +15,6 @@ use crate::search::guide::Origin;
 
 const SOAKS_MAX: usize = 30;
 const FAILURES_MAX: usize = 500;
-
-/// A failure in the latest soak that had it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sighting {
-    pub began_unix_ms: u64,
-    pub failed: u32,
-    pub runs: u32,
-    /// The versions that failed.
-    pub systems: BTreeSet<String>,
-    /// Whether a search chose the runs.
-    pub is_searched: bool,
-    /// Its first run.
-    pub cell: usize,
-    pub origin: Origin,
-}
-
-pub type Earlier = BTreeMap<Signature, Sighting>;
 
 /// The fields of `summary.json` that say what failed.
 #[derive(Deserialize)]

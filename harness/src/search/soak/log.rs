@@ -42,7 +42,7 @@ pub enum Line {
     #[serde(rename = "coverage")]
     Exercised(Coverage),
     /// The failures of earlier soaks with the same settings.
-    Earlier { failures: super::earlier::Earlier },
+    Earlier { failures: Earlier },
     /// A kind of line that a later version added.
     #[serde(other)]
     Unknown,
@@ -138,6 +138,23 @@ pub struct Cause {
     /// The reason of its finding.
     pub reason: String,
 }
+
+/// A failure in the latest soak that had it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sighting {
+    pub began_unix_ms: u64,
+    pub failed: u32,
+    pub runs: u32,
+    /// The versions that failed.
+    pub systems: BTreeSet<String>,
+    /// Whether a search chose the runs.
+    pub is_searched: bool,
+    /// Its first run.
+    pub cell: usize,
+    pub origin: Origin,
+}
+
+pub type Earlier = BTreeMap<Signature, Sighting>;
 
 /// Faults by kind.
 pub type Faults = BTreeMap<String, FaultTally>;

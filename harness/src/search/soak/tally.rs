@@ -8,11 +8,10 @@ use results::code_coverage::CodeCoverage;
 use results::coverage::Coverage;
 
 use super::contrast::Contrast;
-use super::earlier::Earlier;
 use super::groups::{Accepted, FirstRun, Group, GroupKey, PATTERNS_MAX, RunSet, add_to};
 use super::ineffective::Ineffective;
 use super::known::{Acceptance, Day, Known};
-use super::log::{FaultTally, Faults, Record, ShrinkResult};
+use super::log::{Earlier, FaultTally, Faults, Record, ShrinkResult};
 use super::observe::Thresholds;
 use super::pattern;
 use super::plan::Plan;
