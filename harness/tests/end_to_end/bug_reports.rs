@@ -69,10 +69,11 @@ fn a_traced_failure_shrinks_to_its_cause_and_gets_a_bug_report() {
     let shrunk = scene.whitewater("shrink out/latest --out small.toml --format json");
     let shrunk = shrunk.expect(VALID).json();
     assert_eq!(shrunk["fault_events"], 0, "{shrunk}");
+    assert_eq!(shrunk["needs"], "no fault", "{shrunk}");
     assert!(shrunk["operations"].as_u64() <= Some(3), "{shrunk}");
     let page = std::fs::read_to_string(scene.path("small.issue.md")).unwrap();
     for said in [
-        "# keeper 1.2: resurrected-message",
+        "# keeper 1.2: A removed message returns",
         "export MODE='a b'",
         "STREAM-DELETE 1 ",
         "steps fail with 1",

@@ -74,7 +74,8 @@ impl SharedPage {
         let [path, seen] = [folder, root::MACHINE.as_ref()].map(|it| it.join("clocks"));
         let mut options = OpenOptions::new();
         let file = options.read(true).write(true).create(true).truncate(true).open(&path)?;
-        file.set_len(BYTES.get() as u64)?;
+        // On a full file system, a store into a hole would raise SIGBUS.
+        io::Write::write_all(&mut &file, &[0; BYTES.get()])?;
         let access = ProtFlags::PROT_READ | ProtFlags::PROT_WRITE;
         // SAFETY: a new mapping at an address that the kernel chooses.
         let page = unsafe { mmap(None, BYTES, access, MapFlags::MAP_SHARED, &file, 0) }?;
