@@ -53,8 +53,10 @@ pub fn add_heuristics(system: &System, given: &PartialSettings, run: &mut Settin
     }
 
     let is_open = given.fault_duration.is_none();
-    let mut added = vec![Heuristic::DrawnStart];
-    if system.backend(run.mode) == Backend::TracedStdio && system.is_opaque_maelstrom() {
+    let is_maelstrom =
+        system.backend(run.mode) == Backend::TracedStdio && system.is_opaque_maelstrom();
+    let mut added = Vec::from_iter((!is_maelstrom).then_some(Heuristic::DrawnStart));
+    if is_maelstrom {
         added.extend(is_open.then_some(Heuristic::LongOutage));
         let has_registers = workloads::catalogue::named(&run.workload)
             .is_some_and(|it| it.description.model == "cas-register");

@@ -11,6 +11,7 @@ const SCHEDULES: [[&str; 2]; SCHEDULE as usize] = [
     ["cfedacb93d678b78", "c7ca7a30da5d96e7"],
     ["e3a829f855fb02bc", "c7ca7a30da5d96e7"],
     ["e3a829f855fb02bc", "c7ca7a30da5d96e7"],
+    ["e3a829f855fb02bc", "c7ca7a30da5d96e7"],
 ];
 
 fn assert_unchanged(column: usize, record: &str) {
