@@ -13,10 +13,13 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
+	"unicode"
+	"unicode/utf8"
 )
 
 // Error codes of the node contract. All but Indefinite assert that the request has had no effect, and never will.
@@ -183,6 +186,8 @@ type Call struct {
 	Node    string `json:"node"`
 	Name    string `json:"call"`
 	Request string `json:"request,omitempty"`
+	// A command that makes the same call with the product's own tool; see ShellLine.
+	Shell string `json:"shell,omitempty"`
 	// The key of the history that the call concerns, if any.
 	Key        string `json:"key,omitempty"`
 	IsReadOnly bool   `json:"read_only,omitempty"`
@@ -227,6 +232,23 @@ func abridged(text string) string {
 		return text
 	}
 	return fmt.Sprintf("%s… (%d bytes)", text[:callTextMax], len(text))
+}
+
+// ShellLine quotes words for sh. The result is empty if a reader could not paste it.
+func ShellLine(words ...string) string {
+	isPlain := func(it rune) bool {
+		return it < unicode.MaxASCII && (unicode.IsLetter(it) || unicode.IsDigit(it)) || strings.ContainsRune("-_=:/.,", it)
+	}
+	quoted := make([]string, len(words))
+	for i, word := range words {
+		if len(word) > callTextMax || !utf8.ValidString(word) || strings.ContainsFunc(word, unicode.IsControl) {
+			return ""
+		}
+		if quoted[i] = word; word == "" || strings.TrimFunc(word, isPlain) != "" {
+			quoted[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+		}
+	}
+	return strings.Join(quoted, " ")
 }
 
 // DescribeCalls tells the reader of a bug report how to make the calls.

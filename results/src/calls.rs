@@ -31,6 +31,8 @@ pub struct ApiCall {
     /// The arguments.
     #[serde(default)]
     pub request: String,
+    /// A shell command that makes the same call with the product's own tool.
+    pub shell: Option<String>,
     /// The key of the history that it concerns.
     pub key: Option<String>,
     /// Whether it belongs to an operator action, a membership change or the setup.

@@ -116,8 +116,13 @@ fn effect(event: &FaultEvent, group: Option<Group>) -> String {
             format!("the leader is asked to transfer leadership to {targets}")
         }
         (_, FaultParams::Membership { members }) => {
-            let voters = Vec::from_iter(members.iter().map(|it| names(&it.voters)));
-            format!("a membership change is requested: {}", voters.join("; then "))
+            let steps = members.iter().map(|it| match &it.learners[..] {
+                [] => format!("voters {}", names(&it.voters)),
+                learners => {
+                    format!("voters {}, and learners {}", names(&it.voters), names(learners))
+                }
+            });
+            format!("a membership change is requested: {}", Vec::from_iter(steps).join("; then "))
         }
         (_, FaultParams::Links(links)) => injected_on_links(event, &links),
         _ => format!("fault {}", event.fault),

@@ -78,6 +78,8 @@ pub fn headline(check: &str, reason: &str) -> String {
     let first = reason.split(". ").next().unwrap_or_default();
     match (of(check, reason).0, first.split_once(": ")) {
         ("", _) | (_, None) => first.to_owned(),
+        // The detail would only name the check's own probe.
+        (damage, _) if first.starts_with("unavailable-") => damage.to_owned(),
         (damage, Some((_, detail))) => format!("{damage}: {detail}"),
     }
 }

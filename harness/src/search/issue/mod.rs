@@ -5,6 +5,7 @@
 
 pub mod damage;
 mod setup;
+mod shell;
 mod steps;
 pub mod trials;
 

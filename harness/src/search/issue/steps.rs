@@ -11,12 +11,10 @@ use results::power_loss::PowerLoss;
 use results::timeline::{self, Op, Subject};
 use results::{FaultEvent, FaultOp, RunDir, window};
 
+use super::shell::Client;
 use super::{LINE_CHARS, seconds, setup};
-use crate::host::shell::quoted;
 use crate::manifest::{Manifest, Start};
 use crate::nemesis::HALT_KEYS;
-use crate::programs::request_loop::fill;
-use crate::run::inputs;
 use crate::search::markdown::{code, escaped};
 use crate::words::{plural, truncate};
 
@@ -40,11 +38,12 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest, subject: &Subject) -> S
         }),
     });
 
-    // The operator repeats a refused request, often at every node.
+    // A refused request is repeated, often at every node.
     let mut refusals = BTreeSet::new();
     calls.retain(|it| match it.results.first() {
-        Some((_, Err(error))) if it.is_operator => {
+        Some((_, Err(error))) => {
             refusals.insert(format!("{} {} {error}", it.name, it.request))
+                || !it.is_operator && it.time < manifest.times.healed_at.unwrap_or(u64::MAX)
         }
         _ => true,
     });
@@ -54,8 +53,8 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest, subject: &Subject) -> S
     steps.retain(|it| it.0 <= subject.time);
     steps.extend(calls.iter().map(|it| of_call(it, subject.time)));
     if calls.iter().all(|it| it.is_operator) {
-        let commands = client_commands(run, manifest).unwrap_or_default();
-        steps.extend(ops.iter().map(|it| of_operation(it, &commands)));
+        let client = Client::of(run, manifest);
+        steps.extend(ops.iter().map(|it| of_operation(it, client.as_ref())));
     }
     steps.sort_by_key(|it| it.0);
 
@@ -119,12 +118,19 @@ fn operations(run: &RunDir, manifest: &Manifest, subject: &Subject) -> (Vec<Op>,
     };
     let mut all =
         Vec::from_iter(Op::all(run).filter(|it| it.time() <= subject.time && is_step(it)));
-    // A system that is stuck is asked again and again. The first attempt and the cited one suffice.
-    let mut failed = BTreeSet::new();
+
+    // After the last heal, requests are repeated until the system recovers. The first attempt with
+    // each result and the cited one suffice.
+    let mut results = BTreeSet::new();
     all.retain(|it| {
-        let is_retry = it.time() >= healed && it.completed["type"] != "ok";
-        !is_retry || subject.cites(it) || failed.insert(it.invoked["f"].to_string())
+        let result = match it.completed["type"] == "ok" {
+            true => it.request() + &it.outcome(),
+            false => it.invoked["f"].to_string(),
+        };
+        let is_retry = it.time() >= healed && (it.is_read() || it.completed["type"] != "ok");
+        !is_retry || subject.cites(it) || results.insert(result)
     });
+
     let count = all.len();
     let limit = if manifest.scenario.op.is_empty() { OPERATIONS_MAX } else { STEPS_MAX };
     if count > limit {
@@ -152,7 +158,14 @@ fn is_part(call: &ApiCall, op: &Op) -> bool {
 
 fn of_call(call: &ApiCall, until: u64) -> Step {
     let request = format!("{} {}", call.name, truncate(&call.request, REQUEST_CHARS));
-    let verb = if call.is_operator { "As the operator, send" } else { "Send" };
+    let (request, node) = (code(request.trim_end()), escaped(call.node.as_str()));
+    let step = match (call.shell.as_deref().map(code), call.is_operator) {
+        (Some(command), true) => format!("As the operator, run {command}."),
+        (Some(command), false) => format!("Run {command}."),
+        (None, true) => format!("As the operator, send {request} to {node}."),
+        (None, false) => format!("Send {request} to {node}."),
+    };
+
     let mut below = Vec::new();
     for (time, result) in call.results.iter().filter(|it| it.0 <= until || call.results.len() == 1)
     {
@@ -165,44 +178,11 @@ fn of_call(call: &ApiCall, until: u64) -> Step {
         });
     }
     below.extend(below.is_empty().then(|| "No reply arrives.".to_owned()));
-    (
-        call.time,
-        format!("{verb} {} to {}.", code(request.trim_end()), escaped(call.node.as_str())),
-        below,
-    )
-}
-
-/// The `[client.command]` of the run's system file.
-fn client_commands(run: &RunDir, manifest: &Manifest) -> Option<toml::Table> {
-    let bundles = manifest.internal.inputs.as_ref()?.bundles.iter().enumerate();
-    let (at, bundle) = bundles.into_iter().find(|it| it.1.name == manifest.scenario.system)?;
-    let copy = run.path().join(inputs::directory(at)).join(&bundle.files.first()?.path);
-    let system: toml::Table = std::fs::read_to_string(copy).ok()?.parse().ok()?;
-    system.get("client")?.get("command")?.as_table().cloned()
-}
-
-/// An operation as a line for a shell.
-fn shell_line(op: &Op, commands: &toml::Table) -> Option<String> {
-    let (command, value) = (commands.get(op.invoked["f"].as_str()?)?, &op.invoked["value"]);
-    let node = op.completed.get("node").unwrap_or(&op.invoked["node"]).as_str()?;
-    let request = serde_json::json!({ "key": op.invoked["key"], "value": value, "from": value[0], "to": value[1] });
-    let filled = |it: &str| {
-        quoted(&fill(&it.replace("{node}", node).replace("{system_dir}", "."), &request))
-            .into_owned()
-    };
-
-    let words = command.get("run")?.as_array()?.iter().filter_map(toml::Value::as_str);
-    let line = Vec::from_iter(words.map(filled)).join(" ");
-    let Some(input) = command.get("stdin").and_then(toml::Value::as_str) else { return Some(line) };
-    let format = if input.contains('\n') { "%s\\n" } else { "%s" };
-    Some(format!(
-        "printf '{format}' {} | {line}",
-        Vec::from_iter(input.lines().map(filled)).join(" ")
-    ))
+    (call.time, step, below)
 }
 
 /// The history has only the time of an operation's first attempt, and the node of its last.
-fn of_operation(op: &Op, commands: &toml::Table) -> Step {
+fn of_operation(op: &Op, client: Option<&Client>) -> Step {
     let [first, last] = [&op.invoked, &op.completed].map(|it| it["node"].as_str());
     let (request, node) = (truncate(&op.request(), REQUEST_CHARS), first.or(last));
     let mut step = format!("Do {} at {}.", code(&request), escaped(node.unwrap_or("any node")));
@@ -213,7 +193,7 @@ fn of_operation(op: &Op, commands: &toml::Table) -> Step {
     }
     let end = op.completed["time"].as_u64().map(|it| format!(" at {}", seconds(it)));
     let result = code(&truncate(&op.outcome(), LINE_CHARS));
-    let below = shell_line(op, commands).map(|it| code(&it)).into_iter();
+    let below = client.and_then(|it| it.shell_line(op)).map(|it| code(&it)).into_iter();
     (
         op.time(),
         step,
@@ -273,10 +253,15 @@ fn events(
             let Some(exited) = std::mem::replace(&mut previous_exit, exit) else { continue };
             let is_fault =
                 |it: &(FaultEvent, String)| it.0.time == exited && it.0.targets.contains(node);
-            let cause =
-                faults.iter().find(|it| is_fault(it)).map(|it| Group::of_fault(&it.0.fault));
-            if cause.is_none() {
-                steps.push((exited, format!("({name} has stopped.)"), Vec::new()));
+            let event = faults.iter().find(|it| is_fault(it)).map(|it| &it.0);
+            let cause = event.map(|it| Group::of_fault(&it.fault));
+            match cause.zip(event.map(|it| it.op)) {
+                None => steps.push((exited, format!("({name} has stopped.)"), Vec::new())),
+                // A node whose disk has failed is restarted when the disk is healed.
+                Some((Some(Group::Disk), FaultOp::Heal)) => {
+                    steps.push((exited, format!("Kill {name} (SIGKILL)."), Vec::new()));
+                }
+                Some(_) => {}
             }
 
             let changes =

@@ -14,8 +14,8 @@ import (
 	"google.golang.org/grpc"
 )
 
-const aboutCalls = "Each call is a method of etcd's gRPC API, with its messages in protobuf's text format. " +
-	"The JSON gateway (/v3/…) and etcdctl make the same calls. " +
+const aboutCalls = "The commands need the servers' names to resolve to their addresses. " +
+	"Replies, and requests without a command, are messages of etcd's gRPC API in protobuf's text format. " +
 	"The members start with new IDs each time, so look them up with MemberList."
 
 var (
@@ -39,7 +39,9 @@ func render(message any) string {
 
 func beginCall(ctx context.Context, node, method string, request any) *Pending {
 	name := path.Base(method)
-	return Call{Node: node, Name: name, Request: render(request), IsReadOnly: readOnly.MatchString(name)}.Begin(RoleOf(ctx))
+	call := Call{Node: node, Name: name, Request: render(request), IsReadOnly: readOnly.MatchString(name)}
+	call.Shell = shellLine(node+":2379", request)
+	return call.Begin(RoleOf(ctx))
 }
 
 // endCall records a reply. Of a membership change it omits the list of all members.

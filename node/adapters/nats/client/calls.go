@@ -16,8 +16,8 @@ import (
 	"sync"
 )
 
-const aboutCalls = "Each call is a NATS request on port 4222: its subject, then its headers in brackets, and its payload. " +
-	"Requests for $JS.API.META use the system account. " +
+const aboutCalls = "The commands need the NATS CLI, and the servers' names must resolve to their addresses. " +
+	"A reply's headers are in brackets. " +
 	"A message's payload is a number, a newline and padding. Only the number is shown, and the size if that is large. " +
 	"To acknowledge a message, send the request to its reply subject. " +
 	"A direct get reads the replica of the server that receives it, whose state is also at /jsz?streams=true on port 8222. " +
@@ -63,12 +63,40 @@ func (f *frames) push(data []byte, take func(frame)) {
 	}
 }
 
-func (f frame) text() string {
-	var parts []string
+func (f frame) headerLines() (lines []string) {
 	for header := range strings.SplitSeq(strings.TrimPrefix(string(f.headers), "NATS/1.0"), "\r\n") {
 		if header = strings.TrimSpace(header); header != "" && !strings.HasPrefix(header, "Nats-Time-Stamp") {
-			parts = append(parts, "["+header+"]")
+			lines = append(lines, header)
 		}
+	}
+	return lines
+}
+
+// shellLine returns the command of the NATS CLI that publishes this frame, without the padding.
+func (f frame) shellLine(node string) string {
+	subject, words := f.words[1], []string{"nats", "--server=" + node, "request"}
+	if len(f.words) < 3 {
+		words[2] = "publish"
+	}
+	if strings.HasPrefix(subject, "$JS.API.META.") {
+		words = append(words, "--user=admin", "--password=admin")
+	}
+	for _, header := range f.headerLines() {
+		words = append(words, "--header="+header)
+	}
+
+	value, _, _ := bytes.Cut(f.payload, []byte("\n"))
+	line := ShellLine(append(words, subject, strings.ReplaceAll(string(value), `\u003e`, ">"))...)
+	if line != "" && len(f.payload) > len(value)+1000 {
+		line += fmt.Sprintf(" # padded to %d bytes", len(f.payload))
+	}
+	return line
+}
+
+func (f frame) text() string {
+	var parts []string
+	for _, header := range f.headerLines() {
+		parts = append(parts, "["+header+"]")
 	}
 	value, _, _ := bytes.Cut(f.payload, []byte("\n"))
 	if parts = append(parts, string(value)); len(f.payload) > len(value)+1000 {
@@ -157,6 +185,7 @@ func (t *tap) request(f frame) {
 		t.inboxes[last] = subject
 	case "PUB", "HPUB":
 		call := Call{Node: t.node, Name: subject, Request: f.text(), Key: historyKey(subject), IsReadOnly: readOnly.MatchString(subject)}
+		call.Shell = f.shellLine(t.node)
 		t.pending[last] = call.Begin(t.role)
 	}
 }

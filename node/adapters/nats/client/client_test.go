@@ -174,6 +174,13 @@ func TestFramesSurviveAnySplit(t *testing.T) {
 	}
 }
 
+func TestARequestBecomesACommand(t *testing.T) {
+	request := frame{words: []string{"HPUB", "$JS.a", "inbox"}, headers: []byte("NATS/1.0\r\nK: v\r\n\r\n"), payload: []byte("7\npadding")}
+	if got := request.shellLine("n2"); got != `nats --server=n2 request '--header=K: v' '$JS.a' 7` {
+		t.Error(got)
+	}
+}
+
 func FuzzTap(f *testing.F) {
 	f.Add([]byte("SUB i 1\r\nPUB a i 2\r\n{}\r\nHMSG i 1 4 6\r\nNATS{}\r\n"))
 	f.Fuzz(func(_ *testing.T, traffic []byte) {

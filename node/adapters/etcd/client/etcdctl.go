@@ -1,0 +1,140 @@
+// Renders gRPC requests as shell commands, for bug reports.
+
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+)
+
+// shellLine returns a command that makes the request, or "" if there is none.
+func shellLine(endpoint string, request any) string {
+	etcdctl := []string{"etcdctl", "--endpoints=" + endpoint}
+	switch r := request.(type) {
+	case *pb.LeaseGrantRequest:
+		// etcdctl cannot choose a lease's ID.
+		return ShellLine("curl", "http://"+endpoint+"/v3/lease/grant", "-d", fmt.Sprintf(`{"ID":"%d","TTL":%d}`, r.ID, r.TTL))
+	case *pb.TxnRequest:
+		if input := txnInput(r); input != "" {
+			return input + " | " + ShellLine(append(etcdctl, "txn")...)
+		}
+	case *pb.WatchRequest:
+		// etcdctl has no filters.
+		if w := r.GetCreateRequest(); w != nil && len(w.Filters) == 0 && string(w.RangeEnd) != "\x00" {
+			options := slices.Concat(number("rev", w.StartRevision), flagIf(w.PrevKv, "prev-kv"), flagIf(w.ProgressNotify, "progress-notify"))
+			// In a watch, `--` would introduce a command to run.
+			keys := slices.DeleteFunc([]string{string(w.Key), string(w.RangeEnd)}, func(it string) bool { return it == "" })
+			if line := ShellLine(slices.Concat(etcdctl, []string{"watch"}, options, keys)...); line != "" {
+				return line + " &"
+			}
+		}
+	}
+	if words := arguments(request); words != nil {
+		return ShellLine(append(etcdctl, words...)...)
+	}
+	return ""
+}
+
+func flagIf(isSet bool, name string) []string {
+	if !isSet {
+		return nil
+	}
+	return []string{"--" + name}
+}
+
+func number(name string, value int64) []string {
+	return flagIf(value != 0, fmt.Sprint(name, "=", value))
+}
+
+// command ends the options where an operand could be taken for one.
+func command(name string, options []string, operands ...string) []string {
+	isOption := func(it string) bool { return strings.HasPrefix(it, "-") }
+	return slices.Concat([]string{name}, options, flagIf(slices.ContainsFunc(operands, isOption), ""), operands)
+}
+
+func onRange(name string, options []string, key, end []byte) []string {
+	switch string(end) {
+	case "":
+		return command(name, options, string(key))
+	case "\x00":
+		return command(name, append(options, "--from-key"), strings.TrimPrefix(string(key), "\x00"))
+	}
+	return command(name, options, string(key), string(end))
+}
+
+// arguments returns those of etcdctl, or nil. Requests that name a member have none, because its ID
+// differs in every cluster.
+func arguments(request any) []string {
+	switch r := request.(type) {
+	case *pb.PutRequest:
+		return command("put", flagIf(r.Lease != 0, fmt.Sprintf("lease=%x", r.Lease)), string(r.Key), string(r.Value))
+	case *pb.RangeRequest:
+		options := slices.Concat(number("rev", r.Revision), number("limit", r.Limit), flagIf(r.Serializable, "consistency=s"))
+		return onRange("get", options, r.Key, r.RangeEnd)
+	case *pb.DeleteRangeRequest:
+		return onRange("del", nil, r.Key, r.RangeEnd)
+	case *pb.CompactionRequest:
+		return command("compact", flagIf(r.Physical, "physical"), fmt.Sprint(r.Revision))
+	case *pb.DefragmentRequest:
+		return []string{"defrag"}
+	case *pb.LeaseRevokeRequest:
+		return []string{"lease", "revoke", fmt.Sprintf("%x", r.ID)}
+	case *pb.LeaseKeepAliveRequest:
+		return []string{"lease", "keep-alive", "--once", fmt.Sprintf("%x", r.ID)}
+	case *pb.LeaseTimeToLiveRequest:
+		return slices.Concat([]string{"lease", "timetolive", fmt.Sprintf("%x", r.ID)}, flagIf(r.Keys, "keys"))
+	case *pb.MemberAddRequest:
+		return slices.Concat([]string{"member", "add", "new", "--peer-urls=" + strings.Join(r.PeerURLs, ",")}, flagIf(r.IsLearner, "learner"))
+	}
+	return nil
+}
+
+// txnInput returns a command that prints the input of `etcdctl txn`: the comparisons and the two
+// branches, each followed by an empty line.
+func txnInput(txn *pb.TxnRequest) string {
+	lines := []string{"printf", `%s\n`}
+	for _, c := range txn.Compare {
+		target, value := "value", string(c.GetValue())
+		switch c.Target {
+		case pb.Compare_MOD:
+			target, value = "mod", fmt.Sprint(c.GetModRevision())
+		case pb.Compare_CREATE:
+			target, value = "create", fmt.Sprint(c.GetCreateRevision())
+		case pb.Compare_VERSION:
+			target, value = "version", fmt.Sprint(c.GetVersion())
+		case pb.Compare_LEASE:
+			return "" // etcdctl cannot compare leases.
+		}
+		lines = append(lines, fmt.Sprintf("%s(%q) %s %q", target, c.Key, []string{"=", ">", "<", "!="}[c.Result], value))
+	}
+
+	for _, branch := range [][]*pb.RequestOp{txn.Success, txn.Failure} {
+		lines = append(lines, "")
+		for _, op := range branch {
+			var words []string
+			switch op := op.Request.(type) {
+			case *pb.RequestOp_RequestPut:
+				words = arguments(op.RequestPut)
+			case *pb.RequestOp_RequestRange:
+				words = arguments(op.RequestRange)
+			case *pb.RequestOp_RequestDeleteRange:
+				words = arguments(op.RequestDeleteRange)
+			default:
+				return ""
+			}
+			lines = append(lines, strings.Join(each(words, txnWord), " "))
+		}
+	}
+	return ShellLine(append(lines, "")...)
+}
+
+func txnWord(word string) string {
+	if quoted := strconv.Quote(word); word == "" || len(quoted) > len(word)+2 || strings.ContainsAny(word, " '") {
+		return quoted
+	}
+	return word
+}
