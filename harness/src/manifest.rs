@@ -25,7 +25,7 @@ pub use quirks::Quirks;
 pub use service::{
     BlindSpot, LivenessFailure, NodeAnswers, Outcomes, Periods, Response, Responses, Service,
 };
-pub use start::{Start, suggests_secret};
+pub use start::{SECRET_BYTES_MIN, Start, suggests_secret};
 
 /// The error in the history for a command that was killed so that an `eventually_` command
 /// could run, or because it is an entrypoint.

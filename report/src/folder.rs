@@ -78,6 +78,15 @@ pub fn page(list: &List) -> String {
 /// Renders the list below the causes in the `summary.json` of a soak.
 pub fn page_after_soak(list: &List, soak: &str, summary: &serde_json::Value) -> String {
     let text = |it: &serde_json::Value| it.as_str().unwrap_or_default().to_owned();
+    let rate = |cause: &serde_json::Value| match cause["rates"].as_object() {
+        Some(builds) => {
+            let rates =
+                builds.iter().map(|(name, it)| format!("{} of {} with {name}", it[0], it[1]));
+            Vec::from_iter(rates).join(", ")
+        }
+        None => format!("{} of {}", cause["count"], summary["runs"]),
+    };
+
     let title = format!("{} · whitewater", list.folder);
     let content = html! {
         h1 { "Runs in " (Shown(&list.folder)) }
@@ -95,7 +104,7 @@ pub fn page_after_soak(list: &List, soak: &str, summary: &serde_json::Value) -> 
                             (Shown(&text(&cause["damage"])))
                             @for later in cause["consequences"].as_array().into_iter().flatten() { "; then " (Shown(&text(later))) }
                         }
-                        td { (cause["count"].to_string()) " of " (summary["runs"].to_string()) }
+                        td { (Shown(&rate(cause))) }
                         td { (Shown(cause["status"].as_str().unwrap_or("no earlier soak"))) }
                     }
                 }

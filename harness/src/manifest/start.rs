@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 const FILE: &str = "starts.jsonl";
 const OMITTED: &str = "OMITTED";
 /// Shorter values, such as `1` and `true`, occur in any log.
-const SECRET_BYTES_MIN: usize = 6;
+pub const SECRET_BYTES_MIN: usize = 6;
 
 /// The values that this process has omitted, longest first. No file may hold them.
 static SECRETS: Mutex<BTreeSet<(Reverse<usize>, String)>> = Mutex::new(BTreeSet::new());
@@ -63,8 +63,13 @@ fn omit(text: &mut String) {
 impl Start {
     /// A node's output, without the values that this process has omitted from any start.
     pub fn masked(text: &str) -> String {
+        Start::omitted().iter().fold(text.to_owned(), |text, it| text.replace(it, OMITTED))
+    }
+
+    /// The values that this process has omitted, longest first.
+    pub fn omitted() -> Vec<String> {
         let secrets = SECRETS.lock().unwrap_or_else(PoisonError::into_inner);
-        secrets.iter().fold(text.to_owned(), |text, (_, it)| text.replace(it, OMITTED))
+        secrets.iter().map(|it| it.1.clone()).collect()
     }
 
     /// Replaces what may be a secret. An image's variables and arguments may come from the user's

@@ -136,6 +136,11 @@ impl Prepared {
         self.built.system.known_bugs().filter(move |_| binary.is_none() && upgrade_to.is_none())
     }
 
+    /// The strings that its logs must not contain.
+    pub(crate) fn alarms(&self) -> &[String] {
+        &self.built.system.alarms
+    }
+
     /// The system as the scenario names it.
     pub fn system_name(&self) -> &str {
         &self.scenario.system

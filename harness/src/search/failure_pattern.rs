@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use crate::judge::compat::reason_contains;
 use crate::judge::signature::{Finding, Signature, is_built_in};
+use crate::manifest::Start;
 use crate::system::KnownBug;
 
 /// Recognises the findings of one bug.
@@ -38,7 +39,8 @@ impl FailurePattern {
     }
 
     pub fn matches_reason(&self, reason: &str) -> bool {
-        reason_contains(reason, &self.contains)
+        // A soak logs its reasons masked.
+        reason_contains(reason, &self.contains) || reason.contains(&Start::masked(&self.contains))
     }
 
     /// Every check that the pattern names.

@@ -182,10 +182,32 @@ fn nights_name_what_precedes_a_failure_and_call_it_new_recurring_and_gone() {
     }
 
     // Without its alarm, a failure is not seen, but not gone.
-    scene.file("system.toml", SYSTEM.replace("alarms", "# alarms"));
+    scene.file("system.toml", SYSTEM.replace("CORRUPT ", "another alarm"));
     build(&scene, "-DFIXED -DTWO");
     let done =
         scene.whitewater(&format!("soak {TEST} --runs 12 --out nights --format json")).json();
     let mut causes = done["causes"].as_array().unwrap().iter();
     assert_eq!(causes.find(|it| it.to_string().contains("CORRUPT")).unwrap()["status"], "not seen");
+}
+
+#[test]
+#[ignore = "second tier"]
+fn reports_mask_a_secret_in_a_crash_and_still_accept_its_signature() {
+    let Some(scene) = failure() else { return };
+    scene.file("system.toml", format!("{SYSTEM}env = {{ TOKEN = 'has no table' }}"));
+    let soak = format!("soak {TEST} --seed 1 --runs 12 --shrink 0s");
+
+    scene.whitewater(&format!("{soak} --out night")).expect(VIOLATION);
+    let read = |name: &str| std::fs::read_to_string(scene.path("night/latest").join(name)).unwrap();
+    for text in ["summary.md", "junit.xml"].map(read) {
+        assert!(text.contains("shard OMITTED") && !text.contains("no table"), "{text}");
+    }
+
+    let page = read("summary.md");
+    let suggested = page.split_once("```toml\n").unwrap().1.split_once("```").unwrap().0;
+    let exact = suggested.replace('*', "has no table") + "contains = 'shard has no table'";
+    for entry in [suggested, &exact] {
+        scene.file("known.toml", entry);
+        scene.whitewater(&format!("{soak} --known known.toml --out accepted")).expect(VALID);
+    }
 }

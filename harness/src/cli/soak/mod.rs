@@ -243,6 +243,7 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
         episodes: cells_of(Search::Episodes),
         profiles: profiles.enumerate().filter(|it| !it.1.is_empty() && !has_thresholds).collect(),
         known_bugs: known_bugs(&cells, &prepared),
+        alarms: prepared.iter().flat_map(Prepared::alarms).cloned().collect(),
         is_search_given: arguments.search.is_some(),
         may_draw_stalls: true,
         heuristics_off: guide::switched_off(),

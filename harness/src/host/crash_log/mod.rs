@@ -106,6 +106,12 @@ pub fn cause(log: &[String]) -> Option<String> {
     (!parts.is_empty()).then(|| parts.join(" ").chars().take(CAUSE_CHARS_MAX).collect())
 }
 
+/// The first line of the crash report in a log. A stack trace or a banner may precede the cause.
+pub fn report_start(log: &[String]) -> Option<&String> {
+    let before = &log[..=locate_crash(log)?[0]];
+    before.iter().find(|it| is_uncaught(it) || it.contains("BUG REPORT")).or(before.last())
+}
+
 /// The lines of a log that are kept with a finding: the cause, its first frames, and the tail.
 pub fn excerpt(log: &str) -> Vec<String> {
     let lines = log.lines().filter(|line| !protocol::state::StateLine::is_in(line));

@@ -28,7 +28,7 @@ use super::run::replicas::{self, REPLICAS};
 use super::run::run_checks::{LOG_ALARMS, UNEXPECTED_EXIT};
 use super::{AVAILABILITY, CheckerChoice, LIVENESS, REGRESSION};
 use crate::host::crash_log;
-use crate::manifest::Crash;
+use crate::manifest::{Crash, SECRET_BYTES_MIN, Start};
 
 /// The check name in the signature of a crash, which `unexpected-exit` or `log-alarms` reports.
 const CRASH: &str = "crash";
@@ -325,6 +325,17 @@ impl Signature {
     #[must_use]
     pub fn in_any_build(&self) -> Signature {
         Signature::new(&self.check, text::with_any_line(&self.cause))
+    }
+
+    /// The pattern that reports show: a wildcard replaces each value that a start omits.
+    #[must_use]
+    pub fn masked(&self) -> Signature {
+        let values = Start::omitted().into_iter().filter(|_| self.is_message());
+        let values = values.map(|it| text::of(&it)).filter(|it| it.len() >= SECRET_BYTES_MIN);
+        Signature::new(
+            &self.check,
+            values.fold(self.cause.clone(), |all, it| all.replace(&it, "*")),
+        )
     }
 
     /// Whether two failures of one check share at least half of the words of the shorter.

@@ -1,15 +1,14 @@
-//! The table that opens a summary: one row for each cause, compared with earlier soaks.
+//! The causes of a soak, and whether each is new, recurring or gone since earlier soaks.
 
 use results::Overall;
 use serde::Serialize;
 
 use super::log::{Record, Sighting};
 use super::plan::Plan;
-use super::tally::Tally;
+use super::tally::{Rates, Tally};
+use crate::judge::LOG_ALARMS;
 use crate::judge::signature::Signature;
-use crate::manifest::Start;
 use crate::search::issue::damage;
-use crate::search::markdown::escaped;
 use crate::search::recurrence::{Presence, Recurrence};
 use crate::search::statistics::Rate;
 use crate::words::truncate;
@@ -23,6 +22,8 @@ pub struct CauseSummary {
     pub damage: String,
     /// The planned runs that had it.
     pub count: u64,
+    #[serde(skip_serializing_if = "Rates::is_empty")]
+    pub rates: Rates,
     pub is_known: bool,
     /// `new`, `recurring`, `not seen` or `gone`; null without an earlier soak.
     pub status: Option<&'static str>,
@@ -56,8 +57,9 @@ pub fn all(tally: &Tally, plan: &Plan) -> Vec<CauseSummary> {
         let was_seen = tally.earlier.as_ref().map(|it| it.contains_key(signature));
         CauseSummary {
             signature: signature.clone(),
-            damage: truncate(&Start::masked(&damage), DAMAGE_CHARS),
+            damage: truncate(&damage, DAMAGE_CHARS),
             count: group.failures.range(..Record::FIRST_RETRY).count() as u64,
+            rates: tally.rates(group),
             is_known: key.is_known,
             status: was_seen.map(|it| if it { "recurring" } else { "new" }),
             consequences: origins
@@ -82,6 +84,7 @@ pub fn all(tally: &Tally, plan: &Plan) -> Vec<CauseSummary> {
             signature: signature.clone(),
             damage: String::new(),
             count: 0,
+            rates: Rates::new(),
             is_known: false,
             status: Some(if is_gone { "gone" } else { "not seen" }),
             consequences: Vec::new(),
@@ -93,8 +96,8 @@ pub fn all(tally: &Tally, plan: &Plan) -> Vec<CauseSummary> {
 }
 
 /// `None` unless the soak tests one other build with the same check, and the failure's own seed has
-/// passed. The rates of a search differ between soaks, so both must have random runs. Only valid
-/// runs are evidence, because any other may hide the failure.
+/// passed. A search steers its runs differently in each soak, so only the others are compared. Only
+/// valid runs are evidence, because any other may hide the failure.
 pub fn recurrence(
     tally: &Tally,
     plan: &Plan,
@@ -103,8 +106,10 @@ pub fn recurrence(
 ) -> Option<Recurrence> {
     let retries = tally.retries.values().filter(|it| it.0 == seen.cell);
     let passed = retries.clone().filter(|it| it.2 == Overall::Valid);
-    if !(plan.guided.is_empty() && plan.episodes.is_empty())
-        || seen.is_searched
+    if seen.is_searched
+        || seen.failed == 0
+        || seen.is_guided != plan.guided.contains(&seen.cell)
+        || signature.is_of(LOG_ALARMS) && !seen.alarms.is_subset(&plan.alarms)
         || !tally.cells.get(seen.cell)?.checks.iter().any(|it| signature.is_of(it))
         || tally.systems.len() > 1
         || seen.systems.iter().any(|it| tally.systems.contains_key(it))
@@ -113,7 +118,7 @@ pub fn recurrence(
         return None;
     }
 
-    let counts = tally.cells.get(seen.cell)?.counts;
+    let counts = tally.cells.get(seen.cell)?.unsteered;
     let valid = counts.runs - counts.failed - counts.undecided - counts.harness_failed
         + passed.count() as u64;
     let others = counts.runs + retries.count() as u64 - valid;
@@ -122,25 +127,44 @@ pub fn recurrence(
     Some(Recurrence::of(Some(before), now).despite_lookalikes(others as u32))
 }
 
-/// The table in Markdown, for a soak of so many runs.
-pub fn table(causes: &[CauseSummary], runs: u64) -> String {
-    let row = |cause: &CauseSummary| {
-        let known = if cause.is_known { " (known)" } else { "" };
-        let later = String::from_iter(cause.consequences.iter().map(|it| format!("; then {it}")));
-        let evidence = match cause.recurrence {
-            Some(it) => format!(": {it}"),
-            None if cause.count == 0 && !cause.damage.is_empty() => ", in a retry".to_owned(),
-            None => String::new(),
-        };
-        format!(
-            "| {}{known} | {} | {} of {runs} | {}{evidence} |\n",
-            escaped(&cause.signature.to_string()),
-            escaped(&(cause.damage.clone() + &later)),
-            cause.count,
-            cause.status.unwrap_or("no earlier soak"),
-        )
-    };
+#[cfg(test)]
+mod tests {
+    use super::super::log::tests::record;
+    use super::super::plan::Shard;
+    use super::super::plan::tests::plan;
+    use super::*;
+    use crate::search::guide::Origin;
 
-    let head = "\n| cause | damage | runs | since earlier soaks |\n|---|---|---|---|\n";
-    causes.first().map(|_| head.to_owned()).into_iter().chain(causes.iter().map(row)).collect()
+    #[test]
+    fn only_unsteered_runs_with_the_same_heuristics_show_that_a_failure_is_gone() {
+        let seen = Sighting {
+            began_unix_ms: 0,
+            failed: 10,
+            runs: 20,
+            systems: ["old".to_owned()].into(),
+            is_searched: false,
+            is_guided: true,
+            alarms: Default::default(),
+            cell: 0,
+            origin: Origin::fresh(7),
+        };
+        let presence = |is_steered, guided: &[usize]| {
+            let mut tally = Tally::new(1, Default::default());
+            tally.add_checks(0, ["stream".to_owned()]);
+            for run in 0..40 {
+                tally.add(&Record { is_steered, ..record(run, Overall::Valid, &[]) }, "");
+            }
+            tally.add_rerun(
+                &Record { seed: 7, ..record(Record::FIRST_RETRY, Overall::Valid, &[]) },
+                "",
+            );
+
+            let plan = Plan { guided: guided.into(), ..plan(1, None, Shard::WHOLE) };
+            recurrence(&tally, &plan, &"stream: a".into(), &seen).map(|it| it.presence)
+        };
+
+        assert_eq!(presence(false, &[0]), Some(Presence::Gone));
+        assert_eq!(presence(true, &[0]), Some(Presence::Undecided));
+        assert_eq!(presence(false, &[]), None);
+    }
 }

@@ -12,7 +12,6 @@ use std::path::{Path, PathBuf};
 use results::code_coverage::{self, CodeCoverage, Report};
 use results::{Error, write_atomically};
 
-use super::contrast::Contrast;
 use super::plan::Plan;
 use super::tally::Tally;
 
@@ -40,10 +39,7 @@ pub fn load<'a>(tally: &mut Tally, soaks: impl IntoIterator<Item = (&'a PathBuf,
             }
         }
         tally.code_coverage_mut().merge(shard);
-
-        let read = |it: &&PathBuf| Contrast::read(it).map_err(|why| tally.caveats.insert(why)).ok();
-        let longest = folders.iter().filter_map(read).max_by_key(|it| it.runs);
-        tally.contrast.merge(longest.unwrap_or_default());
+        tally.contrast.add_shard(&folders, &mut tally.caveats);
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use results::json_log::FormatOne;
 use results::{Error, write_atomically};
@@ -198,8 +198,14 @@ impl Contrast {
         own.follows.iter().find(is_telling).map(|it| it.0)
     }
 
+    /// Adds a shard's counts. Its soaks repeat each other's runs, so only the longest one counts.
+    pub fn add_shard(&mut self, soaks: &[&PathBuf], caveats: &mut BTreeSet<String>) {
+        let read = |it: &&PathBuf| Contrast::read(it).map_err(|why| caveats.insert(why)).ok();
+        self.merge(soaks.iter().filter_map(read).max_by_key(|it| it.runs).unwrap_or_default());
+    }
+
     /// The counts in a soak's directory. An older soak has none.
-    pub fn read(folder: &Path) -> Result<Contrast, String> {
+    fn read(folder: &Path) -> Result<Contrast, String> {
         let path = folder.join(FILE_NAME);
         if !path.exists() {
             return Ok(Contrast::default());
@@ -267,6 +273,24 @@ mod tests {
         assert_eq!((&*clue.text, clue.failing, clue.others), ("drop 0", (5, 5), (0, 40)));
         assert_eq!(sum([failing(0), passed]).clues(&signature), []);
         assert_eq!(sum([failing(0), failing(1), run(&[], &[])]).clues(&signature), []);
+    }
+
+    #[test]
+    fn the_counts_are_read_back_and_a_torn_file_is_a_caveat() {
+        let folder = tempfile::tempdir().unwrap();
+        let (path, file) = (folder.path().to_owned(), folder.path().join(FILE_NAME));
+        let loaded = || {
+            let (mut all, mut caveats) = (Contrast::default(), BTreeSet::new());
+            all.add_shard(&[&path], &mut caveats);
+            (all.runs, caveats.len())
+        };
+
+        sum([run(&["a"], &["rare"]), run(&[], &[])]).write(&path).unwrap();
+        assert_eq!(loaded(), (2, 0));
+
+        let bytes = std::fs::read(&file).unwrap();
+        std::fs::write(&file, &bytes[..bytes.len() / 2]).unwrap();
+        assert_eq!(loaded(), (0, 1));
     }
 
     #[test]

@@ -11,7 +11,7 @@ use super::log::{self, Earlier, Line, Record, Sighting};
 use super::merge;
 use super::plan::Plan;
 use crate::judge::signature::Signature;
-use crate::search::guide::Origin;
+use crate::search::guide::{Origin, Search};
 
 const SOAKS_MAX: usize = 30;
 const FAILURES_MAX: usize = 500;
@@ -30,6 +30,8 @@ struct Night {
 struct Entry {
     signature: Option<Signature>,
     count: u32,
+    /// Absent in older summaries.
+    unsteered: Option<(u32, u32)>,
     systems: BTreeMap<String, u64>,
     status: Option<String>,
     last_seen: Option<Sighting>,
@@ -39,7 +41,7 @@ struct Entry {
 /// The failures of the soaks below `folders` that none has found gone; `None` without such a soak.
 pub fn read(folders: &[PathBuf], plan: &Plan, caveats: &mut Vec<String>) -> Option<Earlier> {
     let soaks = folders.chunks(1).flat_map(merge::find).flatten();
-    let soaks = BTreeSet::from_iter(soaks.filter_map(|folder| {
+    let soaks = BTreeMap::from_iter(soaks.filter_map(|folder| {
         let then = Plan::read(&folder.join("plan.json")).ok()?;
         let is_same = (then.shard, then.limits, then.cells.len())
             == (plan.shard, plan.limits, plan.cells.len())
@@ -48,16 +50,12 @@ pub fn read(folders: &[PathBuf], plan: &Plan, caveats: &mut Vec<String>) -> Opti
                 .iter()
                 .zip(&then.cells)
                 .all(|(now, then)| now.differences(then).is_empty());
-        let is_searched = !(then.guided.is_empty() && then.episodes.is_empty());
-        (is_same && then.began_unix_ms < plan.began_unix_ms).then_some((
-            then.began_unix_ms,
-            folder,
-            is_searched,
-        ))
+        (is_same && then.began_unix_ms < plan.began_unix_ms)
+            .then_some(((then.began_unix_ms, folder), then))
     }));
 
     let mut earlier: Option<Earlier> = None;
-    for (began_unix_ms, folder, is_searched) in soaks.into_iter().rev().take(SOAKS_MAX).rev() {
+    for ((began_unix_ms, folder), then) in soaks.into_iter().rev().take(SOAKS_MAX).rev() {
         let text = std::fs::read(folder.join("summary.json")).unwrap_or_default();
         let Ok(Night { runs, groups, causes }) = serde_json::from_slice(&text) else {
             caveats.push(format!(
@@ -78,7 +76,7 @@ pub fn read(folders: &[PathBuf], plan: &Plan, caveats: &mut Vec<String>) -> Opti
         }
 
         let mut origins = origins(&folder, &groups);
-        for Entry { signature, count, systems, first, .. } in groups {
+        for Entry { signature, count, unsteered, systems, first, .. } in groups {
             let Some((run, seed)) = first["run"].as_u64().zip(first["seed"].as_u64()) else {
                 continue;
             };
@@ -90,12 +88,19 @@ pub fn read(folders: &[PathBuf], plan: &Plan, caveats: &mut Vec<String>) -> Opti
                 continue;
             }
 
-            let origin = origins.entry(run).or_insert(Origin::fresh(seed)).clone();
-            let (failed, systems, cell) =
-                (count.min(runs), systems.into_keys().collect(), plan.cell_of(run));
-            all.extend(signature.map(|it| {
-                (it, Sighting { began_unix_ms, failed, runs, systems, is_searched, cell, origin })
-            }));
+            let ((failed, runs), cell) = (unsteered.unwrap_or((count, runs)), plan.cell_of(run));
+            let seen = Sighting {
+                began_unix_ms,
+                failed: failed.min(runs),
+                runs,
+                systems: systems.into_keys().collect(),
+                is_searched: unsteered.is_none() && then.search_of(cell) != Search::Random,
+                is_guided: then.guided.contains(&cell),
+                alarms: then.alarms.clone(),
+                cell,
+                origin: origins.entry(run).or_insert(Origin::fresh(seed)).clone(),
+            };
+            all.extend(signature.map(|it| (it, seen)));
         }
     }
     earlier.map(|all| {

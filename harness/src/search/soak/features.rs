@@ -1,6 +1,6 @@
 //! Reads what [`super::contrast`] counts in one run: its features, and when each failure began.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use results::code_coverage::CodeCoverage;
 use results::evidence::Evidence;
@@ -9,6 +9,7 @@ use results::timeline::{self, Subject};
 use results::{FaultOp, RunDir, RunVerdict, window};
 use serde::{Deserialize, Serialize};
 
+use crate::host::crash_log;
 use crate::judge::signature::{Signature, causes};
 use crate::manifest::{Manifest, Start};
 use crate::search::issue::fault_name;
@@ -21,6 +22,8 @@ pub const SIGNATURES_MAX: usize = 64;
 const TEXT_CHARS: usize = 300;
 /// The words that identify a kind of log line.
 const WORDS_MAX: usize = 24;
+/// The time in which a process writes its crash report.
+const REPORT_NS: u64 = 100_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -98,21 +101,30 @@ impl Features {
             });
         }
 
+        let crashes = verdict.checks.iter().flat_map(|it| Evidence::of(it).records().to_vec());
+        let reports = Vec::from_iter(
+            crashes.filter_map(|it| Some(crash_log::report_start(&it.log_tail)?.trim().to_owned())),
+        );
         let clock = RunTimes::read(run);
-        let crashes = Vec::from_iter(
-            verdict.checks.iter().flat_map(|it| Evidence::of(it).records().to_vec()),
-        );
-        let reports = BTreeSet::from_iter(
-            crashes.iter().flat_map(|it| crash_report(&it.log_tail)).map(|it| it.trim().as_bytes()),
-        );
-        for (time, line) in manifest.nodes.iter().flat_map(|it| clock.log(run, it, window::ALWAYS))
-        {
-            // A stack trace is part of the symptom.
-            let time = if reports.contains(line.trim_ascii()) { u64::MAX } else { time };
-            let text = || Start::masked(String::from_utf8_lossy(&line).trim());
-            all.add(Kind::Log, words(&line).take(WORDS_MAX), time, text);
+        for node in &manifest.nodes {
+            all.add_log(clock.log(run, node, window::ALWAYS), &reports);
         }
+
         (all.by_hash.len() < FEATURES_MAX).then_some(all)
+    }
+
+    /// Adds a node's log. A crash report, which begins with one of `reports`, is part of the symptom.
+    fn add_log(&mut self, log: impl Iterator<Item = (u64, Vec<u8>)>, reports: &[String]) {
+        let mut report_end = 0;
+        for (time, line) in log {
+            if reports.iter().any(|it| it.as_bytes() == line.trim_ascii()) {
+                report_end = time.saturating_add(REPORT_NS);
+            }
+
+            let time = if time < report_end { u64::MAX } else { time };
+            let text = || Start::masked(String::from_utf8_lossy(&line).trim());
+            self.add(Kind::Log, words(&line).take(WORDS_MAX), time, text);
+        }
     }
 
     pub fn add<'a>(
@@ -152,9 +164,21 @@ fn symptoms(run: &RunDir, verdict: &RunVerdict) -> Vec<Symptom> {
     all.iter().enumerate().map(symptom).collect()
 }
 
-/// The end of a log, from the first line of a panic or a crash report on.
-fn crash_report(tail: &[String]) -> impl Iterator<Item = &String> {
-    const MARKS: [&str; 6] =
-        ["panic", "fatal", "traceback", "exception in", "assertion", "bug report"];
-    tail.iter().skip_while(|line| !MARKS.iter().any(|it| line.to_lowercase().contains(it)))
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stack_trace_is_part_of_the_symptom() {
+        let log =
+            ["dropping table", "Traceback (most recent call last):", "  File a", "KeyError: 7"];
+        let report = crash_log::report_start(&log.map(str::to_owned)).cloned();
+        let lines = log.into_iter().map(|it| (5, it)).chain([(2 * REPORT_NS, "restarted")]);
+
+        let mut all = Features::default();
+        all.add_log(lines.map(|it| (it.0, it.1.into())), report.as_slice());
+        let mut times = Vec::from_iter(all.by_hash.values().map(|it| it.time));
+        times.sort_unstable();
+        assert_eq!(times, [5, 2 * REPORT_NS, u64::MAX, u64::MAX, u64::MAX]);
+    }
 }

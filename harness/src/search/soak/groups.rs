@@ -89,7 +89,9 @@ impl GroupKey {
 
     /// The group's name in reports.
     pub fn title(&self) -> String {
-        self.signature.as_ref().map_or_else(|| self.violated.join(", "), Signature::to_string)
+        self.signature
+            .as_ref()
+            .map_or_else(|| self.violated.join(", "), |it| it.masked().to_string())
     }
 }
 
@@ -105,6 +107,8 @@ pub struct Accepted {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Group {
     pub all: RunSet,
+    /// The number of planned runs among them that no search steered.
+    pub unsteered: u64,
     /// The checks that the group's runs violated. A group of new failures lists only new
     /// violations, and a group of known failures only known ones.
     pub checks: BTreeSet<String>,
@@ -132,6 +136,7 @@ impl Group {
     pub(super) fn new(record: &Record) -> Group {
         Group {
             all: RunSet { count: 0, first: FirstRun::of(record) },
+            unsteered: 0,
             checks: BTreeSet::new(),
             signatures: BTreeSet::new(),
             failures: BTreeMap::new(),

@@ -85,7 +85,7 @@ fn status(summary: &Summary, cell: &CellSummary, check: &CheckSummary) -> Status
             let reasons = BTreeSet::from_iter(groups.iter().flat_map(|it| it.known.clone()));
             let reasons = Vec::from_iter(reasons).join("; ");
             let signatures = groups.iter().filter_map(|it| it.signature.as_ref());
-            let signatures: String = signatures.map(|it| format!(" [{it}]")).collect();
+            let signatures: String = signatures.map(|it| format!(" [{}]", it.masked())).collect();
             Status::Skipped(format!(
                 "known failure in {} runs: {reasons}{signatures}",
                 check.violations
@@ -111,7 +111,7 @@ fn details(group: &GroupSummary) -> String {
         format!("{}\nFirst seen with seed {} ({}).\n", first.reason, first.seed_text, first.cell);
     if let Some(signature) = &group.signature {
         let status = if group.counting == 0 { " (accepted or fixed)" } else { "" };
-        let _ = writeln!(text, "Signature: {signature}{status}");
+        let _ = writeln!(text, "Signature: {}{status}", signature.masked());
     }
     if let Some(path) = group.shrunk.as_ref().and_then(|it| it.shrunk.as_ref()) {
         let _ = writeln!(text, "Smallest scenario that fails: {}", path.display());

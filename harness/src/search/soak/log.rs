@@ -58,6 +58,9 @@ pub struct Record {
     /// For a branch, and for a run of episodes that is not valid: what reproduces it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<Origin>,
+    /// Whether earlier runs had an influence on its scenario. It is then no sample of a failure's rate.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_steered: bool,
     /// The number of states that no earlier run reached; `None` outside the guided search.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub new_states: Option<u64>,
@@ -147,8 +150,14 @@ pub struct Sighting {
     pub runs: u32,
     /// The versions that failed.
     pub systems: BTreeSet<String>,
-    /// Whether a search chose the runs.
+    /// Whether the counts include runs that a search steered, as those of an older soak may.
     pub is_searched: bool,
+    /// Whether the runs had the heuristics of the guided search.
+    #[serde(default)]
+    pub is_guided: bool,
+    /// The alarms that the runs looked for.
+    #[serde(default)]
+    pub alarms: BTreeSet<String>,
     /// Its first run.
     pub cell: usize,
     pub origin: Origin,
@@ -349,6 +358,7 @@ pub mod tests {
         Record {
             run,
             origin: None,
+            is_steered: false,
             new_states: None,
             is_starved: false,
             cpu_ms: None,

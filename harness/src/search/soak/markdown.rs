@@ -9,15 +9,17 @@ use std::time::Duration;
 use results::Span;
 use results::code_coverage::{Binary, Report, Totals};
 
+use super::causes::CauseSummary;
 use super::features::Kind;
 use super::junit::is_flaky;
 use super::known::{Day, utc};
 use super::log::{FaultTally, ShrinkResult};
 use super::summary::{GroupSummary, KnownSummary, State, Summary};
+use super::tally::Rates;
 use crate::host::shell::quoted;
+use crate::judge::signature::Signature;
 use crate::judge::unchecked_text;
 use crate::manifest::Listing;
-use crate::manifest::Start;
 use crate::search::markdown::{code, escaped};
 use crate::words::successes;
 
@@ -43,7 +45,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
         let _ = write!(out, "\nUndecided: {}\n", escaped(why));
     }
 
-    out += &super::causes::table(&summary.causes, summary.runs);
+    out += &causes_table(&summary.causes, summary.runs);
     let follows = |it: &GroupSummary, cause: &GroupSummary| {
         it.follows.is_some() && it.follows == cause.signature
     };
@@ -195,6 +197,35 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
         out += &code_coverage(report, summary.state);
     }
     out
+}
+
+/// The table of causes, for a soak of so many runs.
+fn causes_table(causes: &[CauseSummary], runs: u64) -> String {
+    let row = |cause: &CauseSummary| {
+        let known = if cause.is_known { " (known)" } else { "" };
+        let later = String::from_iter(
+            cause.consequences.iter().map(|it| format!("; then {}", it.masked())),
+        );
+        let evidence = match cause.recurrence {
+            Some(it) => format!(": {it}"),
+            None if cause.count == 0 && !cause.damage.is_empty() => ", in a retry".to_owned(),
+            None => String::new(),
+        };
+        let rate = match cause.rates.is_empty() {
+            true => format!("{} of {runs}", cause.count),
+            false => of_builds(&cause.rates),
+        };
+        format!(
+            "| {}{known} | {} | {} | {}{evidence} |\n",
+            escaped(&cause.signature.masked().to_string()),
+            escaped(&(cause.damage.clone() + &later)),
+            escaped(&rate),
+            cause.status.unwrap_or("no earlier soak"),
+        )
+    };
+
+    let head = "\n| cause | damage | runs | since earlier soaks |\n|---|---|---|---|\n";
+    causes.first().map(|_| head.to_owned()).into_iter().chain(causes.iter().map(row)).collect()
 }
 
 /// The operations and faults of all runs, and the properties that they did not check.
@@ -379,11 +410,7 @@ pub fn frequency(group: &GroupSummary) -> String {
         return "only in a retry of an earlier soak's failure".to_owned();
     }
     if !group.rates.is_empty() {
-        let rates = group
-            .rates
-            .iter()
-            .map(|(name, (failed, all))| format!("{failed} of {all} with {name}"));
-        return format!("{} {runs}: {}", group.count, Vec::from_iter(rates).join(", "));
+        return format!("{} {runs}: {}", group.count, of_builds(&group.rates));
     }
 
     format!(
@@ -393,6 +420,11 @@ pub fn frequency(group: &GroupSummary) -> String {
         percent(low),
         percent(high)
     )
+}
+
+fn of_builds(rates: &Rates) -> String {
+    let rates = rates.iter().map(|(name, (failed, all))| format!("{failed} of {all} with {name}"));
+    Vec::from_iter(rates).join(", ")
 }
 
 fn is_shrunk(group: &GroupSummary) -> bool {
@@ -448,7 +480,8 @@ pub fn versions(summary: &Summary, group: &GroupSummary) -> Option<String> {
 pub fn shrink_command(group: &GroupSummary, kept: &str) -> String {
     // Name the signature: the run may have other findings, and by default `shrink` takes the first.
     let signature = group.signature.as_ref();
-    let check = signature.map(|it| format!(" --check {}", quoted(&it.recurrence().to_string())));
+    let check =
+        signature.map(|it| format!(" --check {}", quoted(&it.recurrence().masked().to_string())));
     format!("whitewater shrink --budget 10m {kept}{}", check.unwrap_or_default())
 }
 
@@ -462,7 +495,7 @@ fn suggested_entries(summary: &Summary, groups: &[&GroupSummary]) -> String {
             .to_owned();
     let mut listed = BTreeSet::new();
     for group in groups {
-        let keys = match &group.signature {
+        let keys = match &group.signature.as_ref().map(Signature::masked) {
             Some(signature) if signature.is_vague() => format!(
                 "# The node logged no cause, so this may accept other exits too.\nsignature = {}",
                 toml(signature)
@@ -494,8 +527,7 @@ fn toml(value: &impl serde::Serialize) -> String {
 
 fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     let first = &group.first;
-    let mut out =
-        format!("{}\n\n- {}\n", escaped(&Start::masked(&first.reason)), escaped(&frequency(group)));
+    let mut out = format!("{}\n\n- {}\n", escaped(&first.reason), escaped(&frequency(group)));
     if let Some(needs) = group.shrunk.as_ref().and_then(|it| it.needs.as_ref()) {
         let _ = writeln!(out, "- needs {}", escaped(needs));
     }
@@ -580,7 +612,7 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     if let Some(cause) = new.find(|it| Some(&it.signature) == group.signature.as_ref())
         && let Some(kept) = group.kept.as_ref().filter(|_| !group.is_threshold())
     {
-        let (kept, signature) = (shell_path(folder, kept), cause.signature.to_string());
+        let (kept, signature) = (shell_path(folder, kept), cause.signature.masked().to_string());
         let command = format!(
             "whitewater replay {kept} --variants 40 --same-failure={} --binary OLDER",
             quoted(&signature)
@@ -608,7 +640,15 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
 
 #[cfg(test)]
 mod tests {
+    use results::Overall;
+
+    use super::super::criteria::tests::DEFAULTS;
+    use super::super::log::Record;
+    use super::super::log::tests::{failed, record};
+    use super::super::plan::Shard;
+    use super::super::plan::tests::plan;
     use super::super::summary::tests::{summary, summary_of};
+    use super::super::tally::Tally;
     use super::*;
 
     #[test]
@@ -627,6 +667,23 @@ mod tests {
         ] {
             assert!(text.contains(expected), "no {expected:?} in {text}");
         }
+    }
+
+    #[test]
+    fn each_build_has_its_own_rate() {
+        let (plan, mut tally) = (plan(1, None, Shard::WHOLE), Tally::new(1, Default::default()));
+        for run in 0..10 {
+            let record = match run {
+                0..3 => failed(run, &["crash: gap"]),
+                _ => record(run, Overall::Valid, &[]),
+            };
+            let system = if run < 5 { "old" } else { "new" }.to_owned();
+            tally.add(&Record { system, ..record }, "default");
+        }
+
+        let text = page(&Summary::new(&plan, &tally, State::Ended, 9, DEFAULTS), Path::new("x"));
+        assert!(text.contains("- 3 runs: 0 of 5 with new, 3 of 5 with old\n"), "{text}");
+        assert!(!text.contains("30 %") && !text.contains("3 of 10"), "{text}");
     }
 
     #[test]

@@ -9,6 +9,7 @@ use serde_json::Value as Json;
 
 use super::log::{Cause, FaultTally, Record};
 use crate::judge::{OK_UNDER_FAULTS, signature};
+use crate::manifest::Start;
 use crate::run::RunResult;
 use crate::run::page::THRESHOLDS_STAT;
 
@@ -103,11 +104,13 @@ impl Place {
     /// A record without findings or measurements.
     pub fn record(self, verdict: Overall, reason: String) -> Record {
         let Place { run, cell, seed, system, ended_unix_ms } = self;
+        let reason = Start::masked(&reason);
         Record {
             run,
             cell,
             seed,
             origin: None,
+            is_steered: false,
             new_states: None,
             is_starved: false,
             cpu_ms: None,
@@ -156,7 +159,7 @@ pub fn record(place: Place, result: &RunResult, thresholds: Thresholds) -> Recor
         (it.fault.clone(), FaultTally { injected: it.injected, effective: it.effective })
     });
     let cause = |found: signature::Finding<'_>| {
-        let reason = &found.check.reason;
+        let reason = Start::masked(&found.check.reason);
         let reason = reason[..reason.floor_char_boundary(REASON_BYTES_MAX)].to_owned();
         Cause { by_log: found.by_log(), signature: found.signature, reason }
     };

@@ -3,7 +3,7 @@
 //! Runs are numbered from 0, and a run's number determines its cell and seed. A soak can therefore
 //! resume after an interruption, and machines can run shards of one plan without coordination.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
@@ -64,6 +64,9 @@ pub struct Plan {
     /// The open bugs that the system files list for the tested versions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub known_bugs: Vec<PlannedBug>,
+    /// The alarms of the system files. A failure is not gone if only its alarm is.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub alarms: BTreeSet<String>,
     /// False in a soak from before stalls existed, whose failed seeds must keep their schedules.
     #[serde(default)]
     pub may_draw_stalls: bool,
@@ -246,6 +249,7 @@ impl Plan {
             profiles: BTreeMap::new(),
             heuristics_off: Vec::new(),
             known_bugs: Vec::new(),
+            alarms: BTreeSet::new(),
             is_search_given: false,
             may_draw_stalls: true,
             began_unix_ms,
@@ -399,24 +403,8 @@ pub mod tests {
     pub fn plan(cells: usize, runs: Option<u64>, shard: Shard) -> Plan {
         let cell =
             |at| Cell { name: format!("cell={at}"), scenario: Settings::default(), given: None };
-        Plan {
-            format: PLAN_FORMAT,
-            cells: (0..cells).map(cell).collect(),
-            first_seed: 100,
-            is_seed_given: true,
-            runs,
-            length: None,
-            shard,
-            limits: Thresholds::default(),
-            guided: Vec::new(),
-            episodes: Vec::new(),
-            profiles: BTreeMap::new(),
-            heuristics_off: Vec::new(),
-            known_bugs: Vec::new(),
-            is_search_given: false,
-            may_draw_stalls: true,
-            began_unix_ms: 0,
-        }
+        let cells = (0..cells).map(cell).collect();
+        Plan { cells, first_seed: 100, is_seed_given: true, runs, shard, ..Plan::empty(0) }
     }
 
     fn combine(vary: &[&str]) -> Result<Vec<Cell>, String> {

@@ -667,6 +667,22 @@ mod tests {
     }
 
     #[test]
+    fn a_run_with_another_message_is_kept_while_half_of_the_quota_is_free() {
+        let out = tempfile::tempdir().unwrap();
+        let store = Store::create(out.path(), 1, plan(1, None, Shard::WHOLE), empty()).unwrap();
+        let mut store = store.with_quotas(5_000, u64::MAX);
+
+        let reasons = (0..).zip(["lost 7", "lost 8", "no stream", "no leader"]);
+        let kept = Vec::from_iter(reasons.map(|(number, reason)| {
+            let (run, mut record) = (run(&store, number), failed(number.into(), &["stream: a"]));
+            record.causes[0].reason = reason.to_owned();
+            store.add_run(record, Vec::new(), Some(&run)).unwrap();
+            !run.path().exists()
+        }));
+        assert_eq!(kept, [true, false, true, false]);
+    }
+
+    #[test]
     fn an_interrupted_soak_resumes_with_its_tally() {
         let out = tempfile::tempdir().unwrap();
         let requested = plan(1, Some(9), Shard::WHOLE);

@@ -436,6 +436,8 @@ impl<D> Scheduler<'_, D> {
                     || record.faults.iter().flatten().all(|it| it.1.effective == 0)
                     || record.ok < plan.cells[record.cell].scenario.min_ok);
 
+            record.is_steered =
+                guided.as_ref().is_some_and(|it| it.0.origin != Origin::fresh(record.seed));
             if record.is_retry() {
                 record.origin =
                     guided.map(|it| it.0.origin).filter(|it| *it != Origin::fresh(record.seed));

@@ -20,7 +20,7 @@ use super::log::Faults;
 use super::observe::Thresholds;
 use super::plan::Plan;
 use super::plan::Shard;
-use super::tally::{Tally, add_faults};
+use super::tally::{Rates, Tally, add_faults};
 use crate::host::shell::quoted;
 use crate::judge::signature::Signature;
 use crate::search::failure_pattern::FailurePattern;
@@ -174,6 +174,8 @@ pub struct GroupSummary {
     /// Whether an entry of the known failures matches it, expired or not.
     pub is_known: bool,
     pub count: u64,
+    /// Its failures among the runs that no search steered, and the number of those runs.
+    pub unsteered: (u64, u64),
     /// Failures that are neither accepted nor fixed.
     pub counting: u64,
     /// Failures of an earlier version whose seeds pass on the current version.
@@ -195,9 +197,8 @@ pub struct GroupSummary {
     pub clues: Vec<Clue>,
     /// The cause under which reports present it.
     pub follows: Option<Signature>,
-    /// The failures and the runs of each version, if the soak tested several.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub rates: BTreeMap<String, (u64, u64)>,
+    #[serde(skip_serializing_if = "Rates::is_empty")]
+    pub rates: Rates,
     /// The `reason` of each known failure that matches one of its runs.
     pub known: Vec<String>,
     /// The system file's bugs that can have this signature, and are not accepted.
@@ -550,6 +551,7 @@ impl Names<'_> {
             checks: group.checks.iter().cloned().collect(),
             is_known: key.is_known,
             count: group.all.count,
+            unsteered: (group.unsteered, tally.cells.iter().map(|it| it.unsteered.runs).sum()),
             counting: tally.counting(group, today),
             recurrence: versions.recurrence(&unaccepted),
             reruns_passed: unaccepted.iter().filter(|it| versions.has_passed(it)).count() as u64,
@@ -561,11 +563,7 @@ impl Names<'_> {
             systems: group.systems.clone(),
             clues: key.signature.iter().flat_map(|it| tally.contrast.clues(it)).collect(),
             follows: key.signature.as_ref().and_then(|it| causes::origin(tally, it)).cloned(),
-            rates: (tally.systems.iter().filter(|_| tally.systems.len() > 1))
-                .map(|(name, all)| {
-                    (name.clone(), (*group.systems.get(name).unwrap_or(&0), all.runs))
-                })
-                .collect(),
+            rates: tally.rates(group),
             patterns,
             known: known.map(|(_, known)| known.reason.clone()).collect(),
             kept: group.kept.as_ref().map(|(_, path)| path.clone()),

@@ -23,10 +23,15 @@ use crate::search::guide::Origin;
 use crate::search::recurrence::Presence;
 use crate::search::statistics::Counts;
 
+/// The failures and the runs of each version; empty unless the soak tested several.
+pub type Rates = BTreeMap<String, (u64, u64)>;
+
 /// The totals of one cell.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct CellTally {
     pub counts: Counts,
+    /// The runs that no search steered.
+    pub unsteered: Counts,
     /// Every check that appeared in its runs.
     pub checks: BTreeSet<String>,
     /// By check: the runs that violated it, and how many of them are known failures.
@@ -204,6 +209,9 @@ impl Tally {
 
         if let Some(cell) = self.cells.get_mut(record.cell) {
             cell.counts.add(record.verdict);
+            if !record.is_steered && record.origin.is_none() {
+                cell.unsteered.add(record.verdict);
+            }
             cell.add_faults(record);
             for check in &record.undecided {
                 *cell.undecided.entry(check.clone()).or_default() += 1;
@@ -303,6 +311,8 @@ impl Tally {
 
             added.push(part);
             group.all.add(record);
+            group.unsteered +=
+                u64::from(!record.is_steered && record.origin.is_none() && !is_rerun);
             let version = record.system.clone();
             group.failures.insert(run, Failure { run, cell, version, known: part.entry });
             add_to(&mut group.patterns, pattern::of(&record.reason), record);
@@ -355,6 +365,12 @@ impl Tally {
             all.get(signature).is_none_or(|it| it.began_unix_ms < seen.began_unix_ms)
         });
         all.extend(failures);
+    }
+
+    pub fn rates(&self, group: &Group) -> Rates {
+        let failed = |name| group.systems.get(name).copied().unwrap_or(0);
+        let versions = self.systems.iter().filter(|_| self.systems.len() > 1);
+        versions.map(|(name, all)| (name.clone(), (failed(name), all.runs))).collect()
     }
 
     pub fn failed_in(&self, run: u64) -> bool {
