@@ -119,6 +119,9 @@ pub struct Internal {
     /// stops at the same points.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stopped_after_turns: Vec<u64>,
+    /// The limit on syscalls at which a soak stopped the run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stopped_after_syscalls: Option<u64>,
     /// The version of the digest; absent for version 1 in old runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest_format: Option<u32>,

@@ -104,7 +104,7 @@ pub fn page_after_soak(list: &List, soak: &str, summary: &serde_json::Value) -> 
                             (Shown(&text(&cause["damage"])))
                             @for later in cause["consequences"].as_array().into_iter().flatten() { "; then " (Shown(&text(later))) }
                         }
-                        td { (Shown(&rate(cause))) }
+                        td { (Shown(&rate(cause))) @if cause["is_damped"] == true { ", damped" } }
                         td { (Shown(cause["status"].as_str().unwrap_or("no earlier soak"))) }
                     }
                 }

@@ -566,6 +566,11 @@ impl Clients {
             Outcome::Info(_) => {
                 self.totals.info += 1;
                 client.process += count;
+                if self.plan.backs_off && self.mode == Mode::Working && now > self.healed_at {
+                    let elapsed = Duration::from_nanos(now - self.healed_at);
+                    client.due =
+                        client.due.max(now + nanos(super::pacing::recovery_pause(elapsed)));
+                }
             }
         }
 
@@ -584,6 +589,8 @@ impl Clients {
                 } else {
                     limits::FINAL_OP_PAUSE
                 };
+                let pause =
+                    if self.plan.backs_off { self.pacing.backed_off(at, pause) } else { pause };
                 client.due = now.saturating_add(nanos(pause));
             }
         }

@@ -22,8 +22,8 @@ use super::Plan;
 use super::Schedule;
 use super::event::{Action, Nanos, Note, nanos};
 use crate::nemesis::episode::{
-    self, IDLE, Log, Menu, Outage, Played, RECOVERIES, REQUEST, RESTARTS, Recovery, SURVEY, Scales,
-    TRANSFER, Victim,
+    self, IDLE, Log, Menu, OUTAGE, Outage, Played, RECOVERIES, REQUEST, RESTARTS, Recovery, SURVEY,
+    Scales, TRANSFER, Victim,
 };
 use crate::nemesis::moments::{Condition, Seen};
 use crate::nemesis::{FaultKind, stall};
@@ -244,7 +244,7 @@ impl Director {
                 late_ns: None,
                 episode: Some(self.log.played.len() + 1),
             };
-            self.play.hit = Some(Hit { node: visit.node.clone(), cause });
+            self.play.hit = Some(Hit { node: visit.node.clone(), cause, is_exclusive: false });
         }
     }
 
@@ -256,9 +256,26 @@ impl Director {
         if record.episode.point.is_none() {
             record.points.insert(point);
         } else if record.episode.point == Some(point) {
-            *hit = node.clone().map(|node| Hit { node, cause });
+            *hit = node.clone().map(|node| Hit { node, cause, is_exclusive: false });
             self.race(cluster);
         }
+    }
+
+    fn is_at_outage(&self) -> bool {
+        self.play.record.episode.point.as_deref() == Some(OUTAGE)
+    }
+
+    /// Begins the rivals at another node than the subject's, once. Returns whether it did.
+    fn race_in_outage(&mut self, cluster: &mut Cluster<'_>) -> bool {
+        let Some(absent) = self.play.node.clone().filter(|_| !self.play.record.is_reached) else {
+            return false;
+        };
+        let Some(node) = cluster.other_node(&absent, &mut self.play.draw) else { return false };
+
+        self.play.hit = Some(Hit { node, cause: self.cause(), is_exclusive: true });
+        self.race(cluster);
+        self.play.node = Some(absent);
+        true
     }
 
     /// Takes the result of the survey that has just ended.
@@ -372,7 +389,12 @@ impl Director {
                 }
             }
 
+            Stage::Outage { .. } if is_racing && self.is_at_outage() => {}
             Stage::Outage { fault, recovery, owed } => {
+                if self.is_at_outage() && self.streak > 0 && self.race_in_outage(cluster) {
+                    return true;
+                }
+
                 let is_done = match recovery.outage {
                     Outage::Request => self.effective.contains(&fault),
                     Outage::Loaded => self.streak >= owed,
@@ -380,7 +402,7 @@ impl Director {
                 };
                 if is_done || is_due {
                     cluster.faults.end(now, Some(fault));
-                    if recovery.follows_heal {
+                    if recovery.follows_heal && !self.is_at_outage() {
                         self.arm(None, cluster);
                     } else if matches!(recovery.outage, Outage::Loaded | Outage::Long) {
                         self.disarm(cluster);
@@ -532,11 +554,13 @@ impl Director {
         recovery: Recovery,
         cluster: &mut Cluster<'_>,
     ) {
-        let (now, cause) = (cluster.now, self.cause());
+        let (now, cause, is_at_outage) = (cluster.now, self.cause(), self.is_at_outage());
         let draw = &mut self.play.draw;
         let node = cluster.node(recovery.victim, draw);
         let fault = cluster.faults.direct(now, kind, Some(node.clone()), None, cause);
         let limit = match recovery.outage {
+            // The others may first have to elect a leader.
+            _ if is_at_outage => self.scales.longest() + self.scales.election(),
             Outage::Brief => self.scales.brief(draw),
             Outage::Long => self.scales.election(),
             Outage::Loaded | Outage::Request => self.scales.longest(),
@@ -544,7 +568,9 @@ impl Director {
         let owed = 2 << draw.below(5);
         self.play.node = Some(node);
         self.enter(Stage::Outage { fault, recovery, owed }, now, limit);
-        if !recovery.follows_heal {
+        if self.is_at_outage() {
+            self.play.has_begun = true;
+        } else if !recovery.follows_heal {
             self.arm(None, cluster);
         }
     }

@@ -73,7 +73,7 @@ pub struct Faults {
     /// The fault groups in which at least one fault has taken effect.
     effective: BTreeSet<&'static str>,
     starvation: starvation::Starvation,
-    respite: Option<respite::Respite>,
+    respite: respite::Respite,
     /// The faults of `nemesis::finale`, until the workload begins.
     fixed: Vec<(Nanos, PendingFault)>,
 }
@@ -270,7 +270,7 @@ impl Faults {
 
         self.advance_traps(now, out);
         while let Some(pending) = self.queue.pop_due(now) {
-            if let Some(why) = self.why_withheld(&pending, now) {
+            if let Some(why) = self.why_withheld(&pending, now, nodes) {
                 out.push(skip(pending, now, SkipReason::Other(why.to_owned())));
                 continue;
             }
@@ -414,7 +414,7 @@ impl Faults {
 
     fn heal(&mut self, id: FaultId, now: Nanos, nodes: &mut Nodes, out: &mut Vec<Action>) {
         let Some(fault) = self.active.remove(&id) else { return };
-        self.respite.iter_mut().for_each(|it| it.healed(now));
+        self.respite.healed(now);
         let kept = fault.on_members.majority();
         self.rejoining.healed(
             now,

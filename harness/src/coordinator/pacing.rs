@@ -1,4 +1,4 @@
-//! Paces the final operations.
+//! Paces the final operations, and those of a long recovery.
 //!
 //! A client that makes progress, such as one that drains a queue or reads key after key, continues
 //! at once. A client pauses if it is waiting for a replica to catch up, or gets no reply. The
@@ -7,6 +7,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::time::Duration;
 
 use serde_json::Value as Json;
 use workloads::{Operation, Outcome};
@@ -15,6 +16,12 @@ use super::event::ClientIndex;
 
 /// A smaller workload counts as this many operations.
 const WORKLOAD_SIZE_MIN: u64 = 10;
+/// The failures in a row after which the pause doubles each time.
+const PROMPT_RETRIES: u32 = 10;
+/// The time after the last heal in which clients keep their pace.
+const PROMPT_RECOVERY: Duration = Duration::from_secs(20);
+/// It leaves several attempts within `limits::FINAL_READS`.
+const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub struct Pacing {
@@ -24,6 +31,14 @@ pub struct Pacing {
     seen: HashMap<ClientIndex, HashMap<u64, HashSet<u64>>>,
     /// How often any client has repeated an operation and got a new result.
     repeats: u64,
+    /// For each client, its unsuccessful operations in a row.
+    failures: HashMap<ClientIndex, u32>,
+}
+
+/// The pause after an indeterminate operation, this long after the last heal. It is too short to
+/// delay the end of a recovery by more than a few percent.
+pub fn recovery_pause(elapsed: Duration) -> Duration {
+    (elapsed.saturating_sub(PROMPT_RECOVERY) / 25).min(PAUSE_MAX)
 }
 
 impl Pacing {
@@ -38,6 +53,9 @@ impl Pacing {
         operation: &Operation,
         outcome: &Outcome,
     ) -> bool {
+        let failures = self.failures.entry(client).or_default();
+        *failures = if matches!(outcome, Outcome::Ok(_)) { 0 } else { failures.saturating_add(1) };
+
         let Outcome::Ok(result) = outcome else { return true };
         let seen = self.seen.entry(client).or_default();
         let results =
@@ -50,6 +68,13 @@ impl Pacing {
         }
         self.repeats += 1;
         self.repeats > self.workload_size
+    }
+
+    /// The longer pause of a client whose operations keep failing.
+    pub fn backed_off(&self, client: ClientIndex, pause: Duration) -> Duration {
+        let failures = self.failures.get(&client).copied().unwrap_or(0);
+        let factor = 2_u32.saturating_pow(failures.saturating_sub(PROMPT_RETRIES));
+        pause.saturating_mul(factor).min(PAUSE_MAX)
     }
 }
 
@@ -78,6 +103,20 @@ mod tests {
         let mut pacing = Pacing::after(20);
         let operation = |at| Operation { f: "read", key: None, value: argument(at) };
         (0..100).filter(|&at| !pacing.pauses(0, &operation(at), &outcome(at))).count()
+    }
+
+    #[test]
+    fn failures_in_a_row_lengthen_the_pause_until_a_success() {
+        let (mut pacing, read) =
+            (Pacing::after(20), Operation { f: "read", key: None, value: Json::Null });
+        let mut pause_after = |count, outcome: Outcome| {
+            (0..count).for_each(|_| _ = pacing.pauses(0, &read, &outcome));
+            pacing.backed_off(0, Duration::from_millis(100)).as_millis()
+        };
+
+        let failures =
+            [10, 2, 100].map(|count| pause_after(count, Outcome::Info("timeout".into())));
+        assert_eq!((failures, pause_after(1, Outcome::Ok(Json::Null))), ([100, 400, 2_000], 100));
     }
 
     #[test]

@@ -45,6 +45,8 @@ pub struct PendingFault {
     pub turn: Option<Turn>,
     /// How long it has waited for the victims of earlier faults to recover.
     pub postponed: Nanos,
+    /// Whether it waits for a healthy cluster, in any seed.
+    pub awaits_calm: bool,
     /// The event that heals it early.
     pub ends_with: Option<Condition>,
     /// Its scheduled end, if it is a stage of a script.
@@ -82,6 +84,7 @@ impl PendingFault {
             spares_actor: due.moment.is_some_and(|wait| wait.spares_actor),
             turn: due.turn,
             postponed: 0,
+            awaits_calm: false,
             ends_with: due.ends_with.map(|(moment, after)| condition(moment, 1, after)),
             stage_end: None,
             joins_after: due.joins_after.map(nanos),
@@ -125,6 +128,7 @@ impl PendingFault {
             spares_actor: false,
             turn: None,
             postponed: 0,
+            awaits_calm: false,
             ends_with,
             stage_end: stage.map(|lasts| nanos(script.at.0).saturating_add(nanos(lasts.0))),
             joins_after: None,

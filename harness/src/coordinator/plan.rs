@@ -138,6 +138,8 @@ pub struct ClientPlan {
     pub writing_time: Option<Duration>,
     /// Whether faults take the node that acknowledges writes for the leader.
     pub follows_writes: bool,
+    /// Whether final operations that keep failing are repeated ever more slowly.
+    pub backs_off: bool,
     /// Whether nodes support `local-read`, so that replicas can be compared.
     pub has_local_reads: bool,
     /// Whether `local-read` replies can carry a version, for comparison during the workload.

@@ -16,6 +16,9 @@ pub const SURVEY: &str = "survey";
 /// The subject in which nothing happens. No other subject is disturbed at its points.
 pub const IDLE: &str = "idle";
 
+/// The point at which a recovery's node is down or cut off. The rivals go to the other nodes.
+pub const OUTAGE: &str = "outage";
+
 /// A part of these episodes that no run could perform. A part that only this seed lacks is none, so
 /// any name may be a test command.
 pub fn mistake(all: &[Episode], menu: &Menu, has_commands: bool) -> Option<String> {

@@ -54,6 +54,9 @@ heuristics! {
     OpeningFault "opening-fault" false,
     EarlyStart "early-start" false,
     Trickle "trickle" false,
+    // The search of a product selects these.
+    CalmActions "calm-actions" false,
+    BackOff "back-off" false,
 }
 
 impl Heuristic {

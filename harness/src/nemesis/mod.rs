@@ -332,10 +332,8 @@ pub fn are_requested(scenario: &results::Settings) -> bool {
 /// A name is unknown. The message lists the valid ones.
 pub fn select(names: &[String]) -> Result<Vec<&'static FaultKind>, String> {
     let all = all();
-    for name in names {
-        let known = name == "all"
-            || name == "none"
-            || all.iter().any(|kind| kind.name == name || kind.group_name() == name);
+    for name in names.iter().map(|it| it.strip_prefix(heuristics::OFF).unwrap_or(it)) {
+        let known = name == "all" || name == "none" || all.iter().any(|kind| kind.is_called(name));
         if !known {
             let mut known: Vec<&str> = all.iter().flat_map(|k| [k.group_name(), k.name]).collect();
             known.sort_unstable();
@@ -346,10 +344,18 @@ pub fn select(names: &[String]) -> Result<Vec<&'static FaultKind>, String> {
             ));
         }
     }
-    Ok(all
-        .into_iter()
-        .filter(|kind| names.iter().any(|n| n == "all" || n == kind.name || n == kind.group_name()))
-        .collect())
+
+    let omitted = || names.iter().filter_map(|it| it.strip_prefix(heuristics::OFF));
+    let is_selected = |kind: &&FaultKind| {
+        names.iter().any(|it| it == "all" || kind.is_called(it))
+            && !omitted().any(|it| kind.is_called(it))
+    };
+    Ok(all.into_iter().filter(is_selected).collect())
+}
+
+/// Whether these names leave the choice of faults to whitewater.
+pub fn are_all(names: &[String]) -> bool {
+    names.iter().filter(|it| !it.starts_with(heuristics::OFF)).eq(["all"])
 }
 
 #[cfg(test)]

@@ -28,6 +28,11 @@ impl FaultKind {
         }
     }
 
+    /// Whether this is its name, or that of its group.
+    pub fn is_called(&self, name: &str) -> bool {
+        self.name == name || self.group_name() == name
+    }
+
     /// Whether it drops, duplicates or reorders single peer messages.
     pub fn is_message_fault(&self) -> bool {
         matches!(self.assumes, Some(Assumption::LossyPeers | Assumption::RepeatedPeers))

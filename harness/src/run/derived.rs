@@ -75,7 +75,7 @@ impl Prepared {
         let mut kinds: Vec<&FaultKind> =
             self.faults.chosen.iter().filter(is_fair).filter(applies).copied().collect();
         let selection = self.built.system.commands.as_ref().map(|it| Selection::draw(it, seed));
-        if self.scenario.faults == Settings::default().faults
+        if crate::nemesis::are_all(&self.scenario.faults)
             && selection.is_some_and(|it| it.would_lose_finally())
         {
             kinds.retain(|it| it.assumes != Some(Assumption::Durable));

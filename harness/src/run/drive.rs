@@ -81,6 +81,9 @@ impl Prepared {
                 manifest.times.end = Some(end);
                 manifest.outcome = outcome(&ending);
                 manifest.internal.stopped_after_turns.clone_from(&repeatable.stopped);
+                let syscalls = repeatable.stats.map_or(0, |it| it.syscalls);
+                manifest.internal.stopped_after_syscalls =
+                    self.syscalls_max.filter(|it| syscalls > *it && ending == Ending::Interrupted);
                 if is_reached && ending == Ending::Interrupted {
                     manifest.stopped_at_wall_limit = Some(results::Span(limit));
                 }
@@ -152,6 +155,7 @@ impl Prepared {
             can_halt: self.can_halt(),
             transcript: repeatable.transcript.take(),
             stops: self.stops.clone(),
+            syscalls_max: self.syscalls_max,
         };
 
         let driven = match self.backend().is_traced() {

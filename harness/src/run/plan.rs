@@ -111,6 +111,7 @@ impl Prepared {
             trickle: trickles.then_some(pace.length),
             writing_time: rereads.then(|| finale::writing_time(pace.length, heuristics)),
             follows_writes: heuristics.has(Heuristic::Recover) && nodes.len() > 1,
+            backs_off: heuristics.has(Heuristic::BackOff),
             has_local_reads: self.client_offers("local-read"),
             has_versioned_reads: self.client_offers("versioned-read"),
             replica_keys: system.client.iter().flat_map(|it| it.replica_keys.clone()).collect(),

@@ -32,6 +32,8 @@ pub struct Prepared {
     pub(super) restored: Option<crate::driver::Surroundings>,
     /// The turns after which a lockstep run is interrupted.
     pub(super) stops: Vec<u64>,
+    /// The syscalls after which a traced run is stopped.
+    pub(super) syscalls_max: Option<u64>,
 }
 
 impl Prepared {
@@ -73,6 +75,7 @@ impl Prepared {
             quirks: Quirks::default(),
             restored: None,
             stops: Vec::new(),
+            syscalls_max: None,
         })
     }
 
@@ -96,6 +99,7 @@ impl Prepared {
         prepared.hooks.optional_sites = self.hooks.optional_sites;
         prepared.restored.clone_from(&self.restored);
         (prepared.quirks, prepared.stops) = (self.quirks, self.stops.clone());
+        prepared.syscalls_max = self.syscalls_max;
         Ok(prepared.with_stalls(!self.quirks.no_stalls))
     }
 
@@ -105,8 +109,18 @@ impl Prepared {
         Ok(Prepared { links: Links::none(), ..self.for_scenario(scenario)? })
     }
 
+    /// Stops a traced run once its programs have made this many syscalls.
+    pub(crate) fn stopping_after(self, syscalls_max: Option<u64>) -> Prepared {
+        Prepared { syscalls_max, ..self }
+    }
+
     pub(crate) fn scenario(&self) -> &Settings {
         &self.scenario
+    }
+
+    /// The kinds of the random faults.
+    pub(crate) fn drawn_kinds(&self) -> &[&'static crate::nemesis::FaultKind] {
+        &self.faults.chosen
     }
 
     /// Whether the random faults include a kind whose name satisfies `is_named`.

@@ -10,11 +10,11 @@ use results::{PartialSettings, Settings, Span};
 use workloads::random::{Draw, Stream};
 
 use super::Prepared;
-use crate::nemesis::FaultKind;
 use crate::nemesis::heuristics::Heuristic::{
     self, DrawnFaults, DrawnLength, DrawnPace, DrawnRate, DrawnSize,
 };
 use crate::nemesis::heuristics::Heuristics;
+use crate::nemesis::{self, FaultKind};
 use crate::system::{self, Backend};
 
 /// Each marker, with the scenario keys that fix its setting.
@@ -61,7 +61,8 @@ pub fn overlaid(mut file: PartialSettings, flags: PartialSettings) -> PartialSet
 }
 
 impl Prepared {
-    /// The markers of the settings that a search may draw. `given` has the keys that the user set.
+    /// The heuristics of a search, and the markers of the settings that it may draw. `given` has the
+    /// keys that the user set.
     /// The guided search branches at recorded times, so it draws only the size.
     pub(crate) fn open_profile(&self, given: &[&str], is_guided: bool) -> Vec<String> {
         let system = &self.built.system;
@@ -78,7 +79,11 @@ impl Prepared {
                     _ => is_product && (is_built_in || !keys.iter().any(|key| kept.contains(key))),
                 }
         };
-        MARKERS.iter().filter(is_open).map(|it| it.0.name().to_owned()).collect()
+
+        let tactics =
+            [Heuristic::CalmActions, Heuristic::BackOff].into_iter().filter(|_| is_product);
+        let all = MARKERS.iter().filter(is_open).map(|it| it.0).chain(tactics);
+        all.map(|it| it.name().to_owned()).collect()
     }
 
     /// The settings of this seed, if the scenario leaves some to be drawn.
@@ -112,7 +117,7 @@ fn draw(
 
     if let Some(mut draw) = of(DrawnSize) {
         // The faults that a user has selected may need peers.
-        let fits = |size: &&u32| **size > 2 || run.faults == Settings::default().faults;
+        let fits = |size: &&u32| **size > 2 || nemesis::are_all(&run.faults);
         run.nodes =
             draw.pick(&Vec::from_iter(sizes.iter().filter(fits))).map_or(run.nodes, |it| **it);
         added.extend((run.nodes == 1).then_some(Heuristic::LocalFaults));
@@ -191,7 +196,6 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::nemesis;
 
     fn drawn(markers: &[Heuristic], change: fn(&mut Settings)) -> Vec<Settings> {
         let names = Vec::from_iter(markers.iter().map(|it| it.name().to_owned()));

@@ -11,7 +11,8 @@ impl Prepared {
     #[must_use]
     pub fn repeating(self, recorded: &Manifest) -> Prepared {
         let stops = recorded.internal.stopped_after_turns.clone();
-        Prepared { stops, quirks: recorded.quirks(), ..self.with_draws_of(recorded) }
+        let syscalls_max = recorded.internal.stopped_after_syscalls;
+        Prepared { stops, syscalls_max, quirks: recorded.quirks(), ..self.with_draws_of(recorded) }
     }
 
     /// Whether the system's programs and files are the recorded ones.
@@ -28,6 +29,7 @@ impl Prepared {
     #[must_use]
     pub fn without_stops(mut self) -> Prepared {
         self.stops.clear();
+        self.syscalls_max = None;
         self
     }
 

@@ -214,6 +214,7 @@ impl Source {
             cell: 0,
             seed: manifest.seed,
             system: manifest.versions.system.clone().unwrap_or_default(),
+            omitted: Default::default(),
             ended_unix_ms: began_ms,
         };
         let judged = RunResult::Judged(Box::new(verdict));

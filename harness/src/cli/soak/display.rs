@@ -188,6 +188,9 @@ fn result(summary: &Summary, folder: &Path) -> Page {
     if let Some(report) = &summary.code_coverage {
         page.item(0, (BOLD, "coverage"), TEXT_AT, &plain(&report.headline()));
     }
+    if let Some(sequences) = &summary.sequences {
+        page.item(0, (BOLD, "sequences"), TEXT_AT, &sequences.headline());
+    }
     if let Some(episodes) = &summary.episodes {
         page.item(0, (BOLD, "episodes"), TEXT_AT, &plain(&episodes.headline()));
     }

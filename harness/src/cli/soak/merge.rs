@@ -55,8 +55,8 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     // Do not read the clock: merging the same soaks must always give the same reports.
     let now = tally.last_unix_ms.max(plan.began_unix_ms);
     let mut summary = Summary::new(&plan, &tally, State::Merged, now, criteria);
-    if !plan.episodes.is_empty() {
-        summary.episodes = Guides::load(&plan, &arguments.soaks, &Terminal).coverage();
+    if !(plan.episodes.is_empty() && plan.sequences.is_empty()) {
+        summary = Guides::load(&plan, &arguments.soaks, &Terminal).describe(summary);
     }
     if let Some(text) = missing {
         summary = summary.ended_by(&Problem { exit_code: exit_code::UNKNOWN, text });

@@ -241,6 +241,7 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
         limits,
         guided: cells_of(Search::Guided),
         episodes: cells_of(Search::Episodes),
+        sequences: cells_of(Search::Sequences),
         profiles: profiles.enumerate().filter(|it| !it.1.is_empty() && !has_thresholds).collect(),
         known_bugs: known_bugs(&cells, &prepared),
         alarms: prepared.iter().flat_map(Prepared::alarms).cloned().collect(),

@@ -32,6 +32,8 @@ pub struct Hit {
     pub node: NodeId,
     /// The other fields of the rivals' recorded triggers.
     pub cause: Cause,
+    /// Whether all operations go to this node, because another one is absent.
+    pub is_exclusive: bool,
 }
 
 pub struct Race {
@@ -49,6 +51,7 @@ pub struct Race {
     next_turn: Nanos,
     interval: Nanos,
     aimed_share: f64,
+    is_exclusive: bool,
     /// The extra operations for kinds that were only prepared.
     retries: u32,
 }
@@ -83,6 +86,7 @@ impl Race {
             kinds,
             turns: 0,
             retries: 0,
+            is_exclusive: hit.is_exclusive,
             aimed_share: draw.pick(&AIMED_SHARES).copied().unwrap_or_default(),
             next_turn: now + if draw.chance(QUIET_SHARE) { nanos(after) } else { 0 },
             interval: nanos((scales.op_timeout / REPEATS_PER_TIMEOUT).max(lasts / 24)),
@@ -153,7 +157,9 @@ impl Race {
         draw: &mut Draw,
         cluster: &mut Cluster<'_>,
     ) {
-        let other = cluster.other_node(&self.node, draw).filter(|_| !draw.chance(aimed_share));
+        let other = cluster
+            .other_node(&self.node, draw)
+            .filter(|_| !draw.chance(aimed_share) && !self.is_exclusive);
         let node = other.as_ref().unwrap_or(&self.node);
         if cluster.send(&kind, node, subject).is_some_and(|it| !it.is_preparation) {
             self.invoked.push(kind);

@@ -58,8 +58,11 @@ impl Faults {
             && self.active.values().any(|it| stall::is_stall(it.kind));
         let mut fault = ActiveFault::new(&pending, &plan, impact, on_members, is_rival, now);
         self.apply(plan.action, &pending, &mut fault, nodes, out);
-        if is_rival {
+        if is_rival || pending.awaits_calm {
             self.operator.prefer(pending.id);
+        }
+        if pending.awaits_calm {
+            self.respite.acts(pending.id, now);
         }
 
         let has_links = !fault.links.is_empty();

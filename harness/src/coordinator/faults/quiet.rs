@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::{Faults, starvation};
 use crate::coordinator::Totals;
 use crate::coordinator::event::{Nanos, nanos};
+use crate::coordinator::nodes::Nodes;
 use crate::coordinator::pending_fault::PendingFault;
 
 impl Faults {
@@ -17,7 +18,7 @@ impl Faults {
     /// Updates the outcomes of the workload.
     pub fn count(&mut self, totals: Totals) {
         self.starvation.count(totals);
-        self.respite.iter_mut().for_each(|it| it.count(totals));
+        self.respite.count(totals);
     }
 
     /// The reason to skip a due fault.
@@ -25,10 +26,15 @@ impl Faults {
         &mut self,
         pending: &PendingFault,
         now: Nanos,
+        nodes: &Nodes,
     ) -> Option<&'static str> {
         if now < self.quiet_until {
             return Some("a test called ANTITHESIS_STOP_FAULTS");
         }
+        if self.is_futile(pending, nodes) {
+            return Some("the cluster is not ready for an action");
+        }
+
         let is_starved =
             !pending.is_scripted && self.starvation.is_starved(now, self.clients.len() as u64);
         is_starved.then_some(starvation::REASON)

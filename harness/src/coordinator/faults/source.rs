@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use protocol::NodeId;
 use results::scenario::Branch;
+use workloads::random::Stream;
 
+use super::respite::CALM_SHARE;
 use crate::coordinator::event::{Nanos, nanos};
 use crate::coordinator::pending_fault::PendingFault;
 use crate::coordinator::{FaultPlan, Schedule};
@@ -61,12 +63,22 @@ impl Source {
         };
         let opens =
             plan.heuristics.has(Heuristic::OpeningFault) && !plan.schedule.has_quiet_times();
+        let calms = plan.heuristics.has(Heuristic::CalmActions).then(|| Stream::new(seed, "calms"));
         drawn
             .map(move |due| match opens && due.id == 0 && due.turn.is_none() {
                 true => Due { at: Duration::ZERO, lasts: due.at + due.lasts, moment: None, ..due },
                 false => due,
             })
-            .map(move |due| PendingFault::drawn(due, &kinds))
+            .map(move |due| {
+                let awaits_calm = calms.as_ref().is_some_and(|it| {
+                    kinds[due.kind].group.is_none() && it.at(due.id).chance(CALM_SHARE)
+                });
+                let due =
+                    if awaits_calm { Due { moment: None, joins_after: None, ..due } } else { due };
+                let mut fault = PendingFault::drawn(due, &kinds);
+                fault.awaits_calm = awaits_calm;
+                fault
+            })
     }
 
     /// The follow-up faults of a seed (`nemesis::follow_up`), in order of time.

@@ -150,9 +150,10 @@ pub(super) trait Driver {
             }
 
             let sim = self.sim();
+            let is_spent = sim.syscalls_max.take_if(|it| sim.stats.syscalls > *it).is_some();
             if sim.turns != before
                 && sim.ending.is_none()
-                && (interrupt.take().is_some() || sim.stops.contains(&sim.turns))
+                && (interrupt.take().is_some() || is_spent || sim.stops.contains(&sim.turns))
             {
                 sim.stopped.iter_mut().for_each(|stopped| stopped.push(sim.turns));
                 self.dispatch(Event::Interrupted);

@@ -58,6 +58,8 @@ pub struct LockstepSetup {
     pub transcript: Option<Transcript>,
     /// The turns after which the recorded run was interrupted.
     pub stops: Vec<u64>,
+    /// The syscalls of traced programs after which the run is interrupted.
+    pub syscalls_max: Option<u64>,
 }
 
 /// Performance counters of a run.
@@ -67,6 +69,8 @@ pub struct Stats {
     pub steps: u64,
     /// Messages delivered to nodes and clients.
     pub deliveries: u64,
+    /// The syscalls of traced programs.
+    pub syscalls: u64,
     /// Virtual time at the end, in ns.
     pub virtual_ns: u64,
     /// Wall-clock time from the first start of a node to the last exit.
@@ -132,6 +136,8 @@ pub(super) struct Sim<T> {
     pub turns: u64,
     /// Turns after which a replay is interrupted.
     pub stops: Vec<u64>,
+    /// See [`LockstepSetup::syscalls_max`]. It is taken when the run reaches it.
+    pub syscalls_max: Option<u64>,
     /// Turns after which this run was interrupted; `None` if that happened mid-turn.
     pub stopped: Option<Vec<u64>>,
     observer: Option<Observer>,
@@ -184,6 +190,7 @@ impl<T> Sim<T> {
             stats: Stats::default(),
             turns: 0,
             stops: setup.stops,
+            syscalls_max: setup.syscalls_max,
             stopped: Some(Vec::new()),
             damages: BTreeMap::new(),
             excuses: Excuses::default(),

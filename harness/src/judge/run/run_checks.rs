@@ -132,6 +132,14 @@ fn extent(manifest: &Manifest) -> Check {
         );
         return Check::new("completed", CheckVerdict::Unknown, reason);
     }
+    if let Some(limit) = manifest.internal.stopped_after_syscalls {
+        let reason = format!(
+            "the run was stopped after {limit} syscalls, far more than the soak's other runs made: only \
+             its beginning was judged"
+        );
+        return Check::new("completed", CheckVerdict::Unknown, reason);
+    }
+
     let is_cut_short = manifest.times.ready.is_none() && !manifest.exits.is_empty();
     let (verdict, reason) = match &manifest.outcome {
         RunOutcome::Completed if is_cut_short => {

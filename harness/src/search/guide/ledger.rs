@@ -3,6 +3,7 @@
 //! It holds only names, so it stays valid when the product is rebuilt, and merging is a union.
 
 mod planner;
+pub mod sequences;
 #[cfg(test)]
 mod tests;
 
@@ -11,8 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use results::scenario::Aftermath;
 use serde::{Deserialize, Serialize};
 
-use crate::nemesis::episode::{IDLE, Log, Menu, Played};
+use crate::nemesis::episode::{IDLE, Log, Menu, OUTAGE, Played};
 use crate::words::plural;
+use sequences::{SequenceCoverage, Sequences};
 
 /// The maximum number of points per subject. Further ones are ignored.
 const POINTS_MAX: usize = 20_000;
@@ -31,6 +33,8 @@ pub struct Ledger {
     /// The points that every survey of an idle cluster reached.
     idle: Option<BTreeSet<String>>,
     subjects: BTreeMap<String, Subject>,
+    #[serde(skip_serializing_if = "Sequences::is_empty")]
+    sequences: Sequences,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -120,6 +124,7 @@ impl Ledger {
     /// Adds what a run's episodes did. `counts_misses` is false if the run was too small to reach
     /// some points.
     pub fn add(&mut self, log: &Log, counts_misses: bool) {
+        self.sequences.add(&log.menu, &log.played);
         if log.played.is_empty() {
             return;
         }
@@ -132,6 +137,10 @@ impl Ledger {
         for Played { episode, is_reached, rivals, aftermath, points, .. } in &log.played {
             if episode.subject == IDLE {
                 self.add_idle(Some(points.clone()).filter(|_| counts_misses));
+                continue;
+            }
+
+            if episode.point.as_deref() == Some(OUTAGE) {
                 continue;
             }
 
@@ -181,6 +190,7 @@ impl Ledger {
     pub fn merge(&mut self, other: Ledger) {
         self.add_menu(other.menu);
         self.add_idle(other.idle);
+        self.sequences.merge(other.sequences);
         for (name, theirs) in other.subjects {
             let own = self.subjects.entry(name).or_default();
             own.surveys = own.surveys.max(theirs.surveys);
@@ -212,6 +222,10 @@ impl Ledger {
             let is_idle = self.idle.as_ref().is_some_and(|it| it.contains(*name));
             point.misses < MISSES_MAX && (!is_idle || tracer::is_file_site(name))
         })
+    }
+
+    pub fn sequence_coverage(&self) -> SequenceCoverage {
+        self.sequences.coverage(&self.menu)
     }
 
     /// Counts the pairs of subject and point, subject and rival, point and rival, subject and

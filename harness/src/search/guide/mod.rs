@@ -21,11 +21,13 @@ use results::{Check, CheckVerdict, Overall, Settings, Span};
 use serde::{Deserialize, Serialize};
 use workloads::random::{Draw, Stream};
 
+use crate::nemesis::episode::Log;
 use crate::nemesis::follow_up::{log_uniform, shortly};
 use crate::nemesis::heuristics::{Heuristic, Heuristics, OFF};
 use crate::run::{Backend, Finished, Prepared, RunResult};
 pub use corpus::Corpus;
 use corpus::{Pick, Site};
+use ledger::sequences;
 use signals::Reached;
 use source::Signal;
 
@@ -48,6 +50,8 @@ const MIN_OK_MARGIN: f64 = 4.0;
 const DEPTH_MAX: usize = 16;
 /// The share of random runs in a search of episodes. They have the other faults, and overlaps.
 const RANDOM_SHARE: f64 = 0.35;
+/// The same in the default search of a product, until its sequences are covered.
+const RANDOM_SHARE_OF_DEFAULT: f64 = 0.6;
 
 /// How a search chooses its runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -56,6 +60,8 @@ pub enum Search {
     Guided,
     /// Disturb each operation, action and recovery of a product at each of its points.
     Episodes,
+    /// Random runs, and episodes until each request was followed by each kind of recovery.
+    Sequences,
     /// Independent seeds. For a product, each also draws its pace, rate, length and faults.
     Random,
 }
@@ -65,6 +71,7 @@ impl Search {
         match self {
             Search::Guided => "guided",
             Search::Episodes => "episodes",
+            Search::Sequences => "sequences",
             Search::Random => "random",
         }
     }
@@ -72,6 +79,9 @@ impl Search {
     /// The default for this kind of system; see docs/evidence/measurements.md#detection.
     pub fn default_for(prepared: &Prepared) -> Search {
         match Search::with_corpus_for(prepared) {
+            Search::Episodes if prepared.draws(|it| sequences::FAULTS.contains(&it)) => {
+                Search::Sequences
+            }
             Search::Episodes => Search::Random,
             search => search,
         }
@@ -91,7 +101,7 @@ impl Search {
         match self {
             Search::Random => None,
             Search::Guided => obstacle(prepared),
-            Search::Episodes => obstacle(prepared)
+            Search::Episodes | Search::Sequences => obstacle(prepared)
                 .or((!is_product).then_some("a product in traced lockstep"))
                 .or(has_fraction.then_some("a scenario without --min-ok-fraction")),
         }
@@ -123,17 +133,22 @@ pub struct Origin {
     pub branches: Vec<Branch>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub episodes: Vec<Episode>,
+    /// The faults and groups that it does not draw.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub omitted: Vec<String>,
 }
 
 impl Origin {
     pub fn fresh(seed: u64) -> Origin {
-        Origin { seed, branches: Vec::new(), episodes: Vec::new() }
+        Origin { seed, branches: Vec::new(), episodes: Vec::new(), omitted: Vec::new() }
     }
 
     /// The run as a scenario.
     pub fn of(&self, scenario: &Settings) -> Settings {
+        let omitted = self.omitted.iter().map(|name| format!("{OFF}{name}"));
         update!(Settings {
             seed: Some(self.seed),
+            faults: scenario.faults.iter().cloned().chain(omitted).collect(),
             branch: self.branches.clone(),
             episode: Some(self.episodes.clone())
                 .filter(|it| !it.is_empty())
@@ -214,7 +229,7 @@ pub fn reached(finished: &Finished, prepared: &Prepared) -> Option<Reached> {
 /// Chooses the runs of one scenario.
 pub struct Guide {
     pub corpus: Corpus,
-    search: Search,
+    pub search: Search,
     has_proposed: bool,
     heuristics: Heuristics,
     nodes: u32,
@@ -246,13 +261,11 @@ impl Guide {
     /// Proposes a run with this seed, or a branch that uses this seed after its branch point.
     pub fn propose(&mut self, seed: u64) -> Proposal {
         let mut draw = Stream::new(seed, "guide").at(0);
-        if self.search == Search::Episodes {
-            // Even the shortest soak must inject the faults that episodes do not use.
-            let is_first = !std::mem::replace(&mut self.has_proposed, true);
-            let is_random = draw.chance(RANDOM_SHARE) || is_first;
-            let episodes = (!is_random).then(|| self.corpus.ledger.plan(seed));
-            return Origin { episodes: episodes.unwrap_or_default(), ..Origin::fresh(seed) }.into();
+        if self.search != Search::Guided {
+            return Origin { episodes: self.episodes(seed, &mut draw), ..Origin::fresh(seed) }
+                .into();
         }
+
         let fresh_share = FRESH_SHARE.max(1.0 - self.corpus.breadth() as f64 / WARM_RUNS);
         let picked =
             (!draw.chance(fresh_share)).then(|| self.corpus.pick(nanos(self.pace), &mut draw));
@@ -268,6 +281,22 @@ impl Guide {
         let origin =
             Origin { branches: inherited.chain([branch]).collect(), ..Origin::fresh(parent.seed) };
         Proposal { origin, pick: Some(pick) }
+    }
+
+    /// None for a random run.
+    fn episodes(&mut self, seed: u64, draw: &mut Draw) -> Vec<Episode> {
+        let has_points = self.search == Search::Episodes;
+        // Even the shortest soak must inject the faults that episodes do not use.
+        let is_first = !std::mem::replace(&mut self.has_proposed, true);
+        if draw.chance(if has_points { RANDOM_SHARE } else { RANDOM_SHARE_OF_DEFAULT }) || is_first
+        {
+            return Vec::new();
+        }
+
+        match self.corpus.ledger.plan_sequences(seed) {
+            none if none.is_empty() && has_points => self.corpus.ledger.plan(seed),
+            sequences => sequences,
+        }
     }
 
     fn branch(&self, site: Site, name: Option<SiteName>, seed: u64, draw: &mut Draw) -> Branch {
@@ -295,11 +324,17 @@ impl Guide {
 
     /// Adds what a proposed run has [`reached`]. The guided search returns the number of new states.
     pub fn learn(&mut self, proposal: &Proposal, reached: Option<&Reached>) -> Option<u64> {
-        if self.search == Search::Episodes {
-            let (log, nodes) = reached?.episodes.as_deref()?;
-            self.corpus.ledger.add(log, *nodes > 1 || *nodes == self.nodes);
+        if self.search != Search::Guided {
+            match reached.and_then(|it| it.episodes.as_deref()) {
+                Some((log, nodes)) => {
+                    self.corpus.ledger.add(log, *nodes > 1 || *nodes == self.nodes)
+                }
+                None if proposal.origin.episodes.is_empty() => {}
+                None => self.corpus.ledger.add(&Log::default(), false),
+            }
             return None;
         }
+
         let branched_at = proposal.origin.branches.last().map_or(0, |it| nanos(it.at.0));
         // Forget the site if its branch failed, so that the same failure is not found repeatedly.
         // Also forget it if the branch did not reach the state, which can happen on another version

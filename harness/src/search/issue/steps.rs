@@ -23,6 +23,7 @@ const OPERATIONS_MAX: usize = 50;
 const STEPS_MAX: usize = 200;
 const REQUEST_CHARS: usize = 2_000;
 const TRIGGERS_MAX: usize = 3;
+const THEN: &str = ", then ";
 
 /// A time, the step as Markdown, and the lines below it.
 type Step = (u64, String, Vec<String>);
@@ -89,7 +90,12 @@ pub(super) fn trigger(run: &RunDir, manifest: &Manifest, until: u64) -> Option<S
     let mut names = Vec::from_iter(faults.map(|it| fault_name(&it, manifest)));
     names.dedup();
     names.extend(names.is_empty().then(|| super::NO_FAULT.to_owned()));
-    (names.len() <= TRIGGERS_MAX).then(|| names.join(", then "))
+    (names.len() <= TRIGGERS_MAX).then(|| names.join(THEN))
+}
+
+/// The kind or the group of the last fault in a [`trigger`], or of a [`fault_name`].
+pub fn last_fault(trigger: &str) -> Option<&str> {
+    trigger.rsplit(THEN).next().filter(|it| *it != super::NO_FAULT)?.split(' ').next()
 }
 
 /// A fault's kind, and whether it stopped the whole cluster.

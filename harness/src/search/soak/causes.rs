@@ -24,6 +24,8 @@ pub struct CauseSummary {
     pub count: u64,
     #[serde(skip_serializing_if = "Rates::is_empty")]
     pub rates: Rates,
+    /// Whether some runs omitted a fault that it needs, which lowers the count.
+    pub is_damped: bool,
     pub is_known: bool,
     /// `new`, `recurring`, `not seen` or `gone`; null without an earlier soak.
     pub status: Option<&'static str>,
@@ -60,6 +62,7 @@ pub fn all(tally: &Tally, plan: &Plan) -> Vec<CauseSummary> {
             damage: truncate(&damage, DAMAGE_CHARS),
             count: group.failures.range(..Record::FIRST_RETRY).count() as u64,
             rates: tally.rates(group),
+            is_damped: !tally.omitted_for(key).is_empty(),
             is_known: key.is_known,
             status: was_seen.map(|it| if it { "recurring" } else { "new" }),
             consequences: origins
@@ -85,6 +88,7 @@ pub fn all(tally: &Tally, plan: &Plan) -> Vec<CauseSummary> {
             damage: String::new(),
             count: 0,
             rates: Rates::new(),
+            is_damped: false,
             is_known: false,
             status: Some(if is_gone { "gone" } else { "not seen" }),
             consequences: Vec::new(),

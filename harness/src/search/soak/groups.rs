@@ -28,10 +28,13 @@ impl FirstRun {
         }
     }
 
-    /// For a branch or episodes: the scenario file that reproduces it, relative to the soak's directory.
+    /// For a run that a search steered: the scenario file that reproduces it, relative to the soak's directory.
     pub fn scenario(&self) -> Option<std::path::PathBuf> {
-        let folder =
-            if self.origin.as_ref()?.episodes.is_empty() { "branches" } else { "episodes" };
+        let folder = match self.origin.as_ref()? {
+            origin if !origin.episodes.is_empty() => "episodes",
+            origin if !origin.omitted.is_empty() => "damped",
+            _ => "branches",
+        };
         Some(format!("{folder}/{}.toml", self.run).into())
     }
 

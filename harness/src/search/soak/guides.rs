@@ -10,9 +10,11 @@ use results::{Error, Settings, write_atomically};
 
 use super::merge;
 use super::plan::{Cell, Plan};
+use super::summary::Summary;
 use crate::search::frontend::Frontend;
 use crate::search::guide::ledger::Coverage;
-use crate::search::guide::{Corpus, Guide, guided};
+use crate::search::guide::ledger::sequences::SequenceCoverage;
+use crate::search::guide::{Corpus, Guide, Search, guided};
 use crate::words::{plural, shown};
 
 /// The maximum size of a corpus file. A soak never writes a larger one.
@@ -25,9 +27,7 @@ impl Guides {
     /// Starts each guide with the newest corpus of its scenario from each shard below `sources`.
     pub fn load(plan: &Plan, sources: &[PathBuf], frontend: &dyn Frontend) -> Guides {
         let mut soaks: Vec<PathBuf> = Vec::new();
-        for source in
-            sources.iter().filter(|_| !plan.guided.is_empty() || !plan.episodes.is_empty())
-        {
+        for source in sources.iter().filter(|_| plan.searches().any(|it| it != Search::Random)) {
             match merge::find(std::slice::from_ref(source)) {
                 Ok(found) => soaks.extend(found),
                 Err(why) => frontend.note(&format!("no corpus from {why}")),
@@ -37,12 +37,12 @@ impl Guides {
         soaks.sort_by(|a, b| b.file_name().cmp(&a.file_name()));
         let guide = |cell: &usize| {
             let scenario = plan.scenario(*cell);
-            let file = file_of(&plan.cells[*cell].scenario);
-            let corpus = inherit(&soaks, &plan.cells[*cell], frontend);
-            (*cell, (file, Guide::new(plan.search_of(*cell), &scenario, corpus)))
+            let (search, own) = (plan.search_of(*cell), &plan.cells[*cell]);
+            let corpus = inherit(&soaks, own, search, frontend);
+            (*cell, (file_of(&own.scenario, search), Guide::new(search, &scenario, corpus)))
         };
-        let cells =
-            plan.guided.iter().chain(&plan.episodes).filter(|cell| **cell < plan.cells.len());
+        let cells = [&plan.guided, &plan.episodes, &plan.sequences].into_iter().flatten();
+        let cells = cells.filter(|cell| **cell < plan.cells.len());
         let guides = Guides(cells.map(guide).collect());
         let states: usize = guides.0.values().map(|(_, it)| it.corpus.size()).sum();
         if states > 0 {
@@ -52,10 +52,17 @@ impl Guides {
         guides
     }
 
-    /// The combinations that the ledgers of all cells cover; `None` if they are empty.
-    pub fn coverage(&self) -> Option<Coverage> {
-        let ledgers = self.0.values().map(|it| &it.1.corpus.ledger).filter(|it| !it.is_empty());
-        ledgers.map(|it| it.coverage()).reduce(Coverage::and)
+    /// Adds the combinations that the ledgers of all cells cover.
+    pub fn describe(&self, summary: Summary) -> Summary {
+        let guides = self.0.values().map(|it| &it.1).filter(|it| !it.corpus.ledger.is_empty());
+        let sequences = guides.clone().map(|it| it.corpus.ledger.sequence_coverage());
+        let episodes = guides.filter(|it| it.search == Search::Episodes);
+
+        Summary {
+            sequences: sequences.reduce(SequenceCoverage::and).filter(|it| it.all > 0),
+            episodes: episodes.map(|it| it.corpus.ledger.coverage()).reduce(Coverage::and),
+            ..summary
+        }
     }
 
     pub fn of(&mut self, cell: usize) -> Option<&mut Guide> {
@@ -81,23 +88,27 @@ impl Guides {
 
 /// The path of a scenario's corpus, relative to a soak's directory. It does not depend on the build
 /// of the system or of whitewater.
-fn file_of(scenario: &Settings) -> PathBuf {
+fn file_of(scenario: &Settings, search: Search) -> PathBuf {
     let mut scenario = guided(scenario, &[]);
     scenario.binary = None;
     let digest = blake3::hash(&serde_json::to_vec(&scenario).expect("a scenario is JSON"));
-    format!("corpus/{:.16}.json", digest.to_hex().as_str()).into()
+
+    // A ledger of sequences alone must not hide an older one with points.
+    let folder = if search == Search::Sequences { "sequences" } else { "corpus" };
+    format!("{folder}/{:.16}.json", digest.to_hex().as_str()).into()
 }
 
-fn inherit(soaks: &[PathBuf], cell: &Cell, frontend: &dyn Frontend) -> Corpus {
+fn inherit(soaks: &[PathBuf], cell: &Cell, search: Search, frontend: &dyn Frontend) -> Corpus {
     let (mut corpus, mut shards) = (Corpus::default(), BTreeSet::new());
     let mut misses = Vec::new();
     for soak in soaks {
         let Ok(plan) = Plan::read(&soak.join("plan.json")) else { continue };
         let earlier = plan.cells.iter().filter(|it| cell.inherits(it));
         let mut paths =
-            [cell].into_iter().chain(earlier).map(|it| soak.join(file_of(&it.scenario)));
+            [cell].into_iter().chain(earlier).map(|it| soak.join(file_of(&it.scenario, search)));
         let Some((size, path)) = paths.find_map(|it| Some((it.metadata().ok()?.len(), it))) else {
-            let others = plan.cells.iter().filter(|it| soak.join(file_of(&it.scenario)).exists());
+            let others =
+                plan.cells.iter().filter(|it| soak.join(file_of(&it.scenario, search)).exists());
             misses.extend(others.map(|it| cell.differences(it)));
             continue;
         };

@@ -67,6 +67,12 @@ pub struct Record {
     /// Whether the search drew the profile, and too few operations succeeded or no fault took effect.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_starved: bool,
+    /// The syscalls of a traced run that no crash cut short, and whether it had episodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub work: Option<(u64, bool)>,
+    /// The faults that it omitted, by the frequent failure that needs each.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub omitted: Omitted,
     /// The soak's CPU time since its previous record; `None` in older records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu_ms: Option<u64>,
@@ -162,6 +168,8 @@ pub struct Sighting {
     pub cell: usize,
     pub origin: Origin,
 }
+
+pub type Omitted = BTreeMap<Signature, String>;
 
 pub type Earlier = BTreeMap<Signature, Sighting>;
 
@@ -359,6 +367,8 @@ pub mod tests {
             run,
             origin: None,
             is_steered: false,
+            work: None,
+            omitted: Omitted::new(),
             new_states: None,
             is_starved: false,
             cpu_ms: None,

@@ -138,6 +138,17 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
         }
     }
 
+    if let Some(sequences) = &summary.sequences {
+        let _ = write!(out, "\n## Sequences\n\nThe soak covered {}.\n", sequences.headline());
+        if !sequences.missing.is_empty() {
+            out += "\n| request | never followed by |\n|---|---|\n";
+        }
+        for (request, later) in &sequences.missing {
+            let later = Vec::from_iter(later.iter().map(String::as_str)).join(", ");
+            let _ = writeln!(out, "| {} | {later} |", escaped(request));
+        }
+    }
+
     if let Some(episodes) = &summary.episodes {
         let _ = write!(
             out,
@@ -212,6 +223,7 @@ fn causes_table(causes: &[CauseSummary], runs: u64) -> String {
             None => String::new(),
         };
         let rate = match cause.rates.is_empty() {
+            true if cause.is_damped => format!("{} of {runs}, damped", cause.count),
             true => format!("{} of {runs}", cause.count),
             false => of_builds(&cause.rates),
         };
@@ -363,7 +375,7 @@ pub fn headline(summary: &Summary) -> String {
     }
 
     let short = summary.vacuous_branches;
-    if short > 0 && summary.episodes.is_some() {
+    if short > 0 && summary.discovery.is_none() {
         let _ = write!(text, ", {} with vacuous episodes", runs(short));
     } else if short > 0 {
         let _ =
@@ -413,8 +425,14 @@ pub fn frequency(group: &GroupSummary) -> String {
         return format!("{} {runs}: {}", group.count, of_builds(&group.rates));
     }
 
+    let omitted = group.omitted.iter().map(|(fault, runs)| format!("; {runs} omitted {fault}"));
+    let (failed, all) = group.unsteered;
+    let damping = match String::from_iter(omitted) {
+        omitted if omitted.is_empty() => omitted,
+        omitted => format!("{omitted} to avoid it, and {failed} of {all} plain random runs had it"),
+    };
     format!(
-        "{} {runs}: {} (95 % confidence interval: {} to {})",
+        "{} {runs}: {} (95 % confidence interval: {} to {}){damping}",
         group.count,
         percent(group.rate),
         percent(low),

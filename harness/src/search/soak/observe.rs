@@ -7,7 +7,7 @@ use results::{Check, CheckVerdict, Overall, RunVerdict, Span};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-use super::log::{Cause, FaultTally, Record};
+use super::log::{Cause, FaultTally, Omitted, Record};
 use crate::judge::{OK_UNDER_FAULTS, signature};
 use crate::manifest::Start;
 use crate::run::RunResult;
@@ -97,13 +97,14 @@ pub struct Place {
     pub cell: usize,
     pub seed: u64,
     pub system: String,
+    pub omitted: Omitted,
     pub ended_unix_ms: u64,
 }
 
 impl Place {
     /// A record without findings or measurements.
     pub fn record(self, verdict: Overall, reason: String) -> Record {
-        let Place { run, cell, seed, system, ended_unix_ms } = self;
+        let Place { run, cell, seed, system, omitted, ended_unix_ms } = self;
         let reason = Start::masked(&reason);
         Record {
             run,
@@ -111,6 +112,8 @@ impl Place {
             seed,
             origin: None,
             is_steered: false,
+            work: None,
+            omitted,
             new_states: None,
             is_starved: false,
             cpu_ms: None,
@@ -263,7 +266,14 @@ mod tests {
     use super::*;
 
     fn place() -> Place {
-        Place { run: 3, cell: 0, seed: 103, system: String::new(), ended_unix_ms: 0 }
+        Place {
+            run: 3,
+            cell: 0,
+            seed: 103,
+            system: String::new(),
+            omitted: Omitted::new(),
+            ended_unix_ms: 0,
+        }
     }
 
     fn judged(checks: &[(&str, CheckVerdict)]) -> RunResult {

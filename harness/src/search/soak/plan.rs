@@ -54,6 +54,9 @@ pub struct Plan {
     /// The cells that search episodes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub episodes: Vec<usize>,
+    /// The cells that cover sequences.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sequences: Vec<usize>,
     /// By cell: the heuristics with which each seed draws settings.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub profiles: BTreeMap<usize, Vec<String>>,
@@ -246,6 +249,7 @@ impl Plan {
             limits: Thresholds::default(),
             guided: Vec::new(),
             episodes: Vec::new(),
+            sequences: Vec::new(),
             profiles: BTreeMap::new(),
             heuristics_off: Vec::new(),
             known_bugs: Vec::new(),
@@ -264,8 +268,14 @@ impl Plan {
         match self.episodes.contains(&cell) {
             true => Search::Episodes,
             false if self.guided.contains(&cell) => Search::Guided,
+            false if self.sequences.contains(&cell) => Search::Sequences,
             false => Search::Random,
         }
+    }
+
+    /// The search of each cell.
+    pub fn searches(&self) -> impl Iterator<Item = Search> {
+        (0..self.cells.len()).map(|cell| self.search_of(cell))
     }
 
     pub fn draws_pace(&self, cell: usize) -> bool {
@@ -277,7 +287,7 @@ impl Plan {
         let scenario = &self.cells[cell].scenario;
         let scenario = match self.search_of(cell) {
             Search::Guided => guide::guided(scenario, &self.heuristics_off),
-            Search::Episodes | Search::Random => scenario.clone(),
+            Search::Episodes | Search::Sequences | Search::Random => scenario.clone(),
         };
         guide::with_profile(scenario, self.profiles.get(&cell).map_or(&[], Vec::as_slice))
     }
@@ -317,8 +327,8 @@ impl Plan {
         (self.first_seed, self.runs, self.shard.of)
             == (other.first_seed, other.runs, other.shard.of)
             && self.limits == other.limits
-            && (&self.cells, &self.guided) == (&other.cells, &other.guided)
-            && (&self.episodes, &self.profiles) == (&other.episodes, &other.profiles)
+            && (&self.cells, &self.profiles) == (&other.cells, &other.profiles)
+            && self.searches().eq(other.searches())
             && (self.guided.is_empty() || self.heuristics_off == other.heuristics_off)
     }
 

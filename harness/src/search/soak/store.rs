@@ -8,7 +8,8 @@
 //!            coverage.json.zst, coverage.lcov, coverage.html    the functions reached
 //!            cells/<n>.toml      the scenario of each combination
 //!            branches/<run>.toml the scenario of each branch that a report names
-//!            corpus/<key>.json   the guided search's saved states for a cell
+//!            corpus/<key>.json   the guided search's saved states for a cell, or its ledger
+//!            sequences/<key>.json the ledger of the default search of a product
 //!            failures/<checks>/  the first run of each signature
 //!            packed/             the programs and files that those runs used
 //!            samples/            one valid run, and one undecided run of each kind
@@ -146,8 +147,7 @@ impl Store {
             let has_ended = plan.ends_unix_ms().is_some_and(|end| end <= requested.began_unix_ms);
             let is_over = has_ended
                 || !requested.cells.iter().zip(&plan.cells).all(|(now, it)| now.resumes(it))
-                || (requested.is_search_given
-                    && (&plan.guided, &plan.episodes) != (&requested.guided, &requested.episodes));
+                || requested.is_search_given && plan.searches().ne(requested.searches());
             // A stopped soak has reported its result, so it matters only while it has time left.
             let state = Reported::read(&folder).map(|reported| reported.state);
             let is_reported = state.as_deref().is_some_and(|state| state != "running");

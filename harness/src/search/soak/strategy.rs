@@ -8,12 +8,12 @@ use results::{Overall, Settings, exit_code};
 use tokio::runtime::Handle;
 
 use super::criteria::Criteria;
+use super::damping;
 use super::downtime;
 use super::features::Features;
 use super::guides::Guides;
 use super::known::Day;
-use super::log::Record;
-use super::log::ShrinkResult;
+use super::log::{Omitted, Record, ShrinkResult};
 use super::observe::{self, Place, Thresholds};
 use super::retries::Retries;
 use super::shrinker::Shrinker;
@@ -70,10 +70,17 @@ impl Setup<'_> {
     }
 }
 
+/// How a search changes a run of a cell.
+struct Steering {
+    proposal: Proposal,
+    scenario: Settings,
+    syscalls_max: Option<u64>,
+}
+
 enum Job {
     /// A run, with its scenario if the search changes it. The job first deletes an earlier run's directory,
     /// to keep that I/O off the scheduler's thread.
-    Run(Place, Option<Box<(Proposal, Settings)>>, Option<PathBuf>),
+    Run(Place, Option<Box<Steering>>, Option<PathBuf>),
     /// A failure to shrink, the number of its run's signatures that were shrunk before, and whether
     /// its backend is deterministic.
     Shrink(FirstFailure, usize, bool),
@@ -169,11 +176,14 @@ pub fn run(
     executor::execute(&mut scheduler, usize::MAX, |job| match job {
         Job::Run(place, guided, garbage) => {
             let _ = garbage.map(std::fs::remove_dir_all);
-            let (proposal, scenario) = guided.map(|it| *it).unzip();
+            let (proposal, scenario) =
+                guided.map(|it| (it.proposal, (it.scenario, it.syscalls_max))).unzip();
             let (mut reached, mut features) = (None, None);
             let repeated = caught(|| {
                 let cell = &setup.prepared[place.cell];
-                let own = scenario.map(|it| cell.for_search(it)).transpose()?;
+                let own = scenario
+                    .map(|(it, most)| cell.for_search(it).map(|it| it.stopping_after(most)));
+                let own = own.transpose()?;
                 let (prepared, mut watcher) = (own.as_ref().unwrap_or(cell), Unwatched);
                 let seed = proposal.as_ref().map_or(place.seed, |it| it.origin.seed);
                 let interrupts = || setup.interrupts.receiver(place.run);
@@ -262,10 +272,15 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
 
         self.running += 1;
         let system = self.systems[cell].1.clone();
-        let proposal = match self.guides.of(cell).filter(|_| rerun.is_none()) {
-            Some(guide) => guide.propose(seed),
-            None => origin.into(),
+        let (proposal, omitted) = match rerun {
+            Some(_) => (origin.into(), Omitted::new()),
+            None => self.propose(cell, origin),
         };
+
+        // A rerun has to be decided, whatever it costs.
+        let effort = &self.store.tally().cells[cell].effort;
+        let syscalls_max = effort[usize::from(!proposal.origin.episodes.is_empty())].limit();
+        let syscalls_max = syscalls_max.filter(|_| rerun.is_none());
 
         let plan = self.store.plan();
         let is_plain = plan.search_of(cell) == Search::Random
@@ -273,10 +288,10 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
             && proposal.origin == Origin::fresh(seed);
         let guided = (!is_plain).then(|| {
             let scenario = proposal.origin.of(&plan.scenario(cell));
-            Box::new((proposal, scenario))
+            Box::new(Steering { proposal, scenario, syscalls_max })
         });
         Some(Job::Run(
-            Place { run, cell, seed, system, ended_unix_ms: 0 },
+            Place { run, cell, seed, system, omitted, ended_unix_ms: 0 },
             guided,
             self.garbage.pop(),
         ))
@@ -327,6 +342,20 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
 }
 
 impl<D> Scheduler<'_, D> {
+    /// A cell's next run, and the faults that it omits. `fresh` is the run without a search.
+    fn propose(&mut self, cell: usize, fresh: Origin) -> (Proposal, Omitted) {
+        let Some(guide) = self.guides.of(cell) else { return (fresh.into(), Omitted::new()) };
+        let mut proposal = guide.propose(fresh.seed);
+        if proposal.origin != fresh || self.store.plan().search_of(cell) == Search::Guided {
+            return (proposal, Omitted::new());
+        }
+
+        let drawn = self.setup.prepared[cell].drawn_kinds();
+        let omitted = damping::omitted(self.store.tally(), cell, fresh.seed, drawn);
+        proposal.origin.omitted = omitted.values().cloned().collect();
+        (proposal, omitted)
+    }
+
     fn cancel(&mut self) {
         if self.over_since.is_none() {
             self.over_since = Some(Instant::now());
@@ -362,7 +391,7 @@ impl<D> Scheduler<'_, D> {
     fn summary(&self, state: State) -> Summary {
         let summary =
             self.store.summary(state, machine::unix_ns() / 1_000_000, self.setup.criteria);
-        let summary = Summary { episodes: self.guides.coverage(), ..summary };
+        let summary = self.guides.describe(summary);
         self.setup.inherited.iter().fold(summary, Summary::ended_by)
     }
 
@@ -413,6 +442,10 @@ impl<D> Scheduler<'_, D> {
                 let mut record = observe::record(place, &finished.result, limits);
                 record.cut_short = record.violated.iter().any(|check| check == UNEXPECTED_EXIT)
                     && downtime::is_cut_short(&finished.run_dir);
+                let has_episodes =
+                    guided.as_ref().is_some_and(|it| !it.0.origin.episodes.is_empty());
+                let syscalls = finished.stats.map(|it| it.syscalls).filter(|it| *it > 0);
+                record.work = syscalls.filter(|_| !record.cut_short).map(|it| (it, has_episodes));
                 (record, checks, Some(finished))
             }
             Err(Failure::Usage(UsageError(reason)) | Failure::Panic(reason)) => {
@@ -446,9 +479,9 @@ impl<D> Scheduler<'_, D> {
             {
                 record.new_states = guide.learn(&proposal, reached.as_ref());
                 // The episodes of a valid run are not worth their space in the log.
-                let is_cited = record.verdict != Overall::Valid;
-                record.origin = Some(proposal.origin)
-                    .filter(|it| !it.branches.is_empty() || is_cited && !it.episodes.is_empty());
+                let is_cited = record.verdict != Overall::Valid && record.is_steered;
+                record.origin =
+                    Some(proposal.origin).filter(|it| !it.branches.is_empty() || is_cited);
             }
 
             let is_current = self.store.tally().versions.is_current(&record);

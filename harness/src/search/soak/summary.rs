@@ -24,6 +24,8 @@ use super::tally::{Rates, Tally, add_faults};
 use crate::host::shell::quoted;
 use crate::judge::signature::Signature;
 use crate::search::failure_pattern::FailurePattern;
+use crate::search::guide::Search;
+use crate::search::guide::ledger::sequences::SequenceCoverage;
 use crate::search::issue;
 use crate::search::recurrence::Recurrence;
 use crate::search::statistics::wilson;
@@ -132,6 +134,9 @@ pub struct Summary {
     /// The combinations that episodes have covered, including those of earlier soaks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub episodes: Option<crate::search::guide::ledger::Coverage>,
+    /// The requests that each kind of recovery has followed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sequences: Option<SequenceCoverage>,
 }
 
 /// An error that aborts a soak, or makes its result incomplete.
@@ -176,6 +181,9 @@ pub struct GroupSummary {
     pub count: u64,
     /// Its failures among the runs that no search steered, and the number of those runs.
     pub unsteered: (u64, u64),
+    /// The faults that it needs, and the runs that omitted each because it is frequent.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub omitted: BTreeMap<String, u64>,
     /// Failures that are neither accepted nor fixed.
     pub counting: u64,
     /// Failures of an earlier version whose seeds pass on the current version.
@@ -420,10 +428,10 @@ impl Summary {
             systems: systems.collect(),
             exercised: tally.exercised.as_ref().map(Coverage::report),
             code_coverage: tally.code_coverage.report(),
-            is_searched: !(plan.guided.is_empty()
-                && plan.episodes.is_empty()
-                && plan.profiles.is_empty()),
+            is_searched: plan.searches().any(|it| it != Search::Random)
+                || !plan.profiles.is_empty(),
             episodes: None,
+            sequences: None,
             functions: Arc::clone(&tally.code_coverage),
             discovery: (tally.discoveries.as_ref()).map(|it| {
                 Discovery::new(it, tally.branches, plan.began_unix_ms, tally.last_unix_ms)
@@ -564,6 +572,7 @@ impl Names<'_> {
             clues: key.signature.iter().flat_map(|it| tally.contrast.clues(it)).collect(),
             follows: key.signature.as_ref().and_then(|it| causes::origin(tally, it)).cloned(),
             rates: tally.rates(group),
+            omitted: tally.omitted_for(key),
             patterns,
             known: known.map(|(_, known)| known.reason.clone()).collect(),
             kept: group.kept.as_ref().map(|(_, path)| path.clone()),

@@ -8,6 +8,7 @@ use results::code_coverage::CodeCoverage;
 use results::coverage::Coverage;
 
 use super::contrast::Contrast;
+use super::effort::Effort;
 use super::groups::{Accepted, FirstRun, Group, GroupKey, PATTERNS_MAX, RunSet, add_to};
 use super::ineffective::Ineffective;
 use super::known::{Acceptance, Day, Known};
@@ -18,6 +19,7 @@ use super::plan::Plan;
 use super::versions::{Failure, Versions};
 use crate::judge::Disruption;
 use crate::judge::keep_unchecked;
+use crate::judge::signature::Signature;
 use crate::nemesis;
 use crate::search::guide::Origin;
 use crate::search::recurrence::Presence;
@@ -32,6 +34,10 @@ pub struct CellTally {
     pub counts: Counts,
     /// The runs that no search steered.
     pub unsteered: Counts,
+    /// The work of the runs without episodes, and of those with them.
+    pub effort: [Effort; 2],
+    /// By frequent failure and by fault: the runs that omitted it.
+    pub omitted: BTreeMap<(Signature, String), u64>,
     /// Every check that appeared in its runs.
     pub checks: BTreeSet<String>,
     /// By check: the runs that violated it, and how many of them are known failures.
@@ -185,7 +191,8 @@ impl Tally {
 
     pub fn add(&mut self, record: &Record, cell_name: &str) {
         self.counts.add(record.verdict);
-        self.branches += u64::from(record.origin.as_ref().is_some_and(|it| it.episodes.is_empty()));
+        self.branches +=
+            u64::from(record.origin.as_ref().is_some_and(|it| !it.branches.is_empty()));
         self.add_cpu_time(record);
         self.ok = self.ok.saturating_add(record.ok);
         if let Some(ok) = record.ok_under_faults {
@@ -213,6 +220,12 @@ impl Tally {
                 cell.unsteered.add(record.verdict);
             }
             cell.add_faults(record);
+            if let Some((syscalls, has_episodes)) = record.work {
+                cell.effort[usize::from(has_episodes)].add(syscalls);
+            }
+            for omitted in record.omitted.clone() {
+                *cell.omitted.entry(omitted).or_default() += 1;
+            }
             for check in &record.undecided {
                 *cell.undecided.entry(check.clone()).or_default() += 1;
             }
@@ -371,6 +384,17 @@ impl Tally {
         let failed = |name| group.systems.get(name).copied().unwrap_or(0);
         let versions = self.systems.iter().filter(|_| self.systems.len() > 1);
         versions.map(|(name, all)| (name.clone(), (failed(name), all.runs))).collect()
+    }
+
+    /// The runs that omitted each fault because of this group's failures.
+    pub fn omitted_for(&self, key: &GroupKey) -> BTreeMap<String, u64> {
+        let mut all = BTreeMap::new();
+        for ((signature, fault), runs) in self.cells.iter().flat_map(|it| &it.omitted) {
+            if key.signature.as_ref() == Some(signature) {
+                *all.entry(fault.clone()).or_default() += runs;
+            }
+        }
+        all
     }
 
     pub fn failed_in(&self, run: u64) -> bool {

@@ -37,6 +37,7 @@ impl Driver for Traced {
         if let Err(error) = self.advance() {
             self.dispatch(Event::HarnessFailed(error.to_string()));
         }
+        self.sim.stats.syscalls = self.machine.calls();
     }
 
     fn busy_loop(&self) -> Option<String> {

@@ -60,6 +60,15 @@ fn calm(subject: &str) -> Episode {
 }
 
 impl Ledger {
+    /// The episodes of the run with this seed, until no sequence is left to try. The first run finds
+    /// out what the system offers.
+    pub fn plan_sequences(&self, seed: u64) -> Vec<Episode> {
+        match self.is_current || self.sequences.is_barren() {
+            true => self.sequences.plan(&self.menu, &mut Stream::new(seed, "sequences").at(0)),
+            false => vec![calm(SURVEY)],
+        }
+    }
+
     /// The episodes of the run with this seed. The first runs of a search only survey.
     pub fn plan(&self, seed: u64) -> Vec<Episode> {
         if !self.is_current {

@@ -1,0 +1,93 @@
+//! Keeps a frequent failure from crowding out the others: once it is well recorded, most random runs
+//! omit a fault that it needs.
+
+use workloads::random::Stream;
+
+use super::features::Kind;
+use super::groups::Group;
+use super::log::Omitted;
+use super::tally::Tally;
+use crate::judge::signature::Signature;
+use crate::nemesis;
+use crate::search::issue;
+
+/// A failure is well recorded after this many runs, which is enough for its clues.
+const FAILURES_MIN: u64 = 8;
+/// It is frequent if one in this many unsteered runs has it.
+const RARITY_MAX: u64 = 10;
+/// The share of runs that omit its fault. The others measure its rate, and test that fault.
+const SHARE: f64 = 0.6;
+/// A run omits at most this many faults.
+const OMITTED_MAX: usize = 2;
+
+/// The faults that the run with this seed omits, of the `drawn` ones. Some fault always remains.
+pub fn omitted(tally: &Tally, cell: usize, seed: u64, drawn: &[&nemesis::FaultKind]) -> Omitted {
+    let mut draw = Stream::new(seed, "damping").at(0);
+    let runs = tally.cells[cell].unsteered.runs;
+    let is_frequent = |it: &Group| {
+        it.cells.get(&cell).is_some_and(|it| *it >= FAILURES_MIN)
+            && it.unsteered * RARITY_MAX >= runs
+    };
+    let groups = tally.groups.iter().filter(|it| is_frequent(it.1));
+    let mut groups = Vec::from_iter(groups.filter_map(|it| Some((it.0.signature.as_ref()?, it.1))));
+    if groups.is_empty() || !draw.chance(SHARE) {
+        return Omitted::new();
+    }
+
+    draw.shuffle(&mut groups);
+    let (mut all, mut left) = (Omitted::new(), drawn.to_vec());
+    for (signature, group) in groups {
+        let Some(name) = need(tally, signature, group) else { continue };
+        let hit = left.iter().filter(|it| it.is_called(&name)).count();
+        if all.len() < OMITTED_MAX && (1..left.len()).contains(&hit) {
+            left.retain(|it| !it.is_called(&name));
+            all.insert(signature.clone(), name);
+        }
+    }
+    all
+}
+
+/// A fault or group that a failure needs: the last of its shrunk scenario, or else one that
+/// preceded it in all its runs, more often than chance explains.
+fn need(tally: &Tally, signature: &Signature, group: &Group) -> Option<String> {
+    let needs = group.shrink_result.as_ref().and_then(|it| it.needs.clone());
+    let description = needs.or_else(|| {
+        let mut clues = tally.contrast.clues(signature).into_iter();
+        Some(clues.find(|it| it.kind == Kind::Fault && it.failing.0 == it.failing.1)?.text)
+    })?;
+    issue::last_fault(&description).map(str::to_owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use results::Overall;
+
+    use super::super::log::ShrinkResult;
+    use super::super::log::tests::{failed, record};
+    use super::*;
+
+    /// How many of 100 seeds omit `kill-all`, after so many failures in so many runs.
+    fn omissions(failures: u64, runs: u64, drawn: &[&str]) -> usize {
+        let mut tally = Tally::new(1, Default::default());
+        (0..failures).for_each(|run| tally.add(&failed(run, &["crash: gap"]), ""));
+        (failures..runs).for_each(|run| tally.add(&record(run, Overall::Valid, &[]), ""));
+        let shrunk = serde_json::json!({
+            "run": 0, "violated": [], "signature": "crash: gap", "runs": 1, "failed": 1,
+            "needs": "pause-one, then kill-all",
+        });
+        tally.add_shrink_result(serde_json::from_value::<ShrinkResult>(shrunk).unwrap());
+
+        let drawn = Vec::from_iter(drawn.iter().filter_map(|it| nemesis::by_name(it)));
+        let all = (0..100).flat_map(|seed| omitted(&tally, 0, seed, &drawn));
+        all.inspect(|it| assert_eq!(it.1, "kill-all")).count()
+    }
+
+    #[test]
+    fn only_a_frequent_and_well_recorded_failure_is_avoided_and_not_in_every_run() {
+        let both = ["kill-all", "pause-one"];
+        assert!((45..75).contains(&omissions(8, 20, &both)));
+        assert_eq!(omissions(7, 20, &both), 0);
+        assert_eq!(omissions(8, 81, &both), 0);
+        assert_eq!(omissions(8, 20, &["kill-all"]), 0);
+    }
+}
