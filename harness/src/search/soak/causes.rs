@@ -1,5 +1,7 @@
 //! The causes of a soak, and whether each is new, recurring or gone since earlier soaks.
 
+use std::collections::BTreeMap;
+
 use results::Overall;
 use serde::Serialize;
 
@@ -38,22 +40,22 @@ pub struct CauseSummary {
     pub last_seen: Option<Sighting>,
 }
 
-/// The first failure of the chain that ends in this one, unless it follows none.
-pub fn origin<'a>(tally: &'a Tally, signature: &Signature) -> Option<&'a Signature> {
-    let earlier = |it: &Signature| tally.contrast.predecessor(it);
-    let chain = std::iter::successors(earlier(signature), |it| earlier(it));
+/// For each failure that is presented under another: that one.
+pub type Origins<'a> = BTreeMap<&'a Signature, &'a Signature>;
+
+pub fn origins(tally: &Tally) -> Origins<'_> {
     let has_group =
-        |it: &&Signature| tally.groups.keys().any(|key| key.signature.as_ref() == Some(it));
-    chain.take(tally.groups.len()).last().filter(|it| earlier(it).is_none()).filter(has_group)
+        |it: &Signature| tally.groups.keys().any(|key| key.signature.as_ref() == Some(it));
+    let mut all = tally.contrast.origins();
+    all.retain(|later, cause| has_group(later) && has_group(cause));
+    all
 }
 
 /// This soak's causes, and then the earlier failures that it did not see.
-pub fn all(tally: &Tally, plan: &Plan) -> Vec<CauseSummary> {
+pub fn all(tally: &Tally, plan: &Plan, origins: &Origins<'_>) -> Vec<CauseSummary> {
     let groups =
         tally.groups.iter().filter_map(|(key, it)| Some((key.signature.as_ref()?, key, it)));
-    let origins =
-        Vec::from_iter(groups.clone().filter_map(|it| Some((it.0, origin(tally, it.0)?))));
-    let firsts = groups.clone().filter(|it| origin(tally, it.0).is_none());
+    let firsts = groups.clone().filter(|it| !origins.contains_key(it.0));
     let mut rows = Vec::from_iter(firsts.map(|(signature, key, group)| {
         let damage = damage::headline(signature.check(), &group.all.first.reason);
         let was_seen = tally.earlier.as_ref().map(|it| it.contains_key(signature));
@@ -67,8 +69,8 @@ pub fn all(tally: &Tally, plan: &Plan) -> Vec<CauseSummary> {
             status: was_seen.map(|it| if it { "recurring" } else { "new" }),
             consequences: origins
                 .iter()
-                .filter(|it| it.1 == signature)
-                .map(|it| it.0.clone())
+                .filter(|it| *it.1 == signature)
+                .map(|it| (*it.0).clone())
                 .collect(),
             recurrence: None,
             last_seen: (tally.earlier.as_ref().and_then(|it| it.get(signature)))

@@ -32,6 +32,9 @@ pub struct Contrast {
     /// By hash: the kind, the runs that had it, and its text in a failing run.
     features: BTreeMap<u64, (Kind, u32, String)>,
     failures: BTreeMap<Signature, Failing>,
+    /// The runs without any failure, and by hash those of them that logged a line.
+    #[serde(default)]
+    passing: (u32, BTreeMap<u64, [u32; 1]>),
 }
 
 /// The runs of one signature.
@@ -53,31 +56,48 @@ pub struct Clue {
     pub failing: (u32, u32),
     /// Likewise for the other runs.
     pub others: (u32, u32),
+    /// For a log line that only failing runs have, if some have other signatures: the passing runs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub passing: Option<u32>,
 }
 
 impl Clue {
     pub fn counts(&self) -> String {
         let Clue { failing: (with, failing), others: (also, others), .. } = self;
-        format!("in {with} of {failing} failing runs, and {also} of {others} others")
+        let passing = self.passing.map(|it| format!(", but in none of the {it} that passed"));
+        let passing = passing.unwrap_or_default();
+        format!("in {with} of {failing} failing runs, and {also} of {others} others{passing}")
     }
 
-    /// Fisher's exact test, one-sided.
+    /// One cause may have several signatures, so a line that no passing run has is also tested as
+    /// the mark of a failure of any kind.
     fn p_value(&self) -> f64 {
         let Clue { failing: (with, failing), others: (also, others), .. } = *self;
-        let ln_choose = |n: u32, k: u32| -> f64 {
-            (0..k.min(n - k)).map(|it| (f64::from(n - it) / f64::from(it + 1)).ln()).sum()
-        };
-        let observed = ln_choose(failing, with) + ln_choose(others, also)
-            - ln_choose(failing + others, with + also);
-
-        let (mut term, mut sum) = (observed.exp(), 0.0);
-        for more in 0..=also.min(failing - with) {
-            sum += term;
-            term *= f64::from(failing - with - more) * f64::from(also - more);
-            term /= f64::from(with + more + 1) * f64::from(others - also + more + 1);
+        let own = fisher(self.failing, self.others);
+        match self.passing.filter(|_| own <= FAMILY_SIGNIFICANCE) {
+            Some(passing) => {
+                own.min(fisher((with + also, failing + also), (0, passing.min(others))))
+            }
+            None => own,
         }
-        sum
     }
+}
+
+/// Fisher's exact test, one-sided: whether the first share is higher than chance explains.
+fn fisher((with, failing): (u32, u32), (also, others): (u32, u32)) -> f64 {
+    let ln_choose = |n: u32, k: u32| -> f64 {
+        (0..k.min(n - k)).map(|it| (f64::from(n - it) / f64::from(it + 1)).ln()).sum()
+    };
+    let observed = ln_choose(failing, with) + ln_choose(others, also)
+        - ln_choose(failing + others, with + also);
+
+    let (mut term, mut sum) = (observed.exp(), 0.0);
+    for more in 0..=also.min(failing - with) {
+        sum += term;
+        term *= f64::from(failing - with - more) * f64::from(also - more);
+        term /= f64::from(with + more + 1) * f64::from(others - also + more + 1);
+    }
+    sum
 }
 
 fn add_counts<K: Ord, const N: usize>(
@@ -92,6 +112,9 @@ fn add_counts<K: Ord, const N: usize>(
 
 impl From<Features> for Contrast {
     fn from(Features { by_hash, symptoms }: Features) -> Contrast {
+        let lines = by_hash.iter().filter(|it| it.1.kind == Kind::Log && symptoms.is_empty());
+        let passing = (symptoms.is_empty().into(), lines.map(|it| (*it.0, [1])).collect());
+
         let failures = symptoms.into_iter().map(|symptom| {
             let features = by_hash.iter().map(|(hash, it)| match it.time <= symptom.time {
                 true => (*hash, [1, 1, (it.time / 1_000_000) as u32]),
@@ -107,7 +130,7 @@ impl From<Features> for Contrast {
 
         let features =
             by_hash.into_iter().map(|(hash, it)| (hash, (it.kind, 1, it.text))).collect();
-        Contrast { runs: 1, features, failures, ..Contrast::default() }
+        Contrast { runs: 1, features, failures, passing, ..Contrast::default() }
     }
 }
 
@@ -131,6 +154,13 @@ impl Contrast {
         self.is_full |= other.is_full;
         self.runs = self.runs.saturating_add(other.runs);
 
+        let (passed, lines) = other.passing;
+        self.passing.0 = self.passing.0.saturating_add(passed);
+        add_counts(
+            &mut self.passing.1,
+            lines.into_iter().filter(|it| self.features.contains_key(&it.0)),
+        );
+
         for (signature, more) in other.failures {
             if self.failures.len() < SIGNATURES_MAX || self.failures.contains_key(&signature) {
                 let own = self.failures.entry(signature).or_default();
@@ -147,6 +177,16 @@ impl Contrast {
     /// The features of most runs of a failure that chance does not explain. Those of each kind are
     /// sorted by their p-value, and then by time.
     pub fn clues(&self, signature: &Signature) -> Vec<Clue> {
+        self.clues_by_hash(signature).into_iter().map(|it| it.1).collect()
+    }
+
+    /// Whether this is a log line that no passing run has.
+    fn only_fails(&self, hash: u64) -> bool {
+        let is_line = self.features.get(&hash).is_some_and(|it| it.0 == Kind::Log);
+        is_line && self.passing.0 > 0 && !self.passing.1.contains_key(&hash)
+    }
+
+    fn clues_by_hash(&self, signature: &Signature) -> Vec<(u64, Clue)> {
         let Some(own) = self.failures.get(signature) else { return Vec::new() };
         let others = self.runs.saturating_sub(own.runs);
         let message = BTreeSet::from_iter(words(
@@ -170,8 +210,9 @@ impl Contrast {
                     text: text.clone(),
                     failing: (before, own.runs),
                     others: (also, others),
+                    passing: (also > 0 && self.only_fails(*hash)).then_some(self.passing.0),
                 };
-                (clue.p_value(), ms / before, clue)
+                (clue.p_value(), ms / before, clue, *hash)
             })
         };
         let mut all = Vec::from_iter(own.features.iter().filter_map(candidate));
@@ -183,12 +224,52 @@ impl Contrast {
             let limit = SIGNIFICANCE.min(FAMILY_SIGNIFICANCE / varying.count() as f64);
             all.iter().filter(move |it| it.2.kind == kind && it.0 <= limit).take(most)
         };
-        SHOWN.into_iter().flat_map(of_kind).map(|it| it.2.clone()).collect()
+        SHOWN.into_iter().flat_map(of_kind).map(|it| (it.3, it.2.clone())).collect()
+    }
+
+    /// For each failure that is presented under another: that one.
+    pub fn origins(&self) -> BTreeMap<&Signature, &Signature> {
+        let marks =
+            Vec::from_iter(self.failures.keys().filter_map(|it| Some((it, self.mark(it)?))));
+        let parent = |it| self.predecessor(it).or_else(|| self.sibling(it, &marks));
+        let parents =
+            BTreeMap::from_iter(self.failures.keys().filter_map(|it| Some((it, parent(it)?))));
+
+        // The members of a cycle have no origin.
+        let origin = |signature| {
+            let chain = std::iter::successors(parents.get(signature), |it| parents.get(**it));
+            chain.take(parents.len()).last().filter(|it| !parents.contains_key(**it)).copied()
+        };
+        parents.keys().filter_map(|it| Some((*it, origin(*it)?))).collect()
+    }
+
+    /// A failure's best clue that no passing run has logged.
+    fn mark(&self, signature: &Signature) -> Option<u64> {
+        self.clues_by_hash(signature).into_iter().map(|it| it.0).find(|it| self.only_fails(*it))
+    }
+
+    /// A more frequent failure whose mark also precedes this one in all its runs, more often than
+    /// chance explains.
+    fn sibling<'a>(
+        &self,
+        signature: &Signature,
+        marks: &[(&'a Signature, u64)],
+    ) -> Option<&'a Signature> {
+        let own = self.failures.get(signature)?;
+        let rank = |it: &Signature| (self.failures[it].runs, std::cmp::Reverse(it.clone()));
+        let is_shared = |hash: &u64| {
+            let share = f64::from(self.features[hash].1) / f64::from(self.runs);
+            own.features.get(hash).is_some_and(|it| it[1] == own.runs)
+                && share.powf(own.runs.into()) <= FAMILY_SIGNIFICANCE
+        };
+
+        let shared = marks.iter().filter(|it| rank(it.0) > rank(signature) && is_shared(&it.1));
+        shared.map(|it| it.0).max_by_key(|it| rank(it))
     }
 
     /// The failure that preceded this one in all its runs: on the same key, or on the same node more
     /// often than chance explains.
-    pub fn predecessor(&self, signature: &Signature) -> Option<&Signature> {
+    fn predecessor(&self, signature: &Signature) -> Option<&Signature> {
         let own = self.failures.get(signature)?;
         let is_telling = |(earlier, [_, same_key]): &(&Signature, &[u32; 2])| {
             let runs = self.failures.get(earlier).map_or(self.runs, |it| it.runs);
@@ -295,8 +376,7 @@ mod tests {
 
     #[test]
     fn the_p_value_is_that_of_the_lady_tasting_tea() {
-        let clue = Clue { kind: Kind::Log, text: String::new(), failing: (3, 4), others: (1, 4) };
-        assert!((clue.p_value() - 17.0 / 70.0).abs() < 1e-12);
+        assert!((fisher((3, 4), (1, 4)) - 17.0 / 70.0).abs() < 1e-12);
     }
 
     #[test]
@@ -309,6 +389,30 @@ mod tests {
 
         all.merge(run(&["b"], &[]));
         assert_eq!(all.predecessor(&"b".into()), None);
+    }
+
+    #[test]
+    fn failures_after_a_line_that_no_passing_run_has_are_one_cause() {
+        let runs = |count, failures: &'static [&str], lines: &'static [&str]| {
+            sum((0..count).map(|_| run(failures, lines)))
+        };
+        let mut all = sum([
+            runs(4, &["a"], &["orphan"]),
+            runs(2, &["b"], &["orphan"]),
+            runs(2, &["after"], &["", "", "", "orphan"]),
+            runs(2, &["other"], &[]),
+            runs(30, &[], &[]),
+        ]);
+        let folded = |all: &Contrast| {
+            Vec::from_iter(all.origins().iter().map(|it| format!("{} {}", it.1, it.0)))
+        };
+
+        assert_eq!(folded(&all), ["a b"]);
+        let counts = all.clues(&"a".into())[0].counts();
+        assert!(counts.ends_with("4 of 36 others, but in none of the 30 that passed"), "{counts}");
+
+        all.merge(run(&[], &["orphan"]));
+        assert_eq!(folded(&all), [""; 0]);
     }
 
     #[test]

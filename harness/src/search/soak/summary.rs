@@ -344,6 +344,11 @@ impl Summary {
         let names = Names(plan);
         let mut groups: Vec<GroupSummary> =
             tally.groups.iter().map(|(key, group)| names.group(key, group, tally, today)).collect();
+        let origins = causes::origins(tally);
+        for group in &mut groups {
+            group.follows =
+                group.signature.as_ref().and_then(|it| origins.get(it).copied()).cloned();
+        }
         groups.sort_by_key(|group| (group.counting == 0, u64::MAX - group.count));
 
         let mut undecided_groups: Vec<UndecidedSummary> = tally
@@ -389,7 +394,7 @@ impl Summary {
         let unchecked = tally.cells.iter().filter_map(|cell| cell.unchecked.clone());
 
         Summary {
-            causes: causes::all(tally, plan),
+            causes: causes::all(tally, plan, &origins),
             caveats: tally.caveats.clone(),
             ok: tally.ok,
             ok_under_faults: tally.ok_under_faults,
@@ -570,7 +575,7 @@ impl Names<'_> {
             cells: group.cells.keys().map(|cell| self.name(*cell)).collect(),
             systems: group.systems.clone(),
             clues: key.signature.iter().flat_map(|it| tally.contrast.clues(it)).collect(),
-            follows: key.signature.as_ref().and_then(|it| causes::origin(tally, it)).cloned(),
+            follows: None,
             rates: tally.rates(group),
             omitted: tally.omitted_for(key),
             patterns,
