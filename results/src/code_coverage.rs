@@ -44,6 +44,8 @@ pub struct Function {
     pub bytes: u32,
     /// The number of runs that reached it.
     pub runs: u64,
+    /// In a single run: when it was first reached, in milliseconds.
+    pub first_ms: u64,
 }
 
 /// The function coverage of any number of runs. The default has no binaries.
@@ -76,6 +78,9 @@ struct Hits {
     runs: u64,
     /// The number of runs that reached each function, in the order of the function table.
     reached: Vec<u64>,
+    /// Likewise [`Function::first_ms`]. Empty in a sum of runs, and in older files.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    first_ms: Vec<u64>,
     /// The order among builds that share a name: the number of such builds that a run added before
     /// this build.
     position: usize,
@@ -119,7 +124,7 @@ impl Function {
         is_reached: bool,
     ) -> Function {
         let (name, package, file) = (name.into(), package.into(), file.into());
-        Function { name, package, file, line, bytes, runs: is_reached.into() }
+        Function { name, package, file, line, bytes, runs: is_reached.into(), first_ms: 0 }
     }
 }
 
@@ -133,6 +138,9 @@ impl CodeCoverage {
         }
         functions.sort_by(|a, b| key(a).cmp(&key(b)));
         let reached = functions.iter().map(|it| it.runs.min(1)).collect();
+        let has_times = functions.iter().any(|it| it.first_ms > 0);
+        let first_ms = functions.iter().filter(|_| has_times).map(|it| it.first_ms).collect();
+
         let mut files: Vec<SourceFile> = Vec::new();
         for Function { name, package, file: path, line, bytes, .. } in functions {
             match files.last_mut().filter(|last| last.path == path && last.package == package) {
@@ -144,7 +152,7 @@ impl CodeCoverage {
         }
         if !files.is_empty() {
             let position = self.builds.keys().filter(|build| build.name == name).count();
-            let hits = Hits { runs: 1, reached, position, versions: BTreeSet::new() };
+            let hits = Hits { runs: 1, reached, first_ms, position, versions: BTreeSet::new() };
             self.insert(Build { name: name.to_owned(), files }, hits, u64::max);
         }
     }
@@ -161,10 +169,19 @@ impl CodeCoverage {
 
     /// The name, file and line of each function that some run reached.
     pub fn reached(&self) -> impl Iterator<Item = (&str, &str, u32)> {
-        let files = self.builds.iter().flat_map(|(build, hits)| build.files_with(hits));
-        files.flat_map(|(file, runs)| {
-            let reached = file.functions.iter().zip(runs).filter(|it| *it.1 > 0);
-            reached.map(|((line, name, _), _)| (name.as_str(), file.path.as_str(), *line))
+        self.first_reached().map(|it| it.0)
+    }
+
+    /// Like [`CodeCoverage::reached`], each with its [`Function::first_ms`], or 0 if that is unknown.
+    pub fn first_reached(&self) -> impl Iterator<Item = ((&str, &str, u32), u64)> {
+        self.builds.iter().flat_map(|(build, hits)| {
+            let functions = build.files.iter().flat_map(|file| {
+                file.functions
+                    .iter()
+                    .map(|(line, name, _)| (name.as_str(), file.path.as_str(), *line))
+            });
+            let times = hits.first_ms.iter().copied().chain(std::iter::repeat(0));
+            functions.zip(times).zip(&hits.reached).filter(|it| *it.1 > 0).map(|it| it.0)
         })
     }
 
@@ -203,6 +220,7 @@ impl CodeCoverage {
     fn combine(&mut self, other: CodeCoverage, count: fn(u64, u64) -> u64) {
         self.unsupported.extend(other.unsupported);
         other.builds.into_iter().for_each(|(build, hits)| self.insert(build, hits, count));
+        self.builds.values_mut().for_each(|hits| hits.first_ms.clear());
     }
 
     fn insert(&mut self, build: Build, hits: Hits, count: fn(u64, u64) -> u64) {

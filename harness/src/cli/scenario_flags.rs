@@ -170,7 +170,7 @@ pub struct ScenarioFlags {
     #[arg(help_heading = "Workload", hide_short_help = true)]
     topology: Option<Topology>,
 
-    /// Comma-separated faults and fault groups, or `none` [default: all].
+    /// Comma-separated faults and fault groups, or `none`; `no-NAME` omits one [default: all].
     #[arg(long, value_delimiter = ',', help_heading = "Faults")]
     faults: Option<Vec<String>>,
     /// Keep faults within `model.tolerates`, and check that the majority makes progress during

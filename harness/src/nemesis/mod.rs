@@ -364,6 +364,17 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn a_name_with_a_prefix_omits_a_fault_or_a_group() {
+        let names = |all: &str| Vec::from_iter(all.split(',').map(str::to_owned));
+        let selected =
+            |all| select(&names(all)).map(|it| Vec::from_iter(it.iter().map(|it| it.name)));
+
+        assert_eq!(selected("no-kill,kill-one,pause-one"), Ok(vec!["pause-one"]));
+        assert!(selected("all,no-luck").unwrap_err().contains("`luck`"));
+        assert_eq!(["all,no-kill", "all,kill"].map(|it| are_all(&names(it))), [true, false]);
+    }
+
     pub(super) fn nodes(n: usize) -> Vec<NodeView> {
         (1..=n)
             .map(|i| NodeView {

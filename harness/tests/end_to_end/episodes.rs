@@ -108,6 +108,42 @@ fn each_test_command_is_a_subject() {
     assert_eq!(played(&scene.path("out/latest"))[0]["rivals"].as_array().unwrap().len(), 2);
 }
 
+#[test]
+fn requests_during_an_outage_go_to_the_other_nodes() {
+    let Some(scene) = product("episodes-outage") else { return };
+    scene.file("s.toml", episode("restart", "outage", "'write'", "read").repeat(3));
+    scene.whitewater(&format!("{RUN} --nodes 3 --faults kill-one --out out")).expect(VALID);
+
+    let run = scene.path("out/latest");
+    assert_eq!(played(&run).iter().filter(|it| it["rivals"][0] == "write").count(), 3);
+    let (faults, history) = (lines(&run.join("faults.jsonl")), lines(&run.join("history.jsonl")));
+    for kill in faults.iter().filter(|it| it["op"] == "inject") {
+        let heal = faults.iter().find(|it| it["op"] == "heal" && it["id"] == kill["id"]).unwrap();
+        let outage = kill["time"].as_u64()..heal["time"].as_u64();
+        let mut during = history.iter().filter(|it| outage.contains(&it["time"].as_u64()));
+        assert!(during.any(|it| it["f"] == "write" && it["type"] == "ok"), "{kill}");
+    }
+}
+
+#[test]
+#[ignore = "second tier"]
+fn the_default_soak_covers_the_sequences_each_night_and_then_draws_random_runs() {
+    let Some(scene) = product("sequences") else { return };
+    let soak = "soak --system own.toml --mode lockstep --nodes 3 --faults kill-one,kill-all,partition-one \
+                --time-limit 8s --rate 30 --min-ok 5 --seed 1 --jobs 1 --out out --format json";
+
+    let summary = scene.whitewater(&format!("{soak} --runs 16")).expect(VALID).json();
+    let sequences = &summary["sequences"];
+    assert!(sequences["all"].as_u64() >= Some(8), "{summary}");
+    assert_eq!(sequences["covered"], sequences["all"], "{sequences}");
+    let runs = lines(&scene.path("out/latest/runs.jsonl"));
+    let steered = runs.iter().filter(|it| it["is_steered"] == true).count();
+    assert!((2..=4).contains(&steered), "{steered}");
+
+    let next = scene.whitewater(&format!("{soak} --runs 1")).expect(VALID).json();
+    assert!(next["sequences"].is_null(), "{next}");
+}
+
 fn soak(bench: &Bench, flags: &str) -> crate::scene::Outcome {
     let system = bench.scene.path("system.toml");
     bench.scene.whitewater(&format!(

@@ -17,7 +17,7 @@ defaults = { mode = "lockstep", nodes = 1, time_limit = "1s", recovery_limit = "
 model = { family = "none", durable = true, retry_safe = false, peer_delivery = "fifo" }
 alarms = ["CORRUPT "]
 "#;
-const TEST: &str = "--system system.toml --commands ./ask";
+pub const TEST: &str = "--system system.toml --commands ./ask";
 
 pub fn shell(scene: &Scene, line: &str) -> String {
     let folder = crate::support::whitewater().parent().unwrap().display();
@@ -27,19 +27,24 @@ pub fn shell(scene: &Scene, line: &str) -> String {
     scene.spawn(command, line, &[("PATH", &path)]).finish().expect(0).stdout
 }
 
-fn build(scene: &Scene, flags: &str) {
+pub fn build(scene: &Scene, flags: &str) {
     shell(scene, &format!("cc -o shards shards.c {flags}"));
 }
 
-/// A scene whose run `found/latest` fails, with a seed that passes with `-DBANNER`.
-fn failure() -> Option<Scene> {
+/// A scene with the server's source, its system file and a test command.
+pub fn server() -> Option<Scene> {
     let scene =
         Some(Scene::new("fixes")).filter(|it| allows_with(it, "traced-programs", Some("cc")))?;
     scene.file("shards.c", include_str!("../fixtures/shards.c"));
     scene.file("system.toml", SYSTEM);
     scene.file("ask", format!("#!/bin/sh\nexec {} ask\n", scene.path("client").display()));
     shell(&scene, "cc -o client shards.c; chmod +x ask");
+    Some(scene)
+}
 
+/// A scene whose run `found/latest` fails, with a seed that passes with `-DBANNER`.
+fn failure() -> Option<Scene> {
+    let scene = server()?;
     let fails = |flags, seed| {
         build(&scene, flags);
         scene.whitewater(&format!("run {TEST} --seed {seed} --out found")).is_violation()
@@ -193,7 +198,8 @@ fn nights_name_what_precedes_a_failure_and_call_it_new_recurring_and_gone() {
 #[test]
 #[ignore = "second tier"]
 fn reports_mask_a_secret_in_a_crash_and_still_accept_its_signature() {
-    let Some(scene) = failure() else { return };
+    let Some(scene) = server() else { return };
+    build(&scene, "");
     scene.file("system.toml", format!("{SYSTEM}env = {{ TOKEN = 'has no table' }}"));
     let soak = format!("soak {TEST} --seed 1 --runs 12 --shrink 0s");
 

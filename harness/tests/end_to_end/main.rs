@@ -84,6 +84,7 @@ mod transactions;
 mod unmodified;
 mod verdicts;
 #[cfg(target_arch = "x86_64")]
+mod waste;
 mod ways_in;
 mod workloads;
 mod workspace;

@@ -11,6 +11,7 @@ use crate::process::table::ProcessIndex;
 use crate::random::Random;
 use crate::site_watch::{SiteWatch, is_file_site};
 use crate::symbols::{Image, Kind, Site};
+use crate::time::Nanos;
 use crate::tracee::Visit;
 
 /// The index of an image, and of a site in it.
@@ -51,8 +52,8 @@ pub(crate) enum Verdict {
 
 #[derive(Clone, Copy, Default)]
 struct Marks {
-    /// A thread has reached the site in this run.
-    is_reached: bool,
+    /// When a thread first reached the site in this run.
+    reached_at: Option<Nanos>,
     /// The census is still waiting for the site's first hit.
     is_uncounted: bool,
     /// The site was reached during startup, before the census restarted.
@@ -148,13 +149,13 @@ impl Table {
         &self.images[index].image
     }
 
-    /// The sites of the census by image, each with whether it was reached.
+    /// The sites of the census by image, each with the time of its first hit.
     pub(crate) fn coverage(
         &self,
-    ) -> impl Iterator<Item = (&Image, impl Iterator<Item = (&Site, bool)>)> {
+    ) -> impl Iterator<Item = (&Image, impl Iterator<Item = (&Site, Option<Nanos>)>)> {
         self.images.iter().map(|Loaded { image, marks, .. }| {
             let sites = image.sites.iter().zip(marks).filter(|(site, _)| is_counted(site));
-            (&**image, sites.map(|(site, marks)| (site, marks.is_reached)))
+            (&**image, sites.map(|(site, marks)| (site, marks.reached_at)))
         })
     }
 
@@ -261,7 +262,7 @@ impl Table {
     }
 
     /// Counts a hit, unless the visit has been counted before.
-    pub(crate) fn visit(&mut self, visit: Visit, host: usize, thread: u32) -> Verdict {
+    pub(crate) fn visit(&mut self, visit: Visit, host: usize, thread: u32, now: Nanos) -> Verdict {
         let Visit { image, offset, .. } = visit;
         if let Some(hold) = self.holds.iter_mut().find(|it| it.visit == visit) {
             hold.thread = thread;
@@ -272,7 +273,8 @@ impl Table {
         let Loaded { image: file, sites_at, marks } = &mut self.images[image];
         for &at in &sites_at[&offset] {
             let (site, is_first) = (&file.sites[at], marks[at].is_uncounted);
-            (marks[at].is_reached, marks[at].is_uncounted) = (true, false);
+            marks[at].reached_at.get_or_insert(now);
+            marks[at].is_uncounted = false;
             let is_first = is_first && may_be_drawn(file, site);
             if is_first && self.has_sampled {
                 marks[at].new_on = u64::MAX;
@@ -425,21 +427,21 @@ mod tests {
     fn a_stall_holds_one_visit_and_lets_others_pass() {
         let mut table = table(2);
         assert!(table.watch(&[SiteWatch::Named("f0001".into(), Some(7))]));
-        assert_eq!(table.visit(at(0, 8), 7, 0), Verdict::Remove);
-        assert_eq!(table.visit(at(1, 8), 6, 0), Verdict::StepOver, "another host");
+        assert_eq!(table.visit(at(0, 8), 7, 0, 0), Verdict::Remove);
+        assert_eq!(table.visit(at(1, 8), 6, 0, 0), Verdict::StepOver, "another host");
         table.leave(at(1, 8));
-        assert_eq!(table.visit(at(1, 8), 7, 0), Verdict::Report);
+        assert_eq!(table.visit(at(1, 8), 7, 0, 0), Verdict::Report);
         assert!(table.hit.take().is_some() && !table.stall(1, 6));
         assert!(table.stall(1, 7) && table.stall(2, 7));
         table.watch(&[]);
-        assert_eq!(table.visit(at(1, 16), 7, 1), Verdict::StepOver, "another thread");
+        assert_eq!(table.visit(at(1, 16), 7, 1, 0), Verdict::StepOver, "another thread");
         table.leave(at(1, 16));
         assert_eq!(table.release(1), None);
-        assert_eq!(table.visit(at(1, 8), 7, 3), Verdict::Stall, "the goroutine has migrated");
+        assert_eq!(table.visit(at(1, 8), 7, 3, 0), Verdict::Stall, "the goroutine has migrated");
         assert_eq!(table.release(2), Some(3));
-        assert_eq!(table.visit(at(1, 8), 7, 3), Verdict::StepOver);
+        assert_eq!(table.visit(at(1, 8), 7, 3, 0), Verdict::StepOver);
         table.leave(at(1, 8));
-        assert_eq!(table.visit(at(1, 8), 7, 3), Verdict::Remove);
+        assert_eq!(table.visit(at(1, 8), 7, 3, 0), Verdict::Remove);
     }
 
     #[test]
@@ -447,7 +449,7 @@ mod tests {
         let mut table = table(1_000);
         let reports = |table: &mut Table, offsets: std::ops::Range<u64>, host| {
             let is_reported = |offset: &u64| {
-                let verdict = table.visit(at(*offset, 0), host, 0);
+                let verdict = table.visit(at(*offset, 0), host, 0, 0);
                 table.leave(at(*offset, 0));
                 verdict == Verdict::Report
             };

@@ -47,6 +47,15 @@ impl Machine {
 
     /// The files with sites that programs have mapped, and whether a thread has reached each site.
     pub fn coverage(&self) -> impl Iterator<Item = (&Image, impl Iterator<Item = (&Site, bool)>)> {
+        let all = self.first_hits();
+        all.map(|(image, sites)| (image, sites.map(|(site, time)| (site, time.is_some()))))
+    }
+
+    /// Like [`Machine::coverage`], with the virtual time at which each site was first reached.
+    pub fn first_hits(
+        &self,
+    ) -> impl Iterator<Item = (&Image, impl Iterator<Item = (&Site, Option<crate::time::Nanos>)>)>
+    {
         self.kernel.breakpoints.table.coverage()
     }
 

@@ -175,7 +175,7 @@ fn pass_breakpoint(
     let r = Registers { rip: r.ip() - 1, ..r };
     kernel.scheduler[at].set_registers(r)?;
 
-    match kernel.breakpoints.table.visit(visit, host, number) {
+    match kernel.breakpoints.table.visit(visit, host, number, kernel.scheduler.now()) {
         Verdict::Remove => {
             remove_from_others(kernel, visit, original);
             return tracee::poke(id, r.ip(), original).map(|()| None);

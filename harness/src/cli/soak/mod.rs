@@ -59,8 +59,8 @@ pub struct Arguments {
     /// Run one shard of the plan, such as `2/5`. All shards need the same --seed.
     #[arg(long, value_name = "I/N", requires = "seed", help_heading = "Soak")]
     shard: Option<Shard>,
-    /// How runs are chosen [default: guided for nodes of the lockstep protocol, episodes for a product with --corpus,
-    /// else random].
+    /// How runs are chosen [default: guided for nodes of the lockstep protocol, sequences for a product, or
+    /// episodes with --corpus, else random].
     #[arg(long, value_enum, help_heading = "Soak")]
     search: Option<Search>,
     /// Also continue from the corpora of the soaks below this directory, such as other shards'.

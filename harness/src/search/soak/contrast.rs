@@ -116,7 +116,8 @@ impl From<Features> for Contrast {
         let passing = (symptoms.is_empty().into(), lines.map(|it| (*it.0, [1])).collect());
 
         let failures = symptoms.into_iter().map(|symptom| {
-            let features = by_hash.iter().map(|(hash, it)| match it.time <= symptom.time {
+            let end = |kind| if kind == Kind::Function { symptom.onset } else { symptom.time };
+            let features = by_hash.iter().map(|(hash, it)| match it.time <= end(it.kind) {
                 true => (*hash, [1, 1, (it.time / 1_000_000) as u32]),
                 false => (*hash, [1, 0, 0]),
             });
@@ -318,6 +319,7 @@ mod tests {
         let symptom = |(at, name): (usize, &&str)| Symptom {
             signature: (*name).into(),
             time: 2,
+            onset: 2,
             follows: failures[..at].iter().map(|it| ((*it).into(), false)).collect(),
         };
         let mut all = Features {

@@ -38,7 +38,7 @@ pub enum Kind {
 #[derive(Debug)]
 pub struct Feature {
     pub kind: Kind,
-    /// 0 for options, and for functions, whose time is not recorded.
+    /// 0 for options.
     pub time: u64,
     /// Empty in a run without failures.
     pub text: String,
@@ -49,6 +49,9 @@ pub struct Symptom {
     pub signature: Signature,
     /// When its evidence was complete.
     pub time: u64,
+    /// Its first symptom. A node may log the cause later, but the functions that it reaches from then
+    /// on mostly handle the retries.
+    pub onset: u64,
     /// The earlier failures on the same object, and whether that is a key, rather than a node.
     pub follows: Vec<(Signature, bool)>,
 }
@@ -94,8 +97,11 @@ impl Features {
             }
         }
 
-        for (name, file, line) in CodeCoverage::read(run.path()).ok()?.reached() {
-            all.add(Kind::Function, [name.as_bytes()], 0, || match file.rsplit('/').next() {
+        for ((name, file, line), ms) in CodeCoverage::read(run.path()).ok()?.first_reached() {
+            all.add(Kind::Function, [name.as_bytes()], ms.saturating_mul(1_000_000), || match file
+                .rsplit('/')
+                .next()
+            {
                 None | Some("") => name.to_owned(),
                 Some(file) => format!("{name} ({file}:{line})"),
             });
@@ -159,7 +165,12 @@ fn symptoms(run: &RunDir, verdict: &RunVerdict) -> Vec<Symptom> {
             let shares_node = own.nodes.is_empty() || !own.nodes.is_disjoint(&other.nodes);
             (shares_key || shares_node && !has_keys).then(|| (name.clone(), shares_key))
         });
-        Symptom { signature: signature.clone(), time: own.time, follows: follows.collect() }
+        Symptom {
+            signature: signature.clone(),
+            time: own.time,
+            onset: own.onset,
+            follows: follows.collect(),
+        }
     };
     all.iter().enumerate().map(symptom).collect()
 }

@@ -552,7 +552,7 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     for clue in group.clues.iter().filter(|_| group.follows.is_none()) {
         let kind = match clue.kind {
             Kind::Log => "logged before it",
-            Kind::Function => "reached, before or after it",
+            Kind::Function => "reached before it",
             Kind::Fault => "injected before it",
             Kind::Option => "set",
         };

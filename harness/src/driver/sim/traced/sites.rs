@@ -62,11 +62,13 @@ impl Traced {
     /// Writes the code coverage and the episodes, and records the site requests that could not be met.
     pub(super) fn record_sites(&mut self) {
         let mut coverage = CodeCoverage::default();
-        for (image, sites) in self.machine.coverage() {
-            let function = |(site, is_reached): (&Site, bool)| {
+        for (image, sites) in self.machine.first_hits() {
+            let function = |(site, time): (&Site, Option<u64>)| {
                 let [name, package, file] =
                     [&site.function, &site.package, &site.file].map(|it| it.to_string());
-                Function::new(name, package, file, site.line, site.bytes, is_reached)
+                let function =
+                    Function::new(name, package, file, site.line, site.bytes, time.is_some());
+                update!(Function { first_ms: time.unwrap_or(0) / 1_000_000, ..function })
             };
             let functions = sites.filter(|it| it.0.kind == Kind::Entry).map(function).collect();
             let name = image.path.file_name().unwrap_or_default().to_string_lossy();
