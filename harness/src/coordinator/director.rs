@@ -200,6 +200,9 @@ impl Director {
         let requests = names().filter(|it| *it == TRANSFER || it.starts_with("action-"));
         let rivals =
             self.kinds.iter().filter(|it| !it.1 && episode::rival_row(it.0.name).is_some());
+        // Without `status`, the leader is only a guess.
+        let rivals =
+            rivals.filter(|it| it.0.name != "partition-leader" || cluster.nodes.have_status());
         let aftermaths = [
             (Aftermath::Read, true),
             (Aftermath::Compare, cluster.versioned.is_some()),
@@ -208,6 +211,7 @@ impl Director {
         ];
         let menu = Menu {
             operations: cluster.kinds().into_iter().collect(),
+            unsupported: BTreeSet::new(),
             subjects: recoveries.chain(requests).map(str::to_owned).collect(),
             faults: rivals.map(|it| it.0.name.to_owned()).collect(),
             aftermaths: aftermaths.into_iter().filter(|it| it.1).map(|it| it.0).collect(),
@@ -299,6 +303,10 @@ impl Director {
                 }
                 Action::Complete(it) if matches!(it.outcome, Outcome::Info(_)) => {
                     self.streak = self.streak.saturating_sub(1);
+                }
+                Action::Complete(it) if matches!(&it.outcome, Outcome::Fail(why) if why == "not-supported") =>
+                {
+                    self.log.menu.unsupported.insert(it.f.to_owned());
                 }
                 Action::Fault(it) if it.shows_effect() => {
                     self.effective.insert(FaultId(it.id as u32));

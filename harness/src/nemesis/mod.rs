@@ -347,15 +347,20 @@ pub fn select(names: &[String]) -> Result<Vec<&'static FaultKind>, String> {
 
     let omitted = || names.iter().filter_map(|it| it.strip_prefix(heuristics::OFF));
     let is_selected = |kind: &&FaultKind| {
-        names.iter().any(|it| it == "all" || kind.is_called(it))
-            && !omitted().any(|it| kind.is_called(it))
+        (are_all(names) || names.iter().any(|it| it == "all" || kind.is_called(it)))
+            && !omitted().any(|it| it == "all" || kind.is_called(it))
     };
-    Ok(all.into_iter().filter(is_selected).collect())
+    match Vec::from_iter(all.into_iter().filter(is_selected)) {
+        none if none.is_empty() && omitted().next().is_some() => {
+            Err(format!("`{}` leaves no fault; to run without faults, say `none`", names.join(",")))
+        }
+        selected => Ok(selected),
+    }
 }
 
 /// Whether these names leave the choice of faults to whitewater.
 pub fn are_all(names: &[String]) -> bool {
-    names.iter().filter(|it| !it.starts_with(heuristics::OFF)).eq(["all"])
+    !names.is_empty() && names.iter().all(|it| it == "all" || it.starts_with(heuristics::OFF))
 }
 
 #[cfg(test)]
@@ -371,6 +376,8 @@ mod tests {
             |all| select(&names(all)).map(|it| Vec::from_iter(it.iter().map(|it| it.name)));
 
         assert_eq!(selected("no-kill,kill-one,pause-one"), Ok(vec!["pause-one"]));
+        assert_eq!(selected("no-kill"), selected("all,no-kill"));
+        assert!(selected("kill,no-kill").unwrap_err().contains("leaves no fault"));
         assert!(selected("all,no-luck").unwrap_err().contains("`luck`"));
         assert_eq!(["all,no-kill", "all,kill"].map(|it| are_all(&names(it))), [true, false]);
     }

@@ -8,7 +8,6 @@ use serde::Serialize;
 
 use crate::judge::compat::reason_contains;
 use crate::judge::signature::{Finding, Signature, is_built_in};
-use crate::manifest::Start;
 use crate::system::KnownBug;
 
 /// Recognises the findings of one bug.
@@ -39,8 +38,7 @@ impl FailurePattern {
     }
 
     pub fn matches_reason(&self, reason: &str) -> bool {
-        // A soak logs its reasons masked.
-        reason_contains(reason, &self.contains) || reason.contains(&Start::masked(&self.contains))
+        reason_contains(reason, &self.contains)
     }
 
     /// Every check that the pattern names.

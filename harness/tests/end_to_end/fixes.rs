@@ -214,6 +214,8 @@ fn reports_mask_a_secret_in_a_crash_and_still_accept_its_signature() {
     let exact = suggested.replace('*', "has no table") + "contains = 'shard has no table'";
     for entry in [suggested, &exact] {
         scene.file("known.toml", entry);
-        scene.whitewater(&format!("{soak} --known known.toml --out accepted")).expect(VALID);
+        let known = "--known known.toml --max-undecided 50%";
+        scene.whitewater(&format!("{soak} {known} --out accepted")).expect(VALID);
+        scene.whitewater(&format!("soak merge night {known} --out merged")).expect(VALID);
     }
 }

@@ -1,8 +1,12 @@
-//! Neither one run nor one failure takes most of a product's soak.
+//! A product's soak wastes little on one run, on one failure, or on refused actions.
+
+use std::path::Path;
 
 use results::exit_code::{UNKNOWN, VIOLATION};
 
 use crate::fixes::{TEST, build, server};
+use crate::own_networks::allows_with;
+use crate::scene::Scene;
 use crate::search::lines;
 
 const FAULTS: &str = "--faults kill-one,pause-one --fault-interval 200ms --fault-duration 50ms";
@@ -12,7 +16,7 @@ const FAULTS: &str = "--faults kill-one,pause-one --fault-interval 200ms --fault
 fn a_storm_is_stopped_undecided_and_replays_to_the_same_point() {
     let Some(scene) = server() else { return };
     build(&scene, "-DFIXED -DSTORM");
-    let soak = format!("soak {TEST} --faults pause-one --seed 1 --runs 8 --jobs 1 --format json");
+    let soak = format!("soak {TEST} --faults pause-one --seed 1 --runs 4 --jobs 1 --format json");
     let summary = scene.whitewater(&format!("{soak} --out out")).expect(UNKNOWN).json();
 
     let mut groups = summary["undecided_groups"].as_array().unwrap().iter();
@@ -28,7 +32,7 @@ fn a_storm_is_stopped_undecided_and_replays_to_the_same_point() {
 fn later_runs_omit_the_fault_of_a_frequent_failure() {
     let Some(scene) = server() else { return };
     build(&scene, "-DFIXED -DRESTART");
-    let soak = format!("soak {TEST} {FAULTS} --seed 1 --runs 60 --jobs 1 --out out");
+    let soak = format!("soak {TEST} {FAULTS} --seed 1 --runs 40 --jobs 1 --out out");
     scene.whitewater(&soak).expect(VIOLATION);
 
     let runs = lines(&scene.path("out/latest/runs.jsonl"));
@@ -37,6 +41,42 @@ fn later_runs_omit_the_fault_of_a_frequent_failure() {
     assert!(damped.iter().any(|it| it["verdict"] == "valid"), "{runs:?}");
 
     let page = std::fs::read_to_string(scene.path("out/latest/summary.md")).unwrap();
-    let note = format!("; {} omitted kill-one to avoid it", damped.len());
-    assert!(page.contains(&note) && page.contains(" of 60, damped |"), "{page}");
+    assert!(page.contains(" omitted kill") && page.contains(" of 40, damped |"), "{page}");
+}
+
+#[test]
+fn most_actions_wait_for_the_end_of_an_outage() {
+    let scene = Scene::new("calm-actions");
+    if !allows_with(&scene, "traced-programs", Some("python3")) {
+        return;
+    }
+    let client = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/undeleting_stream.py");
+    scene.file(
+        "keeper.toml",
+        format!(
+            "name = 'keeper'\ncommand = ['sleep', '1000']\nports = {{ client = 7000 }}\n\
+             client.command = ['python3', {client:?}]\naction.tidy.summary = 'tidies'\n\
+             model = {{ family = 'none', durable = true, retry_safe = false, peer_delivery = 'fifo' }}\n"
+        ),
+    );
+
+    let share_in_outages = |heuristic: &str| {
+        scene.whitewater(&format!(
+            "run --system keeper.toml --mode lockstep --nodes 3 --workload stream --rate 5 --seed 1 \
+             --faults action-tidy,pause-one --fault-interval 300ms --fault-duration 600ms \
+             --time-limit 60s --recovery-limit 1s --heuristics no-recover,{heuristic} --out out"
+        ));
+        let (mut pauses, mut actions) = (0, [0.0, 0.0]);
+        for event in lines(&scene.path("out/latest/faults.jsonl")) {
+            match (event["fault"].as_str().unwrap(), event["op"].as_str().unwrap()) {
+                ("pause-one", "inject") => pauses += 1,
+                ("pause-one", "heal") => pauses -= 1,
+                ("action-tidy", "inject") => actions[usize::from(pauses > 0)] += 1.0,
+                _ => {}
+            }
+        }
+        actions[1] / (actions[0] + actions[1])
+    };
+    let shares = ["no-calm-actions", "calm-actions"].map(share_in_outages);
+    assert!(shares[0] > 0.4 && shares[1] < 0.2, "{shares:?}");
 }

@@ -474,6 +474,6 @@ mod tests {
         let needed = [Census::All, Census::AfterStartup(0), Census::None]
             .map(|it| table.needed(0, it).len());
         assert_eq!(needed, [1_000, 200, 0]);
-        assert_eq!(table.coverage().flat_map(|it| it.1).filter(|it| it.1).count(), 800);
+        assert_eq!(table.coverage().flat_map(|it| it.1).filter_map(|it| it.1).count(), 800);
     }
 }

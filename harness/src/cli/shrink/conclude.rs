@@ -25,6 +25,7 @@ pub fn conclude(shrunk: &Shrunk, format: Format) -> u8 {
                 "scenario": path, "violated": shrunk.violated(), "signature": check, "runs": runs,
                 "seconds": elapsed.as_secs_f64(),
                 "fault_events": scenario.fault.len(), "operations": scenario.op.len(),
+                "episodes": scenario.episodes().len(),
                 "nodes": scenario.nodes, "seed": scenario.seed,
                 "is_least": is_minimal, "failed": rate.failed, "confirmations": rate.runs, "interval_95": rate.interval(),
                 "depends_on_seed": shrunk.depends_on_seed(),

@@ -247,8 +247,12 @@ fn failure(page: &mut Page, summary: &Summary, group: &GroupSummary, folder: &Pa
 
     let shrink_result = group.shrunk.as_ref();
     if let Some(scenario) = shrink_result.and_then(|shrink_result| shrink_result.shrunk.as_ref()) {
-        let often = if is_flaky(group) { "intermittently" } else { "every time" };
-        let text = format!("{}, fails {often}:", shrink_result.map(size).unwrap_or_default());
+        let often = match shrink_result.map(|it| it.runs) {
+            _ if is_flaky(group) => "fails intermittently",
+            Some(2..) => "fails every time",
+            _ => "not confirmed by a second run",
+        };
+        let text = format!("{}, {often}:", shrink_result.map(size).unwrap_or_default());
         page.item(0, (BOLD, "smallest"), TEXT_AT, &text);
         let scenario = shown(folder.join(scenario));
         page.line(format!("{:TEXT_AT$}  whitewater run {}", "", quoted(&scenario)));

@@ -150,7 +150,10 @@ pub(super) trait Driver {
             }
 
             let sim = self.sim();
-            let is_spent = sim.syscalls_max.take_if(|it| sim.stats.syscalls > *it).is_some();
+            // A cluster that is stuck needs time to be found so.
+            let factor = if sim.coordinator.is_healed() { 2 } else { 1 };
+            let is_spent =
+                sim.syscalls_max.take_if(|it| sim.stats.syscalls / factor > *it).is_some();
             if sim.turns != before
                 && sim.ending.is_none()
                 && (interrupt.take().is_some() || is_spent || sim.stops.contains(&sim.turns))

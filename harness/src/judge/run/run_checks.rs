@@ -134,10 +134,11 @@ fn extent(manifest: &Manifest) -> Check {
     }
     if let Some(limit) = manifest.internal.stopped_after_syscalls {
         let reason = format!(
-            "the run was stopped after {limit} syscalls, far more than the soak's other runs made: only \
+            "the run was stopped after over {limit} syscalls, far more than the soak's other runs made: only \
              its beginning was judged"
         );
-        return Check::new("completed", CheckVerdict::Unknown, reason);
+        let advice = "Run its scenario alone, or replace this limit with --wall-limit.";
+        return Check::new("completed", CheckVerdict::Unknown, reason).with_advice(advice);
     }
 
     let is_cut_short = manifest.times.ready.is_none() && !manifest.exits.is_empty();

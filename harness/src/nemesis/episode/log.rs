@@ -31,6 +31,9 @@ impl Log {
 pub struct Menu {
     /// Kinds of operation, or test commands. Each is a subject and a rival.
     pub operations: BTreeSet<String>,
+    /// Those of them that the system rejected as not supported.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub unsupported: BTreeSet<String>,
     /// The other subjects.
     pub subjects: BTreeSet<String>,
     /// The faults that are rivals.

@@ -124,7 +124,8 @@ impl Ledger {
     /// Adds what a run's episodes did. `counts_misses` is false if the run was too small to reach
     /// some points.
     pub fn add(&mut self, log: &Log, counts_misses: bool) {
-        self.sequences.add(&log.menu, &log.played);
+        // A single node says nothing about the recoveries of a cluster.
+        self.sequences.add(&log.menu, if counts_misses { &log.played } else { &[] });
         if log.played.is_empty() {
             return;
         }
@@ -177,6 +178,7 @@ impl Ledger {
 
     fn add_menu(&mut self, menu: Menu) {
         self.menu.operations.extend(menu.operations);
+        self.menu.unsupported.extend(menu.unsupported);
         self.menu.subjects.extend(menu.subjects);
         self.menu.faults.extend(menu.faults);
         self.menu.aftermaths.extend(menu.aftermaths);

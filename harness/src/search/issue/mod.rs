@@ -33,6 +33,8 @@ pub const FILE_NAME: &str = "issue.md";
 
 /// The trigger of a failure that no fault precedes.
 pub const NO_FAULT: &str = "no fault";
+/// Precedes a trigger that may not be minimal.
+pub const AT_MOST: &str = "at most ";
 
 const TITLE_CHARS: usize = 160;
 const LINE_CHARS: usize = 500;

@@ -60,6 +60,9 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest, subject: &Subject) -> S
     steps.sort_by_key(|it| it.0);
 
     let mut text = "\n## Steps\n\nTimes count from the start of the servers.".to_owned();
+    if calls.is_empty() && !ops.is_empty() {
+        text += " A result is the value that the client decoded from the reply.";
+    }
     text.extend(about.map(|it| format!(" {}", escaped(&it))));
     if faults.iter().any(|(it, _)| it.time <= subject.time && !lost_writes(it).is_empty()) {
         text += " A loss of unsynced writes simulates a power loss: undo those writes before the \
@@ -95,6 +98,7 @@ pub(super) fn trigger(run: &RunDir, manifest: &Manifest, until: u64) -> Option<S
 
 /// The kind or the group of the last fault in a [`trigger`], or of a [`fault_name`].
 pub fn last_fault(trigger: &str) -> Option<&str> {
+    let trigger = trigger.trim_start_matches(super::AT_MOST);
     trigger.rsplit(THEN).next().filter(|it| *it != super::NO_FAULT)?.split(' ').next()
 }
 

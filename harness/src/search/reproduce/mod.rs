@@ -227,9 +227,8 @@ impl Reproduction {
         }
         let is_requested =
             |name: &str| requested.is_some_and(|all| all.iter().any(|it| it == name));
-        if requested.is_some()
-            && !["all", kind.name, kind.group_name()].into_iter().any(is_requested)
-        {
+        let selected = requested.map(|names| nemesis::select(names)).transpose()?;
+        if selected.is_some_and(|all| all.iter().all(|it| it.name != kind.name)) {
             return Err("excluded by --faults".into());
         }
         let fault = vec![self.candidates.script(fault)];

@@ -49,7 +49,7 @@ impl Shrunk {
         Some(if self.is_minimal || trigger == issue::NO_FAULT {
             trigger.to_owned()
         } else {
-            format!("at most {trigger}")
+            format!("{}{trigger}", issue::AT_MOST)
         })
     }
 

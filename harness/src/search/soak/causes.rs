@@ -114,7 +114,7 @@ pub fn recurrence(
     let passed = retries.clone().filter(|it| it.2 == Overall::Valid);
     if seen.is_searched
         || seen.failed == 0
-        || seen.is_guided != plan.guided.contains(&seen.cell)
+        || seen.heuristics != plan.scenario(seen.cell).heuristics()
         || signature.is_of(LOG_ALARMS) && !seen.alarms.is_subset(&plan.alarms)
         || !tally.cells.get(seen.cell)?.checks.iter().any(|it| signature.is_of(it))
         || tally.systems.len() > 1
@@ -149,7 +149,7 @@ mod tests {
             runs: 20,
             systems: ["old".to_owned()].into(),
             is_searched: false,
-            is_guided: true,
+            heuristics: vec!["all".to_owned()],
             alarms: Default::default(),
             cell: 0,
             origin: Origin::fresh(7),

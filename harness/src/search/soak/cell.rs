@@ -73,6 +73,12 @@ impl Cell {
         keys.filter(|key| key != "binary").collect()
     }
 
+    /// Whether an earlier cell had the same settings, apart from the heuristics that whitewater chose.
+    pub fn tests_the_same(&self, earlier: &Cell) -> bool {
+        let is_same_request = self.given.is_some() && self.given == earlier.given;
+        self.differences(earlier).iter().all(|key| key == "heuristics" && is_same_request)
+    }
+
     /// Whether this cell can use the corpus of an earlier one.
     pub fn inherits(&self, earlier: &Cell) -> bool {
         let differences = self.differences(earlier);

@@ -17,6 +17,8 @@ const FAILURES_MIN: u64 = 8;
 const RARITY_MAX: u64 = 10;
 /// The share of runs that omit its fault. The others measure its rate, and test that fault.
 const SHARE: f64 = 0.6;
+/// A fault is drawn again after this many failures without it, unless their rate has halved.
+const RECURRENCES_MIN: u64 = 2;
 /// A run omits at most this many faults.
 const OMITTED_MAX: usize = 2;
 
@@ -47,33 +49,45 @@ pub fn omitted(tally: &Tally, cell: usize, seed: u64, drawn: &[&nemesis::FaultKi
     all
 }
 
-/// A fault or group that a failure needs: the last of its shrunk scenario, or else one that
-/// preceded it in all its runs, more often than chance explains.
+/// A fault or group that a failure needs: the last of its shrunk scenario, or else one that is
+/// peculiar to its runs. Another fault may do as well, which shows once it recurs without that one.
 fn need(tally: &Tally, signature: &Signature, group: &Group) -> Option<String> {
     let needs = group.shrink_result.as_ref().and_then(|it| it.needs.clone());
-    let description = needs.or_else(|| {
-        let mut clues = tally.contrast.clues(signature).into_iter();
-        Some(clues.find(|it| it.kind == Kind::Fault && it.failing.0 == it.failing.1)?.text)
-    })?;
-    issue::last_fault(&description).map(str::to_owned)
+    let clues = tally.contrast.clues(signature).into_iter().filter(|it| it.kind == Kind::Fault);
+    let descriptions = needs.into_iter().chain(clues.map(|it| it.text));
+    let mut names = descriptions.filter_map(|it| issue::last_fault(&it).map(str::to_owned));
+
+    let unsteered: u64 = tally.cells.iter().map(|it| it.unsteered.runs).sum();
+    names.find(|name| {
+        let omitted = tally.cells.iter().flat_map(|it| &it.omitted).filter(|it| it.0.1 == *name);
+        let (failed, runs) =
+            (group.despite.get(name).copied().unwrap_or(0), omitted.map(|it| it.1).sum::<u64>());
+        failed < RECURRENCES_MIN || 2 * failed * unsteered < group.unsteered * runs
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use results::Overall;
 
-    use super::super::log::ShrinkResult;
     use super::super::log::tests::{failed, record};
+    use super::super::log::{Record, ShrinkResult};
     use super::*;
 
-    /// How many of 100 seeds omit `kill-all`, after so many failures in so many runs.
-    fn omissions(failures: u64, runs: u64, drawn: &[&str]) -> usize {
+    /// How many of 100 seeds omit `kill-all`, after so many failures in so many runs, and so many
+    /// without that fault.
+    fn omissions((failures, runs, despite): (u64, u64, u64), drawn: &[&str]) -> usize {
         let mut tally = Tally::new(1, Default::default());
         (0..failures).for_each(|run| tally.add(&failed(run, &["crash: gap"]), ""));
         (failures..runs).for_each(|run| tally.add(&record(run, Overall::Valid, &[]), ""));
+        for run in runs..runs + despite {
+            let omitted = [("crash: gap".into(), "kill-all".to_owned())].into();
+            tally.add(&Record { omitted, is_steered: true, ..failed(run, &["crash: gap"]) }, "");
+        }
+
         let shrunk = serde_json::json!({
             "run": 0, "violated": [], "signature": "crash: gap", "runs": 1, "failed": 1,
-            "needs": "pause-one, then kill-all",
+            "needs": "at most kill-all",
         });
         tally.add_shrink_result(serde_json::from_value::<ShrinkResult>(shrunk).unwrap());
 
@@ -85,9 +99,10 @@ mod tests {
     #[test]
     fn only_a_frequent_and_well_recorded_failure_is_avoided_and_not_in_every_run() {
         let both = ["kill-all", "pause-one"];
-        assert!((45..75).contains(&omissions(8, 20, &both)));
-        assert_eq!(omissions(7, 20, &both), 0);
-        assert_eq!(omissions(8, 81, &both), 0);
-        assert_eq!(omissions(8, 20, &["kill-all"]), 0);
+        assert!((45..75).contains(&omissions((8, 20, 0), &both)));
+        assert_eq!(omissions((8, 20, 2), &both), 0, "it does not need that fault");
+        assert_eq!(omissions((7, 20, 0), &both), 0);
+        assert_eq!(omissions((8, 81, 0), &both), 0);
+        assert_eq!(omissions((8, 20, 0), &["kill-all"]), 0);
     }
 }

@@ -45,11 +45,7 @@ pub fn read(folders: &[PathBuf], plan: &Plan, caveats: &mut Vec<String>) -> Opti
         let then = Plan::read(&folder.join("plan.json")).ok()?;
         let is_same = (then.shard, then.limits, then.cells.len())
             == (plan.shard, plan.limits, plan.cells.len())
-            && plan
-                .cells
-                .iter()
-                .zip(&then.cells)
-                .all(|(now, then)| now.differences(then).is_empty());
+            && plan.cells.iter().zip(&then.cells).all(|(now, then)| now.tests_the_same(then));
         (is_same && then.began_unix_ms < plan.began_unix_ms)
             .then_some(((then.began_unix_ms, folder), then))
     }));
@@ -95,7 +91,7 @@ pub fn read(folders: &[PathBuf], plan: &Plan, caveats: &mut Vec<String>) -> Opti
                 runs,
                 systems: systems.into_keys().collect(),
                 is_searched: unsteered.is_none() && then.search_of(cell) != Search::Random,
-                is_guided: then.guided.contains(&cell),
+                heuristics: then.scenario(cell).heuristics().into(),
                 alarms: then.alarms.clone(),
                 cell,
                 origin: origins.entry(run).or_insert(Origin::fresh(seed)).clone(),

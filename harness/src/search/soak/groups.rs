@@ -44,7 +44,7 @@ impl FirstRun {
             cell: record.cell,
             seed: record.seed,
             origin: record.origin.clone(),
-            reason: record.reason.clone(),
+            reason: record.shown_reason().clone(),
             kept: record.kept.clone(),
         }
     }
@@ -112,6 +112,8 @@ pub struct Group {
     pub all: RunSet,
     /// The number of planned runs among them that no search steered.
     pub unsteered: u64,
+    /// By fault: its runs that omitted it.
+    pub despite: BTreeMap<String, u64>,
     /// The checks that the group's runs violated. A group of new failures lists only new
     /// violations, and a group of known failures only known ones.
     pub checks: BTreeSet<String>,
@@ -140,6 +142,7 @@ impl Group {
         Group {
             all: RunSet { count: 0, first: FirstRun::of(record) },
             unsteered: 0,
+            despite: BTreeMap::new(),
             checks: BTreeSet::new(),
             signatures: BTreeSet::new(),
             failures: BTreeMap::new(),

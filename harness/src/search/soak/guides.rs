@@ -38,7 +38,7 @@ impl Guides {
         let guide = |cell: &usize| {
             let scenario = plan.scenario(*cell);
             let (search, own) = (plan.search_of(*cell), &plan.cells[*cell]);
-            let corpus = inherit(&soaks, own, search, frontend);
+            let corpus = inherit(&soaks, own, search, plan, frontend);
             (*cell, (file_of(&own.scenario, search), Guide::new(search, &scenario, corpus)))
         };
         let cells = [&plan.guided, &plan.episodes, &plan.sequences].into_iter().flatten();
@@ -98,11 +98,22 @@ fn file_of(scenario: &Settings, search: Search) -> PathBuf {
     format!("{folder}/{:.16}.json", digest.to_hex().as_str()).into()
 }
 
-fn inherit(soaks: &[PathBuf], cell: &Cell, search: Search, frontend: &dyn Frontend) -> Corpus {
+fn inherit(
+    soaks: &[PathBuf],
+    cell: &Cell,
+    search: Search,
+    now: &Plan,
+    frontend: &dyn Frontend,
+) -> Corpus {
     let (mut corpus, mut shards) = (Corpus::default(), BTreeSet::new());
     let mut misses = Vec::new();
     for soak in soaks {
         let Ok(plan) = Plan::read(&soak.join("plan.json")) else { continue };
+        // Each night tests another build, so it covers the sequences again.
+        if search == Search::Sequences && plan.began_unix_ms < now.began_unix_ms {
+            continue;
+        }
+
         let earlier = plan.cells.iter().filter(|it| cell.inherits(it));
         let mut paths =
             [cell].into_iter().chain(earlier).map(|it| soak.join(file_of(&it.scenario, search)));

@@ -168,11 +168,7 @@ impl Soak {
             frontend.note("--earlier has no soak with this system and these settings");
         }
 
-        // Each night tests another build, so it covers the sequences again.
-        match store.plan().sequences.is_empty() {
-            true => corpus.extend((!fresh).then_some(out)),
-            false => corpus = vec![store.folder().to_owned()],
-        }
+        corpus.extend((!fresh).then_some(out));
         let guides = Guides::load(store.plan(), &corpus, frontend);
         let interrupts = Interrupts::listen(runtime, frontend);
         let plan = store.plan();

@@ -95,6 +95,9 @@ pub struct Record {
     /// Why the run failed or is undecided.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
+    /// The reason for reports, if it has a secret. Known failures are matched with the exact one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub masked_reason: Option<String>,
     /// The number of successful operations.
     #[serde(default)]
     pub ok: u64,
@@ -132,6 +135,10 @@ impl Record {
     /// The lowest number of a run that retries an earlier soak's failure. No plan reaches it.
     pub const FIRST_RETRY: u64 = 1 << 40;
 
+    pub fn shown_reason(&self) -> &String {
+        self.masked_reason.as_ref().unwrap_or(&self.reason)
+    }
+
     pub fn is_retry(&self) -> bool {
         (Record::FIRST_RETRY..2 * Record::FIRST_RETRY).contains(&self.run)
     }
@@ -146,6 +153,15 @@ pub struct Cause {
     pub by_log: Option<Signature>,
     /// The reason of its finding.
     pub reason: String,
+    /// See [`Record::masked_reason`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub masked_reason: Option<String>,
+}
+
+impl Cause {
+    pub fn shown_reason(&self) -> &String {
+        self.masked_reason.as_ref().unwrap_or(&self.reason)
+    }
 }
 
 /// A failure in the latest soak that had it.
@@ -158,9 +174,9 @@ pub struct Sighting {
     pub systems: BTreeSet<String>,
     /// Whether the counts include runs that a search steered, as those of an older soak may.
     pub is_searched: bool,
-    /// Whether the runs had the heuristics of the guided search.
+    /// The heuristics of the runs, on which the rate depends.
     #[serde(default)]
-    pub is_guided: bool,
+    pub heuristics: Vec<String>,
     /// The alarms that the runs looked for.
     #[serde(default)]
     pub alarms: BTreeSet<String>,
@@ -220,6 +236,9 @@ pub struct ShrinkResult {
     /// The number of operations in the shrunk scenario.
     #[serde(default)]
     pub operations: u64,
+    /// The number of its episodes, which replace faults and operations.
+    #[serde(default)]
+    pub episodes: u64,
     /// The faults that remain before the failure, if they are few.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub needs: Option<String>,
@@ -367,6 +386,7 @@ pub mod tests {
             run,
             origin: None,
             is_steered: false,
+            masked_reason: None,
             work: None,
             omitted: Omitted::new(),
             new_states: None,

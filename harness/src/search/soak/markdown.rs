@@ -141,7 +141,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
     if let Some(sequences) = &summary.sequences {
         let _ = write!(out, "\n## Sequences\n\nThe soak covered {}.\n", sequences.headline());
         if !sequences.missing.is_empty() {
-            out += "\n| request | never followed by |\n|---|---|\n";
+            out += "\nIt did not reach the others in time, or could not make them happen.\n\n| request | never followed by |\n|---|---|\n";
         }
         for (request, later) in &sequences.missing {
             let later = Vec::from_iter(later.iter().map(String::as_str)).join(", ");
@@ -223,10 +223,10 @@ fn causes_table(causes: &[CauseSummary], runs: u64) -> String {
             None => String::new(),
         };
         let rate = match cause.rates.is_empty() {
-            true if cause.is_damped => format!("{} of {runs}, damped", cause.count),
             true => format!("{} of {runs}", cause.count),
             false => of_builds(&cause.rates),
         };
+        let rate = rate + if cause.is_damped { ", damped" } else { "" };
         format!(
             "| {}{known} | {} | {} | {}{evidence} |\n",
             escaped(&cause.signature.masked().to_string()),
@@ -421,9 +421,6 @@ pub fn frequency(group: &GroupSummary) -> String {
     if group.first.run >= super::log::Record::FIRST_RETRY {
         return "only in a retry of an earlier soak's failure".to_owned();
     }
-    if !group.rates.is_empty() {
-        return format!("{} {runs}: {}", group.count, of_builds(&group.rates));
-    }
 
     let omitted = group.omitted.iter().map(|(fault, runs)| format!("; {runs} omitted {fault}"));
     let (failed, all) = group.unsteered;
@@ -431,6 +428,10 @@ pub fn frequency(group: &GroupSummary) -> String {
         omitted if omitted.is_empty() => omitted,
         omitted => format!("{omitted} to avoid it, and {failed} of {all} plain random runs had it"),
     };
+    if !group.rates.is_empty() {
+        return format!("{} {runs}: {}{damping}", group.count, of_builds(&group.rates));
+    }
+
     format!(
         "{} {runs}: {} (95 % confidence interval: {} to {}){damping}",
         group.count,
@@ -460,6 +461,10 @@ pub fn size(shrink_result: &ShrinkResult) -> String {
         1 => format!("1 {one}"),
         count => format!("{count} {one}s"),
     };
+    if shrink_result.episodes > 0 {
+        return counted(shrink_result.episodes, "episode");
+    }
+
     let faults = counted(shrink_result.fault_events, "fault event");
     format!("{faults}, {}", counted(shrink_result.operations, "operation"))
 }
@@ -568,7 +573,9 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     }
 
     if let Some(page) = group.issue_page(folder) {
-        let _ = writeln!(out, "- bug report: {}", code(&results::shown(&page)));
+        let is_whole = group.kept.as_ref().is_some_and(|it| page.starts_with(folder.join(it)));
+        let remark = if is_whole { ", whose steps are not shrunk" } else { "" };
+        let _ = writeln!(out, "- bug report: {}{remark}", code(&results::shown(&page)));
     }
     let packed =
         group.kept.as_ref().filter(|it| crate::pack::contents_of(&folder.join(it)).is_some());

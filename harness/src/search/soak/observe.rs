@@ -105,7 +105,6 @@ impl Place {
     /// A record without findings or measurements.
     pub fn record(self, verdict: Overall, reason: String) -> Record {
         let Place { run, cell, seed, system, omitted, ended_unix_ms } = self;
-        let reason = Start::masked(&reason);
         Record {
             run,
             cell,
@@ -123,6 +122,7 @@ impl Place {
             causes: Vec::new(),
             undecided: Vec::new(),
             cut_short: false,
+            masked_reason: masked(&reason),
             reason,
             ok: 0,
             ok_under_faults: None,
@@ -162,9 +162,10 @@ pub fn record(place: Place, result: &RunResult, thresholds: Thresholds) -> Recor
         (it.fault.clone(), FaultTally { injected: it.injected, effective: it.effective })
     });
     let cause = |found: signature::Finding<'_>| {
-        let reason = Start::masked(&found.check.reason);
-        let reason = reason[..reason.floor_char_boundary(REASON_BYTES_MAX)].to_owned();
-        Cause { by_log: found.by_log(), signature: found.signature, reason }
+        let cut = |text: &str| text[..text.floor_char_boundary(REASON_BYTES_MAX)].to_owned();
+        let reason = &found.check.reason;
+        let (reason, masked_reason) = (cut(reason), masked(reason).map(|it| cut(&it)));
+        Cause { by_log: found.by_log(), signature: found.signature, reason, masked_reason }
     };
 
     let mut record = Record {
@@ -199,11 +200,16 @@ pub fn record(place: Place, result: &RunResult, thresholds: Thresholds) -> Recor
             names.sort();
             if record.verdict != verdict && record.verdict != Overall::Violation {
                 (record.verdict, record.reason) = (verdict, check.reason);
+                record.masked_reason = None;
             }
         }
     }
 
     record
+}
+
+fn masked(reason: &str) -> Option<String> {
+    Some(Start::masked(reason)).filter(|it| it != reason)
 }
 
 /// [`Record::ineffective_groups`], from the evidence of an undecided `vacuity` check.

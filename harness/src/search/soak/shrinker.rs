@@ -64,6 +64,7 @@ impl Shrinker {
             shrunk: None,
             fault_events: 0,
             operations: 0,
+            episodes: 0,
             needs: None,
             problem,
         };
@@ -95,6 +96,7 @@ impl Shrinker {
                 shrunk: Some(relative.to_owned()),
                 fault_events: number("fault_events"),
                 operations: number("operations"),
+                episodes: number("episodes"),
                 needs: report["needs"].as_str().map(str::to_owned),
                 ..unshrunk(String::new())
             });

@@ -280,9 +280,10 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
         // A rerun has to be decided, whatever it costs.
         let effort = &self.store.tally().cells[cell].effort;
         let syscalls_max = effort[usize::from(!proposal.origin.episodes.is_empty())].limit();
-        let syscalls_max = syscalls_max.filter(|_| rerun.is_none());
-
         let plan = self.store.plan();
+        let has_own_limit = plan.cells[cell].scenario.wall_limit.is_some();
+        let syscalls_max = syscalls_max.filter(|_| rerun.is_none() && !has_own_limit);
+
         let is_plain = plan.search_of(cell) == Search::Random
             && !plan.profiles.contains_key(&cell)
             && proposal.origin == Origin::fresh(seed);

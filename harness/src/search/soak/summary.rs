@@ -673,6 +673,7 @@ pub mod tests {
             shrunk: Some("failures/linearizable/shrunk.toml".into()),
             fault_events: 2,
             operations: 7,
+            episodes: 0,
             needs: None,
             problem: String::new(),
         });

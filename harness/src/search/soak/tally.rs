@@ -244,7 +244,7 @@ impl Tally {
                 if acceptance.entry.is_some() && has_unexplained_undecided(record) {
                     self.known_undecided += 1;
                     let reason = "undecided in a run with a known failure".to_owned();
-                    let open = Record { reason, ..record.clone() };
+                    let open = Record { reason, masked_reason: None, ..record.clone() };
                     add_to(&mut self.undecided, record.undecided.clone(), &open);
                 }
             }
@@ -304,8 +304,8 @@ impl Tally {
         let mut added = Vec::new();
         for &part in &acceptance.parts {
             // The group is described by its own finding, which may not be the run's first.
-            let reason = part.cause.map_or(&record.reason, |cause| &cause.reason).clone();
-            let record = &Record { reason, ..record.clone() };
+            let reason = part.cause.map_or(record.shown_reason(), |it| it.shown_reason()).clone();
+            let record = &Record { reason, masked_reason: None, ..record.clone() };
             let group = self.groups.entry(GroupKey::of(record, part));
             let group = group.or_insert_with(|| Group::new(record));
             if let Some(kept) = &record.kept
@@ -324,6 +324,9 @@ impl Tally {
 
             added.push(part);
             group.all.add(record);
+            for fault in record.omitted.values() {
+                *group.despite.entry(fault.clone()).or_default() += 1;
+            }
             group.unsteered +=
                 u64::from(!record.is_steered && record.origin.is_none() && !is_rerun);
             let version = record.system.clone();
@@ -432,7 +435,13 @@ impl Tally {
         };
         let Some((_, group)) = groups.find(|(key, _)| is_own(key)) else { return };
         let size = |it: &ShrinkResult| {
-            (it.shrunk.is_none(), it.fault_events + it.operations, it.run, it.shrunk.clone())
+            (
+                it.shrunk.is_none(),
+                it.episodes,
+                it.fault_events + it.operations,
+                it.run,
+                it.shrunk.clone(),
+            )
         };
         if group.shrink_result.as_ref().is_none_or(|other| size(&shrink_result) < size(other)) {
             group.shrink_result = Some(shrink_result);

@@ -37,7 +37,7 @@ pub struct Versions {
     current: Vec<String>,
     /// Decided runs and reruns, by cell and version.
     decided: BTreeMap<usize, BTreeMap<String, u64>>,
-    /// Those of them that a crash cut short, which say nothing about other failures.
+    /// Those of them that a crash cut short or that omitted a fault. They are no evidence of a fix.
     cut_short: BTreeMap<(usize, String), u64>,
     /// By version and run.
     reruns: BTreeMap<String, BTreeMap<u64, Rerun>>,
@@ -58,7 +58,7 @@ impl Versions {
             let of_cell = self.decided.entry(record.cell).or_default();
             *of_cell.entry(record.system.clone()).or_default() += 1;
             *self.cut_short.entry((record.cell, record.system.clone())).or_default() +=
-                u64::from(record.cut_short);
+                u64::from(record.cut_short || !record.omitted.is_empty());
         }
     }
 

@@ -24,11 +24,8 @@ func shellLine(endpoint string, request any) string {
 		}
 	case *pb.WatchRequest:
 		// etcdctl has no filters.
-		if w := r.GetCreateRequest(); w != nil && len(w.Filters) == 0 && string(w.RangeEnd) != "\x00" {
-			options := slices.Concat(number("rev", w.StartRevision), flagIf(w.PrevKv, "prev-kv"), flagIf(w.ProgressNotify, "progress-notify"))
-			// In a watch, `--` would introduce a command to run.
-			keys := slices.DeleteFunc([]string{string(w.Key), string(w.RangeEnd)}, func(it string) bool { return it == "" })
-			if line := ShellLine(slices.Concat(etcdctl, []string{"watch"}, options, keys)...); line != "" {
+		if w := r.GetCreateRequest(); w != nil && len(w.Filters) == 0 {
+			if line := ShellLine(append(etcdctl, watchArguments(w)...)...); line != "" {
 				return line + " &"
 			}
 		}
@@ -91,6 +88,19 @@ func arguments(request any) []string {
 		return slices.Concat([]string{"member", "add", "new", "--peer-urls=" + strings.Join(r.PeerURLs, ",")}, flagIf(r.IsLearner, "learner"))
 	}
 	return nil
+}
+
+// watchArguments has no `--`, which would introduce a command to run.
+func watchArguments(w *pb.WatchCreateRequest) []string {
+	words := slices.Concat([]string{"watch"}, number("rev", w.StartRevision), flagIf(w.PrevKv, "prev-kv"), flagIf(w.ProgressNotify, "progress-notify"))
+	switch key, end := string(w.Key), string(w.RangeEnd); {
+	case end == "":
+		return append(words, key)
+	case key == "\x00" && end == key:
+		return append(words, "--prefix", "")
+	default:
+		return append(words, key, end)
+	}
 }
 
 // txnInput returns a command that prints the input of `etcdctl txn`: the comparisons and the two

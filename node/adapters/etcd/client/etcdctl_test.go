@@ -21,6 +21,7 @@ func TestRequestsBecomeCommandsOrNothing(t *testing.T) {
 		{put, `etcdctl --endpoints=e put --lease=1a -- 'it'\''s' -1`},
 		{&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Revision: 3}, `etcdctl --endpoints=e get --rev=3 --from-key ''`},
 		{watch(pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 2}), `etcdctl --endpoints=e watch --rev=2 k &`},
+		{watch(pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}}), `etcdctl --endpoints=e watch --prefix '' &`},
 		{
 			&pb.TxnRequest{Compare: []*pb.Compare{unchanged}, Failure: []*pb.RequestOp{remove}},
 			`printf '%s\n' 'mod("k") = "4"' '' '' 'del "a b"' '' | etcdctl --endpoints=e txn`,

@@ -30,6 +30,8 @@ const EPISODES: usize = 12;
 pub(super) struct Sequences {
     /// By request, and by what follows it: whether that has happened, and the attempts.
     tried: BTreeMap<String, BTreeMap<String, (bool, u32)>>,
+    /// The latest runs of this process that tried none.
+    #[serde(skip)]
     barren: u32,
 }
 
@@ -67,7 +69,7 @@ fn all(menu: &Menu) -> impl Iterator<Item = (&str, &'static str)> {
     let later = faults.chain(catch_ups.filter(move |it| has_peers && menu.subjects.contains(*it)));
 
     let actions = menu.faults.iter().filter(|it| it.starts_with("action-"));
-    let requests = menu.operations.iter().chain(actions);
+    let requests = menu.operations.difference(&menu.unsupported).chain(actions);
     requests.flat_map(move |request| later.clone().map(move |it| (request.as_str(), it)))
 }
 
@@ -82,7 +84,7 @@ fn episode((request, later): (&str, &str)) -> Episode {
 
 impl Sequences {
     pub fn is_empty(&self) -> bool {
-        *self == Sequences::default()
+        self.tried.is_empty()
     }
 
     fn state(&self, (request, later): (&str, &str)) -> (bool, u32) {
@@ -154,7 +156,8 @@ mod tests {
     fn search(play: fn(&Episode) -> Option<bool>) -> (SequenceCoverage, usize) {
         let names = |all: &str| all.split(' ').map(str::to_owned).collect();
         let menu = Menu {
-            operations: names("get put delete"),
+            operations: names("get put delete cas"),
+            unsupported: names("cas"),
             subjects: names("catch-up restart action-compact"),
             faults: names("kill-one kill-all action-compact disk-stall"),
             ..Menu::default()

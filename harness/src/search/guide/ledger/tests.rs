@@ -14,6 +14,7 @@ fn log(played: Vec<Played>) -> Log {
         subjects: names(["restart"]),
         faults: names(["kill-one", "disk-stall"]),
         aftermaths: [Aftermath::Read, Aftermath::Restart].into(),
+        ..Menu::default()
     };
     Log { menu, played, ..Log::default() }
 }
