@@ -96,7 +96,7 @@ pub(super) fn trigger(run: &RunDir, manifest: &Manifest, until: u64) -> Option<S
     (names.len() <= TRIGGERS_MAX).then(|| names.join(THEN))
 }
 
-/// The kind or the group of the last fault in a [`trigger`], or of a [`fault_name`].
+/// The kind or the group of the last fault in a trigger, or of a [`fault_name`].
 pub fn last_fault(trigger: &str) -> Option<&str> {
     let trigger = trigger.trim_start_matches(super::AT_MOST);
     trigger.rsplit(THEN).next().filter(|it| *it != super::NO_FAULT)?.split(' ').next()

@@ -227,7 +227,7 @@ impl Reproduction {
         }
         let is_requested =
             |name: &str| requested.is_some_and(|all| all.iter().any(|it| it == name));
-        let selected = requested.map(|names| nemesis::select(names)).transpose()?;
+        let selected = requested.map(nemesis::select).transpose()?;
         if selected.is_some_and(|all| all.iter().all(|it| it.name != kind.name)) {
             return Err("excluded by --faults".into());
         }
