@@ -10,8 +10,8 @@ use results::{RunDir, RunVerdict};
 use serde::Serialize;
 use serde_json::{Value as Json, json};
 
+use crate::host::cpu_meter::CPU_STAT;
 use crate::manifest::Manifest;
-use crate::search::cpu_meter::CPU_STAT;
 
 /// The length of an excerpt, and its context before the first difference, in characters.
 const EXCERPT_CHARS: usize = 400;

@@ -15,10 +15,10 @@ use super::scenario_flags::{OverrideFlags, ScenarioFlags};
 use super::terminal::Terminal;
 use super::verdict_text::{self, TEXT_AT, plural, shown};
 use super::{Format, help, output, report, runtime};
+use crate::host::cpu_meter::CpuMeter;
 use crate::judge::subjects::{Discovery, Subject};
 use crate::judge::{CheckerChoice, HistoryRules, Init};
 use crate::run::UsageError;
-use crate::search::cpu_meter::CpuMeter;
 use crate::search::frontend::usage;
 use crate::search::reproduce::{Anomaly, Limits, Outcome, Reproduction};
 

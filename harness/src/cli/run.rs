@@ -12,10 +12,10 @@ use super::scenario_flags::ScenarioFlags;
 use super::terminal::Terminal;
 use super::verdict_text::plural;
 use super::{Format, failed, help, output, progress, runtime};
+use crate::host::cpu_meter::CpuMeter;
 use crate::host::machine;
 use crate::run::Prepared;
 use crate::search::campaign::Campaign;
-use crate::search::cpu_meter::CpuMeter;
 use crate::search::executor::processors;
 use crate::search::frontend::{Frontend as _, usage};
 use crate::search::interrupts::Interrupts;
@@ -165,7 +165,6 @@ fn run_scenario(arguments: &Arguments, file: Option<&Path>) -> anyhow::Result<u8
         out: &arguments.out,
         repeat: arguments.repeat,
         jobs,
-        cpu: &cpu,
         watcher: &|| progress::watcher(style.json),
         note: &|text| {
             if !style.json {

@@ -15,12 +15,12 @@ use serde_json::Value as Json;
 
 use super::output::{BOLD, DIM, GREEN, PLAIN, RED, YELLOW};
 use super::text::{Page, plain};
+use crate::host::cpu_meter::CPU_STAT;
 use crate::host::shell::quoted;
 use crate::judge::signature::{Finding, findings};
 use crate::judge::{
     Disruption, EXCEPTIONS, KNOWN_BUGS, LEAD_UP, OK_UNDER_FAULTS, unchecked_in, unchecked_text,
 };
-use crate::search::cpu_meter::CPU_STAT;
 use crate::words::successes;
 pub use crate::words::{plural, shown};
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod antithesis;
 pub(crate) mod command;
+pub(crate) mod cpu_meter;
 pub(crate) mod crash_log;
 pub mod doctor;
 pub(crate) mod environment;

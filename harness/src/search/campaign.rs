@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use results::Overall;
 use tokio::runtime::Handle;
 
-use super::cpu_meter::CpuMeter;
 use super::executor::{self, Strategy};
 use super::interrupts::Interrupts;
 use super::launcher::{Failure, Unwatched, caught};
@@ -31,8 +30,6 @@ pub struct Campaign<'a> {
     pub repeat: u32,
     /// The number of seeds that run in parallel.
     pub jobs: usize,
-    /// Accumulates the CPU time of all runs, including cancelled ones.
-    pub cpu: &'a CpuMeter,
     /// Creates the progress display of a run. Parallel runs have none.
     pub watcher: &'a (dyn Fn() -> Box<dyn Watcher> + Sync),
     /// Receives notes about slow seeds.
@@ -125,10 +122,7 @@ impl<F: FnMut(u64, Result<Repeated, Failure>) -> bool> Strategy for SeedRange<'_
     }
 
     fn observe(&mut self, (seed, repeated): Outcome) {
-        let Campaign { interrupts, out, until_violation, cpu, .. } = *self.campaign;
-        if self.campaign.prepared.backend().is_traced() {
-            repeated.iter().flat_map(|it| &it.runs).for_each(|run| cpu.add(&run.run_dir));
-        }
+        let Campaign { interrupts, out, until_violation, .. } = *self.campaign;
         if storage_problem(repeated.as_ref().ok(), out).is_some() {
             self.seeds.end = self.seeds.start;
         }
@@ -222,7 +216,6 @@ mod tests {
             out: out.path(),
             repeat: 1,
             jobs: 2,
-            cpu: &CpuMeter::start(),
             watcher: &|| Box::new(Unwatched),
             note: &|_| (),
             until_violation,

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::resource::{UsageWho, getrusage};
 
-use super::cpu_meter::own_and_reaped;
+use crate::host::cpu_meter::own_and_reaped;
 
 /// The fraction of the CPUs that runs may use.
 const BUSY_MAX: f64 = 0.7;

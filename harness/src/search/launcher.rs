@@ -10,7 +10,6 @@ use results::{CheckVerdict, RunVerdict, Settings, Span};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
-use super::cpu_meter::CpuMeter;
 use super::early_stop::{EarlyStop, Question};
 use crate::coordinator::Snapshot;
 use crate::driver::{Watcher, storage};
@@ -33,8 +32,6 @@ pub struct Launcher<'a> {
     pub recovery_max: Option<Duration>,
     /// Receives the first storage problem of any run, for searches that discard their runs.
     pub storage_problem: Option<&'a OnceLock<String>>,
-    /// Accumulates the CPU time of traced nodes.
-    pub cpu: Option<&'a CpuMeter>,
     /// A lockstep run is stopped as soon as it shows this failure. Real-time runs are not checked
     /// while they run, because the checks would delay the clients.
     pub question: Option<Question<'a>>,
@@ -59,7 +56,6 @@ impl<'a> Launcher<'a> {
             should_stop: &|| false,
             recovery_max: None,
             storage_problem: None,
-            cpu: None,
             question: None,
             optional_sites: false,
         }
@@ -92,9 +88,6 @@ impl<'a> Launcher<'a> {
     /// Runs a scenario once, with its seed; `None` if it cannot be run.
     pub fn run(&self, scenario: &Settings) -> Option<Finished> {
         let finished = self.launch(scenario);
-        if let (Some(cpu), Some(finished)) = (self.cpu, &finished) {
-            cpu.add(&finished.run_dir);
-        }
         if let Some(first) = self.storage_problem
             && let Some(problem) = self.storage_problem_of(finished.as_ref())
         {

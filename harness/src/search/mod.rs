@@ -5,7 +5,6 @@
 
 pub(crate) mod campaign;
 mod capacity;
-pub(crate) mod cpu_meter;
 mod early_stop;
 pub(crate) mod executor;
 pub(crate) mod explain;

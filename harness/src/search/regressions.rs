@@ -16,13 +16,13 @@ use results::{Check, CheckVerdict, Overall, PartialSettings, RunDir, Settings, e
 use serde::Serialize;
 use tokio::runtime::Handle;
 
-use super::cpu_meter::CpuMeter;
 use super::early_stop::Question;
 use super::executor;
 use super::recurrence::{Presence, Recurrence, needed};
 use super::statistics::Rate;
 use super::undecided::{Problem, undecided};
 use super::variants::Variations;
+use crate::host::cpu_meter::CpuMeter;
 use crate::host::scratch::Scratch;
 use crate::judge::REGRESSION;
 use crate::judge::signature::{Signature, causes};
@@ -447,7 +447,7 @@ pub fn run(
         let rounds = waiting.fetch_sub(1, Ordering::Relaxed).div_ceil(workers as u32);
         let share = budget.map_or(BUDGET, |it| it.saturating_sub(began.elapsed()) / rounds);
         let launcher = Launcher::new(prepared, scratch.path(), runtime);
-        row(case, times, share, variation_workers.max(1), &Launcher { cpu: Some(&cpu), ..launcher })
+        row(case, times, share, variation_workers.max(1), &launcher)
     });
     Ok((rows, cpu.elapsed()))
 }

@@ -8,6 +8,7 @@ use super::super::output::{BOLD, DIM, RED};
 use super::super::text::Page;
 use super::super::verdict_text::{TEXT_AT, plural, shown, typed};
 use super::super::{Format, output};
+use crate::host::cpu_meter;
 use crate::host::shell::quoted;
 use crate::search::issue;
 use crate::search::shrink::outcome::{Confirmation, Shrunk, size};
@@ -23,7 +24,7 @@ pub fn conclude(shrunk: &Shrunk, format: Format) -> u8 {
         Format::Json => {
             output::print_json(&json!({
                 "scenario": path, "violated": shrunk.violated(), "signature": check, "runs": runs,
-                "seconds": elapsed.as_secs_f64(),
+                "seconds": elapsed.as_secs_f64(), "traced_cpu_ms": cpu_meter::traced_ms(),
                 "fault_events": scenario.fault.len(), "operations": scenario.op.len(),
                 "episodes": scenario.episodes().len(),
                 "nodes": scenario.nodes, "seed": scenario.seed,

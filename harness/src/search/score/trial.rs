@@ -8,8 +8,8 @@ use results::{Overall, Settings, exit_code};
 use serde::{Deserialize, Serialize};
 
 use super::list::Bug;
+use crate::host::cpu_meter::CpuMeter;
 use crate::run::{Finished, RunResult};
-use crate::search::cpu_meter::CpuMeter;
 use crate::search::executor::{self, Strategy};
 use crate::search::guide::signals::Reached;
 use crate::search::guide::{self, Corpus, Guide, Origin, Proposal, Search};
@@ -145,7 +145,6 @@ impl Strategy for Searching<'_> {
         let Some(finished) = finished else {
             return self.broken.push((exit_code::HARNESS_FAILURE, "a run could not start".into()));
         };
-        self.cpu.add(&finished.run_dir);
         if !self.is_over.load(Ordering::Relaxed) && !(self.is_cancelled)() {
             self.guide.iter_mut().for_each(|it| _ = it.learn(&proposal, reached.as_ref()));
             self.count(&proposal, &finished);

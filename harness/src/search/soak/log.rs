@@ -70,6 +70,9 @@ pub struct Record {
     /// The syscalls of a traced run that no crash cut short, and whether it had episodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub work: Option<(u64, bool)>,
+    /// The CPU time of a traced run's processes and of their tracer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cost_ms: Option<u64>,
     /// The faults that it omitted, by the frequent failure that needs each.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub omitted: Omitted,
@@ -388,6 +391,7 @@ pub mod tests {
             is_steered: false,
             masked_reason: None,
             work: None,
+            cost_ms: None,
             omitted: Omitted::new(),
             new_states: None,
             is_starved: false,

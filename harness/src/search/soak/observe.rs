@@ -9,9 +9,9 @@ use serde_json::Value as Json;
 
 use super::log::{Cause, FaultTally, Omitted, Record};
 use crate::judge::{OK_UNDER_FAULTS, signature};
-use crate::manifest::Start;
-use crate::run::RunResult;
+use crate::manifest::{Manifest, Start};
 use crate::run::page::THRESHOLDS_STAT;
+use crate::run::{Finished, RunResult};
 
 /// The check name under which a run is undecided if its nodes never served.
 const START: &str = "start";
@@ -112,6 +112,7 @@ impl Place {
             origin: None,
             is_steered: false,
             work: None,
+            cost_ms: None,
             omitted,
             new_states: None,
             is_starved: false,
@@ -263,6 +264,12 @@ pub fn checks(result: &RunResult) -> Vec<String> {
     let RunResult::Judged(verdict) = result else { return Vec::new() };
     let made = verdict.checks.iter().filter(|check| check.verdict != CheckVerdict::Skipped);
     made.map(|check| check.name.clone()).collect()
+}
+
+/// See [`Record::cost_ms`].
+pub fn cost_ms(finished: &Finished) -> Option<u64> {
+    let manifest = Manifest::read(&finished.run_dir.manifest()).ok()?;
+    Some(manifest.traced_cpu_ms? + finished.stats?.cpu.as_millis() as u64)
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ use results::exit_code;
 use serde_json::Value as Json;
 
 use crate::host::command::kill_on_parent_death;
+use crate::host::cpu_meter;
 use crate::search::soak::log::ShrinkResult;
 use crate::search::soak::store::FirstFailure;
 
@@ -82,6 +83,7 @@ impl Shrinker {
         let text = std::fs::read(&report).unwrap_or_default();
         let report: Json = serde_json::from_slice(&text).unwrap_or_default();
         let number = |name: &str| report.get(name).and_then(Json::as_u64).unwrap_or(0);
+        cpu_meter::add_traced_ms(number("traced_cpu_ms"));
         if report["is_smaller"] == false {
             let (runs, failed) = (number("confirmations"), number("failed"));
             let problem = "nothing could be removed within the budget".to_owned();

@@ -21,11 +21,11 @@ use super::store::{self, FirstFailure, Store};
 use super::summary::{Problem, State, Summary};
 use super::tally::Tally;
 use crate::driver::storage;
+use crate::host::cpu_meter::CpuMeter;
 use crate::host::machine;
 use crate::judge::{self, UNEXPECTED_EXIT};
 use crate::run::{FileStamps, Prepared, Repeated, RunResult, UsageError, storage_problem};
 use crate::search::capacity::{Gauge, Machine};
-use crate::search::cpu_meter::CpuMeter;
 use crate::search::executor::{self, Strategy};
 use crate::search::frontend::Frontend;
 use crate::search::guide::signals::Reached;
@@ -447,6 +447,7 @@ impl<D> Scheduler<'_, D> {
                     guided.as_ref().is_some_and(|it| !it.0.origin.episodes.is_empty());
                 let syscalls = finished.stats.map(|it| it.syscalls).filter(|it| *it > 0);
                 record.work = syscalls.filter(|_| !record.cut_short).map(|it| (it, has_episodes));
+                record.cost_ms = observe::cost_ms(&finished);
                 (record, checks, Some(finished))
             }
             Err(Failure::Usage(UsageError(reason)) | Failure::Panic(reason)) => {
@@ -460,7 +461,6 @@ impl<D> Scheduler<'_, D> {
             Overall::Unknown | Overall::HarnessFailure => self.setup.is_over() || problem.is_some(),
         };
 
-        finished.iter().for_each(|it| self.cpu.add(&it.run_dir));
         if !is_discarded {
             let cpu_ms = self.cpu.elapsed().as_millis() as u64;
             record.cpu_ms = Some(cpu_ms - std::mem::replace(&mut self.cpu_recorded, cpu_ms));

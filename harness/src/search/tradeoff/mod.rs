@@ -15,7 +15,6 @@ use serde_json::{Map, json};
 use tokio::runtime::Handle;
 
 use super::campaign::Campaign;
-use super::cpu_meter::CpuMeter;
 use super::frontend::Frontend;
 use super::interrupts::Interrupts;
 use super::launcher::Failure;
@@ -134,7 +133,6 @@ impl Comparison<'_> {
             out: self.out,
             repeat: 1,
             jobs: 1,
-            cpu: &CpuMeter::start(),
             watcher: self.watcher,
             note: &|text| self.frontend.note(text),
             until_violation: false,

@@ -620,6 +620,7 @@ impl Traced {
         let caveats = super::caveats::sentences(self.machine.caveats());
         let outside = outside::records(self.machine.outside_accesses(), &self.sim.launcher.nodes);
         let cpu_ms = self.machine.cpu_time().as_millis() as u64;
+        crate::host::cpu_meter::add_traced_ms(cpu_ms);
         self.sim.records.write(|recorder| {
             recorder.update(|manifest| {
                 manifest.traced_cpu_ms = Some(cpu_ms);

@@ -5,40 +5,44 @@ use std::time::Duration;
 
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike as _;
-use results::RunDir;
-
-use crate::manifest::Manifest;
 
 /// The field of a verdict's `stats` with the CPU time of a single run, in milliseconds.
 pub const CPU_STAT: &str = "cpu_ms";
 
+/// The CPU time that `getrusage` misses: the kernel reaps traced nodes in their PID namespace. Like
+/// `RUSAGE_CHILDREN`, it is a total of the process.
+static TRACED_MS: AtomicU64 = AtomicU64::new(0);
+
 /// The CPU time of this process since the meter's start. A node counts once its run has ended.
 pub struct CpuMeter {
     before: Duration,
-    /// `getrusage` misses traced nodes, because the kernel reaps them in their PID namespace.
-    traced_ms: AtomicU64,
 }
 
 impl CpuMeter {
     pub fn start() -> CpuMeter {
-        CpuMeter { before: own_and_reaped(), traced_ms: AtomicU64::new(0) }
-    }
-
-    /// Adds the traced nodes of a finished run.
-    pub fn add(&self, run: &RunDir) {
-        let manifest = Manifest::read(&run.manifest()).ok();
-        let traced = manifest.and_then(|it| it.traced_cpu_ms).unwrap_or(0);
-        self.traced_ms.fetch_add(traced, Ordering::Relaxed);
+        CpuMeter { before: total() }
     }
 
     pub fn elapsed(&self) -> Duration {
-        let traced = Duration::from_millis(self.traced_ms.load(Ordering::Relaxed));
-        own_and_reaped().saturating_sub(self.before) + traced
+        total().saturating_sub(self.before)
     }
 }
 
+/// Adds the traced nodes of a finished run, or of a child process.
+pub fn add_traced_ms(more: u64) {
+    TRACED_MS.fetch_add(more, Ordering::Relaxed);
+}
+
+pub fn traced_ms() -> u64 {
+    TRACED_MS.load(Ordering::Relaxed)
+}
+
+fn total() -> Duration {
+    own_and_reaped() + Duration::from_millis(traced_ms())
+}
+
 /// The CPU time of this process and of its descendants that have been waited for.
-pub(super) fn own_and_reaped() -> Duration {
+pub fn own_and_reaped() -> Duration {
     let of =
         |who| getrusage(who).map_or(0, |it| (it.user_time() + it.system_time()).num_microseconds());
     Duration::from_micros(
