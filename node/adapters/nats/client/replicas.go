@@ -96,10 +96,7 @@ func replicaAt(node string, s *stream, name string, hasConsumers bool) (*replica
 // group is a stream or a consumer, as its leader describes it.
 type group struct {
 	Config  map[string]json.RawMessage
-	Cluster struct {
-		jetstream.ClusterInfo
-		Desired json.RawMessage // Set while its peers change.
-	}
+	Cluster jetstream.ClusterInfo
 }
 
 func (c *connection) group(ctx context.Context, subject string) (g group, err error) {
