@@ -237,6 +237,29 @@ func TestCompactionAndDeletionAreNoTruncations(t *testing.T) {
 	c.expect("append snap trunc fresh", "ev group", "append g", "snap g", "append g", "fresh g", "append g#2")
 }
 
+func TestAGroupThatIsRecreatedDuringItsDeletionIsNotJudged(t *testing.T) {
+	for _, logSurvives := range []bool{false, true} {
+		c := newCluster(t, true)
+		for _, node := range []string{"n1", "n2"} {
+			c.write(node, "tav.idx", numbers(1))
+			c.write(node, firstBlock, record(1, 1, 0, 0))
+		}
+		c.unlink(firstBlock)
+		c.unlink("tav.idx")
+		c.replace("tav.idx", numbers(1))
+		var want []string
+		if logSurvives {
+			c.write("n2", firstBlock, record(1, 1, 0, 0))
+			want = []string{"g"}
+		}
+		c.feed(Record{Type: "unlink", Node: "n1", Path: dir + "tav.idx"})
+
+		c.out = nil
+		c.elect()
+		c.expect("append", "group", want...)
+	}
+}
+
 func TestADamagedRecordEndsRecoveryButMustNotBeWritten(t *testing.T) {
 	c, data := newCluster(t, true), append(record(1, 1, 0, 0), record(2, 1, 1, 0)...)
 	data[len(data)-checksumSize-1]++

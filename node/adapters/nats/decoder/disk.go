@@ -159,6 +159,17 @@ func (g *group) deleted() bool {
 	return len(g.stored) > 0
 }
 
+// dropLog handles the deletion of a replica. If it held the last copy of the log while empty
+// replicas exist, those begin a new log under the same name. They may already have taken part in the
+// old group, so the generations cannot be told apart, and the group is no longer judged.
+func (g *group) dropLog(node string) {
+	wasLast := g.hasLog[node] && len(g.hasLog) == 1
+	delete(g.hasLog, node)
+	if wasLast && !g.deleted() {
+		g.decoder.dissolved[g.name] = true
+	}
+}
+
 // recoverFiles reports the state that an incarnation starts with.
 func (d *decoder) recoverFiles(node string) {
 	files, byGroup := d.disks[node], map[string][]*file{}

@@ -25,6 +25,7 @@ type group struct {
 
 	replicas    map[string]*replica // The latest incarnation of each node.
 	stored      map[string]bool     // False once a node has deleted its replica.
+	hasLog      map[string]bool     // The nodes that stored an entry or a snapshot in their current replica.
 	candidacies map[nodeTerm]*candidacy
 	leading     map[string]*candidacy // The latest candidacy that each node won.
 	leaderTerm  uint64                // The highest term with a known leader.
@@ -83,6 +84,7 @@ func (d *decoder) newGroup(name string, generation int) *group {
 		generation:  generation,
 		replicas:    map[string]*replica{},
 		stored:      map[string]bool{},
+		hasLog:      map[string]bool{},
 		candidacies: map[nodeTerm]*candidacy{},
 		leading:     map[string]*candidacy{},
 		entries:     map[position]entry{},

@@ -17,7 +17,7 @@ type decoder struct {
 	disks             map[string]disk   // By node.
 	starts            map[string]int    // By node.
 	damaged           map[string]bool   // Nodes whose files a fault corrupted.
-	dissolved         map[string]bool   // Groups that were scaled to one replica.
+	dissolved         map[string]bool   // Groups whose name may denote two logs at once.
 	out               *Outputs          // The answer to the current record.
 }
 
@@ -68,7 +68,7 @@ func (d *decoder) init(record *Record) {
 	events := map[string]string{"leader": "durable", "vote": "durable", "append": "early", "commit": "early", "cfg": "early"}
 	notCovered := map[string]string{
 		"commit-safety":        "commits that no append entry announces, and quorums while their size changes",
-		"leader-completeness":  "a group after it was scaled to one replica, as in all invariants",
+		"leader-completeness":  "a group after it was scaled to one replica or recreated during its deletion, as in all invariants",
 		"membership-safety":    "evictions, which bypass the log, and the meta group's discovery of its servers",
 		"state-machine-safety": "how committed entries are applied to streams",
 	}

@@ -99,6 +99,7 @@ func (r *replica) changed(f *file, unchanged int) error {
 			r.emitSnap(op, at)
 		}
 		r.setSnapshot(f)
+		r.group.hasLog[r.node] = true
 	case f.durable == len(f.data):
 		b := parseTermVote(f.data)
 		if _, known := r.ballots[b]; !known {
@@ -194,6 +195,7 @@ func (r *replica) appended(e entry, ae *appendEntry) {
 		r.emitTrunc(r.unlinkedFrom)
 	}
 	r.holds(e)
+	r.group.hasLog[r.node] = true
 	if leader := r.group.decoder.nodes[ae.leader]; ae.commit > r.commit {
 		r.commit = ae.commit
 		if own, known := r.lookup(ae.commit); known && own.index > r.snapshot.index && leader != r.node {
@@ -241,6 +243,7 @@ func (r *replica) removed(f *file) {
 		r.group.stored[r.node], r.group.shrunk = false, true
 		r.unlinkedFrom, r.commit = 0, 0
 		r.emit("fresh", r.term, Fields{})
+		r.group.dropLog(r.node)
 	}
 }
 
