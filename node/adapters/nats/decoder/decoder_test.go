@@ -171,6 +171,19 @@ func TestAChangeNamesItsPredecessorOnlyWithinAnUnbrokenTerm(t *testing.T) {
 		"1", "2 [n1 n2 n3] 0 1 1", "3 [n1 n2] 2 1 1", "5", "6", "7 [n1] 0 6 5")
 }
 
+func TestAPeerStateThatMergesEvictionsHasNoPredecessor(t *testing.T) {
+	for isEvicted, want := range map[bool]string{false: "2 [n1 n2 n3]", true: "2"} {
+		c := newCluster(t, true)
+		c.replace("tav.idx", numbers(1))
+		c.elect()
+		if isEvicted {
+			c.unlink("tav.idx")
+		}
+		c.broadcast(1, 1, position{1, 1}, members("n1"))
+		c.expect("cfg", "idx prev_voters", "1", want)
+	}
+}
+
 func TestAVoteHasTheLogEndAtWhichItWasStored(t *testing.T) {
 	c := newCluster(t, true)
 	c.write("n2", firstBlock, record(1, 1, 0, 0))

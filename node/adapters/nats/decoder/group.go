@@ -336,10 +336,28 @@ func (r *replica) configure(c *candidacy, ae *appendEntry) error {
 		isExact := c.members != nil
 		if item.kind == entryPeerState {
 			isExact = state.size == len(members)
+			if g.mergesEvictions(c.members, members) {
+				c.members = nil
+			}
 		}
 		r.changeMembers(c, members, isExact, ae)
 	}
 	return nil
+}
+
+// mergesEvictions reports whether a peer state drops several members, one of which has already
+// deleted its replica. The meta group evicted that member outside this log, so the leader may have
+// used a configuration between the two.
+func (g *group) mergesEvictions(before, after map[string]bool) bool {
+	dropped, isEvicted := 0, false
+	for node := range before {
+		if !after[node] {
+			stored, known := g.stored[node]
+			dropped++
+			isEvicted = isEvicted || known && !stored
+		}
+	}
+	return dropped > 1 && isEvicted
 }
 
 // changeMembers reports a leader's new configuration. The event names the previous configuration
