@@ -179,14 +179,22 @@ func (c *connection) fetch(ctx context.Context, s *stream, request consumerReque
 	} else if len(messages) > 0 || !request.Drain {
 		return Fields{"messages": messages}, nil
 	}
-	info, err := opened.Info(ctx)
+	info, err := leaderInfo(ctx, opened)
 	if err != nil {
 		return nil, unavailable(err)
-	} else if info.Cluster != nil && info.Cluster.Leader == "" {
-		return nil, unavailable(errors.New("the consumer has no leader"))
 	}
 	s.checkFlowControl(o, info)
 	return Fields{"messages": messages, "pending": info.NumPending + uint64(info.NumAckPending)}, nil
+}
+
+// leaderInfo returns a consumer's state, if the reply names a leader. In 2.12, a server that has
+// not created its assigned replica answers with zero counts and without cluster information.
+func leaderInfo(ctx context.Context, opened jetstream.Consumer) (*jetstream.ConsumerInfo, error) {
+	info, err := opened.Info(ctx)
+	if err == nil && (info.Cluster == nil || info.Cluster.Leader == "") {
+		return nil, errors.New("the consumer has no leader")
+	}
+	return info, err
 }
 
 // checkFlowControl asserts the limit MaxAckPending. It skips streams that remove messages, because
