@@ -86,9 +86,28 @@ func (c *connection) localMessages(ctx context.Context, s *stream, local *replic
 	}
 	messages, _, err := c.contents(ctx, s, local, isFinal)
 	for _, it := range messages {
-		value = append(value, it)
+		if !s.mayAwaitRemoval(it.Sequence) {
+			value = append(value, it)
+		}
 	}
 	return value, err
+}
+
+// mayAwaitRemoval reports whether a work queue has delivered a message, which a client or the drain
+// then acknowledges. NATS retries a failed removal only after minutes, while a replica that catches
+// up skips the message at once. Scans check that every replica has the unacknowledged messages.
+func (s *stream) mayAwaitRemoval(sequence uint64) bool {
+	if s.Retention != "work-queue" {
+		return false
+	}
+	registry.Lock()
+	defer registry.Unlock()
+	for _, o := range s.consumers {
+		if _, ok := o.deliveries.Load(sequence); ok {
+			return true
+		}
+	}
+	return false
 }
 
 func (o *consumer) localState(_ context.Context, s *stream, local *replica, isFinal bool) (any, error) {
