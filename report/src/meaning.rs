@@ -124,8 +124,7 @@ const MEANINGS: &[Meaning] = &[
         name: "membership-safety",
         question: "whether membership changes were safe",
         expected: "quorums intersect during a membership change",
-        violated: "Unsafe membership change: it allows two disjoint quorums, and each could \
-                   elect a leader.",
+        violated: "Unsafe membership change: it breaks a rule that prevents two disjoint quorums.",
         remedy: Remedy::Traces,
     },
     Meaning {

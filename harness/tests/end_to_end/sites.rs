@@ -238,6 +238,7 @@ fn assert_shrinks_to_one_stall(bench: &Bench, run: &Path) {
     };
     assert_eq!(fault["kind"], "stall", "{text}");
     assert!(server.is_racy(fault["when"]["site"].as_str().unwrap()), "{text}");
+    assert!(done.json()["traced_cpu_ms"].as_u64() > Some(0), "{done}");
     let timeline = done.json()["account"].to_string();
     assert!(server.functions.iter().any(|it| timeline.contains(it)), "{done}");
     assert!(timeline.contains(&format!("{}:", server.file)), "{done}");

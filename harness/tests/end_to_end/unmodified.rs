@@ -107,7 +107,9 @@ fn the_cpu_time_of_a_soak_includes_its_traced_nodes() {
     let soak = scene.path("out/latest");
     let kept = lines(&soak.join("runs.jsonl")).into_iter().find(|it| it["about"] == "run").unwrap();
     let manifest = read_json(&soak.join(kept["kept"].as_str().unwrap()).join("run.json"));
-    assert!(kept["cpu_ms"].as_u64() > manifest["traced_cpu_ms"].as_u64(), "{kept} {manifest}");
+    for field in ["cpu_ms", "cost_ms"] {
+        assert!(kept[field].as_u64() > manifest["traced_cpu_ms"].as_u64(), "{kept} {manifest}");
+    }
 }
 
 #[test]

@@ -99,16 +99,26 @@ fn difference(values: &Map<String, Json>) -> String {
     has.collect::<Vec<String>>().join(", ")
 }
 
-/// A clause for each node that lacks elements that others have. Empty unless all values are lists.
+/// A clause for each node that lacks elements that others have, or has no list. Empty without lists.
 fn lacks(values: &Map<String, Json>) -> Vec<String> {
     let elements = |value: &Json| {
         let elements = value.as_array()?.iter().map(Json::to_string);
         Some(elements.collect::<BTreeSet<String>>())
     };
-    let held: Option<Vec<BTreeSet<String>>> = values.values().map(elements).collect();
-    let Some(held) = held else { return Vec::new() };
-    let all: BTreeSet<&String> = held.iter().flatten().collect();
-    let lacks = |(node, held): (&String, &BTreeSet<String>)| {
+    let held: Vec<Option<BTreeSet<String>>> = values.values().map(elements).collect();
+    let all: BTreeSet<&String> = held.iter().flatten().flatten().collect();
+    if all.is_empty() {
+        return Vec::new();
+    }
+
+    let lacks = |(node, held): (&String, &Option<BTreeSet<String>>)| {
+        let Some(held) = held else {
+            let value = truncate(&values[node].to_string(), CHARS_MAX);
+            return Some(format!(
+                "{node} has {value} instead of {}",
+                plural(all.len() as u64, "element")
+            ));
+        };
         let first = all.iter().find(|element| !held.contains(**element))?;
         let (missing, all) = (all.len() - held.len(), all.len());
         Some(format!("{node} lacks {missing} of {all} elements, such as {first}"))
@@ -146,6 +156,10 @@ mod tests {
         assert_eq!(
             describe(json!({ "n1": all, "n2": some, "n3": all })),
             "n2 lacks 2 of 100 elements, such as 100"
+        );
+        assert_eq!(
+            describe(json!({ "n1": all, "n2": all, "n3": "none" })),
+            "n3 has \"none\" instead of 100 elements"
         );
         // Long strings are truncated, and so are long lists that differ only in order.
         let reversed: Vec<u32> = all.iter().rev().copied().collect();

@@ -1,7 +1,10 @@
 //! A failure in the product's terms: its damage, and what should have happened.
 
+const UNTIL_ACKED: &str =
+    "the read below returns that message, which a consumer has not acknowledged";
+
 /// By the name of an anomaly, or else of its check: the damage, and the expected behaviour.
-const TERMS: [(&str, &str, &str); 14] = [
+const TERMS: &[(&str, &str, &str)] = &[
     (
         "unavailable-stream",
         "A stream is lost or permanently unavailable",
@@ -23,6 +26,11 @@ const TERMS: [(&str, &str, &str); 14] = [
         "An acknowledged message is lost",
         "the read below returns that message, which nothing has removed",
     ),
+    ("lost-despite-interest", "A message is lost before its consumers ack it", UNTIL_ACKED),
+    ("lost-work-item", "A work queue loses a message", UNTIL_ACKED),
+    ("skipped-message", "A consumer skips a message", "the consumer delivers it until its ack"),
+    ("not-deduplicated", "A retry is stored twice", "the stream has that message once"),
+    ("ignored-condition", "A publish succeeds against its condition", "that publish is rejected"),
     ("resurrected-message", "A removed message returns", "the read below omits that message"),
     (
         "redelivery-after-ack",

@@ -275,7 +275,9 @@ impl Contrast {
         let is_telling = |(earlier, [_, same_key]): &(&Signature, &[u32; 2])| {
             let runs = self.failures.get(earlier).map_or(self.runs, |it| it.runs);
             let chance = (f64::from(runs) / f64::from(self.runs)).powf(own.runs.into());
-            *same_key == own.runs || chance <= FAMILY_SIGNIFICANCE
+            // A long soak has many failures of a single run, and some follow a frequent one by chance.
+            let limit = if own.runs == 1 { SIGNIFICANCE } else { FAMILY_SIGNIFICANCE };
+            *same_key == own.runs || chance <= limit
         };
         own.follows.iter().find(is_telling).map(|it| it.0)
     }
@@ -391,6 +393,14 @@ mod tests {
 
         all.merge(run(&["b"], &[]));
         assert_eq!(all.predecessor(&"b".into()), None);
+    }
+
+    #[test]
+    fn a_single_run_follows_only_a_rare_failure() {
+        for (passed, is_folded) in [(20, false), (200, true)] {
+            let all = sum((0..passed).map(|_| run(&[], &[])).chain([run(&["a", "b"], &[])]));
+            assert_eq!(all.predecessor(&"b".into()).is_some(), is_folded);
+        }
     }
 
     #[test]

@@ -24,6 +24,9 @@ const TEXT_CHARS: usize = 300;
 const WORDS_MAX: usize = 24;
 /// The time in which a process writes its crash report.
 const REPORT_NS: u64 = 100_000_000;
+/// Few passing runs last this long after the last heal. A failing one waits on, and then reaches the
+/// functions of every slow timer.
+const RECOVERY_NS: u64 = 20_000_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -82,7 +85,8 @@ impl Features {
     /// `None` if a file is unreadable, since absent features would count as evidence.
     pub fn read(run: &RunDir, verdict: &RunVerdict, cell: &str) -> Option<Features> {
         let manifest = Manifest::read(&run.manifest()).ok()?;
-        let mut all = Features { symptoms: symptoms(run, verdict), ..Features::default() };
+        let symptoms = symptoms(run, verdict, manifest.times.healed_at);
+        let mut all = Features { symptoms, ..Features::default() };
 
         let options = manifest.internal.changed_options.iter().map(String::as_str);
         for option in options.chain(cell.split(' ')) {
@@ -152,7 +156,8 @@ impl Features {
     }
 }
 
-fn symptoms(run: &RunDir, verdict: &RunVerdict) -> Vec<Symptom> {
+fn symptoms(run: &RunDir, verdict: &RunVerdict, healed_at: Option<u64>) -> Vec<Symptom> {
+    let usual_end = healed_at.map_or(u64::MAX, |it| it.saturating_add(RECOVERY_NS));
     let causes = causes(verdict).into_iter().take(SIGNATURES_MAX);
     let mut all = Vec::from_iter(causes.map(|it| (Subject::of(run, &it.check), it.signature)));
     all.sort_by_key(|it| it.0.onset);
@@ -168,7 +173,7 @@ fn symptoms(run: &RunDir, verdict: &RunVerdict) -> Vec<Symptom> {
         Symptom {
             signature: signature.clone(),
             time: own.time,
-            onset: own.onset,
+            onset: own.onset.min(usual_end),
             follows: follows.collect(),
         }
     };

@@ -14,17 +14,20 @@ use super::features::Kind;
 use super::junit::is_flaky;
 use super::known::{Day, utc};
 use super::log::{FaultTally, ShrinkResult};
-use super::summary::{GroupSummary, KnownSummary, State, Summary};
+use super::summary::{GroupSummary, KnownSummary, PatternSummary, State, Summary};
 use super::tally::Rates;
 use crate::host::shell::quoted;
 use crate::judge::signature::Signature;
 use crate::judge::unchecked_text;
 use crate::manifest::Listing;
 use crate::search::markdown::{code, escaped};
-use crate::words::successes;
+use crate::words::{successes, truncate};
 
 /// The maximum number of cells listed. `summary.json` has all of them.
 const CELLS_MAX: usize = 100;
+/// The maximum number of messages listed for one signature, and their maximum length.
+const PATTERNS_MAX: usize = 8;
+const REASON_CHARS: usize = 300;
 /// The maximum number of packages, and of files, listed per binary.
 const COVERAGE_ROWS_MAX: usize = 20;
 /// The time until a suggested known-failure entry expires.
@@ -649,15 +652,13 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     }
 
     if group.patterns.len() > 1 {
-        out += "\n| what happened | runs | first seed |\n|---|---|---|\n";
-        for pattern in &group.patterns {
-            let _ = writeln!(
-                out,
-                "| {} | {} | {} |",
-                escaped(&pattern.pattern),
-                pattern.count,
-                pattern.first.seed_text
-            );
+        out += "\n| what happened | runs like it | seed |\n|---|---|---|\n";
+        for PatternSummary { count, first, .. } in group.patterns.iter().take(PATTERNS_MAX) {
+            let reason = escaped(&truncate(&first.reason, REASON_CHARS));
+            let _ = writeln!(out, "| {reason} | {count} | {} |", first.seed_text);
+        }
+        if group.patterns.len() > PATTERNS_MAX {
+            out += "\n`summary.json` has more.\n";
         }
     }
     out
@@ -724,6 +725,19 @@ mod tests {
             assert!(text.contains(expected), "no {expected:?} in {text}");
         }
         assert!(!text.contains("may_violate ="), "{text}");
+    }
+
+    #[test]
+    fn a_signature_lists_a_few_of_its_messages_as_they_were() {
+        let (plan, mut tally) = (plan(1, None, Shard::WHOLE), Tally::new(1, Default::default()));
+        for (run, name) in (0..).zip('a'..='z') {
+            let mut record = failed(run, &["crash: gap"]);
+            record.causes[0].reason = format!("entry 7 of {name}");
+            tally.add(&record, "default");
+        }
+
+        let text = page(&Summary::new(&plan, &tally, State::Ended, 9, DEFAULTS), Path::new("x"));
+        assert_eq!(text.matches("\n| entry 7 of ").count(), PATTERNS_MAX, "{text}");
     }
 
     #[test]
