@@ -192,12 +192,14 @@ impl Decoder<'_> {
             return Ok(());
         };
 
+        let from = input.positive("revision")?;
         let mut watch = Watch {
             operation: index,
             polls: Vec::new(),
             created: output.positive("created")?,
             span: span(&mut input)?,
-            from: input.positive("revision")?,
+            from,
+            floor: from.unwrap_or(0),
             is_untimed: input.flag("untimed")?,
             no_put: input.flag("no_put")?,
             no_delete: input.flag("no_delete")?,

@@ -267,8 +267,10 @@ pub(super) struct Watch {
     /// The store's revision when it confirmed the watch.
     pub created: Option<i64>,
     pub span: Span,
-    /// The requested start revision.
+    /// The requested start revision, unless the reply to an earlier poll was lost.
     pub from: Option<i64>,
+    /// The watch owes no event below this revision, even if it reports earlier progress.
+    pub floor: i64,
     /// Whether events may have arrived after the recorded completion of their operation.
     pub is_untimed: bool,
     pub no_put: bool,
@@ -316,7 +318,7 @@ impl Watch {
     pub fn first(&self) -> i64 {
         let delivered = match self.deliveries.first() {
             Some(Delivery::Events(_)) => self.events[0].revision,
-            Some(Delivery::Progress(revision)) => revision.saturating_add(1),
+            Some(Delivery::Progress(revision)) => revision.saturating_add(1).max(self.floor),
             None => i64::MAX,
         };
         let promised = self.created.map_or(i64::MAX, |created| created.saturating_add(1));
