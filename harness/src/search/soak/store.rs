@@ -394,7 +394,10 @@ impl Store {
                 it.len() < VARIETIES_MAX && !it.contains_key(&pattern::of(cause.shown_reason()))
             })
         };
-        record.causes.iter().any(differs)
+
+        let kinds = self.kinds_of(record);
+        let is_new = |it: &&Cause| kinds.contains(&(KnownStatus::New, Some(it.signature.clone())));
+        record.causes.iter().filter(is_new).any(differs)
             && self.kept_bytes + size_of(run.path()) <= self.keep_max / 2
     }
 

@@ -59,6 +59,24 @@ fn a_run_with_another_message_is_kept_while_half_of_the_quota_is_free() {
 }
 
 #[test]
+fn accepted_runs_are_not_kept_as_variants_of_a_new_failure() {
+    let out = tempfile::tempdir().unwrap();
+    let text =
+        "[[failure]]\nsignature = 'stream: a'\ncontains = 'old'\nreason = 'r'\nuntil = 2999-01-31";
+    let plan = plan(1, None, Shard::WHOLE);
+    let mut store =
+        Store::create(out.path(), 1, plan, Tally::new(1, known(text).unwrap())).unwrap();
+
+    let kept = Vec::from_iter((0..).zip(["new", "old", "old"]).map(|(number, reason)| {
+        let (run, mut record) = (run(&store, number), failed(number.into(), &["stream: a"]));
+        record.causes[0].reason = reason.to_owned();
+        store.add_run(record, Vec::new(), Some(&run)).unwrap();
+        !run.path().exists()
+    }));
+    assert_eq!(kept, [true, true, false]);
+}
+
+#[test]
 fn an_interrupted_soak_resumes_with_its_tally() {
     let out = tempfile::tempdir().unwrap();
     let requested = plan(1, Some(9), Shard::WHOLE);
