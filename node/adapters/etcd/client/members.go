@@ -162,7 +162,7 @@ func (r membersRequest) step(ctx context.Context, via string) (Fields, error) {
 		case !votes && !(learns && member.IsLearner):
 			stateOf(member).isRemoving = true
 			return nil, nil
-		case member.IsLearner && member.Name == "":
+		case awaitsJoin(member):
 			return r.join(ctx, via, node, members)
 		case member.IsLearner && os.Getenv("UPDATE_LEARNERS") == "true" && !stateOf(member).isUpdated:
 			stateOf(member).isUpdated = true
@@ -175,6 +175,12 @@ func (r membersRequest) step(ctx context.Context, via string) (Fields, error) {
 		}
 	}
 	return Fields{}, nil
+}
+
+// awaitsJoin reports whether a learner has not announced itself yet. Before 3.6.12, an update lists
+// it as a voter, but its node must still not restart with the data of its former membership.
+func awaitsJoin(member *pb.Member) bool {
+	return member.Name == "" && (member.IsLearner || stateOf(member).wasLearner)
 }
 
 // join performs the next step for a learner that has not yet announced itself.
