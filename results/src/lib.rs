@@ -43,6 +43,8 @@ pub mod run_id;
 pub mod scenario;
 pub mod scenario_text;
 pub mod script;
+#[doc(hidden)]
+pub mod spelling;
 pub mod status_log;
 pub mod suppressed_output;
 pub mod timeline;

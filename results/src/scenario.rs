@@ -469,7 +469,10 @@ mod tests {
     #[test]
     fn errors_name_line_column_and_expected_value() {
         for (text, expected) in [
-            ("nodes = 3\nnode = 4\n", "s.toml:2:1: unknown field `node`, expected one of `system`"),
+            (
+                "nodes = 3\nnode = 4\n",
+                "s.toml:2:1: unknown field `node`: did you mean `mode` or `nodes`?",
+            ),
             ("\ntime_limit = 60\n", "s.toml:2:14: "),
             ("time_limit = \"60\"", "`60` is not a duration"),
             ("nodes = ", "s.toml:1:"),

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use crate::Error;
+use crate::spelling::with_suggestion;
 
 /// Parses a scenario, system file or other configuration. `T` should deny unknown fields.
 ///
@@ -17,7 +18,7 @@ pub fn parse_toml<T: serde::de::DeserializeOwned>(text: &str, path: &Path) -> Re
             path: path.to_path_buf(),
             line: before.matches('\n').count() as u64 + 1,
             column: before[line_start..].chars().count() as u64 + 1,
-            problem: error.message().trim_end().replace('\n', "; "),
+            problem: with_suggestion(error.message()).trim_end().replace('\n', "; "),
         }
     })
 }

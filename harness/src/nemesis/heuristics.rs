@@ -65,6 +65,8 @@ impl Heuristic {
     }
 }
 
+use results::spelling;
+
 /// Names that are accepted and have no effect.
 const REMOVED: [&str; 2] = ["logs", "messages"];
 
@@ -97,8 +99,8 @@ impl Heuristics {
             let named = TABLE.iter().filter(|it| it.1 == name || name == "all" && is_in_all(it.0));
             let bits: u64 = named.map(|it| 1 << it.0 as u32).sum();
             if bits == 0 && !REMOVED.contains(&name) {
-                let known = Vec::from_iter(names()).join(", ");
-                return Err(format!("no heuristic called `{name}`: there are {known}"));
+                let hint = spelling::hint(name, names(), "docs/reference/search.md#heuristics");
+                return Err(format!("no heuristic called `{name}`: {hint}"));
             }
             set.0 = if name == change { set.0 | bits } else { set.0 & !bits };
         }
@@ -134,6 +136,6 @@ mod tests {
         assert_eq!(has(Heuristics::default()), [true, false]);
         assert_eq!(parse("all,no-joins").map(has), Ok([false, true]));
         assert_eq!(parse("aim,no-aim"), Ok(Heuristics::default()));
-        assert!(parse("no-luck").unwrap_err().contains("`luck`: there are focus,"));
+        assert!(parse("no-focos").unwrap_err().contains("`focos`: did you mean `focus`?"));
     }
 }

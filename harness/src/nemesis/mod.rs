@@ -52,6 +52,7 @@ mod zones;
 
 use protocol::NodeId;
 use results::fault_group::Group;
+use results::spelling;
 use serde_json::{Map, Value as Json};
 use workloads::random::Draw;
 
@@ -326,22 +327,24 @@ pub fn are_requested(scenario: &results::Settings) -> bool {
     scenario.faults.iter().any(|name| name != "none") || !scenario.fault.is_empty()
 }
 
+/// The message about a name that is no fault, no group and none of `others`.
+pub fn unknown(name: &str, others: &[&'static str]) -> String {
+    let known = all().into_iter().flat_map(|kind| [kind.group_name(), kind.name]);
+    let hint =
+        spelling::hint(name, known.chain(others.iter().copied()), "`whitewater list faults`");
+    format!("no fault or group called `{name}`: {hint}")
+}
+
 /// The kinds that these fault and group names select, in catalogue order without duplicates.
 ///
 /// # Errors
-/// A name is unknown. The message lists the valid ones.
+/// A name is unknown.
 pub fn select(names: &[String]) -> Result<Vec<&'static FaultKind>, String> {
     let all = all();
     for name in names.iter().map(|it| it.strip_prefix(heuristics::OFF).unwrap_or(it)) {
         let known = name == "all" || name == "none" || all.iter().any(|kind| kind.is_called(name));
         if !known {
-            let mut known: Vec<&str> = all.iter().flat_map(|k| [k.group_name(), k.name]).collect();
-            known.sort_unstable();
-            known.dedup();
-            return Err(format!(
-                "no fault or group called `{name}`: there are all, none, {}",
-                known.join(", ")
-            ));
+            return Err(unknown(name, &["all", "none"]));
         }
     }
 

@@ -12,6 +12,7 @@ use results::fault_group::Group;
 use results::fault_log::{Cause, MatchedEvent};
 use results::link::Link;
 use results::script::{EventTrigger, Point};
+use results::spelling;
 use serde_json::{Map, Value as Json, json};
 use tracer::SiteWatch;
 
@@ -220,9 +221,9 @@ impl Condition {
             None => trigger.clone(),
             Some(name) => {
                 let moment = all().find(|moment| moment.name == name);
-                let known = || all().map(|moment| moment.name).collect::<Vec<_>>().join(", ");
-                let moment =
-                    moment.ok_or_else(|| format!("no moment `{name}`: there are {}", known()))?;
+                let hint =
+                    || spelling::hint(name, all().map(|it| it.name), "`whitewater list moments`");
+                let moment = moment.ok_or_else(|| format!("no moment `{name}`: {}", hint()))?;
                 let named = trigger_of(moment);
                 let mut fields = named.fields;
                 fields.extend(trigger.fields.clone());

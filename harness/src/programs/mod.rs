@@ -55,11 +55,8 @@ impl OwnWorkload {
         let file = Path::new(path);
         let text = std::fs::read_to_string(file)
             .map_err(|error| format!("cannot read the workload file {path}: {error}"))?;
-        let own: OwnWorkload = toml::from_str(&text).map_err(|error| {
-            let before = &text[..error.span().map_or(0, |span| span.start)];
-            let line = before.matches('\n').count() + 1;
-            format!("{path}:{line}: {}", error.message())
-        })?;
+        let own: OwnWorkload =
+            results::scenario::parse_toml(&text, file).map_err(|error| error.to_string())?;
         let wrong = |what: &str| Err(format!("{path}: {what}"));
         if own.name.is_empty() || own.name.contains([',', '/']) {
             return wrong("`name` must be a word");
@@ -102,7 +99,7 @@ mod tests {
             ("name = \"own\"\ngenerator = [\"g\"]\n", "give either a `checker`"),
             ("name = \"a,b\"\ngenerator = [\"g\"]\nmodel = \"set\"\n", "must be a word"),
             ("name = \"own\"\ngenerator = []\nmodel = \"set\"\n", "`generator` is empty"),
-            ("name = \"own\"\nfly = 1\n", "own.toml:2: unknown field `fly`"),
+            ("name = \"own\"\nfly = 1\n", "own.toml:2:1: unknown field `fly`"),
         ] {
             let error = load(text).unwrap_err();
             assert!(error.contains(expected), "{error}");

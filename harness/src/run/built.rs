@@ -4,6 +4,7 @@
 use protocol::describe::Describe;
 use results::Settings;
 use results::scenario::Mode;
+use results::spelling;
 
 use super::identity::Cache;
 use super::{SetupError, UsageError};
@@ -117,9 +118,9 @@ fn check_bugs(
             system.name
         ))),
         Some(unknown) => Err(UsageError(format!(
-            "no bug called `{unknown}`: system {} has {}",
+            "no bug called `{unknown}` in system {}: {}",
             system.name,
-            known.join(", ")
+            spelling::hint(unknown, known, "`whitewater list bugs`")
         ))),
     }
 }

@@ -10,6 +10,7 @@ use results::fault_group::Group;
 use results::manifest::PeerDelivery;
 use results::scenario::Mode;
 use results::script::{EventTrigger, ScriptedFault, ScriptedOp};
+use results::spelling;
 use workloads::Operation;
 
 use super::availability::has_quiet_times;
@@ -72,9 +73,7 @@ pub fn choose(
     let is_fault =
         |name: &String| nemesis::all().iter().any(|it| it.name == name || it.group_name() == name);
     if let Some(name) = system.promises.faults.iter().find(|name| !is_fault(name)) {
-        return Err(UsageError(format!(
-            "`promises.faults`: no fault or group called `{name}` (whitewater list faults)"
-        )));
+        return Err(UsageError(format!("`promises.faults`: {}", nemesis::unknown(name, &[]))));
     }
 
     let kinds = nemesis::select(&scenario.faults).map_err(UsageError)?;
@@ -184,8 +183,9 @@ fn script(
     for script in &scenario.fault {
         let wrong = |why: String| UsageError(format!("fault {}: {why}", script.kind));
         let kind = nemesis::by_name(&script.kind).ok_or_else(|| {
-            let known: Vec<&str> = nemesis::all().iter().map(|kind| kind.name).collect();
-            UsageError(format!("no fault called `{}`: there are {}", script.kind, known.join(", ")))
+            let known = nemesis::all().into_iter().map(|kind| kind.name);
+            let hint = spelling::hint(&script.kind, known, "`whitewater list faults`");
+            UsageError(format!("no fault called `{}`: {hint}", script.kind))
         })?;
         check_fault(kind, scenario, system, describe)?;
 
@@ -575,12 +575,9 @@ pub fn operations(
             let own = || has_own.then(|| interned(&script.f)).flatten();
             let f = CheckerChoice::operations().find(|f| *f == script.f).or_else(own).ok_or_else(
                 || {
-                    let known: Vec<&str> = CheckerChoice::operations().collect();
-                    UsageError(format!(
-                        "no operation `{}`: there are {}",
-                        script.f,
-                        known.join(", ")
-                    ))
+                    let known = CheckerChoice::operations();
+                    let hint = spelling::hint(&script.f, known, "docs/reference/models.md");
+                    UsageError(format!("no operation `{}`: {hint}", script.f))
                 },
             )?;
             let operation = Operation { f, key: script.key.clone(), value: script.value.clone() };

@@ -9,6 +9,7 @@ use checker::{message_stream, revisioned};
 use protocol::NodeId;
 use results::manifest::WorkloadModel;
 use results::script::ScriptedOp;
+use results::spelling;
 use results::{RunDir, Settings, Span};
 use workloads::Keys;
 use workloads::catalogue::{self, CATALOGUE, Common, Entry, Need};
@@ -330,11 +331,9 @@ fn own(path: &str) -> Result<OwnWorkload, UsageError> {
 /// A built-in workload, if the system's promises cover it.
 fn known(name: &str, system: &System) -> Result<&'static Entry, UsageError> {
     let entry = catalogue::named(name).ok_or_else(|| {
-        let known: Vec<&str> = CATALOGUE.iter().map(|it| it.description.name).collect();
-        UsageError(format!(
-            "no workload called `{name}`: there are {}; for one of your own give the path of its file",
-            known.join(", ")
-        ))
+        let known = CATALOGUE.iter().map(|it| it.description.name);
+        let source = "`whitewater list workloads`, or give the path of your own workload's file";
+        UsageError(format!("no workload called `{name}`: {}", spelling::hint(name, known, source)))
     })?;
     let Some(missing) = lacking(entry, &system.promises) else { return Ok(entry) };
     let fit = CATALOGUE.iter().filter(|entry| lacking(entry, &system.promises).is_none());

@@ -15,15 +15,8 @@ fn relative_path_note(path: &Path) -> String {
 #[derive(Debug, thiserror::Error)]
 pub enum SystemError {
     /// The name is neither a built-in system nor a file.
-    #[error(
-        "no system called `{name}`: the built-in ones are {built_in}; \
-         for one of your own give the path of its system file, such as `./{name}.toml`"
-    )]
-    Unknown {
-        name: String,
-        /// Names of the built-in systems.
-        built_in: String,
-    },
+    #[error("no system called `{name}`: {hint}")]
+    Unknown { name: String, hint: String },
     #[error("cannot read the system file {}: {source}{}", path.display(), relative_path_note(path))]
     Unreadable { path: PathBuf, source: std::io::Error },
     /// The cache directory is not writable.

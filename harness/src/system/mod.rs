@@ -55,6 +55,7 @@ use protocol::framing::Framing;
 use results::Span;
 use results::manifest::PeerDelivery;
 use results::scenario::{Mode, PartialSettings};
+use results::spelling;
 use serde::{Deserialize, Serialize};
 use workloads::Keys;
 
@@ -384,10 +385,12 @@ impl System {
             return System::of_compose(path, false);
         }
         if !path.exists() && !name_or_path.contains('/') && !name_or_path.ends_with(".toml") {
-            return Err(SystemError::Unknown {
-                name: name_or_path.to_owned(),
-                built_in: built_in_names().join(", "),
-            });
+            let source = format!(
+                "`whitewater list systems`, or give the path of a system file, such as \
+                 `./{name_or_path}.toml`"
+            );
+            let hint = spelling::hint(name_or_path, built_in_names(), &source);
+            return Err(SystemError::Unknown { name: name_or_path.to_owned(), hint });
         }
         let unreadable = |source| SystemError::Unreadable { path: path.to_owned(), source };
         let bytes = std::fs::read(path).map_err(unreadable)?;
@@ -627,18 +630,7 @@ impl System {
 
 /// Parses TOML. An error begins with `origin`, line and column.
 fn parse_toml<T: serde::de::DeserializeOwned>(text: &str, origin: &str) -> Result<T, String> {
-    toml::from_str(text).map_err(|error| {
-        let (line, column) = error.span().map_or((1, 1), |span| position(text, span.start));
-        format!("{origin}:{line}:{column}: {}", error.message())
-    })
-}
-
-/// The 1-based line and column of a byte offset.
-fn position(text: &str, offset: usize) -> (usize, usize) {
-    let before = &text.as_bytes()[..offset.min(text.len())];
-    let line = before.iter().filter(|&&byte| byte == b'\n').count() + 1;
-    let column = before.iter().rev().take_while(|&&byte| byte != b'\n').count() + 1;
-    (line, column)
+    results::scenario::parse_toml(text, Path::new(origin)).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

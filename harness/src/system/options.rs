@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use protocol::describe::{Describe, NodeOption};
+use results::spelling;
 use serde_json::Value as Json;
 use workloads::random::Stream;
 
@@ -51,10 +52,11 @@ impl Options {
     pub fn check(&self, given: &Values) -> Result<(), String> {
         for (name, value) in given {
             let Some(option) = self.0.get(name) else {
-                let known: Vec<&str> = self.0.keys().map(String::as_str).collect();
-                return Err(match known.is_empty() {
+                let known = self.0.keys().map(String::as_str);
+                let hint = spelling::hint(name, known, "`whitewater list options --system SYSTEM`");
+                return Err(match self.0.is_empty() {
                     true => format!("no option called `{name}`: the system has none"),
-                    false => format!("no option called `{name}`: there are {}", known.join(", ")),
+                    false => format!("no option called `{name}`: {hint}"),
                 });
             };
             let has_same_type =
@@ -158,7 +160,8 @@ mod tests {
         let options = options();
         assert_eq!(options.check(&values(json!({ "size": 3, "plain": "default" }))), Ok(()));
         for (given, expected) in [
-            (json!({ "sise": 3 }), "there are lease, plain, size"),
+            (json!({ "sise": 3 }), "did you mean `size`?"),
+            (json!({ "x": 3 }), "there are lease, plain, size"),
             (json!({ "size": "3" }), "its default is 1000"),
         ] {
             let error = options.check(&values(given)).unwrap_err();

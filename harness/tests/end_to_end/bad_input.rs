@@ -12,7 +12,7 @@ const WRITE: &str = r#"{"process":0,"type":"invoke","f":"write","value":1}
 
 /// Arguments, and a part of the only error that they cause.
 const REFUSED: &[(&str, &str)] = &[
-    ("run unknown-key.toml", "unknown-key.toml:3:1: unknown field `node`, expected one of"),
+    ("run unknown-key.toml", "unknown-key.toml:3:1: unknown field `node`: did you mean `mode` or"),
     ("run broken.toml", "broken.toml:1:9: "),
     ("run wrong-type.toml", "wrong-type.toml:1:9: "),
     ("run absent.toml", "absent.toml: cannot read: No such file or directory"),
@@ -30,7 +30,13 @@ const REFUSED: &[(&str, &str)] = &[
     ("run --nodes 0", "`nodes = 0` is not from 1 to 63"),
     ("run --rate 0", "`rate = 0` is not "),
     ("run --start-limit 0s", "`start_limit = \"0s\"` is not a positive duration"),
-    ("run --system rafd", "no system called `rafd`: the built-in ones are raft"),
+    ("run --system rafd", "no system called `rafd`: did you mean `raft`?"),
+    ("run --system etdc@3.5.2", "did you mean `etcd`?"),
+    ("run --system redis", "see `whitewater list systems`, or give the path of a system file"),
+    (
+        "run --system misspelt.toml",
+        "misspelt.toml:2:1: unknown field `comand`: did you mean `command`?",
+    ),
     ("run --system ./absent.toml", "cannot read the system file ./absent.toml: No such file"),
     ("run --system bad-system.toml", "bad-system.toml:3:1: unknown field `colour`"),
     ("run --system no-promise.toml", "no-promise.toml:3:1: missing field `durable`"),
@@ -43,9 +49,12 @@ const REFUSED: &[(&str, &str)] = &[
         "run --system well.toml --nodes 1 --faults drop",
         "all requested faults are outside the fault model of system ",
     ),
-    ("run --faults kil", "no fault or group called `kil`: there are all, none, "),
-    ("run --bug nope", "no bug called `nope`: system raft has "),
-    ("run --workload fly", "no workload called `fly`: there are register"),
+    ("run --faults kil", "no fault or group called `kil`: did you mean `kill`?"),
+    ("run --faults kill,no-partiton", "`partiton`: did you mean `partition`?"),
+    ("run --faults earthquake", "`earthquake`: see `whitewater list faults`"),
+    ("run --workload registr", "`registr`: did you mean `register`?"),
+    ("run --bug nope", "no bug called `nope` in system raft: see `whitewater list bugs`"),
+    ("run --workload fly", "no workload called `fly`: see `whitewater list workloads`"),
     ("run --system well.toml --nodes 1 --out unknown-key.toml", "cannot create a run directory: "),
     ("run --frobnicate", "unexpected argument '--frobnicate' found"),
     ("frobnicate", "unrecognized subcommand 'frobnicate'"),
@@ -70,6 +79,7 @@ fn prepared() -> Scene {
     let model = "[model]\nfamily = \"raft\"\n";
     for (name, content) in [
         ("unknown-key.toml", "nodes = 3\n\nnode = 4\n".to_owned()),
+        ("misspelt.toml", "name = 'x'\ncomand = ['x']\n".to_owned()),
         ("broken.toml", "nodes = \n".to_owned()),
         ("wrong-type.toml", "nodes = \"three\"\n".to_owned()),
         ("bad-system.toml", format!("name = \"x\"\ncommand = [\"x\"]\ncolour = 1\n{model}")),

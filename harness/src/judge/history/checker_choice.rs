@@ -7,6 +7,7 @@ use std::str::FromStr;
 use checker::model::ModelKind;
 use checker::workload_checkers::CheckerKind;
 use checker::{message_stream, revisioned};
+use results::spelling;
 
 use super::model::Model;
 
@@ -103,8 +104,9 @@ impl FromStr for CheckerChoice {
 
     fn from_str(name: &str) -> Result<CheckerChoice, String> {
         CheckerChoice::all().find(|choice| choice.name() == name).ok_or_else(|| {
-            let names: Vec<&str> = CheckerChoice::all().map(CheckerChoice::name).collect();
-            format!("unknown model {name:?}: expected one of {}", names.join(", "))
+            let known = CheckerChoice::all().map(CheckerChoice::name);
+            let hint = spelling::hint(name, known, "`whitewater list models`");
+            format!("unknown model {name:?}: {hint}")
         })
     }
 }

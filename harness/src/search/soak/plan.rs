@@ -8,6 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use results::scenario::Mode;
+use results::spelling;
 use results::{Error, PartialSettings, Settings, Span, write_atomically};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -166,7 +167,8 @@ impl Variation {
         };
         let object = Json::Object([(self.key.clone(), json)].into_iter().collect());
         serde_json::from_value(object)
-            .map_err(|error| format!("--vary {}={value}: {error}", self.key))
+            .map_err(|error| spelling::with_suggestion(&error.to_string()))
+            .map_err(|why| format!("--vary {}={value}: {why}", self.key))
     }
 }
 

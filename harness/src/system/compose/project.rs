@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
+use results::spelling;
 use serde_json::{Value as Json, json};
 
 use super::syntax::{Interpolator, Lookup};
@@ -82,7 +83,12 @@ impl Project {
             match (reason("refused"), reason("ignored")) {
                 (Some(why), _) => return Err(format!("`{key}` is not supported: {why}")),
                 (_, Some(why)) => self.note(&format!("ignored ({why})"), path.trim_matches('.')),
-                _ => ensure!(has(&rules["used"]), "unknown key `{key}`"),
+                _ if has(&rules["used"]) => {}
+                _ => {
+                    let used = rules["used"].as_str().unwrap_or_default().split_whitespace();
+                    let hint = spelling::hint(key, used, "the Compose specification");
+                    return Err(format!("unknown key `{key}`: {hint}"));
+                }
             }
         }
         Ok(())

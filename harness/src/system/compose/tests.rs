@@ -164,7 +164,7 @@ fn mistakes_are_named() {
         (&bomb, "16 MiB"),
         (&format!("x-a: {}", "[".repeat(99)), "deeper"),
         (&"#".repeat(1 << 20), "1 MiB"),
-        ("comand: a", "service `a`: unknown key `comand`"),
+        ("comand: a", "service `a`: unknown key `comand`: did you mean `command`?"),
         ("pid: host", "namespaces"),
         ("network_mode: host", "own address"),
         ("user: ${NO:?why}", "`NO` needs a value: why"),
