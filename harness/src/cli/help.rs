@@ -8,23 +8,46 @@ use super::text::Page;
 /// A heading, and a predicate for the names of the commands below it.
 pub type Group = (&'static str, fn(&str) -> bool);
 
-/// A clap help template that lists the program's commands by group.
-pub fn grouped_template(program: &Command, groups: &[Group], columns: usize) -> String {
+/// The commands that `-h` describes.
+const MAIN_PATH: [&str; 7] = ["init", "run", "soak", "check", "replay", "shrink", "doctor"];
+
+/// Lists the main commands in `-h`, and all of them by group in `--help`.
+pub fn with_commands(program: Command, groups: &[Group], columns: usize) -> Command {
+    let names = Vec::from_iter(program.get_subcommands().map(Command::get_name));
+    let among =
+        |keep: fn(&str) -> bool| Vec::from_iter(names.iter().copied().filter(|it| keep(it)));
+
+    let mut short = Page::new(columns);
+    add_commands(&mut short, &program, "Commands", &MAIN_PATH);
+    short.hanging(0, 2, &format!("Also: {}", among(|it| !MAIN_PATH.contains(&it)).join(", ")));
+
+    let mut long = Page::new(columns);
+    for (heading, contains) in groups {
+        add_commands(&mut long, &program, heading, &among(*contains));
+    }
+
+    // Both kinds of help share the template, but each has its own `before-help`.
+    let header = *Styles::styled().get_header();
+    let template = format!(
+        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{{before-help}}\
+         See `whitewater COMMAND -h` for its common flags, and `--help` for everything.\n\n\
+         {header}Options:{header:#}\n{{options}}{{after-help}}"
+    );
+    let [short, long] = [short, long].map(|page| page.into_text().trim_end().to_owned());
+    program.help_template(template).before_help(short).before_long_help(long)
+}
+
+fn add_commands(page: &mut Page, program: &Command, heading: &str, names: &[&str]) {
     let styles = Styles::styled();
     let (header, literal) = (styles.get_header(), *styles.get_literal());
     let widest = program.get_subcommands().map(|it| it.get_name().len()).max().unwrap_or(0);
-    let mut page = Page::new(columns);
-    page.line("{about-with-newline}\n{usage-heading} {usage}\n");
-    for (heading, contains) in groups {
-        page.line(format!("{header}{heading}:{header:#}"));
-        for command in program.get_subcommands().filter(|it| contains(it.get_name())) {
-            let about = command.get_about().map(ToString::to_string).unwrap_or_default();
-            page.item(2, (literal, command.get_name()), widest + 4, &about);
-        }
-        page.gap();
+
+    page.line(format!("{header}{heading}:{header:#}"));
+    for command in names.iter().filter_map(|name| program.find_subcommand(name)) {
+        let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+        page.item(2, (literal, command.get_name()), widest + 4, &about);
     }
-    page.line("See `whitewater help COMMAND` for the flags of a command.\n");
-    page.into_text() + &format!("{header}Options:{header:#}\n{{options}}{{after-help}}")
+    page.gap();
 }
 
 /// Explains the `[default: …]` notes of the scenario flags.

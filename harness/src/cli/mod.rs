@@ -207,8 +207,7 @@ fn command(columns: usize) -> clap::Command {
         false => command,
     };
     let program = Arguments::command().term_width(columns).mut_subcommands(add);
-    let template = help::grouped_template(&program, &GROUPS, columns);
-    program.help_template(template)
+    help::with_commands(program, &GROUPS, columns)
 }
 
 /// Parses the command line and executes the command.

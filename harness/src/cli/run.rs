@@ -39,11 +39,12 @@ pub struct Arguments {
     until: Option<Until>,
     /// Runs per seed; in lockstep this checks determinism.
     #[arg(long, value_name = "TIMES", default_value_t = 1, help_heading = "Seeds",
-          value_parser = clap::value_parser!(u32).range(1..))]
+          value_parser = clap::value_parser!(u32).range(1..), hide_short_help = true)]
     repeat: u32,
     /// Parallel runs of a seed range or of regression tests. Real-time runs compete for CPUs
     /// [default: the number of CPUs; 1 for a seed range in real time].
     #[arg(long, help_heading = "Seeds", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    #[arg(hide_short_help = true)]
     jobs: Option<u32>,
     /// Run the scenarios in DIR as regression tests. A scenario or --seed, if given, runs afterwards
     /// [default DIR: results/corpus].
@@ -62,13 +63,13 @@ pub struct Arguments {
     corpus_dir: PathBuf,
 
     /// Show all checks, including passed and skipped ones, and the source of each default.
-    #[arg(long, short, help_heading = "Verdict")]
+    #[arg(long, short, help_heading = "Verdict", hide_short_help = true)]
     verbose: bool,
     /// Parent directory for run directories.
     #[arg(long, value_name = "DIR", default_value = DEFAULT_OUT, help_heading = "Verdict")]
     out: PathBuf,
     /// Output format.
-    #[arg(long, value_enum, default_value_t, help_heading = "Verdict")]
+    #[arg(long, value_enum, default_value_t, help_heading = "Verdict", hide_short_help = true)]
     format: Format,
 }
 

@@ -19,13 +19,14 @@ pub struct OverrideFlags {
     binary: Option<String>,
     /// Set an environment variable of the nodes; it is recorded with the run.
     #[arg(long, value_name = "NAME=VALUE", value_parser = variable, help_heading = "System")]
+    #[arg(hide_short_help = true)]
     env: Vec<(String, String)>,
     /// Outcomes of power loss in traced lockstep: `ext4-xfs` or the stricter `posix` [default:
     /// ext4-xfs].
     #[arg(long, value_name = "MODEL", help_heading = "System", hide_short_help = true)]
     disk_model: Option<DiskModel>,
     /// Switch one node at a time to this newer or older version, or to the build at this path.
-    #[arg(long, value_name = "VERSION", help_heading = "System")]
+    #[arg(long, value_name = "VERSION", help_heading = "System", hide_short_help = true)]
     upgrade_to: Option<String>,
     /// After the upgrade, switch all nodes back.
     #[arg(long, help_heading = "System", hide_short_help = true)]
@@ -69,11 +70,13 @@ impl OverrideFlags {
 /// Each key of a scenario file has a flag; flags win.
 #[derive(Args)]
 pub struct ScenarioFlags {
-    /// The system under test: a built-in name or the path of a system file [default: raft].
+    /// The system under test: a built-in name (see `list systems`) or the path of a system file
+    /// [default: raft].
     #[arg(long, help_heading = "System")]
     pub system: Option<String>,
     /// Test a Maelstrom node instead of a system: a program, or a quoted command with arguments.
     #[arg(long, value_name = "COMMAND", conflicts_with = "system", help_heading = "System")]
+    #[arg(hide_short_help = true)]
     node: Option<NodeCommand>,
     /// Test the services of a Compose file.
     #[arg(long, value_name = "FILE", value_parser = compose, conflicts_with_all = ["system", "node"])]
@@ -84,17 +87,20 @@ pub struct ScenarioFlags {
     /// Cluster size [default: the system file's, else 5; traced stdio 3].
     #[arg(long, help_heading = "System")]
     nodes: Option<u32>,
-    /// `tcp`: real time over TCP. `stdio`: real time over standard input and output. `lockstep`:
-    /// deterministic, in virtual time; unmodified binaries run under ptrace, other nodes use the
-    /// lockstep protocol [default: the system file's default or only mode, else tcp].
+    /// `lockstep` is deterministic; `tcp` and `stdio` run in real time [default: the system file's
+    /// default or only mode, else tcp].
+    ///
+    /// Lockstep uses virtual time: unmodified binaries run under ptrace, and other nodes use the
+    /// lockstep protocol. In `stdio`, nodes talk over standard input and output.
     #[arg(long, help_heading = "System")]
     mode: Option<Mode>,
     /// Seeded bugs to enable (see `list bugs`).
-    #[arg(long, value_delimiter = ',', help_heading = "System")]
+    #[arg(long, value_delimiter = ',', help_heading = "System", hide_short_help = true)]
     bug: Option<Vec<String>>,
     /// Set a node option (see `list options`) to a value or to `default`; unset options are
     /// randomised per seed.
     #[arg(long, value_name = "NAME=VALUE", value_parser = option, help_heading = "System")]
+    #[arg(hide_short_help = true)]
     option: Vec<(String, Json)>,
     /// Disk model in lockstep, if the node supports it: `late-sync` (fsync has latency, and a kill
     /// loses unsynced writes), `forget-unsynced` (only the latter) or `real` (neither) [default:
@@ -110,7 +116,7 @@ pub struct ScenarioFlags {
     #[arg(long, help_heading = "System", hide_short_help = true)]
     date: Option<Date>,
     /// Disable node traces, which skips the invariant checks.
-    #[arg(long, help_heading = "System")]
+    #[arg(long, help_heading = "System", hide_short_help = true)]
     no_trace: bool,
     /// Minimum election timeout, in milliseconds [default: 300; lockstep 150].
     #[arg(long, help_heading = "System", hide_short_help = true)]
@@ -129,16 +135,16 @@ pub struct ScenarioFlags {
     #[arg(help_heading = "System", hide_short_help = true)]
     latency_dist: Option<LatencyDist>,
 
-    /// Client workload [default: the system file's, else register].
+    /// Client workload (see `list workloads`) [default: the system file's, else register].
     #[arg(long, help_heading = "Workload")]
     workload: Option<String>,
     /// Run ordinary programs as the workload: an executable, a directory of Antithesis test
     /// commands, or a TOML file with `[commands]`.
     #[arg(long, value_name = "PATH", value_parser = existing, conflicts_with = "workload")]
-    #[arg(help_heading = "Workload")]
+    #[arg(help_heading = "Workload", hide_short_help = true)]
     commands: Option<String>,
     /// Isolation level to check transactions against [default: the one the system declares].
-    #[arg(long, value_name = "LEVEL", help_heading = "Workload")]
+    #[arg(long, value_name = "LEVEL", help_heading = "Workload", hide_short_help = true)]
     consistency: Option<String>,
     /// Initial state of the workload's objects, as for `check`; in `reproduce`, that of the
     /// history [default: the model's initial state].
@@ -146,11 +152,11 @@ pub struct ScenarioFlags {
     #[arg(hide_short_help = true)]
     pub init: Option<String>,
     /// Concurrent clients [default: the system file's, else 10; lockstep 12; traced 6].
-    #[arg(long, help_heading = "Workload")]
+    #[arg(long, help_heading = "Workload", hide_short_help = true)]
     clients: Option<u32>,
     /// Total operations per second, or `inf` for no limit [default: the system file's or the
     /// workload's, else inf; lockstep 100; traced 10].
-    #[arg(long, help_heading = "Workload")]
+    #[arg(long, help_heading = "Workload", hide_short_help = true)]
     rate: Option<f64>,
     /// Number of active keys [default: 5; lockstep 2].
     #[arg(long, help_heading = "Workload", hide_short_help = true)]
@@ -170,7 +176,8 @@ pub struct ScenarioFlags {
     #[arg(help_heading = "Workload", hide_short_help = true)]
     topology: Option<Topology>,
 
-    /// Comma-separated faults and fault groups, or `none`; `no-NAME` omits one [default: all].
+    /// Faults or their groups, such as `kill,pause,partition` (see `list faults`), or `none`;
+    /// `no-NAME` omits one [default: all].
     #[arg(long, value_delimiter = ',', help_heading = "Faults")]
     faults: Option<Vec<String>>,
     /// Keep faults within `model.tolerates`, and check that the majority makes progress during
@@ -183,7 +190,7 @@ pub struct ScenarioFlags {
     gst: Option<Span>,
     /// Byzantine nodes for the faults `twins` and `lie`: a number, or ids such as `n1,n3` [default:
     /// `model.tolerates`, at least 1].
-    #[arg(long, value_name = "N", help_heading = "Faults")]
+    #[arg(long, value_name = "N", help_heading = "Faults", hide_short_help = true)]
     byzantine: Option<ByzantineNodes>,
     /// Comma-separated heuristics to switch on (`NAME`, `all`) or off (`no-NAME`); see
     /// docs/reference/search.md#heuristics.

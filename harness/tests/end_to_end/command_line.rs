@@ -105,14 +105,40 @@ fn help_lists_every_command_once_in_a_group() {
     let man = scene.whitewater("man").expect(VALID).stdout.to_lowercase().replace('"', "");
     let sections = man.lines().filter_map(|line| line.strip_prefix(".sh whitewater "));
     let all: Vec<&str> = sections.filter(|name| !name.contains(' ')).collect();
-    for flag in ["-h", "--help"] {
-        let help = scene.whitewater(flag).expect(VALID).stdout;
-        let groups = &help[help.find("Start and test:").unwrap()..help.find("Options:").unwrap()];
-        let rows = groups.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
-        let listed: Vec<&str> = rows.filter(|name| !name.is_empty()).collect();
-        assert_eq!(listed, all, "{help}");
-        assert_eq!(listed[..4], ["init", "run", "soak", "check"]);
-        assert!(groups.contains("Research:\n  score "), "{help}");
+
+    let long = scene.whitewater("--help").expect(VALID).stdout;
+    let groups = between(&long, "Start and test:", "Options:");
+    assert_eq!(described(groups), all, "{long}");
+    assert!(groups.contains("Research:\n  score "), "{long}");
+
+    let short = scene.whitewater("-h").expect(VALID).stdout;
+    let main = described(between(&short, "Commands:", "Also:"));
+    assert_eq!(main, ["init", "run", "soak", "check", "replay", "shrink", "doctor"]);
+    let rest = between(&short, "Also:", "\n\n").split(',').map(str::trim);
+    assert!(rest.eq(all.into_iter().filter(|name| !main.contains(name))), "{short}");
+}
+
+fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
+    text.split_once(start).and_then(|it| it.1.split_once(end)).expect(text).0
+}
+
+/// The commands that have a row in this part of the help.
+fn described(help: &str) -> Vec<&str> {
+    let rows = help.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    rows.filter(|name| !name.is_empty()).collect()
+}
+
+#[test]
+fn short_help_shows_a_dozen_flags_and_long_help_the_rest() {
+    let scene = Scene::new("help-short");
+    for (command, common) in [("run", "--until"), ("soak", "--for")] {
+        let [short, long] = ["-h", "--help"].map(|flag| {
+            let help = scene.whitewater(&format!("{command} {flag}")).expect(VALID).stdout;
+            let rows = help.lines().filter(|line| line.starts_with("      --"));
+            Vec::from_iter(rows.filter_map(|row| row.split_whitespace().next().map(str::to_owned)))
+        });
+        assert!(short.len() <= 12 && short.iter().any(|it| it == common), "{short:?}");
+        assert!(long.len() > 50 && short.iter().all(|it| long.contains(it)), "{long:?}");
     }
 }
 

@@ -51,40 +51,44 @@ pub struct Arguments {
     runs: Option<u64>,
     /// Vary a scenario key, such as `nodes=3,5`, or a node option (`option.NAME=…`); `+` combines
     /// faults, bugs or workloads. Repeat the flag to test every combination.
-    #[arg(long, value_name = "KEY=VALUES", help_heading = "Soak")]
+    #[arg(long, value_name = "KEY=VALUES", help_heading = "Soak", hide_short_help = true)]
     vary: Vec<Variation>,
     /// First seed; later runs count up from it [default: random].
-    #[arg(long, help_heading = "Soak")]
+    #[arg(long, help_heading = "Soak", hide_short_help = true)]
     seed: Option<u64>,
     /// Run one shard of the plan, such as `2/5`. All shards need the same --seed.
     #[arg(long, value_name = "I/N", requires = "seed", help_heading = "Soak")]
+    #[arg(hide_short_help = true)]
     shard: Option<Shard>,
     /// How runs are chosen [default: guided for nodes of the lockstep protocol, sequences for a product, or
     /// episodes with --corpus, else random].
-    #[arg(long, value_enum, help_heading = "Soak")]
+    #[arg(long, value_enum, help_heading = "Soak", hide_short_help = true)]
     search: Option<Search>,
     /// Also continue from the corpora of the soaks below this directory, such as other shards'.
-    #[arg(long, value_name = "DIR", help_heading = "Soak")]
+    #[arg(long, value_name = "DIR", help_heading = "Soak", hide_short_help = true)]
     corpus: Vec<PathBuf>,
     /// Also compare with the soaks below this directory, and retry their failures.
-    #[arg(long, value_name = "DIR", help_heading = "Soak")]
+    #[arg(long, value_name = "DIR", help_heading = "Soak", hide_short_help = true)]
     earlier: Vec<PathBuf>,
     /// Parallel runs [default: the number of CPUs; in real time, based on measured load].
     #[arg(long, help_heading = "Soak", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    #[arg(hide_short_help = true)]
     jobs: Option<u32>,
     /// Time budget for shrinking the first failure of each kind; `0s` disables it [default: 2m, in
     /// real time 10m].
     #[arg(long, value_name = "TIME", value_parser = span, help_heading = "Soak")]
+    #[arg(hide_short_help = true)]
     shrink: Option<Duration>,
 
     /// Maximum time without a successful operation after a fault.
-    #[arg(long, value_name = "TIME", help_heading = "Verdict")]
+    #[arg(long, value_name = "TIME", help_heading = "Verdict", hide_short_help = true)]
     max_outage: Option<Span>,
     /// Maximum p99 latency.
-    #[arg(long, value_name = "TIME", help_heading = "Verdict")]
+    #[arg(long, value_name = "TIME", help_heading = "Verdict", hide_short_help = true)]
     max_latency: Option<Span>,
     /// Minimum successful operations per second.
     #[arg(long, value_name = "NUMBER", value_parser = positive, help_heading = "Verdict")]
+    #[arg(hide_short_help = true)]
     min_throughput: Option<f64>,
     #[command(flatten)]
     criteria: CriteriaFlags,
@@ -94,7 +98,7 @@ pub struct Arguments {
     out: PathBuf,
     /// Disk quota for retained run directories; the first run of a signature may exceed it.
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = units::parse_size,
-          help_heading = "Output")]
+          help_heading = "Output", hide_short_help = true)]
     keep: u64,
     /// The used files to keep with each failure, within --keep, so that it replays on any machine.
     #[arg(
@@ -104,12 +108,13 @@ pub struct Arguments {
         default_value = "software",
         help_heading = "Output"
     )]
+    #[arg(hide_short_help = true)]
     pack: crate::pack::Scope,
     /// Start a new soak instead of resuming an interrupted one, and ignore the earlier soaks in --out.
-    #[arg(long, help_heading = "Output")]
+    #[arg(long, help_heading = "Output", hide_short_help = true)]
     fresh: bool,
     /// Output format.
-    #[arg(long, value_enum, default_value_t, help_heading = "Output")]
+    #[arg(long, value_enum, default_value_t, help_heading = "Output", hide_short_help = true)]
     format: Format,
 }
 
@@ -120,15 +125,15 @@ struct CriteriaFlags {
     #[arg(long, value_name = "FILE", help_heading = "Verdict")]
     known: Option<PathBuf>,
     /// Fail on the open bugs that the system file lists, too.
-    #[arg(long, help_heading = "Verdict")]
+    #[arg(long, help_heading = "Verdict", hide_short_help = true)]
     no_known_bugs: bool,
     /// Maximum percentage of undecided runs. Unless it is 0, a few runs in which a random fault had
     /// no effect do not count.
     #[arg(long, value_name = "PERCENT", default_value_t = 1.0, value_parser = percent,
-          help_heading = "Verdict")]
+          help_heading = "Verdict", hide_short_help = true)]
     max_undecided: f64,
     /// Minimum number of decided runs; with fewer, the result is undecided (exit code 3).
-    #[arg(long, value_name = "N", help_heading = "Verdict")]
+    #[arg(long, value_name = "N", help_heading = "Verdict", hide_short_help = true)]
     min_runs: Option<u64>,
 }
 
