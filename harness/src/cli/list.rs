@@ -6,6 +6,7 @@ use clap::builder::ArgPredicate;
 use clap::{Args, ValueEnum};
 use protocol::describe::{Describe, NodeOption};
 use results::exit_code;
+use results::scenario::Mode;
 use serde_json::{Value as Json, json};
 use workloads::Description;
 use workloads::catalogue::{CATALOGUE, Entry};
@@ -16,6 +17,8 @@ use super::verdict_text::text_of;
 use super::{Format, help, output, usage_error};
 use crate::judge::CheckerChoice;
 use crate::nemesis;
+use crate::run::check_mode;
+use crate::system::observer::Observers;
 use crate::system::{self, Options, Places, System};
 
 /// Flags of `list`.
@@ -41,7 +44,7 @@ pub struct Arguments {
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum What {
-    /// Built-in systems.
+    /// Built-in systems, with their default versions, modes and checks.
     Systems,
     /// Client workloads.
     Workloads,
@@ -120,6 +123,9 @@ pub fn main(arguments: &Arguments) -> u8 {
     match arguments.format {
         Format::Json => output::print_json(&rows),
         Format::Text if arguments.what == What::Sites => print_sites(&rows),
+        Format::Text if arguments.what == What::Systems => {
+            output::print_rows(&Vec::from_iter(rows.iter().map(system_cells)));
+        }
         Format::Text if rows.is_empty() => {
             output::print_note(&format!("system {name} declares none"));
         }
@@ -174,18 +180,43 @@ fn workload(entry: &Entry) -> Json {
 }
 
 fn systems() -> Vec<Json> {
-    system::built_in_names()
-        .into_iter()
-        .filter_map(|name| System::load(name).ok())
-        .map(|system| {
-            json!({
-                "name": system.name,
-                "family": system.model.family,
-                "modes": system.modes,
-                "tolerates": system.model.tolerates,
-            })
+    let systems = system::built_in_names().into_iter().filter_map(|name| System::load(name).ok());
+    let row = |system: System| {
+        json!({
+            "name": system.name,
+            "summary": summary(&system),
+            "version": system.version,
+            "runs_in": usable_modes(&system),
+            "family": system.model.family,
+            "modes": system.modes,
+            "tolerates": system.model.tolerates,
         })
-        .collect()
+    };
+    systems.map(row).collect()
+}
+
+/// The values of `--mode`: those that the nodes implement, and lockstep under the tracer.
+fn usable_modes(system: &System) -> Vec<String> {
+    let modes = [Mode::Lockstep, Mode::Tcp, Mode::Stdio].into_iter();
+    modes.filter(|mode| check_mode(*mode, system).is_ok()).map(|it| it.to_string()).collect()
+}
+
+/// How a system runs, and what is checked.
+fn summary(system: &System) -> String {
+    let Observers { state_lines, log, decoder } = &system.observer;
+    let has_only_log_patterns = !log.is_empty() && !state_lines && decoder.is_none();
+    let checks = match system.family() {
+        _ if !system.writes_traces(None) => "histories".to_owned(),
+        family if *family == raft::FAMILY && has_only_log_patterns => "histories, elections".into(),
+        family => format!("histories, {} invariants", family.name),
+    };
+    format!("modes: {}; checks: {checks}", usable_modes(system).join(", "))
+}
+
+/// Omits the keys of the system file, which say what the nodes implement and not what a run can do.
+fn system_cells(row: &Json) -> (Vec<String>, String) {
+    let version = row["version"].as_str().unwrap_or_default().to_owned();
+    (vec![text_of(&row["name"]), version], text_of(&row["summary"]))
 }
 
 fn options(options: &Options) -> Vec<Json> {
@@ -235,6 +266,25 @@ fn cells(row: &Json) -> (Vec<String>, String) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_system_is_listed_with_its_usable_modes_and_checks() {
+        let rows = systems();
+        let row = |name: &str| rows.iter().find(|row| row["name"] == name).unwrap();
+        let traced = if cfg!(target_arch = "x86_64") { "lockstep, tcp" } else { "tcp" };
+        for (name, modes, checks) in [
+            ("raft", "lockstep, tcp, stdio", "histories, raft invariants"),
+            ("etcd", traced, "histories, raft invariants"),
+            ("zookeeper", traced, "histories, zab invariants"),
+            ("consul", traced, "histories, elections"),
+            ("postgres", traced, "histories"),
+        ] {
+            assert_eq!(system_cells(row(name)).1, format!("modes: {modes}; checks: {checks}"));
+        }
+
+        let etcd = row("etcd");
+        assert_eq!((&etcd["family"], &etcd["modes"]), (&json!("none"), &json!(["tcp"])));
+    }
 
     #[test]
     fn a_row_is_its_name_its_summary_and_what_else_there_is() {
