@@ -10,7 +10,7 @@ permissions:
 jobs:
   ci:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90
     strategy:
       fail-fast: false
       matrix:
@@ -19,6 +19,9 @@ jobs:
           - steps: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 'nightly' || '' }}
     steps:
       - uses: actions/checkout@v4
+        with:
+          # The step `semver` needs the commit of the last release.
+          fetch-depth: ${{ matrix.steps == 'nightly' && '0' || '1' }}
       - run: rustup toolchain install stable --profile minimal --component rustfmt,clippy
       - run: rustup default stable
       - uses: Swatinem/rust-cache@v2
@@ -36,13 +39,28 @@ jobs:
             jq -e 'map(select(.name == "traced-programs" or .name == "network-namespace").available) == [true, true]'
       - run: .ci/run ${{ matrix.steps }}
 
+  # The README's commands with the minimum Rust version, for an unprivileged user in a container that
+  # has no other language and forbids namespaces.
+  minimum:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - run: |
+          version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
+          docker run --rm --init --user "$(id -u)" --env HOME=/tmp --volume "$PWD:/source" --workdir /source \
+            "rust:$version-slim" sh -c 'cargo test --locked --workspace && .ci/decided target/debug/whitewater'
+      - run: test -z "$(git status --porcelain)"
+
   arm64:
     runs-on: ubuntu-24.04-arm
-    timeout-minutes: 60
+    timeout-minutes: 90
+    env:
+      CARGO_PROFILE_TEST_OPT_LEVEL: 1
     steps:
       - uses: actions/checkout@v4
       - run: rustup toolchain install stable --profile minimal && rustup default stable
       - uses: Swatinem/rust-cache@v2
       - name: Allow user namespaces, which Ubuntu 24.04 restricts
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-      - run: cargo test --workspace
+      - run: cargo test --workspace -- --include-ignored
