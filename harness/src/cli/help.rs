@@ -227,7 +227,7 @@ pub fn exec() -> String {
             ("  N", "the exit code of the first seed that failed, or 128 plus its signal"),
             ("124", "that seed deadlocked, or reached --time-limit"),
             ("  2", "usage error, or the command cannot be started"),
-            ("  3", "interrupted, a seed did not repeat, or gdb's moment never came"),
+            ("  3", "interrupted, --wall-limit, a seed did not repeat, or gdb's moment never came"),
             ("  4", "harness failure: whitewater itself failed"),
         ],
     )

@@ -17,7 +17,6 @@ use super::verdict_text::text_of;
 use super::{Format, help, output, usage_error};
 use crate::judge::CheckerChoice;
 use crate::nemesis;
-use crate::run::check_mode;
 use crate::system::observer::Observers;
 use crate::system::{self, Options, Places, System};
 
@@ -197,8 +196,11 @@ fn systems() -> Vec<Json> {
 
 /// The values of `--mode`: those that the nodes implement, and lockstep under the tracer.
 fn usable_modes(system: &System) -> Vec<String> {
-    let modes = [Mode::Lockstep, Mode::Tcp, Mode::Stdio].into_iter();
-    modes.filter(|mode| check_mode(*mode, system).is_ok()).map(|it| it.to_string()).collect()
+    let is_usable = |mode: &&Mode| match system.backend(**mode).is_traced() {
+        true => tracer::check_architecture().is_ok(),
+        false => system.modes.contains(&mode.to_string()),
+    };
+    [Mode::Lockstep, Mode::Tcp, Mode::Stdio].iter().filter(is_usable).map(Mode::to_string).collect()
 }
 
 /// How a system runs, and what is checked.

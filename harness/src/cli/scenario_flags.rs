@@ -216,7 +216,7 @@ pub struct ScenarioFlags {
     #[arg(long, help_heading = "Length", hide_short_help = true)]
     recovery_limit: Option<Span>,
     /// Wall-clock limit, after which the run is stopped and checked [default: the limits above plus
-    /// 5m; in lockstep 2m plus five times the time limit].
+    /// 5m; in lockstep 2m plus 5 times the time limit, or 20 times if traced].
     #[arg(long, help_heading = "Length", hide_short_help = true)]
     wall_limit: Option<Span>,
 

@@ -30,7 +30,6 @@ mod wall_limit;
 mod workloads;
 
 pub use crate::system::Backend;
-pub(crate) use built::check_mode;
 pub use defaults::{make_absolute, resolve, resolve_standalone};
 pub(crate) use defaults::{resolve_for_search, resolve_with_origins};
 pub use execute::{Finished, Repeated, RunResult, storage_problem};
