@@ -216,4 +216,18 @@ mod tests {
         let timing = "timing = { election_timeout_ms_min = 5000, election_timeout_ms_max = 10000 }";
         assert!(drawn(timing, "").iter().all(|it| it.fault_duration.0.as_secs() == 20));
     }
+
+    #[test]
+    fn a_maelstrom_node_draws_no_opening_fault() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("x.toml");
+        let system = "name = 'x'\ncommand = ['x']\nmodes = ['stdio']\nmaelstrom = true\n\
+            model = { family = 'none', durable = false, retry_safe = false, peer_delivery = 'lossy' }";
+        std::fs::write(&path, system).unwrap();
+
+        let text =
+            format!("system = {path:?}\nmode = 'lockstep'\nnodes = 2\nworkload = 'unique-ids'");
+        let scenario = crate::run::resolve(toml::from_str(&text).unwrap()).unwrap();
+        assert_eq!(scenario.heuristics().join(","), "long-outage");
+    }
 }

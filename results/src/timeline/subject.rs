@@ -227,4 +227,42 @@ mod tests {
         assert_eq!(first_attempt(&ops[5..], ops.iter().cloned()), Some(3));
         assert_eq!(first_attempt(&ops[1..], ops.iter().cloned()), None);
     }
+
+    #[test]
+    fn an_unknown_outcome_quotes_its_error() {
+        let completed = serde_json::json!({"type": "info", "error": "over quota"});
+        let op = Op { line: 1, invoked: serde_json::json!({"f": "write"}), completed };
+
+        assert_eq!(op.outcome(), "unknown outcome (over quota)");
+    }
+
+    #[test]
+    fn refused_repeats_do_not_displace_a_success_from_the_lead_up() {
+        let out = tempfile::tempdir().unwrap();
+        let run = RunDir::create_unlinked(out.path(), 0, || 0).unwrap();
+        let mut history = String::new();
+        for time in 1..=5 {
+            let request = serde_json::json!({"revision": 81});
+            let reply = if time == 1 { request.clone() } else { Json::from("compacted") };
+            for (kind, value) in [("invoke", request), ("ok", reply)] {
+                let event = serde_json::json!({
+                    "process": 0, "type": kind, "f": "compact", "value": value, "time": time,
+                });
+                history.push_str(&event.to_string());
+                history.push('\n');
+            }
+        }
+        std::fs::write(run.history(), history).unwrap();
+
+        let subject = Subject {
+            nodes: BTreeSet::new(),
+            time: 9,
+            onset: 9,
+            cited: Vec::new(),
+            reason: String::new(),
+            revision: Some(81),
+        };
+        let times = Vec::from_iter(subject.lead_up(&run).iter().map(|it| it.time));
+        assert_eq!(times, [1, 4, 5]);
+    }
 }

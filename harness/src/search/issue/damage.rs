@@ -91,3 +91,22 @@ pub fn headline(check: &str, reason: &str) -> String {
         (damage, Some((_, detail))) => format!("{damage}: {detail}"),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_headline_names_the_damage_in_place_of_the_anomaly() {
+        for (reason, expected) in [
+            (
+                "lost-work-item in s: 7 is absent. More.",
+                "A work queue loses a message: 7 is absent",
+            ),
+            ("unavailable-stream: no final fence", "A stream is lost or permanently unavailable"),
+            ("unlisted: 7 is absent. More.", "unlisted: 7 is absent"),
+        ] {
+            assert_eq!(headline(checker::message_stream::NAME, reason), expected);
+        }
+    }
+}

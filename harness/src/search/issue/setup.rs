@@ -126,3 +126,28 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest) -> String {
     );
     text
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_shown_by_its_changed_lines_or_whole_if_it_lacks_one() {
+        let out = tempfile::tempdir().unwrap();
+        let run = RunDir::create_unlinked(out.path(), 0, || 0).unwrap();
+        for (node, command) in
+            [("n1", "db --id 1 --boot"), ("n2", "db --id 2"), ("n3", "db --id 3")]
+        {
+            let command = Vec::from_iter(command.split(' '));
+            let start = serde_json::json!({
+                "node": node, "incarnation": 0, "address": "", "has_empty_data": true, "init": [],
+                "command": command, "env": {}, "files": {},
+            });
+            serde_json::from_value::<Start>(start).unwrap().append_to(&run).unwrap();
+        }
+
+        let text = section(&run, &crate::testing::manifest());
+        assert!(text.contains("n2 starts so:\n\n```sh\ndb \\\n  --id 2\n```"), "{text}");
+        assert!(text.contains("n3 differs from n2 in:\n\n```text\n--id 3\n```"), "{text}");
+    }
+}

@@ -119,3 +119,37 @@ fn processors((then, now): (&Host, &Host)) -> Vec<String> {
         .filter_map(side)
         .collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each file has a path, a digest and a modification time.
+    fn listing(files: &[(&str, &str, i64)]) -> Listing {
+        let files = files.iter().map(|&(path, digest, seconds)| {
+            let (mtime, digest) = ((seconds, 0), Some(digest.to_owned()));
+            (PathBuf::from(path), Entry::File { mode: 0o644, size: 1, mtime, digest })
+        });
+        Listing { files: files.collect(), ..Listing::default() }
+    }
+
+    #[test]
+    fn files_are_changed_missing_new_or_touched_but_a_move_is_no_difference() {
+        let then = listing(&[
+            ("a/libc.so", "1", 0),
+            ("a/gone", "2", 0),
+            ("a/moved", "3", 0),
+            ("conf", "4", 0),
+        ]);
+        let now = listing(&[
+            ("b/libc.so", "5", 0),
+            ("b/new", "6", 0),
+            ("b/moved", "3", 0),
+            ("conf", "4", 9),
+        ]);
+
+        let names = files((&then, &now))
+            .map(|all| String::from_iter(all.iter().map(|it| it.display().to_string())));
+        assert_eq!(names, ["b/libc.so", "a/gone", "b/new", "conf"]);
+    }
+}

@@ -361,6 +361,26 @@ mod tests {
     }
 
     #[test]
+    fn after_the_onset_a_log_line_is_a_clue_but_a_function_is_not() {
+        let failing = || {
+            let symptom = Symptom { signature: "a".into(), time: 9, onset: 2, follows: Vec::new() };
+            let mut all = Features { symptoms: vec![symptom], ..Features::default() };
+            for (kind, name, time) in [
+                (Kind::Function, "purge", 1),
+                (Kind::Function, "retry", 5),
+                (Kind::Log, "orphan", 5),
+            ] {
+                all.add(kind, [name.as_bytes()], time, || name.to_owned());
+            }
+            Contrast::from(all)
+        };
+
+        let all = sum((0..45).map(|it| if it < 5 { failing() } else { run(&[], &[]) }));
+        let clues = Vec::from_iter(all.clues(&"a".into()).into_iter().map(|it| it.text));
+        assert_eq!(clues, ["orphan", "purge"]);
+    }
+
+    #[test]
     fn the_counts_are_read_back_and_a_torn_file_is_a_caveat() {
         let folder = tempfile::tempdir().unwrap();
         let (path, file) = (folder.path().to_owned(), folder.path().join(FILE_NAME));

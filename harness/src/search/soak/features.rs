@@ -182,6 +182,8 @@ fn symptoms(run: &RunDir, verdict: &RunVerdict, healed_at: Option<u64>) -> Vec<S
 
 #[cfg(test)]
 mod tests {
+    use results::{Check, CheckVerdict};
+
     use super::*;
 
     #[test]
@@ -196,5 +198,20 @@ mod tests {
         let mut times = Vec::from_iter(all.by_hash.values().map(|it| it.time));
         times.sort_unstable();
         assert_eq!(times, [5, 2 * REPORT_NS, u64::MAX, u64::MAX, u64::MAX]);
+    }
+
+    #[test]
+    fn the_onset_of_a_late_failure_is_capped_at_the_usual_end_of_recovery() {
+        let out = tempfile::tempdir().unwrap();
+        let run = RunDir::create_unlinked(out.path(), 0, || 0).unwrap();
+        let late = 3 * RECOVERY_NS;
+        let check = Check::new("node-contract", CheckVerdict::Violation, "n1 sent no JSON")
+            .with_evidence(serde_json::json!([{ "node": "n1", "time": late }]));
+        let verdict = RunVerdict::new("run", vec![check], Vec::new());
+
+        for (healed_at, onset) in [(Some(5), 5 + RECOVERY_NS), (Some(late), late), (None, late)] {
+            let all = symptoms(&run, &verdict, healed_at);
+            assert_eq!((all[0].time, all[0].onset), (late, onset), "{healed_at:?}");
+        }
     }
 }

@@ -140,3 +140,31 @@ impl Versions {
         self.decided(cell, &self.current[cell])
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::log::tests::{failed, record};
+    use super::*;
+    use crate::search::recurrence::Presence;
+
+    #[test]
+    fn runs_that_omit_a_fault_or_are_cut_short_are_no_evidence_of_a_fix() {
+        let valid = record(0, Overall::Valid, &[]);
+        let presence = |later: &Record| {
+            let mut versions = Versions::default();
+            versions.set_current(vec![valid.system.clone()]);
+            versions.add(&Record { system: "old".to_owned(), ..failed(0, &["crash: gap"]) });
+            versions.add_rerun(&valid, false);
+            (0..100).for_each(|_| versions.add(later));
+
+            let failure = Failure { run: 0, cell: 0, version: "old".to_owned(), known: None };
+            versions.recurrence(&[&failure]).unwrap().presence
+        };
+        assert_eq!(presence(&valid), Presence::Gone);
+
+        let mut damped = valid.clone();
+        damped.omitted.insert("crash: gap".into(), "kill".to_owned());
+        assert_eq!(presence(&damped), Presence::Undecided);
+        assert_eq!(presence(&Record { cut_short: true, ..valid.clone() }), Presence::Undecided);
+    }
+}

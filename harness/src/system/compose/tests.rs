@@ -284,3 +284,15 @@ fn mutated_files_give_toml_or_an_error() {
     }
     assert!(translated > 20, "{translated}");
 }
+
+#[test]
+fn the_example_of_the_guide_loads() {
+    let compose = include_str!("../../../../docs/examples/redis-sentinel/compose.yml");
+    let settings = include_str!("../../../../docs/examples/redis-sentinel/whitewater.toml");
+    let (keys, translation) = project(&[("compose.yml", compose), (SIDE_FILE, settings)]).unwrap();
+    assert_eq!(keys["roles"]["sentinel"]["count"], 3);
+    assert_eq!(keys["promises"]["reads"], "eventual");
+
+    let system = crate::system::System::parse(&translation.text, "the example").unwrap();
+    assert!(system.command_lines().is_some());
+}

@@ -153,3 +153,21 @@ fn every_signature_of_a_run_gets_a_kept_run_whatever_the_quota() {
     assert_eq!(runs, [2, 2, 4, 0, 1].map(Some));
     assert_eq!(store.unshrunk_failures(Day::of(0)).len(), 3);
 }
+
+#[test]
+fn a_failed_write_of_the_contrast_is_an_error_and_the_soak_resumes() {
+    let out = tempfile::tempdir().unwrap();
+    let requested = plan(1, Some(9), Shard::WHOLE);
+    let mut store = Store::create(out.path(), 1, requested.clone(), empty()).unwrap();
+    store.add_run(failed(0, &["crash: gap"]), Vec::new(), None).unwrap();
+
+    // Even root cannot rename a file over a directory.
+    fs::create_dir(store.folder().join("contrast.json.zst")).unwrap();
+    let error = store.report(&store.summary(State::Ended, 9, DEFAULTS)).unwrap_err();
+    assert!(error.to_string().contains("contrast.json.zst"), "{error}");
+    drop(store);
+
+    let store = Store::interrupted(out.path(), &requested, &empty()).unwrap().remove(0).store;
+    assert_eq!(store.tally().counts.failed, 1);
+    assert!(store.tally().caveats.iter().any(|it| it.contains("not compared")));
+}
