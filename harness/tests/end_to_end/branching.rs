@@ -48,11 +48,16 @@ fn explain_finds_the_rise_between_the_fault_and_the_finding() {
     let scenario = scene.file("s.toml", format!("{STALE_READ}{BUG}"));
     scene.whitewater(&format!("run {scenario} --out out")).expect(VIOLATION);
     let found =
-        scene.whitewater("explain out/latest --samples 6 --format json").expect(VALID).json();
+        scene.whitewater("explain out/latest --repeat 6 --format json").expect(VALID).json();
     let first_fault = split(&scene, "out", "faults.jsonl", 0).1[0]["time"].as_u64().unwrap();
     let [from, to] = ["from", "to"].map(|end| found["rise"][end]["time"].as_u64().unwrap());
     assert!(first_fault < to && from <= found["found_at"].as_u64().unwrap(), "{found}");
     assert!(to - from < 100_000_000 && found["events"][0].is_object(), "{found}");
+
+    let branches =
+        found["probes"].as_array().unwrap().iter().map(|it| it["runs"].as_u64().unwrap());
+    assert_eq!(branches.max(), Some(6), "{found}");
+
     scene.whitewater("explain out/latest --budget 1ms").expect(UNKNOWN);
 }
 

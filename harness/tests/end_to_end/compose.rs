@@ -326,3 +326,18 @@ fn a_service_that_opens_its_port_late_is_awaited() {
         crate::scene::read_json(&scene.path("out/latest/run.json"))["times"]["ready"].as_u64();
     assert!(ready > Some(30_000_000_000), "{ready:?}");
 }
+
+#[test]
+#[ignore = "second tier"]
+fn a_pack_replays_without_the_image_the_project_and_the_cache() {
+    let Some(scene) = project("compose-pack") else { return };
+    compose(&scene, &[SERVER]);
+    script(&scene, "ask", crate::test_commands::ASK);
+    let run = format!("{RUN} --commands ./ask --mode lockstep --faults none --out out");
+    whitewater(&scene, &run).expect(VALID);
+    whitewater(&scene, "export out/latest --format pack --out bug").expect(VALID);
+
+    crate::fixes::shell(&scene, "mkdir gone; mv image scripts cache ask compose.yml gone");
+    let replayed = whitewater(&scene, "replay bug --trust-embedded --out again").expect(VALID);
+    assert!(replayed.words().contains("identical"), "{replayed}");
+}

@@ -27,16 +27,19 @@ fn command(arguments: &str) -> String {
     format!("command = ['{python}', '-BS', {fixture:?}, {arguments}]")
 }
 
-/// Returns the rules that the node fails with this defect.
-fn failures(scene: &Scene, mode: &str, more: &str, defect: &str, flags: &str) -> Vec<String> {
-    let text = format!(
+fn system_file(mode: &str, more: &str, defect: &str, family: &str) -> String {
+    format!(
         "name = 'broken'\n{}\nmodes = ['{mode}']\n\
          timing = {{ election_timeout_ms_min = 200, election_timeout_ms_max = 400 }}\n{more}\n\
          [env]\nDEFECT = '{defect}'\n\
-         [model]\nfamily = 'none'\ndurable = true\nretry_safe = true\npeer_delivery = 'fifo'\n",
+         [model]\nfamily = '{family}'\ndurable = true\nretry_safe = true\npeer_delivery = 'fifo'\n",
         command("'{mode}', '{config}'")
-    );
-    let system = scene.file("broken.toml", text);
+    )
+}
+
+/// Returns the rules that the node fails with this defect.
+fn failures(scene: &Scene, mode: &str, more: &str, defect: &str, flags: &str) -> Vec<String> {
+    let system = scene.file("broken.toml", system_file(mode, more, defect, "none"));
     let outcome =
         scene.whitewater(&format!("conform {system} --format json --junit junit.xml{flags}"));
     let report = outcome.json();
@@ -62,7 +65,13 @@ fn each_defect_fails_its_rule() {
     if std::process::Command::new("python3").arg("--version").output().is_err() {
         return report_skip("there is no python3");
     }
-    assert_named(&Scene::new("conform"), "lockstep", FEATURES, LOCKSTEP.split(", ").take(QUICK));
+    let scene = Scene::new("conform");
+    assert_named(&scene, "lockstep", FEATURES, LOCKSTEP.split(", ").take(QUICK));
+
+    // The node traces no elections. If it claims to be a Raft, none of its runs can be decided.
+    let system = scene.file("raft.toml", system_file("lockstep", FEATURES, "none", "raft"));
+    let done = scene.whitewater(&format!("conform {system} --rule T7")).expect(1);
+    assert!(done.words().contains("no `leader` event was traced"), "{done}");
 }
 
 #[test]

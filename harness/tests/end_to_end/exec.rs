@@ -120,3 +120,25 @@ fn a_wall_limit_is_no_failure_and_discarded_files_are_named() {
         "{touched}"
     );
 }
+
+#[test]
+#[ignore = "second tier"]
+fn either_word_of_until_stops_at_the_first_failing_seed() {
+    let Some(scene) = scene(None) else { return };
+    scene.file("script", "echo ran; exit 7");
+
+    for word in ["failure", "violation"] {
+        let done = scene.whitewater(&format!("exec --seed 1..4 --jobs 1 --until {word} sh script"));
+        assert_eq!(done.expect(7).stdout, "ran\n", "{word}");
+    }
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_command_does_not_inherit_ignored_signals() {
+    let Some(scene) = scene(None) else { return };
+
+    // whitewater has no handler for SIGUSR1, so execve alone would leave it ignored.
+    let line = "trap '' USR1; whitewater exec --seed 1 sh -c 'kill -USR1 $$'";
+    shell(&scene, line).finish().expect(128 + Signal::SIGUSR1 as u8);
+}

@@ -189,8 +189,9 @@ fn the_reference_node_is_correct_and_deterministic_and_its_seeded_bugs_are_found
     }
     // `ack-before-sync` is visible only if an fsync takes virtual time.
     for bug in ["quorum-one-short", "vote-without-log-check", "ack-before-sync"] {
-        let many = "run --mode lockstep --seed 1..101 --until violation --format json --out out";
-        scene.whitewater(&format!("{many} --bug {bug}")).expect(VIOLATION);
+        let many = "run --mode lockstep --seed 1..101 --until failure --format json --out out";
+        let verdicts = scene.whitewater(&format!("{many} --bug {bug}")).expect(VIOLATION).json();
+        assert!(verdicts.as_array().unwrap().len() < 100, "{bug}");
     }
 }
 

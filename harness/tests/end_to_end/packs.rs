@@ -36,6 +36,19 @@ fn project() -> Option<Scene> {
     Some(scene)
 }
 
+/// Adds a decoder with an interpreter of its own, `ci/sh`, which no traced program uses.
+fn add_decoder(scene: &Scene) {
+    const KEY: &str = "observer.decoder = { command = ['{system_dir}/decode'], logs = 'CORRUPT' }";
+    const SCRIPT: &str = r#"
+        read -r init && echo '[{"type": "supplies", "events": {}}]'
+        while read -r record; do echo '[{"type": "event", "node": "n1", "term": 1, "ev": "x-decoded"}]'; done
+    "#;
+
+    scene.file("ci/system.toml", [SYSTEM, KEY].concat());
+    scene.file("ci/decode", format!("#!{}{SCRIPT}", scene.path("ci/sh").display()));
+    shell(scene, "cp /bin/sh ci/sh; chmod +x ci/decode");
+}
+
 /// Runs a shell line with a cache of its own, and checks the last command's exit code and output.
 fn expect(scene: &Scene, line: &str, code: u8, text: &str) -> String {
     let line =
@@ -102,6 +115,7 @@ fn a_soak_packs_software_but_no_secrets_and_unpacking_is_confined() {
     expect(&scene, &format!("{soak} full --keep 100KiB"), VIOLATION, "was not packed");
     assert!(["off", "full"].iter().all(|it| !scene.path(it).join("latest/packed").exists()));
 
+    add_decoder(&scene);
     expect(&scene, &format!("{soak} soaks"), VIOLATION, "CORRUPT");
     let run = shell(&scene, "printf %s soaks/latest/failures/*/2*");
     let listing = read_json(&scene.path(&run).join("pack.json"));
@@ -110,7 +124,8 @@ fn a_soak_packs_software_but_no_secrets_and_unpacking_is_confined() {
     assert!(["ci/data/tls.key", "notes"].iter().all(|it| entry(it)["omitted"].is_string()));
 
     let replay = format!("whitewater replay {run} --trust-embedded");
-    expect(&scene, &format!("rm ci/shards; {replay}"), VIOLATION, "identical");
+    expect(&scene, &format!("rm ci/shards ci/decode ci/sh; {replay}"), VIOLATION, "identical");
+    shell(&scene, "grep -q x-decoded results/runs/latest/nodes/n1/trace.0.jsonl");
 
     let digest = &entry("ci/data/settings")["file"]["digest"];
     let file = |size: u64| serde_json::json!({ "file": { "mode": 420, "size": size, "mtime": [0, 0], "digest": digest } });

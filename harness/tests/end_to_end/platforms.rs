@@ -43,3 +43,27 @@ fn a_missing_capability_is_a_configuration_error_with_a_remedy() {
         assert!(done.words().contains("--cap-add NET_ADMIN"), "{done}");
     }
 }
+
+#[test]
+#[ignore = "second tier"]
+#[cfg(target_arch = "x86_64")]
+fn an_old_kernel_is_refused_with_the_release_that_the_tracer_needs() {
+    let scene = Scene::new("old-kernel");
+    if !crate::own_networks::allows_with(&scene, "traced-programs", Some("cc")) {
+        return;
+    }
+    scene.file("without.c", include_str!("../fixtures/without.c"));
+    crate::fixes::shell(&scene, "cc -o without without.c");
+    let run = format!("run --system {} --mode lockstep", raft(&scene, CLIENT));
+
+    for syscall in [nix::libc::SYS_openat2, nix::libc::SYS_pidfd_getfd] {
+        for (args, code) in
+            [("doctor --format json", 0), (run.as_str(), USAGE), ("exec true", USAGE)]
+        {
+            let mut command = Command::new(scene.path("without"));
+            command.arg(syscall.to_string()).arg(whitewater()).args(args.split(' '));
+            let done = scene.spawn(command, args, &[]).finish().expect(code);
+            assert!(done.words().contains("use Linux 5.6 or later"), "{done}");
+        }
+    }
+}

@@ -5,13 +5,13 @@ use whitewater::host::release::{SCHEDULE, VERSION};
 
 use crate::scene::{Scene, read_json};
 
-/// For each version of the schedule, the hashes of runs in protocol lockstep and under the tracer.
-/// Never change a row: raise `SCHEDULE`, and add one.
-const SCHEDULES: [[&str; 2]; SCHEDULE as usize] = [
-    ["cfedacb93d678b78", "c7ca7a30da5d96e7"],
-    ["e3a829f855fb02bc", "c7ca7a30da5d96e7"],
-    ["e3a829f855fb02bc", "c7ca7a30da5d96e7"],
-    ["e3a829f855fb02bc", "c7ca7a30da5d96e7"],
+/// For each version of the schedule, the hashes of runs in protocol lockstep, under the tracer, and
+/// with traced TCP. Never change a hash: raise `SCHEDULE`, and add a row.
+const SCHEDULES: [&[&str]; SCHEDULE as usize] = [
+    &["cfedacb93d678b78", "c7ca7a30da5d96e7"],
+    &["e3a829f855fb02bc", "c7ca7a30da5d96e7"],
+    &["e3a829f855fb02bc", "c7ca7a30da5d96e7"],
+    &["e3a829f855fb02bc", "c7ca7a30da5d96e7", "c4f1fac635c4a7f4"],
 ];
 
 fn assert_unchanged(column: usize, record: &str) {
@@ -44,6 +44,36 @@ fn the_schedule_of_the_tracer_is_that_of_its_version() {
     // Stalls depend on the compiler's code.
     let done = scene.whitewater("exec --seed 1..9 --max-stall 0s ./bare").expect(VALID);
     assert_unchanged(1, &done.stdout);
+}
+
+#[test]
+#[ignore = "second tier"]
+#[cfg(target_arch = "x86_64")]
+fn the_schedule_of_traced_tcp_is_that_of_its_version() {
+    const SYSTEM: &str = r#"
+        name = "bare"
+        command = ["{system_dir}/bare"]
+        features = []
+        ports = { client = 7000, peer = 7001 }
+        defaults = { mode = "lockstep", nodes = 2, time_limit = "1s", recovery_limit = "1s", faults = [] }
+        model = { family = "none", durable = true, retry_safe = false, peer_delivery = "fifo" }
+    "#;
+
+    let scene = Scene::new("tcp-schedule");
+    if !crate::own_networks::allows_with(&scene, "traced-programs", Some("cc")) {
+        return;
+    }
+    scene.file("s.toml", SYSTEM);
+    scene.file("bare.c", include_str!("../fixtures/bare_tcp.c"));
+    crate::fixes::shell(&scene, "cc -static -nostdlib -fno-stack-protector -o bare bare.c");
+
+    // The nodes answer no client, so each run ends at its start limit.
+    let mut logs = String::new();
+    for seed in 1..=3 {
+        scene.whitewater(&format!("run --system s.toml --start-limit 1s --seed {seed} --out out"));
+        logs += &crate::fixes::shell(&scene, "cat out/latest/nodes/*/log");
+    }
+    assert_unchanged(2, &logs);
 }
 
 #[test]

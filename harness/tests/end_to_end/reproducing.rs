@@ -84,7 +84,7 @@ fn a_valid_history_has_nothing_to_reproduce() {
 }
 
 /// A scene with the system `s.toml`, which stores nothing.
-fn amnesiac(name: &str) -> Option<Scene> {
+pub fn amnesiac(name: &str) -> Option<Scene> {
     let scene = Scene::new(name);
     scene.file("amnesiac.py", include_str!("../fixtures/amnesiac.py"));
     scene.file("s.toml", "name = 'amnesiac'\nmodes = ['lockstep']\nfeatures = []
@@ -165,4 +165,26 @@ fn a_set_becomes_keys_or_is_refused_with_the_requests_that_the_client_lacks() {
     let refused = search("--env ONLY=read").expect(USAGE).words();
     assert!(refused.contains("answers `add`") && refused.contains("answers `write`"), "{refused}");
     assert_eq!(search("--env ONLY=read --workload set").expect(USAGE).json()["operations"], 2);
+}
+
+#[test]
+#[ignore = "second tier"]
+fn gets_and_puts_of_porcupine_become_reads_and_writes() {
+    let Some(scene) = amnesiac("reproduce-porcupine") else { return };
+    let steps = [(1_u64, "put", "red", ""), (2, "put", "blue", ""), (3, "get", "", "red")];
+    let history = steps.map(|(second, f, value, result)| {
+        let call = second * 1_000_000_000;
+        serde_json::json!({
+            "ClientId": 0, "Call": call, "Return": call + 10_000_000,
+            "Input": { "Op": f, "Key": "k", "Value": value }, "Output": { "Value": result },
+        })
+    });
+    scene.file("h.json", serde_json::to_string(&history).unwrap());
+
+    let flags = "--system s.toml --env WORKLOAD=read-write --runs 1 --jobs 1 --budget 10m";
+    let found = scene
+        .whitewater(&format!("reproduce h.json {flags} --format json"))
+        .expect(VIOLATION)
+        .json();
+    assert!(found["workload"] == "read-write" && found["operations"] == 3, "{found}");
 }

@@ -128,7 +128,7 @@ fn score_compares_searches_resumes_and_merges_shards() {
         let args = format!("score {list} {SHORT} --seed 1 --format json {more}");
         scene.whitewater(&args).expect(VALID).json()
     };
-    let seen = "--bug seen --tries 2 --cpu 5m --jobs 1 --out out";
+    let seen = "--bug seen --repeat 2 --cpu 5m --jobs 1 --out out";
     assert_eq!(score(&format!("{seen} --shard 1/2"))["missing"], 2);
     // A trial whose line was torn by a kill is repeated.
     let log = scene.path("out/trials.1-of-2.jsonl");

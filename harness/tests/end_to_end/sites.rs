@@ -310,6 +310,12 @@ fn scripts_reproduce_the_race(server: &'static Server, sites: &[&str]) {
         assert!(event["line"].as_u64() > Some(0) && event["node"] == "n1", "{site}: {event}");
         assert!(names(&done.words(), event), "{event}: {done}");
     }
+
+    let page =
+        bench.scene.whitewater("export script/latest --format issue --budget 0s").expect(VALID);
+    let unit = if server.language == "go" { "goroutine" } else { "thread" };
+    assert!(page.stdout.contains(&format!("In n1, pause the {unit} that reaches")), "{page}");
+
     let scenario = stall_with_rival(server, sites[0]);
     let (done, run) = bench.script(&scenario, "--seed 0 --option fixed=true");
     done.expect(VALID);

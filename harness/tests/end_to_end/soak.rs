@@ -88,6 +88,11 @@ fn a_failure_is_shrunk_and_its_known_entry_expires() {
     let shrunk = groups.iter().find_map(|group| group["shrunk"]["shrunk"].as_str());
     let shrunk = soak.join(shrunk.unwrap_or_else(|| panic!("nothing was shrunk: {summary}")));
     scene.whitewater(&format!("run {} --out again", shrunk.display())).expect(VIOLATION);
+
+    let page = std::fs::read_to_string(soak.join("summary.md")).unwrap();
+    let mut reports = page.lines().filter(|it| it.starts_with("- bug report"));
+    assert!(reports.any(|it| it.contains("/shrunk.")), "{page}");
+
     // The cell's scenario and the seed reproduce the run.
     let seed = &groups[0]["first"]["seed"];
     let scenario = soak.join(summary["cells"][0]["scenario"].as_str().unwrap());
