@@ -3,6 +3,8 @@
 //! Every wait is for a condition. [`TIMEOUT`] only turns a hang into a failure.
 
 use std::future::Future;
+use std::io::Write as _;
+use std::os::fd::AsRawFd as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -433,6 +435,19 @@ async fn a_cut_resets_open_connections_and_refuses_new_ones_until_healed() {
     assert_eq!(fixture.network.counters(F1).connections_cut, 2);
 }
 
+/// Recent kernels allow socket filters on TCP sockets only with `CAP_NET_ADMIN`.
+fn can_filter_tcp() -> bool {
+    use nix::libc;
+
+    let socket = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut drop_all = libc::sock_filter { code: libc::BPF_RET as u16, jt: 0, jf: 0, k: 0 };
+    let program = libc::sock_fprog { len: 1, filter: &raw mut drop_all };
+    let (fd, value, length) =
+        (socket.as_raw_fd(), (&raw const program).cast(), size_of_val(&program) as _);
+    // SAFETY: the kernel reads only the program and its instruction, which outlive the call.
+    unsafe { libc::setsockopt(fd, libc::SOL_SOCKET, libc::SO_ATTACH_FILTER, value, length) == 0 }
+}
+
 #[tokio::test]
 async fn a_healed_half_open_connection_is_reset_by_a_write_or_a_keepalive_probe() {
     use nix::sys::socket::{setsockopt, sockopt};
@@ -445,6 +460,12 @@ async fn a_healed_half_open_connection_is_reset_by_a_write_or_a_keepalive_probe(
         assert_eq!(end_of(&mut near).await, RESET);
         assert_eq!(fixture.network.counters(F1).connections_half_open, 1);
         fixture.publish(&[]);
+        if !can_filter_tcp() {
+            assert_eq!(end_of(&mut far).await, RESET, "without a filter, the heal resets");
+            let _ = writeln!(std::io::stderr(), "SKIPPED a silent half-open end: no CAP_NET_ADMIN");
+            return;
+        }
+
         let _reconnected = fixture.connected().await;
         assert!(far.take_error().unwrap().is_none(), "a silent end is not notified");
         if writes {

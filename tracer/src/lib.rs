@@ -92,6 +92,8 @@ mod strace;
 pub mod symbols;
 #[cfg(target_arch = "x86_64")]
 mod syscalls;
+#[cfg(all(test, target_arch = "x86_64"))]
+mod testing;
 #[cfg(target_arch = "x86_64")]
 mod tracee;
 #[cfg(target_arch = "x86_64")]

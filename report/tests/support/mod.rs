@@ -36,7 +36,9 @@ impl Browser {
     /// Starts the browser. If none is installed, prints a notice and returns `None`.
     pub fn start(width: u32, height: u32) -> Option<Browser> {
         let Some(program) = program() else {
-            eprintln!(
+            // libtest would hide the output of a print macro.
+            let _ = writeln!(
+                std::io::stderr(),
                 "SKIPPED pages in a browser: Chromium is not on the path, nor named by {VARIABLE}"
             );
             return None;

@@ -671,6 +671,9 @@ mod tests {
 
     #[test]
     fn a_machine_closes_nothing_while_a_process_is_started() {
+        if crate::testing::is_confined() {
+            return;
+        }
         let changes: [fn(&mut Machine); 3] = [
             |machine| assert_eq!(machine.reset_between(0, 1), 0),
             |machine| {

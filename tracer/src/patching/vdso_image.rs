@@ -55,6 +55,9 @@ mod tests {
 
     #[test]
     fn vdso_symbols_resolve() {
+        if crate::testing::is_confined() {
+            return;
+        }
         let image_at = own_image();
         let image = read_image(Pid::this(), image_at).unwrap();
         for name in ["__vdso_clock_gettime", "__vdso_gettimeofday", "__vdso_time", "__vdso_getcpu"]

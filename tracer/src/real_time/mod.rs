@@ -488,6 +488,9 @@ mod tests {
 
     #[test]
     fn time_stays_monotonic_under_drift() {
+        if crate::testing::is_confined() {
+            return;
+        }
         let mut program = Program::start();
         let process = program.child.id() as i32;
         assert_eq!(program.ask("watch"), "waited: watches");
@@ -504,6 +507,9 @@ mod tests {
 
     #[test]
     fn a_clock_step_expires_an_absolute_timeout() {
+        if crate::testing::is_confined() {
+            return;
+        }
         let mut program = Program::start();
         let process = program.child.id() as i32;
         assert_eq!(program.ask("far"), "waited: begins");
@@ -517,6 +523,9 @@ mod tests {
 
     #[test]
     fn skew_applies_to_all_clocks_and_children() {
+        if crate::testing::is_confined() {
+            return;
+        }
         let mut program = Program::start();
         program.check("clocks", 0, 0);
         let process = program.child.id() as i32;

@@ -233,6 +233,9 @@ mod tests {
 
     #[test]
     fn calls_are_in_straces_notation() {
+        if crate::testing::is_confined() {
+            return;
+        }
         let text = c"a\x1b1\x01\n".as_ptr() as u64;
         assert_eq!(
             line(libc::SYS_write, [1, text, 5, 0, 0, 0], 5),

@@ -1,5 +1,6 @@
 //! The example conversations in PROTOCOL.md match the nodes' output byte for byte.
 
+use std::io::Write as _;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -66,7 +67,8 @@ fn the_reference_node_matches_protocol_md() {
 #[test]
 fn the_python_example_matches_protocol_md() {
     if Command::new("python3").arg("--version").output().is_err() {
-        eprintln!("SKIPPED the example node in Python: python3 is not installed");
+        // libtest would hide the output of a print macro.
+        let _ = writeln!(std::io::stderr(), "SKIPPED the example node: it needs python3");
         return;
     }
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../protocol/examples/primary-copy.py");

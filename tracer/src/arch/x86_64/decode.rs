@@ -175,7 +175,7 @@ mod tests {
         objdump.args(["-d", "--insn-width=15", "-j", ".text"]).args(libc);
         let spawned = crate::spawn(objdump.stdout(std::process::Stdio::piped()));
         let Some(listing) = libc.and(spawned.and_then(|it| it.wait_with_output()).ok()) else {
-            return eprintln!("SKIPPED lengths_agree_with_objdump: it needs objdump and glibc");
+            return crate::testing::report_skip("it needs objdump and glibc");
         };
         let (mut decoded, mut invalid) = (0, 0);
         for line in String::from_utf8_lossy(&listing.stdout).lines() {

@@ -26,7 +26,7 @@ fn build(directory: &Path, name: &str, flags: &[&str]) -> Option<PathBuf> {
     std::fs::write(directory.join("sample.go"), SAMPLE).unwrap();
     let built = go(directory, &[&["build", "-o", name], flags, &["sample.go"]].concat());
     if built.is_none() {
-        eprintln!("SKIPPED {}: it needs Go", std::thread::current().name().unwrap_or_default());
+        crate::testing::report_skip("it needs Go");
     }
     built.map(|_| directory.join(name))
 }

@@ -49,7 +49,7 @@ fn main() { black_box(Store(Mutex::new(0), RwLock::new(0))).put(&mpsc::channel()
 /// `None` if the program is not installed.
 fn run(command: &mut Command) -> Option<String> {
     let Ok(child) = crate::spawn(command.stdout(Stdio::piped())) else {
-        eprintln!("SKIPPED symbols::native: it needs {}", command.get_program().display());
+        crate::testing::report_skip(&format!("it needs {}", command.get_program().display()));
         return None;
     };
     let output = child.wait_with_output().unwrap();
@@ -127,7 +127,7 @@ fn c_programs_and_libraries() {
 fn a_static_libc_is_not_own_code() {
     let Some(libc) = run(Command::new("gcc").arg("-print-file-name=libc.a")) else { return };
     if !libc.starts_with('/') {
-        return eprintln!("SKIPPED a_static_libc_is_not_own_code: it needs libc.a");
+        return crate::testing::report_skip("it needs libc.a");
     }
     let Some(sites) = sites("gcc -static", &[]) else { return };
     // A few of static glibc's thousand or so functions precede `__libc_start_main`.
