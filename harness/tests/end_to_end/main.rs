@@ -9,7 +9,6 @@ mod support;
 mod adversary;
 mod assertions;
 mod availability;
-#[cfg(target_arch = "x86_64")]
 mod backends;
 mod bad_input;
 mod branching;
@@ -22,7 +21,6 @@ mod command_line;
 #[cfg(target_arch = "x86_64")]
 mod command_lines;
 mod compatibility;
-#[cfg(target_arch = "x86_64")]
 mod compose;
 mod conformance;
 #[cfg(target_arch = "x86_64")]
@@ -36,7 +34,6 @@ mod etcd_reports;
 #[cfg(target_arch = "x86_64")]
 mod exec;
 mod false_passes;
-#[cfg(target_arch = "x86_64")]
 mod fixes;
 mod foreign_workloads;
 mod formats;
@@ -74,7 +71,6 @@ mod stdio;
 mod stores;
 mod strangers;
 mod system_files;
-#[cfg(target_arch = "x86_64")]
 mod test_commands;
 #[cfg(target_arch = "x86_64")]
 mod traced_go;
