@@ -25,6 +25,7 @@ fn page_of(dir: &Path, text: &str) -> PathBuf {
 const DRAWN: &str = "document.querySelector('#whole canvas')?.dataset.drawn > 0";
 
 #[test]
+#[ignore = "second tier"]
 fn the_finding_can_be_selected_and_the_messages_stepped_through() {
     let Some(mut browser) = Browser::start(1200, 900) else { return };
     let (dir, run) = (tempfile::tempdir().unwrap(), recorded());
@@ -79,6 +80,7 @@ fn long_history(operations: u64) -> String {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_long_history_looks_the_same_before_and_after_decoding() {
     let Some(mut browser) = Browser::start(1000, 800) else { return };
     let dir = tempfile::tempdir().unwrap();
@@ -133,6 +135,7 @@ fn a_long_history_looks_the_same_before_and_after_decoding() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn more_clients_than_rows_are_drawn_and_named() {
     // There are two rounds, each with 1,500 new clients that are all concurrent.
     let clients = 1_500_u64;
@@ -163,6 +166,7 @@ fn more_clients_than_rows_are_drawn_and_named() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn keyboard_and_mouse_pan_zoom_and_select() {
     let Some(mut browser) = Browser::start(1200, 900) else { return };
     let (dir, run) = (tempfile::tempdir().unwrap(), recorded());
@@ -214,6 +218,7 @@ fn keyboard_and_mouse_pan_zoom_and_select() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_page_fits_a_phone_and_follows_the_colour_scheme() {
     let Some(mut browser) = Browser::start(360, 740) else { return };
     let (dir, run) = (tempfile::tempdir().unwrap(), recorded());
@@ -231,6 +236,7 @@ fn the_page_fits_a_phone_and_follows_the_colour_scheme() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn hostile_text_stays_text() {
     let hostile = [
         "</script><script>window.hacked = 1</script>",
@@ -273,6 +279,7 @@ fn hostile_text_stays_text() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_causes_of_a_soak_are_shown_as_text() {
     let Some(mut browser) = Browser::start(1200, 900) else { return };
     let list = report::folder::List {

@@ -93,6 +93,7 @@ fn trace() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn checker() {
     feed("checker", entries::checker, 40);
     // The first byte selects the model, and the rest generates the history.

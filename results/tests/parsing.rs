@@ -228,11 +228,13 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
     #[test]
+    #[ignore = "second tier"]
     fn both_parsers_agree(line in line()) {
         assert_parsers_agree(line.as_bytes());
     }
 
     #[test]
+    #[ignore = "second tier"]
     fn both_parsers_agree_on_corrupted_lines(line in line(), at in any::<prop::sample::Index>(), byte in any::<u8>()) {
         let mut bytes = line.into_bytes();
         let at = at.index(bytes.len());
@@ -290,6 +292,7 @@ fn line_numbers_continue_across_chunks() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn an_overlong_line_is_reported_with_its_number() {
     let lines = long_lines(10).join("\n");
     let fitting = |length: usize| {

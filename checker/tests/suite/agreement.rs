@@ -153,6 +153,7 @@ fn agree_cas_register_with_failed_cas() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn agree_multi_register() {
     agree(ModelKind::MultiRegister);
 }
@@ -208,12 +209,14 @@ fn agree_on_load(load: Load, is_complete: bool) {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn agree_counters_of_busy_clients() {
     agree_on_load(Load::Counter(1, 1), true);
     agree_on_load(Load::Counter(-3, 3), false);
 }
 
 #[test]
+#[ignore = "second tier"]
 fn agree_sets_of_busy_clients() {
     agree_on_load(Load::GrowOnly, true);
     agree_on_load(Load::Set(&["add", "add", "contains"], 3), true);
@@ -221,6 +224,7 @@ fn agree_sets_of_busy_clients() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn agree_appends_of_busy_clients() {
     agree_on_load(Load::Log, true);
     agree_on_load(Load::KvAppend, true);
@@ -240,6 +244,7 @@ fn agree_queue_with_indeterminate_dequeues() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn agree_log() {
     agree(ModelKind::Log);
 }

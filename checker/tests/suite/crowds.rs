@@ -99,6 +99,7 @@ fn a_contended_lock_is_decided_within_a_small_budget() {
 
 /// These histories are too long for the oracle, and concurrent enough that a stream buffers them.
 #[test]
+#[ignore = "second tier"]
 fn agree_with_the_search_on_crowds() {
     let mut counts = [0; 2];
     for seed in 0..histories_wanted(2_000) as u64 / 10 {

@@ -180,26 +180,31 @@ fn agree_unsimulated(make: fn(usize, &mut Random) -> (ModelSpec, Vec<Event>)) {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn agree_streams_of_registers_with_failed_cas() {
     agree_unsimulated(failed_cas);
 }
 
 #[test]
+#[ignore = "second tier"]
 fn agree_streams_of_mixed_cas() {
     agree_unsimulated(mixed_cas);
 }
 
 #[test]
+#[ignore = "second tier"]
 fn agree_streams_of_mixed_dequeues() {
     agree_unsimulated(mixed_dequeues);
 }
 
 #[test]
+#[ignore = "second tier"]
 fn agree_streams_of_indeterminate_dequeues() {
     agree_unsimulated(unknown_dequeues);
 }
 
 #[test]
+#[ignore = "second tier"]
 fn agree_streams_of_other_models() {
     for kind in ModelKind::ALL.into_iter().filter(|&kind| kind != ModelKind::CasRegister) {
         agree(kind, 10, [0, 10, 30]);
@@ -207,6 +212,7 @@ fn agree_streams_of_other_models() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn agree_long_streams_of_other_models() {
     for kind in ModelKind::ALL.into_iter().filter(|&kind| kind != ModelKind::CasRegister) {
         agree(kind, 40, [0, 3, 10]);
@@ -278,6 +284,7 @@ fn a_register_stream_has_a_bounded_buffer() {
 
 /// The other models, and a register with repeated values, buffer at most 4,096 operations.
 #[test]
+#[ignore = "second tier"]
 fn streams_of_all_models_have_bounded_buffers() {
     for (kind, values, unknown) in [
         (ModelKind::CasRegister, 5, 0),

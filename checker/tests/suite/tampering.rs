@@ -145,6 +145,7 @@ fn forged_counterexamples_are_rejected() {
 
 /// A violation at the end of a long history with repeated values has a short counterexample.
 #[test]
+#[ignore = "second tier"]
 fn counterexamples_of_long_histories_are_short() {
     // Skip the models without an anchor, an operation that determines the whole state.
     let told = |kind: &ModelKind| !matches!(kind, ModelKind::MultiRegister | ModelKind::Queue);

@@ -227,6 +227,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "second tier"]
     fn a_timeout_kills_all_descendants() {
         let began = Instant::now();
         // The inner shell leads its own session.
@@ -252,6 +253,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "second tier"]
     fn background_processes_are_not_waited_for() {
         let output = run("sleep 5 & echo done", LONG).unwrap();
         assert_eq!(output.stdout, b"done\n");

@@ -7,6 +7,7 @@ use crate::scene::{Scene, check};
 const RUN: &str = "run --mode lockstep --nodes 3 --rate 30 --seed 1 --out out --format json";
 
 #[test]
+#[ignore = "second tier"]
 fn raft_decides_nothing_before_gst_and_recovers_afterwards() {
     let scene = Scene::new("adversary-gst");
     let run = format!("{RUN} --gst 2s --time-limit 4s --option lease_drift_permille=default");
@@ -20,6 +21,7 @@ fn raft_decides_nothing_before_gst_and_recovers_afterwards() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn an_adversary_that_matches_no_message_has_tested_nothing() {
     let scene = Scene::new("adversary-unmatched");
     let scenario = scene.file(

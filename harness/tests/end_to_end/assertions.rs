@@ -39,6 +39,7 @@ say always safe "$SAFE" >"$ANTITHESIS_SDK_LOCAL_OUTPUT"
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_failed_assertion_of_an_own_binary_is_replayed_and_shrunk() {
     let scene = scene("assertions-run", "lockstep");
     let run = format!("run {FLAGS} --faults none --seed 1 --out out --format json");
@@ -69,6 +70,7 @@ fn a_failed_assertion_of_an_own_binary_is_replayed_and_shrunk() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn merged_shards_list_only_assertions_that_neither_exercised() {
     let scene = scene("assertions-soak", "lockstep");
     for (shard, lacks_rare) in [(1, true), (2, false)] {
@@ -89,6 +91,7 @@ fn merged_shards_list_only_assertions_that_neither_exercised() {
 
 #[cfg(target_arch = "x86_64")]
 #[test]
+#[ignore = "second tier"]
 fn power_loss_does_not_erase_assertions() {
     let scene = scene("assertions-power-loss", "tcp");
     let script = scene.file(
@@ -105,6 +108,7 @@ fn power_loss_does_not_erase_assertions() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_client_program_is_built_and_its_assertions_are_judged() {
     let scene = Scene::new("assertions-client");
     if !allows_with(&scene, "traced-programs", Some("python3")) {

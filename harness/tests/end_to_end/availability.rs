@@ -12,6 +12,7 @@ const PAUSE_LEADER: &str = "faults = []\ntime_limit = '12s'\nmin_ok = 1\n[[fault
     when = { trace = 'commit', where = { match = { set = true } } }\n";
 
 #[test]
+#[ignore = "second tier"]
 fn a_missing_failover_violates_availability_but_not_liveness() {
     let scene = Scene::new("availability-failover");
     let scenario = scene.file("pause.toml", PAUSE_LEADER);
@@ -29,6 +30,7 @@ fn a_missing_failover_violates_availability_but_not_liveness() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn faults_stay_within_the_tolerance_and_short_ones_decide_nothing() {
     let scene = Scene::new("availability-tolerance");
     let scenario = scene.file(
@@ -45,6 +47,7 @@ fn faults_stay_within_the_tolerance_and_short_ones_decide_nothing() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn unlisted_faults_are_named_only_with_verbose() {
     let scene = Scene::new("unlisted-faults");
     let system = scene.file(

@@ -289,6 +289,7 @@ fn check_cases(backends: &[Backend], is_selected: impl Fn(&Case) -> bool) {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_kill_and_a_partition_take_effect_on_every_backend() {
     check_cases(&Backend::ALL, |it| ["control", "kill-one", "partition-one"].contains(&&*it.name));
 }
@@ -327,6 +328,7 @@ fn every_fault_and_trigger_takes_effect_or_is_refused_in_traced_stdio() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn an_upgrade_must_reach_every_node_and_replays_from_the_recorded_version() {
     let scene = Scene::new("upgrade");
     if !allows_with(&scene, "traced-programs", Some("python3")) {

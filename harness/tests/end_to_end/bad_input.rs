@@ -107,6 +107,7 @@ fn prepared() -> Scene {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn each_mistake_gives_one_error() {
     let scene = prepared();
     for (args, expected) in REFUSED {
@@ -122,6 +123,7 @@ fn each_mistake_gives_one_error() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_torn_last_line_is_ignored_and_one_bad_file_does_not_hide_another() {
     let scene = prepared();
     scene.file("torn.jsonl", format!("{WRITE}{{\"process\":1,\"type\":\"inv"));
@@ -143,6 +145,7 @@ fn a_torn_last_line_is_ignored_and_one_bad_file_does_not_hide_another() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_history_whose_operations_are_all_ignored_is_unknown() {
     let scene = prepared();
     // A history with only nemesis events is valid, because it has no client operation to ignore.
@@ -154,6 +157,7 @@ fn a_history_whose_operations_are_all_ignored_is_unknown() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn an_unreadable_directory_is_named() {
     let scene = prepared();
     let path = scene.path("locked");

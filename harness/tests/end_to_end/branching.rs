@@ -13,6 +13,7 @@ fn split(scene: &Scene, out: &str, file: &str, at: u64) -> (Vec<Json>, Vec<Json>
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_branch_is_identical_before_its_time_differs_after_it_and_replays() {
     let scene = Scene::new("branch");
     scene.whitewater("run --mode lockstep --nodes 3 --seed 3 --out base").expect(VALID);

@@ -47,6 +47,7 @@ fn scenario(scene: &Scene, candidate: bool) -> Option<String> {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_traced_failure_shrinks_to_its_cause_and_gets_a_bug_report() {
     let scene = Scene::new("bug-report");
     let Some(scenario) = scenario(&scene, false) else { return };
@@ -95,6 +96,7 @@ fn a_traced_failure_shrinks_to_its_cause_and_gets_a_bug_report() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_soak_accepts_a_known_bug_and_only_names_a_candidate() {
     let scene = Scene::new("bug-report-soak");
     for (candidate, code) in [(false, VALID), (true, VIOLATION)] {
@@ -108,6 +110,7 @@ fn a_soak_accepts_a_known_bug_and_only_names_a_candidate() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_valid_run_has_no_bug_report() {
     let scene = Scene::new("bug-report-valid");
     scene.whitewater("run --mode lockstep --seed 1 --time-limit 2s --out out").expect(VALID);
@@ -116,6 +119,7 @@ fn a_valid_run_has_no_bug_report() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_length_of_an_inherited_variable_does_not_move_the_stack() {
     let scene = Scene::new("stack");
     if !allows_with(&scene, "traced-programs", Some("cc")) {

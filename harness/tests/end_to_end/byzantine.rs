@@ -51,6 +51,7 @@ fn lines(scene: &Scene, path: &str) -> Vec<Json> {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_twin_breaks_raft_outside_its_model() {
     let scene = Scene::new("twins-raft");
     let scenario = scene.file("split.toml", SPLIT_BRAIN);
@@ -69,6 +70,7 @@ fn a_twin_breaks_raft_outside_its_model() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_liar_that_crashes_is_restarted_and_asked_again() {
     let scene = Scene::new("twins-liar");
     scene.file("node.py", LIAR);
@@ -100,6 +102,7 @@ fn a_liar_that_crashes_is_restarted_and_asked_again() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn impossible_byzantine_nodes_are_refused() {
     let scene = Scene::new("twins-refused");
     let script = "[[fault]]\nkind = 'twins'\nparams = { rounds = [[['n1'], ['n7']]] }\n";

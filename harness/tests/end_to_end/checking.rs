@@ -36,6 +36,7 @@ fn without_seconds(table: &str) -> String {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_directory_is_a_table_with_a_row_for_each_history() {
     let scene = Scene::new("check-directory");
     let packed = zstd::encode_all((WRITE.to_owned() + MISSED).as_bytes(), 1).unwrap();
@@ -161,6 +162,7 @@ const HOSTILE: &[(&str, &[u8], u8, &str)] = &[
 ];
 
 #[test]
+#[ignore = "second tier"]
 fn malformed_files_give_one_error() {
     let scene = Scene::new("check-hostile");
     let deep = format!("{WRITE}{{\"process\":0,\"value\":{}\n", "[".repeat(1_000_000));
@@ -205,6 +207,7 @@ fn long_history(operations: u64) -> String {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn an_exhausted_budget_is_named() {
     let scene = Scene::new("check-budget");
     scene.file("long.jsonl", long_history(20_000));
@@ -221,6 +224,7 @@ fn an_exhausted_budget_is_named() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn streaming_keeps_the_full_evidence_of_a_late_stale_read() {
     let scene = Scene::new("check-forgotten");
     // A value that was overwritten long ago is read again.
@@ -246,6 +250,7 @@ fn streaming_keeps_the_full_evidence_of_a_late_stale_read() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_fifo_is_read_like_a_file_and_sigint_stops_the_check_cleanly() {
     let scene = Scene::new("check-pipe");
     let path = scene.path("pipe.jsonl");

@@ -41,6 +41,7 @@ fn a_slow_leader_clock_causes_stale_reads_only_with_leases() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn nodes_without_leases_tolerate_clock_faults() {
     let scene = Scene::new("clocks-drawn");
     let run = "run --faults clock --fault-interval 500ms --time-limit 5s --seed 1 --out runs";

@@ -10,6 +10,7 @@ use crate::scene::{Outcome, Scene, read_json};
 use crate::support::{wait_until, whitewater};
 
 #[test]
+#[ignore = "second tier"]
 fn every_list_is_an_array_of_named_objects() {
     let scene = Scene::new("lists");
     for what in ["systems", "workloads", "faults", "invariants", "models", "bugs"] {
@@ -80,6 +81,7 @@ fn one_run_prints_a_verdict_and_several_an_array() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn an_interrupted_range_still_prints_an_array() {
     let scene = Scene::new("json-interrupted");
     let system = scene.misbehaving("well");
@@ -98,6 +100,7 @@ fn an_interrupted_range_still_prints_an_array() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn help_lists_every_command_once_in_a_group() {
     let scene = Scene::new("help-groups");
     // Take the list of commands from the manual page, which is generated independently of the
@@ -129,6 +132,7 @@ fn described(help: &str) -> Vec<&str> {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn short_help_shows_a_dozen_flags_and_long_help_the_rest() {
     let scene = Scene::new("help-short");
     for (command, common) in [("run", "--until"), ("soak", "--for")] {
@@ -143,6 +147,7 @@ fn short_help_shows_a_dozen_flags_and_long_help_the_rest() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn old_forms_are_hidden_from_help() {
     let scene = Scene::new("help-hidden");
     let has_flag = |command: &str, flag: &str| {
@@ -177,6 +182,7 @@ pub const PACE_KEYS: [&str; 6] =
     ["clients", "rate", "op_timeout", "fault_interval", "fault_duration", "time_limit"];
 
 #[test]
+#[ignore = "second tier"]
 fn help_shows_the_defaults_of_lockstep() {
     let scene = Scene::new("help-defaults");
     scene.whitewater("run --mode lockstep --seed 1 --out out").expect(VALID);
@@ -193,6 +199,7 @@ pub fn printed_cpu_time(done: &Outcome) -> f64 {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_cpu_time_of_a_run_or_series_includes_its_nodes() {
     let scene = Scene::new("cpu-time");
     // Each node first spins in a child process, until RLIMIT_CPU kills the child after one second.
@@ -223,6 +230,7 @@ fn the_cpu_time_of_a_run_or_series_includes_its_nodes() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn jobs_sets_the_number_of_parallel_real_time_runs() {
     let scene = Scene::new("jobs");
     let system = scene.misbehaving("well");
@@ -239,6 +247,7 @@ fn jobs_sets_the_number_of_parallel_real_time_runs() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn jobs_does_not_change_lockstep_runs_or_their_order() {
     let scene = Scene::new("jobs-lockstep");
     let digests = |jobs: u32| {
@@ -251,6 +260,7 @@ fn jobs_does_not_change_lockstep_runs_or_their_order() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn regressions_and_its_old_forms_run_the_same_tests() {
     let scene = Scene::new("regressions");
     let saved = Path::new(env!("CARGO_MANIFEST_DIR")).join("../results/corpus");

@@ -33,6 +33,7 @@ fn signatures(verdict: &Json) -> String {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_store_whose_backup_refuses_writes_is_valid_and_replays() {
     let Some(scene) = scene("lines-valid", "none", LINES) else { return };
     let verdict =
@@ -51,6 +52,7 @@ fn a_store_whose_backup_refuses_writes_is_valid_and_replays() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn writes_that_a_restart_loses_are_found() {
     let keys = format!("{LINES}\npromises.reads = 'eventual'");
     let Some(scene) = scene("lines-lost", "forgets", &keys) else { return };
@@ -62,6 +64,7 @@ fn writes_that_a_restart_loses_are_found() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_stale_read_points_to_the_promise_that_leaves_only_convergence() {
     let keys = format!("{LINES}\nclient.command.write.unavailable = ['backup']");
     let Some(strict) = scene("lines-stale", "unreplicated", &keys) else { return };
@@ -85,6 +88,7 @@ fn a_stale_read_points_to_the_promise_that_leaves_only_convergence() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn command_lines_that_do_not_work_end_the_run_with_their_output() {
     for (from, to, expected) in [
         ("'get', '{key}'", "'get', 'x{key}'", "`read` does not return"),
@@ -102,6 +106,7 @@ fn command_lines_that_do_not_work_end_the_run_with_their_output() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn conform_says_which_damage_a_workload_notices() {
     let timing = "timing = { election_timeout_ms_min = 100, election_timeout_ms_max = 200 }";
     let keys = format!("{LINES}\n{timing}\ndefaults.recovery_limit = '7s'\ndefaults.rate = 5");

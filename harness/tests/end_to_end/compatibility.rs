@@ -64,6 +64,7 @@ fn assert_judged_as_saved(scene: &Scene, run: &str, code: u8) -> Json {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn saved_runs_keep_the_verdict_of_every_check() {
     let scene = unpacked("saved-runs");
     for (run, code) in [
@@ -77,6 +78,7 @@ fn saved_runs_keep_the_verdict_of_every_check() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn saved_runs_with_observers_assertions_and_test_commands_keep_their_findings() {
     let scene = released("saved-observers");
     let valid = assert_judged_as_saved(&scene, "observed-valid", VALID);
@@ -95,6 +97,7 @@ fn saved_runs_with_observers_assertions_and_test_commands_keep_their_findings() 
 }
 
 #[test]
+#[ignore = "second tier"]
 fn saved_histories_keep_their_verdicts() {
     let scene = released("saved-histories");
     for (args, code, expected) in [
@@ -108,6 +111,7 @@ fn saved_histories_keep_their_verdicts() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_saved_soak_merges() {
     let scene = unpacked("saved-soak");
     let merged = scene.whitewater("soak merge soak --out merged --format json").expect(VIOLATION);
@@ -116,6 +120,7 @@ fn a_saved_soak_merges() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn saved_code_coverage_is_exported_and_merged() {
     let scene = released("saved-coverage");
     let lcov = scene.whitewater("export runs/stall-violation --format lcov").expect(VALID).stdout;
@@ -133,6 +138,7 @@ fn saved_code_coverage_is_exported_and_merged() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn saved_known_failures_accept_the_same_findings() {
     let scene = released("saved-known");
     let known = |flags: &str, code| {
@@ -155,6 +161,7 @@ fn saved_known_failures_accept_the_same_findings() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_guided_soak_merges_and_its_corpus_is_resumed() {
     let scene = released("saved-corpus");
     let merged = scene.whitewater("soak merge soaks/guided --out merged --format json");
@@ -175,6 +182,7 @@ fn a_guided_soak_merges_and_its_corpus_is_resumed() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_score_directory_keeps_its_seed_and_its_trials() {
     let scene = released("saved-score");
     let log = scene.path("score/trials.1-of-1.jsonl");
@@ -189,6 +197,7 @@ fn a_score_directory_keeps_its_seed_and_its_trials() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn runs_replay_to_their_digests_in_both_formats() {
     let first = "soak/1/20261225T001141.265Z-c2b67cfd/samples/valid/20261225T001141.348Z-1c2cdac0";
     for (scene, run, format) in
@@ -204,6 +213,7 @@ fn runs_replay_to_their_digests_in_both_formats() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn saved_scenarios_give_the_same_runs() {
     let scene = released("saved-scenarios");
     let run = |args: &str, code| {
@@ -217,6 +227,7 @@ fn saved_scenarios_give_the_same_runs() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn saved_system_files_load() {
     let scene = released("saved-systems");
     for (system, options) in [
@@ -230,6 +241,7 @@ fn saved_system_files_load() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn released_names_are_still_listed() {
     let scene = Scene::new("released-names");
     for (list, mut names) in word_lists("names") {
@@ -240,6 +252,7 @@ fn released_names_are_still_listed() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn released_flags_are_still_accepted() {
     let scene = Scene::new("released-flags");
     for (command, mut flags) in word_lists("flags") {

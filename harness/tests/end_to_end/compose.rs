@@ -90,6 +90,7 @@ const RUN: &str = "run --compose compose.yml --seed 1 --time-limit 3s --format j
 const KILLS: &str = "--mode lockstep --faults kill --fault-interval 500ms --fault-duration 100ms";
 
 #[test]
+#[ignore = "second tier"]
 fn services_keep_their_files_over_kills_and_runs_do_not_depend_on_the_directory() {
     let Some((one, other)) = project("compose").zip(project("compose-elsewhere")) else { return };
     let run = |scene| whitewater(scene, &format!("{RUN} {KILLS} --out out")).expect(VALID).json();
@@ -104,6 +105,7 @@ fn services_keep_their_files_over_kills_and_runs_do_not_depend_on_the_directory(
 }
 
 #[test]
+#[ignore = "second tier"]
 fn power_loss_reaches_the_layer_and_the_printed_system_file_runs() {
     let Some(scene) = project("compose-power") else { return };
     scene
@@ -146,6 +148,7 @@ fn reason(outcome: &Outcome, name: &str) -> String {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn tests_of_several_services_wait_for_a_helper_and_get_network_faults() {
     let Some(scene) = project("compose-services") else { return };
     for name in ["one", "two"] {
@@ -171,6 +174,7 @@ fn tests_of_several_services_wait_for_a_helper_and_get_network_faults() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn commands_that_die_with_their_product_are_no_finding_and_can_stop_the_faults() {
     let Some(scene) = project("compose-inside") else { return };
     script(&scene, "db/parallel_driver_slow", &format!("({}) || exit 0\nsleep 0.3", ask("db")));
@@ -192,6 +196,7 @@ fn commands_that_die_with_their_product_are_no_finding_and_can_stop_the_faults()
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_library_reports_for_a_process_without_an_environment_and_an_entrypoint_needs_an_oracle() {
     let Some(scene) = project("compose-library") else { return };
     let source = scene.file("always.c", r#"
@@ -255,6 +260,7 @@ fn the_library_reports_for_a_process_without_an_environment_and_an_entrypoint_ne
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_container_switches_users_restarts_until_it_serves_and_runs_its_hook() {
     let Some(scene) = project("compose-life") else { return };
     if !allows_with(&scene, "traced-programs", Some("setpriv")) {
@@ -290,6 +296,7 @@ fn a_container_switches_users_restarts_until_it_serves_and_runs_its_hook() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_start_error_names_the_service_its_dependency_and_the_end_of_its_log() {
     let Some(scene) = project("compose-unready") else { return };
     script(&scene, "ask", &ask("db"));
@@ -315,6 +322,7 @@ fn a_start_error_names_the_service_its_dependency_and_the_end_of_its_log() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_service_that_opens_its_port_late_is_awaited() {
     let Some(scene) = project("compose-slow") else { return };
     scene.file("compose.yml", r#"services: { db: { image: ./image, expose: [7001], command: [/scripts/db], volumes: ["./scripts:/scripts:ro"] } }"#);

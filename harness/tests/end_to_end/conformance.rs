@@ -75,6 +75,7 @@ fn each_defect_fails_its_rule() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn each_further_defect_fails_its_rule() {
     if std::env::var_os("WHITEWATER_ALL_DEFECTS").is_none() {
         return report_skip("it takes minutes; set WHITEWATER_ALL_DEFECTS=1");

@@ -80,6 +80,7 @@ fn the_how_to_works_in_both_kinds_of_lockstep() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_crashed_node_has_files_and_a_divergence_is_reported() {
     let scene = Scene::new("debug-down");
     scene.whitewater(&format!("{RUN} --faults kill-one")).expect(VALID);
@@ -103,6 +104,7 @@ fn a_crashed_node_has_files_and_a_divergence_is_reported() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_failing_run_is_explained_and_freezes_before_its_finding() {
     let scene = Scene::new("debug-finding");
     scene.whitewater("run --mode lockstep --nodes 3 --bug ack-before-write --time-limit 3s --seed 1..200 --until violation").expect(VIOLATION);

@@ -27,6 +27,7 @@ fn is_found(scene: &Scene, bug: &str, flags: &str, check: &str) -> bool {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_seeded_bug_is_found_in_the_history() {
     let scene = Scene::new("canary");
     assert!(is_found(&scene, "ack-before-write", "--faults kill --no-trace", "linearizable"));
@@ -34,6 +35,7 @@ fn a_seeded_bug_is_found_in_the_history() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_seeded_bug_is_found_in_the_traces() {
     let scene = Scene::new("traced-canary");
     assert!(is_found(&scene, "read-without-quorum", "--faults pause-one", "read-safety"));
@@ -41,6 +43,7 @@ fn a_seeded_bug_is_found_in_the_traces() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn concurrent_runs_are_valid_and_check_repeats_their_verdicts() {
     let scene = Scene::new("two");
     let start = |seed: u32| {

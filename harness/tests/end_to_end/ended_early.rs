@@ -53,6 +53,7 @@ fn assert_judged_incomplete(scene: &Scene, run: &Path) {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn nothing_outlives_a_harness_killed_while_nodes_are_stopped() {
     for mode in GUARDIAN_MODES {
         let scene = Scene::new(&format!("killed-{mode}")).allowing_harness_failure();
@@ -72,6 +73,7 @@ fn nothing_outlives_a_harness_killed_while_nodes_are_stopped() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn no_descendant_of_a_node_outlives_a_killed_harness() {
     for mode in GUARDIAN_MODES {
         for behaviour in ["forks", "hides"] {
@@ -103,6 +105,7 @@ fn no_descendant_of_a_node_outlives_a_killed_harness() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn an_interrupted_run_shuts_down_cleanly_and_is_judged() {
     for signal in [Signal::SIGINT, Signal::SIGTERM] {
         let scene = Scene::new(&format!("interrupted-{signal}"));

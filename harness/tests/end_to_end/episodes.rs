@@ -43,6 +43,7 @@ fn points_of(scene: &Scene, subject: &str, flags: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn file_operations_and_messages_are_points_and_episodes_repeat_exactly() {
     let Some(scene) = product("episodes") else { return };
     let flags = "--nodes 3 --faults kill-one,stall";
@@ -71,6 +72,7 @@ fn file_operations_and_messages_are_points_and_episodes_repeat_exactly() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn episodes_that_test_nothing_do_not_pass_unnoticed() {
     let Some(scene) = product("episodes-missed") else { return };
     let reached = episode("write", "reply to write", "'read'", "read");
@@ -95,6 +97,7 @@ fn episodes_that_test_nothing_do_not_pass_unnoticed() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn each_test_command_is_a_subject() {
     let Some(scene) = product("episodes-commands") else { return };
     for name in ["a", "b"] {
@@ -109,6 +112,7 @@ fn each_test_command_is_a_subject() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn requests_during_an_outage_go_to_the_other_nodes() {
     let Some(scene) = product("episodes-outage") else { return };
     scene.file("s.toml", episode("restart", "outage", "'write'", "read").repeat(3));
@@ -187,6 +191,7 @@ fn a_correct_server_passes_and_its_ledgers_merge_and_carry_over() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_default_search_of_a_product_respects_what_the_user_set() {
     let Some(bench) = Bench::new(&C) else { return };
     let system = bench.scene.path("system.toml");
@@ -204,6 +209,7 @@ fn the_default_search_of_a_product_respects_what_the_user_set() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn only_selects_the_sites_of_these_prefixes() {
     let Some(bench) = Bench::new(&GO) else { return };
     bench.write_system("[sites]\nonly = ['main.trim']\n");

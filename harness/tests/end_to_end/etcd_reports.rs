@@ -42,6 +42,7 @@ fn watch(revisions: &[i64]) -> String {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn requests_are_judged_with_their_revisions() {
     let scene = Scene::new("etcd-requests");
     let with = |part: &str, field: &str, value: Json| {
@@ -75,6 +76,7 @@ fn requests_are_judged_with_their_revisions() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn watches_are_judged_and_wals_are_named() {
     let scene = Scene::new("etcd-watches");
     scene.file(OPERATIONS, sequence(vec![put("a", 2), put("a", 3)]));
@@ -100,6 +102,7 @@ fn watches_are_judged_and_wals_are_named() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_report_is_recognised_in_a_pipe() {
     let scene = Scene::new("etcd-pipe");
     let file = scene.file("all.json", sequence(vec![put("a", 2)]) + &watch(&[2, 2]));
@@ -109,6 +112,7 @@ fn a_report_is_recognised_in_a_pipe() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn ordinary_events_are_recognised() {
     let scene = Scene::new("etcd-events");
     let page = include_str!("../../../docs/reference/models.md");

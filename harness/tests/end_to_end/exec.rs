@@ -26,6 +26,7 @@ fn shell(scene: &Scene, line: &str) -> Running {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_command_keeps_its_streams_environment_directory_and_exit_code() {
     let Some(scene) = scene(None) else { return };
     scene.file(
@@ -52,6 +53,7 @@ fn a_command_keeps_its_streams_environment_directory_and_exit_code() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn seeds_repeat_unless_the_command_changes_its_input() {
     let Some(scene) = scene(None) else { return };
     let random = |flags: &str| {
@@ -68,6 +70,7 @@ fn seeds_repeat_unless_the_command_changes_its_input() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn an_interrupted_command_does_not_pass_and_leaves_no_process() {
     let Some(scene) = scene(None) else { return };
     scene.file("script", "echo started; while sleep 0.001; do :; done");
@@ -81,6 +84,7 @@ fn an_interrupted_command_does_not_pass_and_leaves_no_process() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_stall_exposes_a_race_that_repeats_and_stops_in_gdb() {
     let Some(scene) = scene(Some("rustc")) else { return };
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/exec/flaky.rs");
@@ -109,6 +113,7 @@ fn a_stall_exposes_a_race_that_repeats_and_stops_in_gdb() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_wall_limit_is_no_failure_and_discarded_files_are_named() {
     let Some(scene) = scene(None) else { return };
     scene.file("script", "while sleep 0.001; do :; done");

@@ -22,6 +22,7 @@ fn write_system(scene: &Scene, tail: &str) {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_run_in_which_nothing_succeeds_under_drawn_faults_is_vacuous() {
     let scene = Scene::new("starved");
     let faults = "--faults kill-one --fault-interval 200ms";
@@ -40,6 +41,7 @@ fn a_run_in_which_nothing_succeeds_under_drawn_faults_is_vacuous() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_soak_needs_an_effective_fault_and_every_report_counts_them() {
     let scene = Scene::new("soak-faults");
     let soak =
@@ -62,6 +64,7 @@ fn a_soak_needs_an_effective_fault_and_every_report_counts_them() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn unchecked_raft_properties_are_named() {
     let scene = Scene::new("unchecked");
     for (command, is_named) in [
@@ -76,6 +79,7 @@ fn unchecked_raft_properties_are_named() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_row_of_the_table_says_when_nothing_succeeded() {
     let scene = Scene::new("empty-row");
     std::fs::create_dir(scene.path("histories")).unwrap();
@@ -91,6 +95,7 @@ fn a_row_of_the_table_says_when_nothing_succeeded() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_fix_whose_trigger_never_fires_is_undecided() {
     let scene = Scene::new("idle-trigger");
     std::fs::create_dir(scene.path("fixed")).unwrap();
@@ -106,6 +111,7 @@ fn a_fix_whose_trigger_never_fires_is_undecided() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_suggested_entry_accepts_the_same_panic_and_no_other() {
     let scene = Scene::new("signatures");
     write_system(&scene, "");
@@ -130,6 +136,7 @@ fn the_suggested_entry_accepts_the_same_panic_and_no_other() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_known_panic_hides_no_other_signature_of_its_run() {
     let scene = Scene::new("two-signatures");
     write_system(&scene, "");
@@ -160,6 +167,7 @@ fn a_known_panic_hides_no_other_signature_of_its_run() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_shrunk_scenario_expects_its_own_panic() {
     let scene = Scene::new("expected-signature");
     write_system(&scene, "");
@@ -173,6 +181,7 @@ fn a_shrunk_scenario_expects_its_own_panic() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn an_upstream_bug_is_accepted_for_its_versions_and_counted() {
     let scene = Scene::new("known-bugs");
     let bug =
@@ -194,6 +203,7 @@ fn an_upstream_bug_is_accepted_for_its_versions_and_counted() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn evidence_of_an_unknown_form_shows_no_effect() {
     let scene = Scene::new("unknown-evidence");
     scene.whitewater(&format!("run {SHORT} --faults pause --seed 1 --out out")).expect(VALID);

@@ -125,6 +125,7 @@ fn the_bisect_script_of_the_guide_ignores_an_unrelated_bug() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn an_empty_field_is_no_edit_and_a_damaged_side_file_is_named() {
     let Some(scene) = failure() else { return };
     for file in ["starts.jsonl", "episodes.json", "antithesis/0/calls.jsonl"] {

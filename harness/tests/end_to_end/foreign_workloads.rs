@@ -44,6 +44,7 @@ fn expect(name: &str, prefix: &str, table: &str) {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_operations_select_the_model_unless_several_disagree() {
     let table = r#"
         0 echo "a" -> ok {:type "echo_ok", :echo "a"} | | valid | model echo
@@ -68,6 +69,7 @@ fn the_operations_select_the_model_unless_several_disagree() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn no_observation_is_ignored_silently() {
     let table = r#"
         0 acquire nil -> ok 5 | --model mutex | valid | not covered: the values that acquire returns
@@ -90,6 +92,7 @@ fn no_observation_is_ignored_silently() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn every_form_of_an_empty_dequeue_is_recognised() {
     let table = "
         1 dequeue nil -> ok 2; 1 dequeue nil -> ok :empty | --model total-queue | valid |
@@ -108,6 +111,7 @@ fn every_form_of_an_empty_dequeue_is_recognised() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_bank_has_opening_balances() {
     let table = r#"
         0 read nil -> ok {0 8}; 0 read nil -> ok {0 3, 1 5} | | valid | not covered: the total before
@@ -127,6 +131,7 @@ fn a_bank_has_opening_balances() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn kafka_histories_show_jepsens_anomalies() {
     let prefix = "0 send [[:send 7 :a] [:send 7 :b]] -> ok [[:send 7 [0 :a]] [:send 7 [2 :b]]]; \
                   0 send [[:send 7 :c]] -> ok [[:send 7 [3 :c]]]; 1 assign [7] -> ok; ";
@@ -164,6 +169,7 @@ fn kafka_histories_show_jepsens_anomalies() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_maelstrom_store_is_judged_by_the_options_of_each_test() {
     let scene = Scene::new("maelstrom-store");
     let lagging = "0 add 3 -> ok; 1 read nil -> ok 0; wait; 1 read nil -> ok 3";
@@ -209,6 +215,7 @@ fn a_maelstrom_store_is_judged_by_the_options_of_each_test() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_stream_loses_only_messages_that_nothing_removed() {
     let prefix =
         "0 publish {:value 7} -> ok {:sequence 1}; 0 publish {:value 8} -> ok {:sequence 3};";

@@ -403,6 +403,7 @@ const CASES: &[Case] = &[
 ];
 
 #[test]
+#[ignore = "second tier"]
 fn operation_conventions_are_interpreted_or_refused() {
     let scene = Scene::new("formats-operations");
     for (operations, flags, code, said) in CASES {
@@ -413,6 +414,7 @@ fn operation_conventions_are_interpreted_or_refused() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_first_non_linearizable_operation_is_reported() {
     let scene = Scene::new("formats-first");
     // The written values increase, and every read after the first hundred writes is stale.
@@ -436,6 +438,7 @@ fn the_first_non_linearizable_operation_is_reported() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn operations_with_times_and_reports_of_etcd_are_read() {
     let scene = Scene::new("formats-times");
     // The write precedes the read in time, but follows it in the file.
@@ -455,6 +458,7 @@ fn operations_with_times_and_reports_of_etcd_are_read() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn one_client_of_a_report_is_not_judged_alone() {
     let scene = Scene::new("formats-clients");
     let operation = |kind: &str, times: &str| format!("{{\"ClientId\":1,{kind},{times}}}\n");

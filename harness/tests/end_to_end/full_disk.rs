@@ -30,6 +30,7 @@ pub fn can_mount(scene: &Scene) -> bool {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_full_dev_shm_in_lockstep_is_a_harness_failure() {
     let scene = Scene::new("full-memory").allowing_harness_failure();
     if !can_mount(&scene) {
@@ -49,6 +50,7 @@ fn a_full_dev_shm_in_lockstep_is_a_harness_failure() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn rlimit_fsize_aborts_the_run_and_the_range() {
     let scene = Scene::new("size-limit").allowing_harness_failure();
     let system = scene.misbehaving("well");
@@ -68,6 +70,7 @@ fn rlimit_fsize_aborts_the_run_and_the_range() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_full_disk_is_a_harness_failure_and_the_run_stays_readable() {
     let scene = Scene::new("full-disk").allowing_harness_failure();
     if !can_mount(&scene) {

@@ -15,6 +15,7 @@ fn init_flag(init: &str) -> Option<&'static str> {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn known_histories_are_judged_as_known() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/histories");
     let Ok(index) = std::fs::read_to_string(dir.join("INDEX.tsv")) else {

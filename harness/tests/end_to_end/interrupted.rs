@@ -39,6 +39,7 @@ fn a_killed_run_of_a_correct_node_has_no_violation() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_violation_before_the_interruption_is_still_reported() {
     let scene = Scene::new("cut-violation");
     let flags = "--mode lockstep --seed 1 --bug ack-before-write";

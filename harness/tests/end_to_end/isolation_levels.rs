@@ -41,6 +41,7 @@ const LOST_UPDATE: &str = "0 rx ax1; 1 rx ax2; 2 rx12";
 const LONG_FORK: &str = "0 ax1; 1 ay1; 2 rx1 ry; 3 ry1 rx";
 
 #[test]
+#[ignore = "second tier"]
 fn textbook_anomalies_separate_the_levels() {
     let scene = Scene::new("elle-levels");
     for (history, allowed, forbidden) in [
@@ -69,6 +70,7 @@ fn textbook_anomalies_separate_the_levels() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_waived_anomaly_is_reported_and_hides_no_other() {
     let scene = Scene::new("elle-waivers");
     let behind_read_skew = |history: &str| format!("8 au1 av1; 9 ru1 rv; {history}");
@@ -95,6 +97,7 @@ fn a_waived_anomaly_is_reported_and_hides_no_other() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn transactions_start_from_the_initial_state() {
     let scene = Scene::new("elle-init");
     for (history, init, code, said) in [
@@ -120,6 +123,7 @@ fn transactions_start_from_the_initial_state() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_stale_register_read_is_named_and_shown() {
     let scene = Scene::new("elle-stale");
     for (history, name) in [
@@ -134,6 +138,7 @@ fn a_stale_register_read_is_named_and_shown() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn completions_alone_are_judged_without_invented_order() {
     let scene = Scene::new("elle-completions");
     let limit = "not covered: real-time order";
@@ -166,6 +171,7 @@ fn completions_alone_are_judged_without_invented_order() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn clients_are_processes_and_named_processes_are_not_ignored() {
     let scene = Scene::new("elle-processes");
     let stale = serial("0 ax1; 1 rx");

@@ -23,6 +23,7 @@ fn init_completes_a_partial_kit_and_overwrites_nothing() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn leader_events_alone_decide_election_safety() {
     let scene = Scene::new("trace-events");
     let text = concat!("trace_events = [\"leader\"]\n", include_str!("../../systems/raft.toml"));

@@ -39,6 +39,7 @@ fn digest(verdict: &Json) -> &str {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_seed_determines_the_digest() {
     let scene = Scene::new("lockstep-same");
     let one = run(&scene, "well", "--seed 1 --repeat 2").expect(VALID).json();
@@ -56,6 +57,7 @@ fn the_seed_determines_the_digest() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn nodes_that_do_not_offer_to_halt_are_killed_between_steps() {
     let scene = Scene::new("lockstep-no-halt");
     let system = fixture(&scene, "no-halt", "describe-no-halt");
@@ -66,6 +68,7 @@ fn nodes_that_do_not_offer_to_halt_are_killed_between_steps() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_nondeterministic_node_is_detected() {
     let scene = Scene::new("lockstep-random");
     let done = run(&scene, "random", "--seed 1 --repeat 2 --faults none").expect(UNKNOWN);
@@ -78,6 +81,7 @@ fn a_nondeterministic_node_is_detected() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn each_breach_of_the_step_protocol_is_named_and_ends_the_run() {
     let scene = Scene::new("lockstep-breaches");
     for (mode, says) in [
@@ -104,6 +108,7 @@ fn each_breach_of_the_step_protocol_is_named_and_ends_the_run() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_node_that_closes_stdout_without_exiting_breaks_the_contract() {
     let scene = Scene::new("lockstep-closes");
     let verdict = run(&scene, "closes:30", "--seed 1 --faults none").expect(UNKNOWN).json();
@@ -113,6 +118,7 @@ fn a_node_that_closes_stdout_without_exiting_breaks_the_contract() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_silent_node_times_out() {
     let scene = Scene::new("lockstep-silent");
     let verdict = run(&scene, "silent:30", "--seed 1 --faults none").expect(UNKNOWN).json();
@@ -134,6 +140,7 @@ fn endless_output_does_not_hang_the_run() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_node_that_ignores_halt_after_breaks_the_contract() {
     let scene = Scene::new("lockstep-deaf");
     let verdicts = run(&scene, "deaf", "--seed 1..9 --faults kill").expect(UNKNOWN).json();
@@ -144,6 +151,7 @@ fn a_node_that_ignores_halt_after_breaks_the_contract() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn nodes_without_traces_are_judged_by_the_history() {
     let scene = Scene::new("lockstep-untraced");
     let system = fixture(&scene, "untraced", "");
@@ -153,6 +161,7 @@ fn nodes_without_traces_are_judged_by_the_history() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_node_that_does_not_answer_init_never_serves() {
     let scene = Scene::new("lockstep-no-init");
     let done = run(&scene, "no-init-ok", "--seed 1 --faults none");
@@ -161,6 +170,7 @@ fn a_node_that_does_not_answer_init_never_serves() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn an_unexpected_exit_and_a_wrong_read_are_violations() {
     let scene = Scene::new("lockstep-violations");
     let verdict = run(&scene, "exits:30", "--seed 1 --faults none").expect(VIOLATION).json();
@@ -172,6 +182,7 @@ fn an_unexpected_exit_and_a_wrong_read_are_violations() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_reference_node_is_correct_and_deterministic_and_its_seeded_bugs_are_found() {
     let scene = Scene::new("lockstep-raft");
     let long = "--mode lockstep --rate 50 --time-limit 8s --format json --out out";
@@ -196,6 +207,7 @@ fn the_reference_node_is_correct_and_deterministic_and_its_seeded_bugs_are_found
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_saved_scenario_must_fail_until_its_bug_is_fixed_and_never_again() {
     let scene = Scene::new("lockstep-marks");
     let (lies, well) = (fixture(&scene, "lies", "describe"), fixture(&scene, "well", "describe"));
@@ -221,6 +233,7 @@ fn a_saved_scenario_must_fail_until_its_bug_is_fixed_and_never_again() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn clocks_stay_within_the_bound_that_a_system_declares() {
     let scene = Scene::new("lockstep-clock-bound");
     let system = fixture(&scene, "well", "describe");
@@ -243,6 +256,7 @@ fn clocks_stay_within_the_bound_that_a_system_declares() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn latest_is_the_run_that_failed() {
     let scene = Scene::new("lockstep-latest");
     let done = run(&scene, "lies", "--seed 1..9 --keys 1 --until violation").expect(VIOLATION);
@@ -251,6 +265,7 @@ fn latest_is_the_run_that_failed() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_killed_shrink_leaves_its_best_scenario() {
     let scene = Scene::new("lockstep-shrink-killed");
     run(&scene, "lies", "--seed 1 --keys 1").expect(VIOLATION);
@@ -283,6 +298,7 @@ fn shrinking_scripts_the_operations_and_faults_of_a_run() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_cluster_that_never_recovers_violates_liveness() {
     let scene = Scene::new("lockstep-liveness");
     // Kills the leader once, when it commits an entry.
@@ -304,6 +320,7 @@ fn a_cluster_that_never_recovers_violates_liveness() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn an_interrupted_run_is_not_reported_as_nondeterministic() {
     let scene = Scene::new("lockstep-interrupted");
     let system = fixture(&scene, "well", "describe");
@@ -323,6 +340,7 @@ fn an_interrupted_run_is_not_reported_as_nondeterministic() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_killed_harness_in_lockstep_leaks_no_process_or_scratch_directory() {
     let scene = Scene::new("lockstep-killed");
     let system = fixture(&scene, "well", "describe");

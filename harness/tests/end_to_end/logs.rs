@@ -52,6 +52,7 @@ fn assert_ordered(scene: &Scene) {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn no_node_acts_after_its_kill_and_skew_does_not_reorder_events_in_lockstep() {
     let scene = Scene::new("logs-lockstep");
     scene.whitewater(&format!("run {FAULTY} --mode lockstep --time-limit 6s --seed 1..7"));
@@ -72,6 +73,7 @@ fn no_node_acts_after_its_kill_and_skew_does_not_reorder_events_in_lockstep() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn no_node_acts_after_its_kill_in_real_time() {
     let scene = Scene::new("logs-real-time");
     scene.whitewater("run --nodes 3 --min-ok 1 --faults kill --time-limit 3s --seed 1 --out runs");
@@ -79,6 +81,7 @@ fn no_node_acts_after_its_kill_in_real_time() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn filters_select_lines_and_runs_without_marks_are_approximate() {
     let scene = Scene::new("logs-filters");
     let failing = "--mode lockstep --nodes 3 --time-limit 1s --min-ok 1 --bug ack-before-write";

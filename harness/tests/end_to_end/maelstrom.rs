@@ -26,6 +26,7 @@ fn run(scene: &Scene, quirk: &str, mode: &str, flags: &str) -> Outcome {
 const SHORT: &str = "--time-limit 1s --rate 100 --start-limit 10m --recovery-limit 10m";
 
 #[test]
+#[ignore = "second tier"]
 fn harmless_quirks_are_valid() {
     for quirk in ["none", "chatty", "odd-codes", "to-itself", "lin-kv"] {
         let scene = Scene::new(&format!("maelstrom-{quirk}"));
@@ -39,6 +40,7 @@ fn harmless_quirks_are_valid() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn stale_reads_from_a_weak_service_are_found_and_repeat_in_lockstep() {
     for (quirk, code) in [("lin-kv", VALID), ("seq-kv", VIOLATION), ("lww-kv", VIOLATION)] {
         let scene = Scene::new(&format!("maelstrom-lockstep-{quirk}"));
@@ -50,6 +52,7 @@ fn stale_reads_from_a_weak_service_are_found_and_repeat_in_lockstep() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_breach_of_the_contract_is_quoted() {
     let scene = Scene::new("maelstrom-banner");
     let done = run(&scene, "banner", "stdio", SHORT).expect(UNKNOWN);
@@ -63,6 +66,7 @@ fn a_breach_of_the_contract_is_quoted() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_cluster_that_never_serves_is_reported_with_its_replies() {
     let scene = Scene::new("maelstrom-refuses");
     let done = run(&scene, "refuses", "stdio", "--start-limit 1s").expect(USAGE);

@@ -25,6 +25,7 @@ fn assert_repeats(scene: &Scene, node: &str, flags: &str, code: u8) {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_raft_passes_and_its_mistake_is_found_and_replayed() {
     let scene = Scene::new("maelstrom-raft");
     if !allows_with(&scene, "traced-programs", Some("python3")) {
@@ -44,6 +45,7 @@ fn a_raft_passes_and_its_mistake_is_found_and_replayed() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn nodes_in_python_javascript_and_go_repeat() {
     let scene = Scene::new("maelstrom-languages");
     let has = |program| allows_with(&scene, "traced-programs", Some(program));
@@ -76,6 +78,7 @@ fn a_rust_node_repeats_with_the_services() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_printed_command_repeats_a_test_with_latency_and_availability() {
     let scene = Scene::new("maelstrom-command");
     if !allows_with(&scene, "traced-programs", None) {
@@ -110,6 +113,7 @@ fn the_printed_command_repeats_a_test_with_latency_and_availability() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_recorded_shell_command_needs_trust() {
     let scene = Scene::new("maelstrom-trust");
     if !allows_with(&scene, "traced-programs", None) {
@@ -123,6 +127,7 @@ fn a_recorded_shell_command_needs_trust() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn unusable_flags_are_explained() {
     let scene = Scene::new("maelstrom-flags");
     scene.file("plain.py", "pass");

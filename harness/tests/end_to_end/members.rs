@@ -21,6 +21,7 @@ fn took_effect(verdict: &Json, groups: &[&str]) -> bool {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn transfers_and_membership_changes_over_tcp_are_valid() {
     let scene = Scene::new("members-tcp");
     for seed in 1..=SEEDS_MAX {
@@ -40,6 +41,7 @@ fn transfers_and_membership_changes_over_tcp_are_valid() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_script_changes_members_and_options_and_the_record_names_them() {
     let scene = Scene::new("members-lockstep");
     let scenario = scene.file(
@@ -66,6 +68,7 @@ fn a_script_changes_members_and_options_and_the_record_names_them() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn an_invalid_option_is_refused_with_the_valid_ones() {
     let scene = Scene::new("members-options");
     for (option, says) in [("snapshots=3", "snapshot_entries"), ("snapshot_keep=x", "cannot be")] {

@@ -75,6 +75,7 @@ fn a_log_pattern_gives_election_safety_and_triggers_on_every_backend() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_decoder_sees_a_send_that_precedes_an_fsync_in_one_time_slice() {
     let Some(scene) = scene() else { return };
     let system = system(&scene, TRACED, &(decoder("") + LEADER));
@@ -109,6 +110,7 @@ fn decoded_messages_are_logged_and_fire_triggers_that_replay() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_failed_observer_makes_the_run_unknown() {
     let Some(scene) = scene() else { return };
     for (observers, invariant, why) in [
@@ -127,6 +129,7 @@ fn a_failed_observer_makes_the_run_unknown() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_wrong_observer_is_refused_with_its_cause() {
     let scene = Scene::new("observers");
     for (observers, why) in [
@@ -144,6 +147,7 @@ fn a_wrong_observer_is_refused_with_its_cause() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_digest_covers_observed_events_and_older_runs_keep_their_format() {
     let Some(scene) = scene() else { return };
     let repeat = |observers: &str, code| {

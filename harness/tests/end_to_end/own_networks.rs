@@ -60,6 +60,7 @@ fn effective(run: &Path) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn nodes_at_the_same_ports_are_reached_through_proxies_alone() {
     let scene = Scene::new("own-networks");
     if !allows(&scene, None) {
@@ -91,6 +92,7 @@ fn nodes_at_the_same_ports_are_reached_through_proxies_alone() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_client_program_forwards_operations_and_reads_replicas() {
     let scene = Scene::new("client-program");
     if !allows(&scene, Some("python3")) {
@@ -119,6 +121,7 @@ fn a_client_program_forwards_operations_and_reads_replicas() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_example_of_the_documentation_runs() {
     let scene = Scene::new("example-redis");
     if !allows(&scene, Some("redis-server")) || !allows(&scene, Some("python3")) {
@@ -130,6 +133,7 @@ fn the_example_of_the_documentation_runs() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_system_file_that_cannot_work_is_refused() {
     let scene = Scene::new("own-networks-wrong");
     let model = "[model]\nfamily = \"none\"\ndurable = true\nretry_safe = false\npeer_delivery = \"fifo\"\n";
@@ -146,6 +150,7 @@ fn a_system_file_that_cannot_work_is_refused() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_dropped_syn_is_evidence_of_a_partition() {
     let scene = Scene::new("own-networks-syn");
     if !allows(&scene, None) {
@@ -167,6 +172,7 @@ fn a_dropped_syn_is_evidence_of_a_partition() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_port_that_the_system_file_omits_is_reached() {
     let scene = Scene::new("own-undeclared");
     if !allows(&scene, Some("python3")) {

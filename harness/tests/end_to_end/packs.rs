@@ -59,6 +59,7 @@ fn expect(scene: &Scene, line: &str, code: u8, text: &str) -> String {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_replay_restores_the_host_and_names_a_changed_file() {
     let Some(scene) = project() else { return };
     expect(&scene, &format!("ulimit -Ss 6000; LANG=C whitewater {RUN}"), VIOLATION, "CORRUPT");

@@ -11,6 +11,7 @@ use crate::support::whitewater;
 const CLIENT: &str = "[client]\ncommand = [\"cat\"]";
 
 #[test]
+#[ignore = "second tier"]
 #[cfg(not(target_arch = "x86_64"))]
 fn tracing_is_refused_without_the_tracer() {
     let scene = Scene::new("no-tracer");
@@ -22,6 +23,7 @@ fn tracing_is_refused_without_the_tracer() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_missing_capability_is_a_configuration_error_with_a_remedy() {
     let without_net_admin = || {
         let mut command = Command::new("setpriv");

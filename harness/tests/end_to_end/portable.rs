@@ -44,6 +44,7 @@ fn says(outcome: &Outcome, text: &str) {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_moved_run_replays_from_its_copies_and_names_what_it_lacks() {
     let scene = recorded("portable-moved");
     let copies = fs::read_dir(scene.path("moved/inputs/0")).unwrap();
@@ -62,6 +63,7 @@ fn a_moved_run_replays_from_its_copies_and_names_what_it_lacks() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn paths_into_the_run_and_altered_copies_are_rejected() {
     let scene = recorded("portable-altered");
     let original = read_json(&scene.path("moved/run.json"));

@@ -7,6 +7,7 @@ use crate::scene::{Scene, report_skip};
 const SUITE: &str = "conform raft --raft --out out --format json";
 
 #[test]
+#[ignore = "second tier"]
 fn the_reference_node_passes_every_scenario_that_it_can_reach() {
     let scene = Scene::new("raft-suite");
     let report = scene.whitewater(SUITE).expect(VALID).json();
@@ -68,6 +69,7 @@ fn state_lines_reveal_each_broken_rule_of_the_paper() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_leader_event_with_only_its_term_suffices_for_some_cases() {
     let scene = Scene::new("raft-suite-pattern");
     let pattern = r"observer.log = [{ event = 'leader', regex = 'is leader .*term=(?<term>\d+)' }]";

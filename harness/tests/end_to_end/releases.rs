@@ -20,6 +20,7 @@ fn assert_unchanged(column: usize, record: &str) {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_schedule_of_protocol_lockstep_is_that_of_its_version() {
     let scene = Scene::new("schedule");
     for flags in ["--seed 1..5", "--seed 5..7 --heuristics all --workload list-append"] {
@@ -30,6 +31,7 @@ fn the_schedule_of_protocol_lockstep_is_that_of_its_version() {
 }
 
 #[test]
+#[ignore = "second tier"]
 #[cfg(target_arch = "x86_64")]
 fn the_schedule_of_the_tracer_is_that_of_its_version() {
     let scene = Scene::new("traced-schedule");
@@ -77,6 +79,7 @@ fn the_schedule_of_traced_tcp_is_that_of_its_version() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_run_names_its_release_and_a_replay_warns_of_another() {
     let scene = Scene::new("release");
     scene.whitewater("run --mode lockstep --nodes 3 --seed 1 --out out").expect(VALID);

@@ -57,6 +57,7 @@ fn a_lockstep_replay_is_identical() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_run_without_a_recorded_key_type_replays_with_text_keys() {
     let scene = Scene::new("replay-keys");
     let today = system(&scene, "well");
@@ -74,6 +75,7 @@ fn a_run_without_a_recorded_key_type_replays_with_text_keys() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_diverging_replay_is_reported() {
     let scene = Scene::new("replay-parts");
     let system = system(&scene, "random");

@@ -15,6 +15,7 @@ const FAILING: &str =
     "--mode lockstep --nodes 3 --time-limit 1s --min-ok 1 --bug ack-before-write --seed 1";
 
 #[test]
+#[ignore = "second tier"]
 fn a_run_writes_a_report_but_the_valid_runs_of_a_range_do_not() {
     let scene = Scene::new("pages");
     let found = scene.whitewater(&format!("run {FAILING} --out one")).expect(VIOLATION);
@@ -34,6 +35,7 @@ fn a_run_writes_a_report_but_the_valid_runs_of_a_range_do_not() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn any_history_can_be_drawn() {
     let scene = Scene::new("page-of-a-history");
     let history = scene.file(
@@ -53,6 +55,7 @@ fn any_history_can_be_drawn() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn edn_and_perfetto_exports_are_well_formed() {
     let scene = Scene::new("exports");
     scene.whitewater(&format!("run {FAILING} --out runs")).expect(VIOLATION);
@@ -94,6 +97,7 @@ fn get(address: &str, path: &str, host: &str) -> (u16, String) {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_server_shows_the_folder_and_nothing_else() {
     let scene = Scene::new("served");
     scene.whitewater(&format!("run {FAILING} --out results/runs")).expect(VIOLATION);

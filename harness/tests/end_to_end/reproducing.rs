@@ -20,6 +20,7 @@ fn stale_read() -> String {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_jepsen_history_becomes_a_run_that_replays_and_exports_its_faults() {
     let scene = Scene::new("reproduce");
     scene.file("history.txt", stale_read());
@@ -47,6 +48,7 @@ fn a_jepsen_history_becomes_a_run_that_replays_and_exports_its_faults() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_old_form_does_the_same_search() {
     let scene = Scene::new("reproduce-old-form");
     scene.file("history.txt", stale_read());
@@ -62,6 +64,7 @@ fn the_old_form_does_the_same_search() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn faults_outside_the_model_are_listed_and_not_injected() {
     let scene = Scene::new("reproduce-model");
     scene.file("history.txt", stale_read() + ":nemesis\t:info\t:bump\t{:a 900000}\n");
@@ -72,6 +75,7 @@ fn faults_outside_the_model_are_listed_and_not_injected() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_valid_history_has_nothing_to_reproduce() {
     let scene = Scene::new("reproduce-valid");
     scene.file("history.txt", "0\t:invoke\t:write\t1\n0\t:ok\t:write\t1\n");
@@ -120,6 +124,7 @@ fn the_history_of_each_workload_is_checked_and_reproduced_without_its_run() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_bare_history_of_concurrent_workloads_is_valid_if_its_run_is() {
     let scene = Scene::new("bare-history");
     let all = "register,write-verify,list-append,rw-register,set,log,counter,queue,lock,watch";
@@ -135,6 +140,7 @@ fn the_bare_history_of_concurrent_workloads_is_valid_if_its_run_is() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_set_becomes_keys_or_is_refused_with_the_requests_that_the_client_lacks() {
     let Some(scene) = amnesiac("reproduce-set") else { return };
     let events = [

@@ -56,6 +56,7 @@ fn assert_needs(scene: &Scene, file: &str, name: &str) {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn losing_a_log_does_not_turn_an_alarm_into_a_pass() {
     let scene = Scene::new("lost-log");
     let Some(done) = run(&scene, "alarm", "") else { return };
@@ -65,6 +66,7 @@ fn losing_a_log_does_not_turn_an_alarm_into_a_pass() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn no_check_passes_on_lost_evidence() {
     let scene = Scene::new("lost-evidence");
     scene.whitewater("run --mode lockstep --seed 1 --no-trace --out out").expect(VALID);
@@ -76,6 +78,7 @@ fn no_check_passes_on_lost_evidence() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn an_unsupported_workload_is_a_configuration_error() {
     for workloads in ["set", "queue", "register,lock", "register,watch", "register,list-append"] {
         let scene = Scene::new("unsupported");
@@ -96,6 +99,7 @@ fn an_unsupported_workload_is_a_configuration_error() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_register_without_cas_passes_and_names_it_as_untested() {
     let scene = Scene::new("without-cas");
     let Some(done) = run(&scene, "", "") else { return };
@@ -103,6 +107,7 @@ fn a_register_without_cas_passes_and_names_it_as_untested() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_crash_finding_quotes_the_panic() {
     let scene = Scene::new("crash-quote");
     let Some(done) = run(&scene, "crash", "--recovery-limit 1s") else { return };
@@ -112,6 +117,7 @@ fn a_crash_finding_quotes_the_panic() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn zookeepers_decoder_passes_its_tests() {
     if !has_python("ZooKeeper's decoder") {
         return;
@@ -123,6 +129,7 @@ fn zookeepers_decoder_passes_its_tests() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_client_programs_of_products_pass_their_tests() {
     if !has_python("the client programs of products") {
         return;

@@ -18,6 +18,7 @@ fn with(scene: &Scene, args: &[&str]) -> Outcome {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn runs_and_soaks_are_found_in_sql() {
     let scene = Scene::new("runs-found");
     let bug = "--bug ack-before-write --seed 1";
@@ -41,6 +42,7 @@ fn runs_and_soaks_are_found_in_sql() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn diff_finds_where_two_lockstep_runs_diverge() {
     let scene = Scene::new("runs-compared");
     let same = scene.whitewater(&format!("run {SHORT} --seed 7 --repeat 2 --out same"));

@@ -23,6 +23,7 @@ pub fn corpus(soak: &Path) -> PathBuf {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_soak_continues_from_the_corpora_of_earlier_soaks_and_other_shards() {
     let scene = Scene::new("search-corpus");
     let soak = |more: &str| {
@@ -54,6 +55,7 @@ fn a_soak_continues_from_the_corpora_of_earlier_soaks_and_other_shards() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_vacuous_run_adds_its_states_to_the_corpus() {
     let scene = Scene::new("search-vacuous");
     let short = "--mode lockstep --nodes 3 --time-limit 2s --min-ok 100000";
@@ -66,6 +68,7 @@ fn a_vacuous_run_adds_its_states_to_the_corpus() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_failure_in_a_branch_repeats_from_its_scenario_alone() {
     let scene = Scene::new("search-branch");
     // With one job, a soak is a function of its seed.
@@ -95,6 +98,7 @@ fn a_failure_in_a_branch_repeats_from_its_scenario_alone() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_strike_hits_its_node_at_once_and_changes_nothing_before() {
     let scene = Scene::new("search-strike");
     let records = |out: &str, branch: &str| {
@@ -117,6 +121,7 @@ fn a_strike_hits_its_node_at_once_and_changes_nothing_before() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn score_compares_searches_resumes_and_merges_shards() {
     let scene = Scene::new("score");
     let list = scene.file(
@@ -168,6 +173,7 @@ fn score_compares_searches_resumes_and_merges_shards() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn bugs_of_one_scenario_share_their_trials() {
     let scene = Scene::new("score-shared");
     let entry = |name| format!("[[bug]]\nname = \"{name}\"\nchecks = [\"durable-before-sent\"]\n");
@@ -186,6 +192,7 @@ fn bugs_of_one_scenario_share_their_trials() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn scheduled_faults_keep_their_evidence_among_many_follow_ups() {
     let scene = Scene::new("search-evidence");
     let faults = "--faults drop-all,partition-one --heuristics follow-ups";

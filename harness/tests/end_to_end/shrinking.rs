@@ -19,6 +19,7 @@ fn lying_run(scene: &Scene) -> String {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_real_time_run_is_truncated_at_its_finding_and_shrunk() {
     let scene = Scene::new("shrink-real-time");
     let run = lying_run(&scene);
@@ -45,6 +46,7 @@ fn a_real_time_run_is_truncated_at_its_finding_and_shrunk() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn an_interrupted_real_time_shrink_leaves_its_best_scenario() {
     let scene = Scene::new("shrink-ended");
     let run = lying_run(&scene);
@@ -63,6 +65,7 @@ fn an_interrupted_real_time_shrink_leaves_its_best_scenario() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_failure_that_does_not_reproduce_is_reported_and_not_shrunk() {
     let scene = Scene::new("shrink-in-vain");
     let run = lying_run(&scene);

@@ -323,12 +323,14 @@ fn scripts_reproduce_the_race(server: &'static Server, sites: &[&str]) {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn every_form_of_name_selects_a_site_in_go() {
     let (unlock, lock) = ("main.(*store).compact+unlock.1", "main.(*store).compact+lock.2");
     scripts_reproduce_the_race(&GO, &[unlock, lock, "main.trim", &GO.line("trim(compacted)")]);
 }
 
 #[test]
+#[ignore = "second tier"]
 fn every_form_of_name_selects_a_site_in_rust() {
     let line = RUST.line("self.cache.fill(");
     let sites = ["Store::load+unlock.1", "Cache::fill+lock.1", "Cache::fill", &line];
@@ -336,12 +338,14 @@ fn every_form_of_name_selects_a_site_in_rust() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn every_form_of_name_selects_a_site_in_a_c_library() {
     let line = C.line("pthread_rwlock_wrlock(");
     scripts_reproduce_the_race(&C, &["store_cas+unlock.1", "store_cas+lock.2", &line]);
 }
 
 #[test]
+#[ignore = "second tier"]
 fn stalls_at_a_channel_and_a_select_outside_the_window_are_harmless() {
     let Some(bench) = Bench::new(&GO) else { return };
     for (site, code) in
@@ -356,6 +360,7 @@ fn stalls_at_a_channel_and_a_select_outside_the_window_are_harmless() {
 
 /// The C server writes to a mapped file, so a single instruction makes a CAS survive a kill.
 #[test]
+#[ignore = "second tier"]
 fn a_kill_at_a_site_precedes_the_next_instruction() {
     let Some(bench) = Bench::new(&C) else { return };
     let assignment = C.line("slot->value = to;");
@@ -379,6 +384,7 @@ fn a_kill_at_a_site_precedes_the_next_instruction() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_scripted_site_that_is_missing_or_never_reached_makes_the_run_unknown() {
     let Some(bench) = Bench::new(&C) else { return };
     // The only CAS runs before the trigger is armed, so the trigger never fires.
@@ -396,6 +402,7 @@ fn a_scripted_site_that_is_missing_or_never_reached_makes_the_run_unknown() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_site_trigger_is_refused_without_the_tracer() {
     let scene = Scene::new("sites-refused");
     for table in [
@@ -414,6 +421,7 @@ fn a_site_trigger_is_refused_without_the_tracer() {
 /// A stall that held the OS thread would pin the thread's P (Go's scheduler context). That would
 /// block every stop-the-world pause and, if there is only one P, all goroutines.
 #[test]
+#[ignore = "second tier"]
 fn go_serves_and_collects_garbage_while_a_goroutine_is_stalled() {
     let Some(bench) = Bench::new(&GO) else { return };
     let scenario = "faults = []\nrate = 15\n[[fault]]\nkind = 'stall'\nat = '100ms'\nfor = '3s'\n\
@@ -453,6 +461,7 @@ fn go_serves_and_collects_garbage_while_a_goroutine_is_stalled() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn coverage_does_not_change_the_schedule() {
     for bench in [&GO, &RUST, &C].into_iter().filter_map(Bench::new) {
         let Server { language, file, functions, .. } = bench.server;
@@ -476,6 +485,7 @@ fn coverage_does_not_change_the_schedule() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_site_on_an_emulated_instruction_counts_each_hit_once() {
     let Some(bench) = Bench::new(&C) else { return };
     let stall = "[[fault]]\nkind = 'stall'\nfor = '10ms'\nwhen = { site = 'ticks', count = 2 }\n";
@@ -489,6 +499,7 @@ fn a_site_on_an_emulated_instruction_counts_each_hit_once() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_branch_stalls_at_a_site_that_its_parent_reached() {
     let Some(bench) = Bench::new(&GO) else { return };
     let scenario = "faults = ['stall']\nheuristics = ['feedback']\noptions = { fixed = true }\n";
@@ -506,6 +517,7 @@ fn a_branch_stalls_at_a_site_that_its_parent_reached() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_run_from_before_stalls_replays_without_them() {
     let Some(bench) = Bench::new(&C) else { return };
     let (_, run) = bench.script("faults = ['stall', 'pause']\n", "--seed 1 --option fixed=true");
@@ -521,6 +533,7 @@ fn a_run_from_before_stalls_replays_without_them() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn shards_merge_their_coverage() {
     let Some(bench) = Bench::new(&C) else { return };
     let (scene, system) = (&bench.scene, bench.scene.path("system.toml"));

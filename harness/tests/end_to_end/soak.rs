@@ -28,6 +28,7 @@ fn soaks(scene: &Scene, out: &str) -> Vec<PathBuf> {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_killed_soak_resumes_and_counts_each_run_once() {
     let scene = Scene::new("soak-killed");
     let args = format!("soak {SHORT} --runs 12 --seed 1 --vary nodes=3,5 --out out");
@@ -57,6 +58,7 @@ fn a_killed_soak_resumes_and_counts_each_run_once() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_shrink_does_not_outlive_a_killed_soak() {
     let scene = Scene::new("soak-shrinking");
     let args = format!("soak {SHORT} --bug ack-before-write --seed 1 --shrink 1h --out out");
@@ -127,6 +129,7 @@ fn a_failure_is_shrunk_and_its_known_entry_expires() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_shards_of_a_plan_merge_into_the_whole() {
     let scene = Scene::new("soak-shares");
     let plan = format!("soak {SHORT} --runs 7 --seed 5 --shrink 0s");
@@ -143,6 +146,7 @@ fn the_shards_of_a_plan_merge_into_the_whole() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn sigint_and_the_deadline_stop_a_soak_cleanly() {
     let scene = Scene::new("soak-ended");
     let mut running = scene.start_with(&format!("soak {SHORT} --out out"), &[]);
@@ -164,6 +168,7 @@ fn sigint_and_the_deadline_stop_a_soak_cleanly() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_full_disk_ends_a_soak_as_a_harness_failure() {
     let scene = Scene::new("soak-full-disk").allowing_harness_failure();
     if !can_mount(&scene) {
@@ -196,6 +201,7 @@ fn write_system(scene: &Scene, head: &str) {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_resumed_soak_fails_until_its_seeds_pass_and_is_then_undecided() {
     let scene = Scene::new("soak-versions");
     let args = format!(
@@ -222,6 +228,7 @@ fn a_resumed_soak_fails_until_its_seeds_pass_and_is_then_undecided() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_failing_build_replaces_the_previous_result() {
     let scene = Scene::new("soak-build");
     let args = format!("soak {SHORT} --system system.toml --runs 1 --seed 1 --out out");
@@ -234,6 +241,7 @@ fn a_failing_build_replaces_the_previous_result() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn an_expired_threshold_failure_is_kept_with_a_page_that_shows_it() {
     let scene = Scene::new("soak-threshold");
     let entry = "[[failure]]\nchecks = [\"throughput\"]\nreason = \"slow\"\nuntil = 2020-01-31\n";

@@ -16,6 +16,7 @@ fn assert_five_invariants(verdict: &Json) {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn state_lines_decide_the_five_invariants_once_they_are_declared() {
     let scene = Scene::new("state-lines");
     let run = |system: String, flags: &str| {
@@ -39,6 +40,7 @@ fn state_lines_decide_the_five_invariants_once_they_are_declared() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_maelstrom_node_needs_no_declaration() {
     let scene = Scene::new("state-lines-maelstrom");
     let command = "command = ['{whitewater}', 'reference-node', '--mode', 'stdio', '--data-dir', '{data_dir}']";
@@ -61,6 +63,7 @@ fn a_maelstrom_node_needs_no_declaration() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn some_seeds_begin_under_a_fault_or_lower_a_rate_that_is_not_given() {
     let scene = Scene::new("drawn-start");
     let run = "run --mode lockstep --nodes 3 --faults partition-one --time-limit 2s --seed 1..41";
@@ -91,6 +94,7 @@ fn some_seeds_begin_under_a_fault_or_lower_a_rate_that_is_not_given() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_cluster_that_never_serves_is_not_accused_after_an_early_start() {
     let scene = Scene::new("early-start");
     let scenario = scene.file(

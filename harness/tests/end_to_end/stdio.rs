@@ -39,6 +39,7 @@ const SHORT: &str = "--mode stdio --nodes 3 --clients 4 --rate 80 --time-limit 2
                      --recovery-limit 1m --start-limit 10m --format json --out out";
 
 #[test]
+#[ignore = "second tier"]
 fn a_maelstrom_node_runs_unmodified_under_message_faults_and_pauses() {
     let scene = Scene::new("stdio-lin-kv");
     let Some(system) = lin_kv(&scene) else { return };
@@ -64,6 +65,7 @@ fn a_maelstrom_node_runs_unmodified_under_message_faults_and_pauses() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_killed_node_is_sent_init_again_and_forgetting_is_outside_its_model() {
     let scene = Scene::new("stdio-kill");
     let Some(system) = lin_kv(&scene) else { return };
@@ -96,6 +98,7 @@ fn the_reference_node_speaks_stdio() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_node_that_prints_garbage_and_exits_does_not_hang_the_run() {
     let scene = Scene::new("stdio-garbage");
     let program = example("lockstep-node").display().to_string();
@@ -113,6 +116,7 @@ fn a_node_that_prints_garbage_and_exits_does_not_hang_the_run() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn nothing_outlives_a_killed_harness_on_stdio() {
     let scene = Scene::new("stdio-killed");
     let Some(system) = lin_kv(&scene) else { return };

@@ -69,6 +69,7 @@ fn tar(folder: &Path) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn each_test_of_a_jepsen_store_is_judged_once() {
     let scene = Scene::new("stores-jepsen");
     for (name, content) in store() {
@@ -108,6 +109,7 @@ fn each_test_of_a_jepsen_store_is_judged_once() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_history_in_an_archive_has_a_name() {
     let scene = Scene::new("stores-names");
     scene.file("store.zip", zip(&store()));
@@ -127,6 +129,7 @@ fn a_history_in_an_archive_has_a_name() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn archives_that_cannot_be_judged_say_why() {
     let scene = Scene::new("stores-refused");
     let whole = zip(&store());
@@ -162,6 +165,7 @@ fn clients() -> [(&'static str, String); 2] {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_clients_of_a_report_are_one_history() {
     let scene = Scene::new("stores-clients");
     let [read, write] = clients();
@@ -200,6 +204,7 @@ fn the_clients_of_a_report_are_one_history() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn names_cannot_write_to_the_terminal() {
     let scene = Scene::new("stores-control");
     let name = "a\u{1b}[31m\nb\u{202e}.jsonl";
@@ -216,6 +221,7 @@ fn names_cannot_write_to_the_terminal() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_jepsen_log_in_json_is_read() {
     let scene = Scene::new("json-log");
     let log = |read: &str| {

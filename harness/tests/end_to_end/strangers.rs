@@ -44,6 +44,7 @@ fn scene() -> Option<Scene> {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_garbled_value_is_a_violation_if_it_is_labelled_and_else_undecided() {
     let Some(scene) = scene() else { return };
     for (traits, code, quoted) in [
@@ -61,6 +62,7 @@ fn a_garbled_value_is_a_violation_if_it_is_labelled_and_else_undecided() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn default_faults_keep_the_majority_that_a_store_needs() {
     let Some(scene) = scene() else { return };
     let run = |faults: &str| {
@@ -77,6 +79,7 @@ fn default_faults_keep_the_majority_that_a_store_needs() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_crash_is_identified_by_the_signal_that_the_process_did_not_survive() {
     let Some(scene) = scene() else { return };
     for (traits, cause) in [
@@ -104,6 +107,7 @@ fn a_crash_is_identified_by_the_signal_that_the_process_did_not_survive() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_loop_over_a_socket_waits_and_one_over_dates_does_not() {
     let Some(scene) = scene() else { return };
     for traits in ["spins", "spins+polls+dates"] {
@@ -118,6 +122,7 @@ fn a_loop_over_a_socket_waits_and_one_over_dates_does_not() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_mistake_ends_the_trial_and_an_obstacle_survives_an_interrupt() {
     let Some(scene) = scene() else { return };
     let log = || std::fs::read_to_string(scene.path("out/latest/client.log")).unwrap_or_default();
@@ -134,6 +139,7 @@ fn a_mistake_ends_the_trial_and_an_obstacle_survives_an_interrupt() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_budget_stops_an_endless_run_and_leaves_an_earlier_result() {
     let Some(scene) = scene() else { return };
     scene.file("endless.toml", "system = 'relay.toml'\ntime_limit = '100h'");
@@ -143,6 +149,7 @@ fn a_budget_stops_an_endless_run_and_leaves_an_earlier_result() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_full_disk_is_exit_code_4_and_loses_no_result_of_shrinking() {
     let Some(scene) = scene().map(Scene::allowing_harness_failure).filter(can_mount) else {
         return;

@@ -26,6 +26,7 @@ fn read(run: &Path, name: &str) -> String {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn roles_run_init_once_as_their_user_and_keep_rewritten_files() {
     let scene = Scene::new("system-files-init");
     let system = raft(
@@ -60,6 +61,7 @@ fn roles_run_init_once_as_their_user_and_keep_rewritten_files() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn an_interrupted_init_starts_again_and_a_complete_one_survives_power_loss() {
     let scene = Scene::new("system-files-interrupted");
     // A node's second run of `init` hangs. If the files of an interrupted `init` were kept, the
@@ -92,6 +94,7 @@ fn an_interrupted_init_starts_again_and_a_complete_one_survives_power_loss() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn mistakes_are_configuration_errors() {
     let scene = Scene::new("system-files-wrong");
     let refuses = |keys: &str, args: &str, says: &str| {
@@ -119,6 +122,7 @@ fn mistakes_are_configuration_errors() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_exit_of_any_process_is_a_finding_that_names_it() {
     let scene = Scene::new("system-files-exit");
     // The side process aborts at its second start.
@@ -135,6 +139,7 @@ fn the_exit_of_any_process_is_a_finding_that_names_it() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_node_is_started_again_after_a_transient_error() {
     let scene = Scene::new("system-files-transient");
     let side = "echo >> starts; [ $(wc -l < starts) = 2 ] && echo no leader && exit 1; sleep 1000";
@@ -150,6 +155,7 @@ fn a_node_is_started_again_after_a_transient_error() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn an_init_that_the_host_stops_is_no_configuration_error() {
     let scene = Scene::new("system-files-limit").allowing_harness_failure();
     let system = raft(&scene, r#"init = ["sh", "-c", "ulimit -f 1; exec seq 9999 > data/x"]"#);
@@ -161,6 +167,7 @@ fn an_init_that_the_host_stops_is_no_configuration_error() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn processes_are_killed_and_paused_alone() {
     let scene = Scene::new("system-files-faults");
     // The lock is held by a grandchild in another session, which must die with its process.
@@ -206,6 +213,7 @@ fn processes_are_killed_and_paused_alone() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_example_draws_faults_on_its_processes() {
     let scene = Scene::new("system-files-example");
     let example = "../docs/examples/valkey-sentinel/valkey-sentinel.toml";
@@ -226,6 +234,7 @@ fn the_example_draws_faults_on_its_processes() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_private_shm_keeps_what_init_and_files_name() {
     let scene = Scene::new("system-files-shm");
     let [by_init, by_file] = [(); 2].map(|()| tempfile::tempdir_in("/dev/shm").unwrap());
@@ -243,6 +252,7 @@ fn a_private_shm_keeps_what_init_and_files_name() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_cached_build_is_renewed_when_its_inputs_change() {
     let scene = Scene::new("system-files-cached-build");
     let script = "cd \"${0%/*}\"; echo >> count; mkdir \"$OLDPWD/out\"; test ! -e src/broken\n";
@@ -283,6 +293,7 @@ fn a_cached_build_is_renewed_when_its_inputs_change() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn only_named_variables_are_inherited_on_request() {
     let scene = Scene::new("system-files-environment");
     let system = scene.system("env", "sh", &["-c", "echo $WANTED $SECRET $GIVEN; command -v sh"]);
@@ -298,6 +309,7 @@ fn only_named_variables_are_inherited_on_request() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_graceful_restart_sends_the_stop_signal() {
     let scene = Scene::new("system-files-stop-signal");
     let scenario =

@@ -41,6 +41,7 @@ fn reason<'a>(verdict: &'a Json, name: &str) -> &'a str {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_template_runs_by_the_rules_of_its_prefixes() {
     let Some(scene) = scene("template", "") else { return };
     // Each script fails if it runs out of order.
@@ -63,6 +64,7 @@ fn a_template_runs_by_the_rules_of_its_prefixes() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn only_listed_exit_codes_are_violations_and_they_replay() {
     let keys = "commands = { during = ['{system_dir}/test'], violations.during = [3] }";
     let Some(scene) = scene("codes", keys) else { return };
@@ -77,6 +79,7 @@ fn only_listed_exit_codes_are_violations_and_they_replay() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn commands_that_hang_or_do_no_work_never_pass() {
     let Some(scene) = scene("idle", "commands.timeout = '1s'") else { return };
     for (text, name, expected) in [
@@ -102,6 +105,7 @@ fn commands_that_hang_or_do_no_work_never_pass() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_histories_and_assertions_of_commands_are_judged() {
     let Some(scene) = scene("written", "") else { return };
     let text = r#"

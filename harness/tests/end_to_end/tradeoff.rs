@@ -5,6 +5,7 @@ use results::exit_code::{USAGE, VALID};
 use crate::scene::Scene;
 
 #[test]
+#[ignore = "second tier"]
 fn a_raft_majority_stays_available_and_the_old_leaders_entries_are_discarded() {
     let scene = Scene::new("tradeoff-raft");
     let rows = scene.whitewater("tradeoff raft --duration 2s --out out --format json");
@@ -20,6 +21,7 @@ fn a_raft_majority_stays_available_and_the_old_leaders_entries_are_discarded() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_system_that_cannot_run_gets_a_row_and_the_others_still_run() {
     let scene = Scene::new("tradeoff-error");
     let command = "tradeoff ./missing.toml raft --sides 2,2 --duration 2s --out out --format json";

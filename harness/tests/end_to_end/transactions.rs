@@ -15,6 +15,7 @@ const WRITE_SKEW: &str = r#"{"type":"invoke","process":0,"value":[["r","x",null]
 "#;
 
 #[test]
+#[ignore = "second tier"]
 fn transactions_are_judged_by_the_level_that_is_asked_for() {
     let scene = Scene::new("levels");
     let file = scene.file("skew.jsonl", WRITE_SKEW);
@@ -55,6 +56,7 @@ fn transactions_are_judged_by_the_level_that_is_asked_for() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn duplicate_appends_are_unknown_and_register_writes_are_refused() {
     let scene = Scene::new("twice");
     let event = |kind: &str, value: Json| {
@@ -78,6 +80,7 @@ fn duplicate_appends_are_unknown_and_register_writes_are_refused() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_workload_model_is_selected_by_name() {
     let scene = Scene::new("questions");
     let read = |total: u64| {
@@ -107,6 +110,7 @@ fn one_transaction(invoked: &str, completed: &str) -> String {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_completion_that_differs_from_its_invocation_is_never_valid() {
     let scene = Scene::new("mismatch");
     let invoked = r#"[["r",1,null],["w",2,5]]"#;
@@ -137,6 +141,7 @@ fn a_completion_that_differs_from_its_invocation_is_never_valid() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_completion_may_fill_in_the_nulls_of_its_invocation() {
     let scene = Scene::new("filled-in");
     let read = one_transaction(r#"[["r",1,null]]"#, r#"[["read",1,5]]"#);
@@ -150,6 +155,7 @@ fn a_completion_may_fill_in_the_nulls_of_its_invocation() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_kafka_completion_must_have_the_invoked_sends() {
     let scene = Scene::new("kafka-mismatch");
     let poll = one_transaction(r#"[["poll"]]"#, r#"[["poll",{"a":[[0,7]]}]]"#);
@@ -165,6 +171,7 @@ fn a_kafka_completion_must_have_the_invoked_sends() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn registers_with_one_initial_value_may_repeat_values() {
     let scene = Scene::new("init-repeats");
     let write = |value: u8| {
@@ -191,6 +198,7 @@ fn registers_with_one_initial_value_may_repeat_values() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn an_absent_counter_counts_as_zero() {
     let scene = Scene::new("absent-counter");
     let read = |value: &str| format!("0 :invoke :read nil\n0 :ok :read {value}\n");
@@ -204,6 +212,7 @@ fn an_absent_counter_counts_as_zero() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn multi_registers_under_different_keys_are_independent() {
     let scene = Scene::new("independent-stores");
     for (key, read, code) in [(2, "nil", VALID), (2, "7", VIOLATION), (1, "nil", VIOLATION)] {

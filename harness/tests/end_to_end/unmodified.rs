@@ -54,6 +54,7 @@ fn the_same_seed_repeats_every_fault_and_every_answer() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_branch_kills_a_node_at_a_sighted_file_operation() {
     let scene = Scene::new("unmodified-crash-point");
     let Some(system) = system(&scene) else { return };
@@ -79,6 +80,7 @@ fn a_branch_kills_a_node_at_a_sighted_file_operation() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_traced_run_prints_its_cpu_time_and_has_the_defaults_in_the_help() {
     let scene = Scene::new("unmodified-defaults");
     if !allows_with(&scene, "traced-programs", Some("python3")) {
@@ -95,6 +97,7 @@ fn a_traced_run_prints_its_cpu_time_and_has_the_defaults_in_the_help() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_cpu_time_of_a_soak_includes_its_traced_nodes() {
     let scene = Scene::new("unmodified-cpu");
     if !allows_with(&scene, "traced-programs", Some("python3")) {
@@ -136,6 +139,7 @@ fn nodes_that_offer_only_connections_run_in_lockstep_with_all_invariants() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn an_unsupported_syscall_is_named_whenever_the_run_is_judged() {
     let scene = Scene::new("unmodified-caveat");
     if !allows_with(&scene, "traced-programs", Some("python3")) {
@@ -156,6 +160,7 @@ fn an_unsupported_syscall_is_named_whenever_the_run_is_judged() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn state_outside_a_nodes_directory_is_named_unless_it_is_declared() {
     let scene = Scene::new("unmodified-outside");
     if !allows_with(&scene, "traced-programs", None) {
@@ -189,6 +194,7 @@ fn state_outside_a_nodes_directory_is_named_unless_it_is_declared() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn nothing_outlives_a_harness_that_is_killed() {
     let scene = Scene::new("unmodified-killed");
     let Some(system) = system(&scene) else { return };
@@ -202,6 +208,7 @@ fn nothing_outlives_a_harness_that_is_killed() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn sigint_to_the_process_group_stops_parallel_runs_cleanly() {
     let scene = Scene::new("unmodified-interrupted");
     let Some(system) = system(&scene) else { return };
@@ -219,6 +226,7 @@ fn sigint_to_the_process_group_stops_parallel_runs_cleanly() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_process_whose_tracer_has_exited_does_not_wait_for_it() {
     let scene = Scene::new("unmodified-orphan");
     // The tracer's pid is given as 1, which is never the parent here.

@@ -155,6 +155,7 @@ fn kill_in_the_middle(scene: &Scene, running: &mut Running, arg: &str) {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn an_external_sigkill_is_a_harness_failure() {
     let scene = Scene::new("foreign-kill").allowing_harness_failure();
     let system = scene.misbehaving("well");
@@ -176,6 +177,7 @@ fn an_external_sigkill_is_a_harness_failure() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_killed_guardian_is_a_failure_of_the_harness() {
     let scene = Scene::new("guardian-kill").allowing_harness_failure();
     let system = scene.misbehaving("well");

@@ -45,6 +45,7 @@ fn later_runs_omit_the_fault_of_a_frequent_failure() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn most_actions_wait_for_the_end_of_an_outage() {
     let scene = Scene::new("calm-actions");
     if !allows_with(&scene, "traced-programs", Some("python3")) {

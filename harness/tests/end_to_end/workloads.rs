@@ -12,6 +12,7 @@ const ALL: &str = "register,list-append,rw-register,bank,set,log,counter,queue,l
 const SEEDS: &str = "1..21";
 
 #[test]
+#[ignore = "second tier"]
 fn the_reference_node_serves_all_workloads_at_once() {
     let scene = Scene::new("workloads");
     let args =
@@ -33,6 +34,7 @@ fn the_reference_node_serves_all_workloads_at_once() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn bugs_that_only_a_workload_shows_are_found_by_it() {
     for (bug, workload, name) in [
         ("txn-in-two-steps", "bank", "ledger"),
@@ -54,6 +56,7 @@ fn bugs_that_only_a_workload_shows_are_found_by_it() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn stale_reads_violate_only_a_promise_of_linearizable_reads() {
     let scene = Scene::new("promises");
     let raft =
@@ -86,6 +89,7 @@ fn copies(scene: &Scene, name: &str) -> String {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_maelstrom_node_needs_no_system_file_and_is_judged_as_by_maelstrom() {
     if !has_python("Maelstrom's workloads") {
         return;
@@ -110,6 +114,7 @@ fn a_maelstrom_node_needs_no_system_file_and_is_judged_as_by_maelstrom() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_workload_can_be_two_programs() {
     if !has_python("workloads of users' own") {
         return;
@@ -162,6 +167,7 @@ fn lists(scene: &Scene, quirk: &str) -> String {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn an_unread_append_is_lost_only_if_final_reads_keep_missing_it() {
     if !has_python("durability") {
         return;
@@ -183,6 +189,7 @@ fn an_unread_append_is_lost_only_if_final_reads_keep_missing_it() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn run_and_check_use_the_initial_state() {
     if !has_python("run --init") {
         return;

@@ -75,6 +75,7 @@ fn outcomes(act: impl Fn(&mut Scene)) -> Vec<Vec<u8>> {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn every_sector_has_a_version_since_the_start_of_the_last_sync() {
     for seed in 0..2_000 {
         let (mut scene, mut random) = (Scene::new(false), Random::new(seed));

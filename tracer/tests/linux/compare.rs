@@ -27,6 +27,14 @@ pub fn main() -> ExitCode {
         eprintln!("SKIPPED linux: this computer allows no namespaces");
         return ExitCode::SUCCESS;
     }
+
+    // All cases are in the second tier, and even listing them means compiling them.
+    let mut arguments = Arguments::from_args();
+    if !std::mem::take(&mut arguments.ignored) && !arguments.include_ignored {
+        println!("the cases in C are ignored: second tier");
+        return ExitCode::SUCCESS;
+    }
+
     let built = tempfile::tempdir().unwrap();
     let sources = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/linux")).unwrap();
     let sources = sources.map(|entry| entry.unwrap().path());
@@ -49,7 +57,7 @@ pub fn main() -> ExitCode {
             }));
         }
     }
-    libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
+    libtest_mimic::run(&arguments, trials).exit_code()
 }
 
 fn behaves_as_natively(case: &Case) {

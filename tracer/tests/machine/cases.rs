@@ -83,7 +83,8 @@ pub fn main() -> ExitCode {
         })
     };
     let tests = tests.into_iter().chain(isolation::TESTS);
-    libtest_mimic::run(&Arguments::from_args(), tests.map(trial).collect()).exit_code()
+    let second_tier = tests.map(|it| trial(it).with_ignored_flag(true));
+    libtest_mimic::run(&Arguments::from_args(), second_tier.collect()).exit_code()
 }
 
 /// dash forks background jobs, and uses vfork for other commands.

@@ -251,6 +251,7 @@ fn simulate(seed: u64, bug: &str, has_settled: bool) -> Judgement {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_correct_broker_is_never_accused() {
     let count = std::env::var("HISTORIES").map_or(100, |it| it.parse().unwrap());
     for seed in 0..count {

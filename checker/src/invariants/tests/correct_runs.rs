@@ -215,6 +215,7 @@ fn memory_is_bounded_by_the_live_log() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn eviction_makes_unknown_only_the_checks_that_need_the_entries() {
     let judge_long = |restarts: bool| {
         let mut invariants = Invariants::expecting((1..=3).map(name)).remembering(1024);

@@ -139,6 +139,7 @@ fn a_read_decides_which_indeterminate_write_a_watch_skipped() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn small_histories_agree_with_brute_force() {
     let seeds = std::env::var("PROPTEST_CASES").map_or(1_000, |count| count.parse().unwrap());
     let mut illegal = 0;
@@ -177,6 +178,7 @@ fn small_histories_agree_with_brute_force() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_window_changes_no_verdict() {
     let seeds = std::env::var("PROPTEST_CASES").map_or(200, |count| count.parse().unwrap());
     let mut violations = 0;
@@ -220,6 +222,7 @@ fn unobserved_puts_of_distinct_keys_fit_a_linear_budget() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_valid_history_stays_valid_without_its_beginning() {
     for seed in 0..200 {
         let mut ops =
@@ -233,6 +236,7 @@ fn a_valid_history_stays_valid_without_its_beginning() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn long_histories_with_many_indeterminate_requests_are_decided() {
     for (seed, watched) in (0..).zip(["", "k0", "none"]) {
         let mut ops = oracle::generate(&mut Random::new(seed), 3_000, 8, 20, watched);

@@ -114,6 +114,7 @@ impl Execution {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn pruned_searches_agree_with_transitive_closures() {
     let count: u64 = std::env::var("HISTORIES").map_or(60, |text| text.parse().unwrap());
     for (keys, level) in [

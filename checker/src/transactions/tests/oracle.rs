@@ -309,12 +309,14 @@ pub(super) fn compare(
 }
 
 #[test]
+#[ignore = "second tier"]
 fn lists_agree_with_brute_force() {
     let (open, histories) = compare(Keys::Lists, 3_000, history);
     assert!(open <= histories / 10_000, "{open}");
 }
 
 #[test]
+#[ignore = "second tier"]
 fn registers_never_contradict_brute_force() {
     let (open, histories) = compare(Keys::Registers, 3_000, history);
     assert!(open <= histories / 25, "{open}");

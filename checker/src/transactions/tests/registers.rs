@@ -133,6 +133,7 @@ fn an_order_is_found_for_a_correct_store() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn no_order_is_found_after_a_stale_read() {
     // The fault is harmless if the transaction reads nothing, or only unwritten keys.
     let is_noticed = |seed: &u64| {

@@ -121,6 +121,7 @@ fn draw(seed: u64) -> Draw {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn unread_appends_agree_with_brute_force() {
     let (open, histories) = compare(Keys::Lists, 10_000, |_, draw| {
         let small = Store { transactions: 6, clients: 4, keys: KEYS, length: usize::MAX, ..USUAL };
@@ -130,6 +131,7 @@ fn unread_appends_agree_with_brute_force() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_correct_store_with_indeterminate_transactions_is_valid() {
     let stores = [
         USUAL,

@@ -102,6 +102,7 @@ fn faulty_history(keys: Keys, draw: &mut Draw, initial: Option<i64>) -> Vec<Tran
 }
 
 #[test]
+#[ignore = "second tier"]
 fn inferred_version_orders_are_confirmed_at_every_level() {
     let count: u64 = std::env::var("HISTORIES").map_or(1_000, |text| text.parse().unwrap());
     let levels: Vec<_> = Isolation::all().collect();

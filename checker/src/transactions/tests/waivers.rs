@@ -19,6 +19,7 @@ fn waiving_an_absent_anomaly_passes_no_violation() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn waiving_the_difference_between_two_levels_gives_the_weaker_one() {
     let all_rw = "G2,G-single,G-nonadjacent,lost-update,internal";
     for (strong, names, weak) in [

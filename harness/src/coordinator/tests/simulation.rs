@@ -16,6 +16,7 @@ fn logged(seed: u64) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_correct_cluster_causes_no_false_alarm() {
     let mut seen = std::collections::BTreeMap::new();
     let mut ok = 0;
@@ -48,6 +49,7 @@ fn only_families_with_a_stable_leader_wait_for_one() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_same_seed_gives_the_same_actions() {
     for seed in 0..5 {
         assert!(logged(seed) == logged(seed), "seed {seed}");
@@ -56,6 +58,7 @@ fn the_same_seed_gives_the_same_actions() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn an_interrupt_ends_every_phase_at_once() {
     for step in 0..60 {
         let at = step * 150 * MS;
@@ -69,6 +72,7 @@ fn an_interrupt_ends_every_phase_at_once() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_harness_failure_is_reported_from_every_phase() {
     for step in 0..40 {
         let at = step * 220 * MS;
@@ -84,6 +88,7 @@ fn a_harness_failure_is_reported_from_every_phase() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_missing_confirmation_is_a_harness_failure() {
     for seed in 0..4 {
         let at = Some(1_500 * MS + seed * 400 * MS);
@@ -122,6 +127,7 @@ fn lost_start_and_exit_events_fail_the_run_before_any_operation() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn an_unexpected_exit_is_noted_once() {
     let mut noted = 0;
     for seed in 0..30 {
@@ -138,6 +144,7 @@ fn an_unexpected_exit_is_noted_once() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_storage_fault_excuses_no_memory_fault() {
     use nix::libc::{SIGABRT, SIGBUS, SIGSEGV};
     for (signal, is_crash) in [(SIGSEGV, true), (SIGBUS, false), (SIGABRT, false)] {

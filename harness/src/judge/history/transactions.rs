@@ -341,6 +341,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "second tier"]
     fn compact_and_general_parsing_give_the_same_verdict() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let mut violations = 0;

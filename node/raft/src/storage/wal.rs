@@ -344,6 +344,7 @@ mod tests {
     /// Tears the new file's first frame at every byte. Recovery must find either the old log or the
     /// new one.
     #[test]
+    #[ignore = "second tier"]
     fn rotation_is_atomic_under_crashes() {
         let id = NodeId::new("n1");
         let old = tempfile::tempdir().unwrap();

@@ -19,6 +19,7 @@ const SECONDS: u64 = 3;
 const SENT_PER_SECOND_MAX: u64 = 1_000;
 
 #[test]
+#[ignore = "second tier"]
 fn duplicated_messages_do_not_multiply() {
     for seed in 0..SCHEDULES {
         let (nodes, features, rates) = draw(seed);

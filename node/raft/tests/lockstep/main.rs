@@ -16,6 +16,7 @@ use cluster::{BINARY, Cluster, MS, Plan};
 use process::{Process, StepOutput, init};
 
 #[test]
+#[ignore = "second tier"]
 fn the_same_steps_give_the_same_bytes() {
     for (nodes, disk) in [(3, Disk::Real), (5, Disk::ForgetUnsynced), (3, Disk::LateSync)] {
         let run = |seed| {
@@ -209,6 +210,7 @@ fn a_halt_during_init_is_permanent() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn acknowledged_writes_survive_the_loss_of_unsynced_writes() {
     for (seed, disk) in (1..=6).zip([Disk::ForgetUnsynced, Disk::LateSync].into_iter().cycle()) {
         let plan = Plan { disk, seed, kill_permille: 10, ..Plan::default() };
@@ -224,6 +226,7 @@ fn acknowledged_writes_survive_the_loss_of_unsynced_writes() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_node_that_acknowledges_too_early_is_caught_by_a_kill_of_all() {
     for (bug, disk) in [("ack-before-write", Disk::Real), ("ack-before-sync", Disk::LateSync)] {
         let lost = (1..=8).any(|seed| {

@@ -1,6 +1,5 @@
 //! The example conversations in PROTOCOL.md match the nodes' output byte for byte.
 
-use std::io::Write as _;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};

@@ -53,6 +53,7 @@ fn clients_are_served_as_the_protocol_says() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn acknowledged_writes_survive_killing_the_leader_and_all_nodes() {
     let mut cluster = Cluster::start(3);
     let mut value = 0;

@@ -168,6 +168,7 @@ mod tests {
 
     /// Compares with binutils on the C library, which has AVX2 and AVX-512 code.
     #[test]
+    #[ignore = "second tier"]
     fn lengths_agree_with_objdump() {
         let maps = std::fs::read_to_string("/proc/self/maps").unwrap();
         let libc = maps.split_whitespace().find(|it| it.contains("/libc.so"));

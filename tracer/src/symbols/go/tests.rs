@@ -84,6 +84,7 @@ fn compare_with_objdump(image: &Image, only: &str) -> BTreeMap<u64, (String, Str
 }
 
 #[test]
+#[ignore = "second tier"]
 fn sites_agree_with_the_source_and_the_disassembly() {
     let directory = tempfile::tempdir().unwrap();
     let update = format!("sample.go:{}", line_of("update"));
@@ -139,6 +140,7 @@ fn sites_agree_with_the_source_and_the_disassembly() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_scope_selects_functions_and_the_runtime_is_not_preemptible() {
     let directory = tempfile::tempdir().unwrap();
     let Some(path) = build(directory.path(), "full", &[]) else { return };
@@ -156,6 +158,7 @@ fn the_scope_selects_functions_and_the_runtime_is_not_preemptible() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn damaged_binaries_do_not_panic() {
     let directory = tempfile::tempdir().unwrap();
     let Some(path) = build(directory.path(), "damaged", &["-ldflags=-s -w"]) else { return };
@@ -196,6 +199,7 @@ fn damaged_binaries_do_not_panic() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn an_old_version_of_go_is_not_read_as_native_code() {
     let directory = tempfile::tempdir().unwrap();
     let Some(path) = build(directory.path(), "old", &[]) else { return };
@@ -209,6 +213,7 @@ fn an_old_version_of_go_is_not_read_as_native_code() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_truncated_instruction_is_rejected() {
     let call = [0xe8, 0, 0, 0, 0];
     assert!(Code::decode(&call).is_some());
@@ -216,6 +221,7 @@ fn a_truncated_instruction_is_rejected() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_project_is_an_owner_on_a_forge_or_else_a_host() {
     for (module, name, package, is_own) in [
         ("github.com/a/b/v2", "github.com/a/c%2ego.(*T).F", "github.com/a/c.go", true),

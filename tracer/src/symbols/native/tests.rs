@@ -208,6 +208,7 @@ fn cpp_guards() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn rust_locks_and_channels() {
     let v0 = "-O -Cdebuginfo=line-tables-only -Csymbol-mangling-version=v0";
     for flags in ["-g", "-g -Crelocation-model=static", "-O -g", v0, "", "-O"] {
