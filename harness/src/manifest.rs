@@ -87,6 +87,9 @@ pub struct Internal {
     /// The version of the schedule; absent in old runs, and in their replays.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule: Option<u32>,
+    /// The `name` in the system file; absent in old runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub system_name: Option<String>,
     /// What `shrink` measured, if the scenario came from its file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub evidence: Option<results::script::FailureEvidence>,

@@ -217,6 +217,7 @@ impl Prepared {
         manifest.internal.draws_datagram_faults = !self.quirks.no_datagram_faults
             && self.built.system.loses_only_datagrams(self.scenario.mode);
         manifest.internal.schedule = self.schedule_version();
+        manifest.internal.system_name = Some(self.built.system.name.clone());
         manifest.internal.evidence =
             self.scenario.expect.as_ref().and_then(|it| it.evidence.clone());
         manifest.internal.changed_options = self.changed_options(seed);

@@ -184,12 +184,14 @@ fn a_full_disk_is_exit_code_4_and_loses_no_result_of_shrinking() {
 fn the_setup_of_a_bug_report_reads_a_file_where_it_writes_it() {
     let Some(scene) = scene() else { return };
     scene.file(
-        "relay.toml",
+        "system.toml",
         ["env.CONF = '{node_dir}/conf'\nfiles.conf = 'id {id}'", SYSTEM].concat(),
     );
-    scene.whitewater(&format!("{RUN}=crashes --nodes 2")).expect(VIOLATION);
+    let run = RUN.replace("relay.toml", "system.toml");
+    scene.whitewater(&format!("{run}=crashes --nodes 2")).expect(VIOLATION);
 
     let page = scene.whitewater("export out/latest --format issue --budget 0s").expect(VALID);
+    assert!(page.stdout.starts_with("# relay: "), "the title has the system's name: {page}");
     for text in ["cat >conf <<", "export CONF=./conf\n", "id n2\nrelay serve n2 crashes\n"] {
         assert!(page.stdout.contains(text), "`{text}`: {page}");
     }
