@@ -183,7 +183,7 @@ fn systems() -> Vec<Json> {
     let row = |system: System| {
         json!({
             "name": system.name,
-            "summary": summary(&system),
+            "checks": checks(&system),
             "version": system.version,
             "runs_in": usable_modes(&system),
             "family": system.model.family,
@@ -203,22 +203,25 @@ fn usable_modes(system: &System) -> Vec<String> {
     [Mode::Lockstep, Mode::Tcp, Mode::Stdio].iter().filter(is_usable).map(Mode::to_string).collect()
 }
 
-/// How a system runs, and what is checked.
-fn summary(system: &System) -> String {
+/// What a run of the system checks.
+fn checks(system: &System) -> Vec<String> {
     let Observers { state_lines, log, decoder } = &system.observer;
     let has_only_log_patterns = !log.is_empty() && !state_lines && decoder.is_none();
-    let checks = match system.family() {
-        _ if !system.writes_traces(None) => "histories".to_owned(),
-        family if *family == raft::FAMILY && has_only_log_patterns => "histories, elections".into(),
-        family => format!("histories, {} invariants", family.name),
-    };
-    format!("modes: {}; checks: {checks}", usable_modes(system).join(", "))
+    let of_traces = system.writes_traces(None).then(|| match system.family() {
+        family if *family == raft::FAMILY && has_only_log_patterns => "elections".to_owned(),
+        family => format!("{} invariants", family.name),
+    });
+    ["histories".to_owned()].into_iter().chain(of_traces).collect()
 }
 
 /// Omits the keys of the system file, which say what the nodes implement and not what a run can do.
 fn system_cells(row: &Json) -> (Vec<String>, String) {
     let version = row["version"].as_str().unwrap_or_default().to_owned();
-    (vec![text_of(&row["name"]), version], text_of(&row["summary"]))
+    (vec![text_of(&row["name"]), version, joined(&row["runs_in"])], joined(&row["checks"]))
+}
+
+fn joined(array: &Json) -> String {
+    Vec::from_iter(array.as_array().into_iter().flatten().map(text_of)).join(", ")
 }
 
 fn options(options: &Options) -> Vec<Json> {
@@ -245,14 +248,13 @@ fn described(name: &str) -> Result<(System, Option<Describe>), String> {
 
 /// A row's name, and a text made of its summary and its remaining fields.
 fn cells(row: &Json) -> (Vec<String>, String) {
-    let list = |items: &[Json]| items.iter().map(text_of).collect::<Vec<_>>().join(", ");
     let mut about = String::new();
     let mut facts: Vec<String> = Vec::new();
     for (name, value) in row.as_object().into_iter().flatten() {
         match (name.as_str(), value) {
             ("name", _) | (_, Json::Null) => {}
             ("summary", summary) => about = text_of(summary),
-            (name, Json::Array(items)) => facts.push(format!("{name}: {}", list(items))),
+            (name, Json::Array(_)) => facts.push(format!("{name}: {}", joined(value))),
             (name, value) => facts.push(format!("{name}: {}", text_of(value))),
         }
     }
@@ -281,7 +283,8 @@ mod tests {
             ("consul", traced, "histories, elections"),
             ("postgres", traced, "histories"),
         ] {
-            assert_eq!(system_cells(row(name)).1, format!("modes: {modes}; checks: {checks}"));
+            let (cells, last) = system_cells(row(name));
+            assert_eq!([&cells[2], &last], [modes, checks], "{name}");
         }
 
         let etcd = row("etcd");

@@ -63,13 +63,13 @@ pub struct Arguments {
     corpus_dir: PathBuf,
 
     /// Show all checks, including passed and skipped ones, and the source of each default.
-    #[arg(long, short, help_heading = "Verdict", hide_short_help = true)]
+    #[arg(long, short, help_heading = "Output", hide_short_help = true)]
     verbose: bool,
     /// Parent directory for run directories.
-    #[arg(long, value_name = "DIR", default_value = DEFAULT_OUT, help_heading = "Verdict")]
+    #[arg(long, value_name = "DIR", default_value = DEFAULT_OUT, help_heading = "Output")]
     out: PathBuf,
     /// Output format.
-    #[arg(long, value_enum, default_value_t, help_heading = "Verdict", hide_short_help = true)]
+    #[arg(long, value_enum, default_value_t, help_heading = "Output", hide_short_help = true)]
     format: Format,
 }
 
