@@ -35,13 +35,13 @@ def excerpt(output: str, pattern: str) -> list[str]:
 
 
 def record(whitewater: Path) -> list[str]:
-    section = (HERE.parent.parent / "README.md").read_text().partition("## Find a real bug")[2]
+    section = (HERE.parent.parent / "README.md").read_text().partition("## From a night")[2]
     lines = []
     with tempfile.TemporaryDirectory() as directory:
         for command in section.split("```")[1].splitlines()[1:]:
-            _, *arguments = shlex.split(command)
+            _, *arguments = shlex.split(command, comments=True)
             result = subprocess.run([whitewater, *arguments], cwd=directory, stdout=subprocess.PIPE, check=False)
-            lines += [f"$ {command}", *excerpt(result.stdout.decode(), SHOWN[arguments[0]]), ""]
+            lines += [f"$ whitewater {shlex.join(arguments)}", *excerpt(result.stdout.decode(), SHOWN[arguments[0]]), ""]
     return lines[:-1]
 
 
