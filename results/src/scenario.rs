@@ -477,7 +477,7 @@ mod tests {
             ("time_limit = \"60\"", "`60` is not a duration"),
             ("nodes = ", "s.toml:1:"),
             ("[timing]\nheartbeat = 3\n", "s.toml:2:1: unknown field `heartbeat`"),
-            ("mode = \"udp\"", "expected one of `tcp`, `stdio`, `lockstep`"),
+            ("mode = \"udp\"", "there are tcp, stdio, lockstep"),
         ] {
             let error = parse(text).unwrap_err().to_string();
             assert!(error.contains(expected), "{text:?} gives {error}");

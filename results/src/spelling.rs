@@ -6,20 +6,21 @@ const SUGGESTED_MAX: usize = 3;
 /// A longer text is no misspelt name, and comparing it would be slow.
 const NAME_BYTES_MAX: usize = 100;
 
-/// The end of a message about an unknown name: the nearest known names, else a short list of all,
-/// else a pointer to `source`, which has the long list.
+/// The end of a message about an unknown name: the nearest known names, or else a short list of all.
+/// A long list is left to `source`.
 pub fn hint<'a>(name: &str, known: impl IntoIterator<Item = &'a str>, source: &str) -> String {
     let known = Vec::from_iter(known);
-    suggestion(name, known.iter().copied()).unwrap_or_else(|| match known.len() {
-        ..=LISTED_MAX => format!("there are {}", known.join(", ")),
-        _ => format!("see {source}"),
-    })
+    match (suggestion(name, &known), known.len()) {
+        (Some(question), ..=LISTED_MAX) => question,
+        (Some(question), _) => format!("{question} If not, see {source}"),
+        (None, ..=LISTED_MAX) => format!("there are {}", known.join(", ")),
+        (None, _) => format!("see {source}"),
+    }
 }
 
 /// A question such as "did you mean `kill`?", unless no known name is near.
-pub fn suggestion<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<String> {
-    let mut near =
-        Vec::from_iter(known.into_iter().filter_map(|it| Some((distance(name, it)?, it))));
+fn suggestion(name: &str, known: &[&str]) -> Option<String> {
+    let mut near = Vec::from_iter(known.iter().filter_map(|&it| Some((distance(name, it)?, it))));
     near.sort_unstable();
     near.dedup();
 
@@ -28,20 +29,20 @@ pub fn suggestion<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> O
     Some(format!("did you mean `{}`?", Vec::from_iter(nearest.map(|it| it.1)).join("` or `")))
 }
 
-/// Replaces the list in serde's message about an unknown field or variant with a suggestion. serde
+/// Replaces the list in serde's message about an unknown field or variant with a hint. serde
 /// offers the names only as text. Any other message is unchanged.
 pub fn with_suggestion(message: &str) -> String {
     let shortened = || {
         let (start, expected) = message.rsplit_once("`, expected ")?;
         let name = start.strip_prefix("unknown ")?.split_once('`')?.1;
         let known = expected.split('`').skip(1).step_by(2);
-        Some(format!("{start}`: {}", suggestion(name, known)?))
+        Some(format!("{start}`: {}", hint(name, known, "the manual in docs/reference")))
     };
     shortened().unwrap_or_else(|| message.to_owned())
 }
 
-/// The edit distance, if it is at most a third of the name or one name abbreviates the other. Case
-/// and the choice of `-` or `_` do not count.
+/// The edit distance, if it is at most a third of the name or the name is an abbreviation. Case and
+/// the choice of `-` or `_` do not count.
 fn distance(name: &str, known: &str) -> Option<usize> {
     if name.len() > NAME_BYTES_MAX {
         return None;
@@ -49,10 +50,8 @@ fn distance(name: &str, known: &str) -> Option<usize> {
     let [name, known] = [name, known].map(|it| it.to_lowercase().replace('_', "-"));
     let edits = strsim::osa_distance(&name, &known);
 
-    let is_part = |part: &str, whole: &str| {
-        part.len() > 3 && (whole.starts_with(part) || whole.ends_with(part))
-    };
-    (edits * 3 <= name.len() || is_part(&name, &known) || is_part(&known, &name)).then_some(edits)
+    let is_abbreviation = name.len() > 3 && known.starts_with(&name);
+    (edits * 3 <= name.len() || is_abbreviation).then_some(edits)
 }
 
 #[cfg(test)]
@@ -66,7 +65,6 @@ mod tests {
     fn typos_and_abbreviations_get_the_nearest_names() {
         for (name, meant) in [
             ("partiton", "partition"),
-            ("network-partition", "partition"),
             ("kil", "kill"),
             ("klil", "kill"),
             ("KILL_ONE", "kill-one"),
@@ -80,7 +78,7 @@ mod tests {
 
     #[test]
     fn an_unrelated_name_gets_a_short_list_or_its_source() {
-        for name in ["", "x", "redis", "ключ", &"kill".repeat(1000)] {
+        for name in ["", "x", "my-kill", "kill+partition", "ключ", &"kill".repeat(1000)] {
             assert_eq!(hint(name, KNOWN, "the list"), format!("there are {}", KNOWN.join(", ")));
             assert_eq!(hint(name, KNOWN.repeat(2), "the list"), "see the list");
         }
@@ -94,7 +92,10 @@ mod tests {
             let message = Error::unknown_field("kil", &KNOWN[..count]).to_string();
             assert_eq!(with_suggestion(&message), "unknown field `kil`: did you mean `kill`?");
         }
-        for other in [Error::unknown_variant("x", &KNOWN), Error::missing_field("kil")] {
+
+        let long = Error::unknown_variant("x", &["kill"; 13]).to_string();
+        assert_eq!(with_suggestion(&long), "unknown variant `x`: see the manual in docs/reference");
+        for other in [Error::unknown_field("x", &[]), Error::missing_field("kil")] {
             assert_eq!(with_suggestion(&other.to_string()), other.to_string());
         }
     }

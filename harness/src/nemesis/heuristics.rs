@@ -1,6 +1,8 @@
 //! The heuristics of fault schedules, clients and the guided search. Each can be switched off, so
 //! that `score` can measure it.
 
+use results::spelling;
+
 macro_rules! heuristics {
     ($($variant:ident $name:literal $is_default:literal,)*) => {
         /// A heuristic. docs/reference/search.md#heuristics describes each one.
@@ -64,8 +66,6 @@ impl Heuristic {
         TABLE[self as usize].1
     }
 }
-
-use results::spelling;
 
 /// Names that are accepted and have no effect.
 const REMOVED: [&str; 2] = ["logs", "messages"];

@@ -147,7 +147,7 @@ impl System {
         let system =
             System::parse(&translation.text, &origin).map_err(|error| {
                 match offending_line(&translation.text) {
-                    Some(line) => SystemError::Malformed(format!("{error}, in `{line:.200}`")),
+                    Some(line) => SystemError::Malformed(format!("{error} (in `{line:.200}`)")),
                     None => error,
                 }
             })?;

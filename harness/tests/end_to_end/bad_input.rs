@@ -32,7 +32,7 @@ const REFUSED: &[(&str, &str)] = &[
     ("run --start-limit 0s", "`start_limit = \"0s\"` is not a positive duration"),
     ("run --system rafd", "no system called `rafd`: did you mean `raft`?"),
     ("run --system etdc@3.5.2", "did you mean `etcd`?"),
-    ("run --system redis", "see `whitewater list systems`, or give the path of a system file"),
+    ("run --system rqlite", "see `whitewater list systems`, or give the path of a system file"),
     (
         "run --system misspelt.toml",
         "misspelt.toml:2:1: unknown field `comand`: did you mean `command`?",
