@@ -1,8 +1,8 @@
-# The adapters are absent: they pin the releases under test, and an update would move their seeds.
+# The adapters, and the kits that they share, are absent: they pin the releases under test, and an update would move their seeds.
 version: 2
 updates:
   - package-ecosystem: cargo
-    directories: [/, /node/bft, /node/kits/rust, /results/fuzz]
+    directories: [/, /results/fuzz]
     schedule:
       interval: weekly
     groups:

@@ -49,7 +49,11 @@ jobs:
       - run: |
           version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
           docker run --rm --init --user "$(id -u)" --env HOME=/tmp --volume "$PWD:/source" --workdir /source \
-            "rust:$version-slim" sh -c 'cargo test --locked --workspace && .ci/decided target/debug/whitewater'
+            "rust:$version-slim" sh -ec '
+              cargo test --locked --workspace
+              .ci/decided target/debug/whitewater
+              cargo run -- run --mode lockstep --seed 1
+              cargo run -- soak --mode lockstep --seed 1 --runs 2'
       - run: test -z "$(git status --porcelain)"
 
   arm64:
