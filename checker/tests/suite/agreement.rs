@@ -2,7 +2,7 @@
 //! methods on longer ones.
 //!
 //! `WHITEWATER_HISTORIES` sets the number of histories per model:
-//! `WHITEWATER_HISTORIES=1000000 cargo test --release -p whitewater-checker --test suite agree_`.
+//! `WHITEWATER_HISTORIES=1000000 cargo test --release -p whitewater-checker --test suite agree_ -- --include-ignored`.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -473,7 +473,7 @@ pub(in crate::invariants) fn is_violation(outcome: &Outcome) -> bool {
 }
 
 /// The number of cases per property. For more, run
-/// `PROPTEST_CASES=20000 cargo test --release -p whitewater-checker invariants`.
+/// `PROPTEST_CASES=20000 cargo test --release -p whitewater-checker invariants -- --include-ignored`.
 pub(in crate::invariants) fn cases(usual: u32) -> u32 {
     std::env::var("PROPTEST_CASES").ok().and_then(|count| count.parse().ok()).unwrap_or(usual)
 }
