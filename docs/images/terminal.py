@@ -15,11 +15,13 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 # The lines of each command's output that are shown.
 SHOWN = {
-    "run": r"^violation .*\n\n(?:.+\n)+|^may be .*\n.*\n",
-    "replay": r"^replay .*\n",
-    "shrink": r"^ +[\d.]+ ms  .*\n|^size .*\nbefore .*\n|^issue .*\n",
+    "soak": r"^failed .*\n|^violation .*\n(?: .*\n)+may be .*\n.*\n|^smallest .*\n",
+    "run": r"^violation .*\n|^ +[\d.]+s client \w+: compact .*\n",
+    "export": r"^note: packed .*\n(?: .*\n)*",
+    "replay": r"^(?:replay|gone) .*\n(?: .*\n)*",
 }
-COLOURS = {"$": "#79c0ff", "violation": "#ff7b72", "replay": "#7ee787", "size": "#7ee787", "…": "#8b949e"}
+RED, GREEN = "#ff7b72", "#7ee787"
+COLOURS = {"$": "#79c0ff", "failed": RED, "violation": RED, "replay": GREEN, "gone": GREEN, "…": "#8b949e"}
 COLUMNS, CHARACTER_PX, LINE_PX, MARGIN_PX = 96, 8.4, 18, 14
 COMMAND_S, LINE_S = 1.5, 0.1
 
@@ -40,8 +42,9 @@ def record(whitewater: Path) -> list[str]:
     with tempfile.TemporaryDirectory() as directory:
         for command in section.split("```")[1].splitlines()[1:]:
             _, *arguments = shlex.split(command, comments=True)
-            result = subprocess.run([whitewater, *arguments], cwd=directory, stdout=subprocess.PIPE, check=False)
-            lines += [f"$ whitewater {shlex.join(arguments)}", *excerpt(result.stdout.decode(), SHOWN[arguments[0]]), ""]
+            result = subprocess.run([whitewater, *arguments], cwd=directory, capture_output=True, check=False)
+            shown = excerpt((result.stdout + result.stderr).decode(), SHOWN[arguments[0]])
+            lines += [f"$ whitewater {shlex.join(arguments)}", *shown, ""]
     return lines[:-1]
 
 
