@@ -193,9 +193,9 @@ impl Observed {
         let problem = match (code, &tally.undecided_because) {
             (exit_code::VIOLATION | exit_code::VALID, _) => None,
             _ if recurrence.has_lookalike => Some(recurrence.to_string()),
-            _ if recurrence.needed.is_none() => {
-                Some(format!("{recurrence}: shrink it again with a larger --budget"))
-            }
+            _ if recurrence.needed.is_none() => Some(format!(
+                "{recurrence}: shrink it on a build with the bug, with a larger --budget"
+            )),
             _ if (launcher.should_stop)() => {
                 Some(format!("{recurrence}, but the time ran out (--for)"))
             }

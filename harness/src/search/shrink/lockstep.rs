@@ -47,8 +47,9 @@ const CONFIRMATIONS: u32 = 3;
 const OVERTIME: Duration = Duration::from_secs(5);
 /// The share of the budget that is left for [`robust`], those runs and the [`Trials`].
 const RESERVE_DIVISOR: u32 = 3;
-/// The share of the budget after which [`robust`] ends.
-const ROBUST_UNTIL: f64 = 0.8;
+/// The share of the remaining budget that [`robust`] may use. The rest measures the failure rate,
+/// without which the result cannot show a fix.
+const ROBUST_SHARE: f64 = 0.4;
 /// The most seeds with which the failure rate is measured.
 const RATE_SEEDS_MAX: u32 = 128;
 
@@ -126,7 +127,8 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
         }
     };
     step("looking for a form that fails under more seeds");
-    let is_late = || clock.is_past(clock.limit.mul_f64(ROBUST_UNTIL));
+    let until = robust_until(job.began.elapsed(), clock.limit);
+    let is_late = || clock.is_past(until);
     let phase = Job { launcher: Launcher { should_stop: &is_late, ..job.launcher }, ..*job };
     if let Some(better) = robust::choose(&phase, &reduced.smallest, &reduced.larger, &reduced.check)
     {
@@ -173,6 +175,10 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
         is_deterministic: true,
         trials,
     }))
+}
+
+fn robust_until(elapsed: Duration, budget: Duration) -> Duration {
+    elapsed + budget.saturating_sub(elapsed).mul_f64(ROBUST_SHARE)
 }
 
 /// The time limit of a job.
@@ -542,4 +548,15 @@ fn start_from_run(
 
     let small_runs = SmallRunSearch::of_run(job, run, manifest, check, found_at);
     Ok(Start { scenario, check: check.clone(), small_runs })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quick_reduction_leaves_most_of_the_budget_for_the_rate() {
+        let until = |seconds| robust_until(Duration::from_secs(seconds), Duration::from_secs(120));
+        assert_eq!([10, 80, 130].map(|it| until(it).as_secs()), [54, 96, 130]);
+    }
 }
