@@ -26,6 +26,9 @@ use crate::search::statistics::Rate;
 use crate::search::variants::{Kind, VariationResults, Variations};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+const NO_EARLIER_RATE: &str = "the recorded build is no longer in its place, so its failure rate cannot \
+    be measured. If you have only edited scripts or the system file, pass `--trust-embedded --system \
+    FILE` to measure it with the run's copies. Otherwise restore it, and name the new one with --binary";
 
 /// Runs one branch as an ordinary run.
 pub fn branch(
@@ -97,10 +100,15 @@ pub fn rate(
     let faulty = (!recorded.is_empty()).then(|| replay.as_recorded(trust_embedded)).flatten();
     if !recorded.is_empty() && faulty.as_ref().is_none_or(|it| it.scenario != replay.scenario) {
         let stored = replay.manifest.internal.evidence.as_ref().filter(|_| known.len() == 1);
+        let is_lost = faulty.is_none();
         before = match faulty {
             Some(faulty) => Some(earlier_rate(&faulty, count, &recorded, launcher, &mut known)?),
             None => stored.map(|it| Rate { failed: it.failed, runs: it.runs }),
         };
+        if is_lost && before.is_none_or(|it| it.failed == 0) {
+            output::print_note(NO_EARLIER_RATE);
+        }
+
         // The line must stay in the pattern if nothing else tells two known failures apart.
         let is_distinct =
             |pattern: &Signature| known.iter().filter(|it| pattern.matches(it)).count() <= 1;
