@@ -16,6 +16,7 @@ use crate::host::output_file;
 use crate::host::scratch::Scratch;
 use crate::judge::signature::Signature;
 use crate::manifest::{Entry, Listing, Manifest};
+use crate::run::inputs::SECRET;
 use crate::run::page::verdict_of;
 use crate::search::executor;
 use crate::search::frontend::Frontend as _;
@@ -98,6 +99,12 @@ fn write_pack(run: &RunDir, manifest: &Manifest, out: Option<&Path>) -> Result<(
     }
     for (path, why) in listing.omitted() {
         output::print_note(&format!("omitted {path:?}, which {}", why.escape_debug()));
+    }
+    if listing.omitted().any(|(_, why)| why == SECRET) {
+        output::print_note(
+            "a replay elsewhere needs its own copy of each omitted file. To pack one that is no \
+             secret, make it readable for all (chmod o+r) or rename it, and record the run again",
+        );
     }
     if manifest.internal.host.is_none() && count > 0 {
         output::print_note(

@@ -385,11 +385,8 @@ impl System {
             return System::of_compose(path, false);
         }
         if !path.exists() && !name_or_path.contains('/') && !name_or_path.ends_with(".toml") {
-            let source = format!(
-                "`whitewater list systems`, or give the path of a system file, such as \
-                 `./{name_or_path}.toml`"
-            );
-            let hint = spelling::hint(name_or_path, built_in_names(), &source);
+            let source = "`whitewater list systems`, or give the path of a system file";
+            let hint = spelling::hint(name_or_path, built_in_names(), source);
             return Err(SystemError::Unknown { name: name_or_path.to_owned(), hint });
         }
         let unreadable = |source| SystemError::Unreadable { path: path.to_owned(), source };

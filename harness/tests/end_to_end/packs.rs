@@ -123,6 +123,7 @@ fn a_soak_packs_software_but_no_secrets_and_unpacking_is_confined() {
     let entry = |name: &str| &listing["files"][scene.path(name).to_str().unwrap()];
     assert!(entry("ci/data/settings")["file"]["digest"].is_string());
     assert!(["ci/data/tls.key", "notes"].iter().all(|it| entry(it)["omitted"].is_string()));
+    expect(&scene, &format!("whitewater export {run} --format pack --out bug"), 0, "chmod o+r");
 
     let replay = format!("whitewater replay {run} --trust-embedded");
     expect(&scene, &format!("rm ci/shards ci/decode ci/sh; {replay}"), VIOLATION, "identical");

@@ -20,7 +20,7 @@ pub(super) fn product(manifest: &Manifest) -> String {
     let name = Path::new(split_version(&manifest.scenario.system).0);
     let is_generic = |it: &&std::ffi::OsStr| ["system", "compose"].iter().any(|name| it == name);
     let declared = manifest.internal.system_name.as_ref().map(std::ffi::OsStr::new);
-    let own = name.file_stem().into_iter().chain(declared).find(|it| !is_generic(it));
+    let own = declared.into_iter().chain(name.file_stem()).find(|it| !is_generic(it));
     let name = own.or(name.parent().and_then(Path::file_name)).unwrap_or(name.as_os_str());
     let version = manifest.system_version.as_ref().or(manifest.versions.system.as_ref());
     format!("{} {}", name.display(), version.map_or("", String::as_str)).trim_end().to_owned()
