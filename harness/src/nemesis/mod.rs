@@ -329,7 +329,7 @@ pub fn are_requested(scenario: &results::Settings) -> bool {
 
 /// The message about a name that is no fault, no group and none of `others`.
 pub fn unknown(name: &str, others: &[&'static str]) -> String {
-    let known = all().into_iter().flat_map(|kind| [kind.group_name(), kind.name]);
+    let known = all().into_iter().flat_map(|kind| [kind.name, kind.group_name()]);
     let hint =
         spelling::hint(name, known.chain(others.iter().copied()), "`whitewater list faults`");
     format!("no fault or group called `{name}`: {hint}")
@@ -431,9 +431,9 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_fault_is_rejected_with_the_valid_names() {
+    fn an_unknown_fault_is_rejected_with_the_nearest_name() {
         let error = select(&["kil".into()]).unwrap_err();
-        assert!(error.contains("`kil`") && error.contains("kill-majority"), "{error}");
+        assert!(error.contains("`kil`: did you mean `kill`?"), "{error}");
         assert!(select(&["none".into()]).unwrap().is_empty());
         let of_group = all().into_iter().filter(|kind| kind.group == Some(Group::Pause)).count();
         assert_eq!(select(&["pause".into(), "pause-one".into()]).unwrap().len(), of_group);

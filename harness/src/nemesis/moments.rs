@@ -422,8 +422,10 @@ mod tests {
             let explicit = Condition::new(&trigger_of(moment)).unwrap();
             assert_eq!(by_name.event, explicit.event, "{}", moment.name);
         }
-        let unknown =
-            update!(EventTrigger { moment: Some("lunch".into()), ..EventTrigger::default() });
+        let unknown = update!(EventTrigger {
+            moment: Some("leader-electd".into()),
+            ..EventTrigger::default()
+        });
         assert!(Condition::new(&unknown).unwrap_err().contains("leader-elected"));
     }
 

@@ -701,9 +701,9 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_name_lists_the_built_in_systems() {
+    fn an_unknown_name_gets_the_nearest_built_in_system() {
         let error = System::load("rafd").unwrap_err().to_string();
-        assert!(error.contains("raft") && error.contains("./rafd.toml"), "{error}");
+        assert!(error.contains("`raft`") && error.contains("path of a system file"), "{error}");
     }
 
     #[test]
