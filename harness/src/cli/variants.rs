@@ -26,9 +26,8 @@ use crate::search::statistics::Rate;
 use crate::search::variants::{Kind, VariationResults, Variations};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
-const NO_EARLIER_RATE: &str = "the recorded build is no longer in its place, so its failure rate cannot \
-    be measured. If you have only edited scripts or the system file, pass `--trust-embedded --system \
-    FILE` to measure it with the run's copies. Otherwise restore it, and name the new one with --binary";
+const NO_EARLIER_RATE: &str = "the recorded files have changed, so the earlier failure rate cannot be \
+    measured. To measure it, restore them, and name a corrected copy with --system or --binary";
 
 /// Runs one branch as an ordinary run.
 pub fn branch(

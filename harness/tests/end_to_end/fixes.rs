@@ -85,13 +85,14 @@ fn variations_need_evidence_and_tell_failures_apart() {
     let measured = replay("--variants 4 --binary ./fixed --format json").expect(UNKNOWN).json();
     assert!(measured["recurrence"]["before"]["runs"].as_u64() >= Some(4), "{measured}");
 
-    // After a fix in the system file, only the run's copy has the earlier rate.
+    // A fix in the system file itself leaves no build on which to measure the earlier rate.
     scene.file("system.toml", SYSTEM.replace("/shards", "/fixed"));
     let edited = replay("--variants 1").expect(UNKNOWN);
-    assert!(edited.words().contains("pass `--trust-embedded --system FILE`"), "{edited}");
-    let advised = replay("--variants 2 --trust-embedded --system system.toml --format json");
-    assert_eq!(advised.expect(UNKNOWN).json()["recurrence"]["before"]["runs"], 2);
+    assert!(edited.words().contains("name a corrected copy with --system"), "{edited}");
+    shell(&scene, "mv system.toml fixed.toml");
     scene.file("system.toml", SYSTEM);
+    let advised = replay("--variants 2 --system fixed.toml --format json");
+    assert_eq!(advised.expect(UNKNOWN).json()["recurrence"]["before"]["runs"], 2);
 
     for (flags, more, code) in [
         ("-DFIXED", "--variants 19", UNKNOWN),
