@@ -35,5 +35,19 @@ fn main() -> ExitCode {
 
     host::release::set_commit(const { host::release::last_commit(REFLOG) });
     driver::storage::fail_writes_beyond_size_limit();
+    #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
+    look_up_users_only_in_files();
     cli::main()
+}
+
+/// A static glibc crashes in NSS modules with thread-local storage, such as systemd's.
+#[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
+fn look_up_users_only_in_files() {
+    use std::ffi::{c_char, c_int};
+
+    unsafe extern "C" {
+        fn __nss_configure_lookup(database: *const c_char, services: *const c_char) -> c_int;
+    }
+    // SAFETY: the signature is that of <nss.h>, both strings are static, and there is no other thread.
+    unsafe { __nss_configure_lookup(c"passwd".as_ptr(), c"files".as_ptr()) };
 }
