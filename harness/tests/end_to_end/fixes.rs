@@ -37,7 +37,8 @@ pub fn server() -> Option<Scene> {
         Some(Scene::new("fixes")).filter(|it| allows_with(it, "traced-programs", Some("cc")))?;
     scene.file("shards.c", include_str!("../fixtures/shards.c"));
     scene.file("system.toml", SYSTEM);
-    scene.file("ask", format!("#!/bin/sh\nexec {} ask\n", scene.path("client").display()));
+    // Without a shell, each invocation has one exec instead of two.
+    scene.file("ask", format!("#!{} ask\n", scene.path("client").display()));
     shell(&scene, "cc -o client shards.c; chmod +x ask");
     Some(scene)
 }

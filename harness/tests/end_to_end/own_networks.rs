@@ -18,7 +18,8 @@ fn allows(scene: &Scene, program: Option<&str>) -> bool {
 /// Whether `doctor` finds `capability` on this machine, and `program` is installed. If not, reports
 /// the skip.
 pub fn allows_with(scene: &Scene, capability: &str, program: Option<&str>) -> bool {
-    let found = scene.whitewater("doctor --format json").json();
+    static FOUND: std::sync::OnceLock<serde_json::Value> = std::sync::OnceLock::new();
+    let found = FOUND.get_or_init(|| scene.whitewater("doctor --format json").json());
     let all = found.as_array().or(found["capabilities"].as_array()).expect("a list").clone();
     let network = all.iter().find(|one| one["name"] == capability).expect("it is tried");
     let has = |name: &str| std::process::Command::new(name).arg("--version").output().is_ok();

@@ -47,7 +47,21 @@ fn each_scenario_catches_its_seeded_bug() {
 
 #[test]
 #[ignore = "second tier"]
-fn state_lines_reveal_each_broken_rule_of_the_paper() {
+fn state_lines_reveal_a_broken_rule_of_the_paper_in_each_case() {
+    assert_revealed(|flaws| &flaws[..1]);
+}
+
+#[test]
+#[ignore = "second tier"]
+fn state_lines_reveal_each_further_broken_rule_of_the_paper() {
+    if std::env::var_os("WHITEWATER_ALL_DEFECTS").is_none() {
+        return report_skip("it takes minutes; set WHITEWATER_ALL_DEFECTS=1");
+    }
+    assert_revealed(|flaws| &flaws[1..]);
+}
+
+/// Each case passes without a flaw, and fails with the selected flaws of its line.
+fn assert_revealed(select: for<'a> fn(&'a [&'a str]) -> &'a [&'a str]) {
     if std::process::Command::new("python3").arg("--version").output().is_err() {
         return report_skip("there is no python3");
     }
@@ -62,7 +76,7 @@ fn state_lines_reveal_each_broken_rule_of_the_paper() {
         if correct.insert(case) {
             scene.whitewater(&suite).expect(VALID);
         }
-        for flaw in flaws.split(' ') {
+        for flaw in select(&Vec::from_iter(flaws.split(' '))) {
             scene.whitewater(&format!("{suite} --env FLAW={flaw}")).expect(VIOLATION);
         }
     }

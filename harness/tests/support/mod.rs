@@ -19,10 +19,15 @@ pub fn whitewater() -> &'static Path {
 }
 
 /// The path of an example, built on first use: `cargo test --test NAME` does not build examples.
+/// `.ci/run` has built them, with settings that this call of cargo would lack.
 pub fn example(name: &str) -> PathBuf {
     static BUILT: OnceLock<PathBuf> = OnceLock::new();
     let dir = BUILT.get_or_init(|| {
         let profile_dir = whitewater().parent().expect("binaries lie in a folder");
+        if std::env::var_os("WHITEWATER_EXAMPLES_BUILT").is_some() {
+            return profile_dir.join("examples");
+        }
+
         let profile = match profile_dir.file_name().and_then(|name| name.to_str()) {
             Some("debug") => "test",
             Some(other) => other,
@@ -52,11 +57,12 @@ pub fn marked(mark: &str) -> Vec<Process> {
         .collect()
 }
 
-/// Waits until `condition` holds.
+/// Waits until `condition` holds. A long wait polls less often, because each poll preempts a run.
 pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + WAIT_TIMEOUT;
+    let began = Instant::now();
     while !condition() {
-        assert!(Instant::now() < deadline, "timed out waiting until {what}");
-        std::thread::sleep(Duration::from_millis(5));
+        assert!(began.elapsed() < WAIT_TIMEOUT, "timed out waiting until {what}");
+        let pause = began.elapsed() / 100;
+        std::thread::sleep(pause.clamp(Duration::from_millis(5), Duration::from_millis(100)));
     }
 }
