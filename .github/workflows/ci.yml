@@ -14,7 +14,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        steps: [format lint clippy doc bft, test smoke tutorial, nightly]
+        steps: [format lint clippy doc bft, test --part 1/2 smoke, test --part 2/2 tutorial, nightly]
         exclude:
           - steps: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 'nightly' || '' }}
     steps:
@@ -35,7 +35,7 @@ jobs:
         if: startsWith(matrix.steps, 'test')
         run: |
           .ci/run build
-          target/debug/whitewater doctor --format json |
+          target/ci/whitewater doctor --format json |
             jq -e 'map(select(.name == "traced-programs" or .name == "network-namespace").available) == [true, true]'
       - run: .ci/run ${{ matrix.steps }}
 
