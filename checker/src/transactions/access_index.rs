@@ -85,6 +85,14 @@ impl AccessIndex<'_> {
         self.record.writer(version)
     }
 
+    /// The transactions that a read observes: the writer of a register's version, or those of all
+    /// elements of a list, the last one first.
+    pub fn observed(&self, read: Access) -> impl Iterator<Item = u32> {
+        let before =
+            |element: &Version| *self.list_order.as_ref()?.before.get(*element as usize)?;
+        std::iter::successors(Some(read.version), before).filter_map(|it| self.writer(it))
+    }
+
     /// The values that a finding prints: the key, the version read, and the version `other`.
     pub fn names(&self, read: Access, other: Version) -> [Value; 3] {
         let codes = &self.record.codes;

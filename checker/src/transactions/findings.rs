@@ -87,7 +87,7 @@ pub(crate) fn name(edges: &[Edge], order: Order) -> String {
     format!("{name}{}", suffix(order))
 }
 
-fn describe(versions: &dyn Versions, transaction: u32) -> Shown {
+pub(crate) fn describe(versions: &dyn Versions, transaction: u32) -> Shown {
     let record = versions.record();
     let one = &record.transactions[transaction as usize];
     let steps = record.steps_of(transaction).iter().map(|step| versions.step(*step));
@@ -105,7 +105,7 @@ fn describe(versions: &dyn Versions, transaction: u32) -> Shown {
     }
 }
 
-/// A finding without a cycle: the search proved that the transactions have no serial order.
+/// A finding without a cycle: the search proved that the transactions have no valid order.
 pub(crate) fn without_order(versions: &dyn Versions, transactions: &[u32], why: &str) -> Finding {
     Finding {
         name: "no-order".to_owned(),

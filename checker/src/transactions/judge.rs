@@ -1,16 +1,17 @@
 //! Combines the checks into a verdict for each isolation level.
 
-use super::checks::acyclicity::{Cycles, Violation};
+use super::checks::acyclicity::Cycles;
 use super::checks::views::{CheckResult, VisibilityChecks};
 use super::checks::{patterns, unmask};
 use super::cycles::ShouldStop;
-use super::findings::{Finding, of_anomaly};
+use super::findings::{Finding, of_anomaly, of_cycles};
 use super::history::record::{Record, Status};
 use super::levels::anomalies::{Anomaly, Occurrence};
 use super::levels::definition::{ATOMIC, Definition, Pattern, Visibility};
 use super::levels::isolation::Isolation;
 use super::levels::level::{Dependencies, Level, Order};
 use super::levels::requirement::{Requirement, Waivers};
+use super::schedule::{Witness, level_of};
 use super::versions::Versions;
 
 /// The verdict on a history for one level.
@@ -43,6 +44,11 @@ pub struct Assessment {
     pub waived: Vec<Finding>,
     /// The parts of the level that were not checked.
     pub not_covered: Vec<String>,
+    /// If there is a finding `no-order`: the order that it assumes, which its name does not tell.
+    pub no_order_under: Option<Order>,
+    /// The schedule that proves the level for registers, if there is one and the requirement
+    /// wants it.
+    pub witness: Option<Witness>,
 }
 
 /// Checks each required level. The strongest levels that hold are chosen from `all`.
@@ -53,8 +59,10 @@ pub(super) fn judge(
     should_stop: ShouldStop<'_>,
 ) -> Vec<Assessment> {
     let mut occurrences = versions.anomalies();
-    let cycles = Cycles::new(versions, should_stop);
-    if !cycles.known.is_empty() || !cycles.undecided.is_empty() {
+    let levels = requirement.levels();
+    let required = Vec::from_iter(levels.iter().map(|level| Definition::of(*level).acyclic));
+    let cycles = Cycles::new(versions, &required, should_stop);
+    if !cycles.known.is_empty() || !cycles.unproved.is_empty() {
         occurrences.extend(versions.lost_update());
     }
     let (views, waivers) = (VisibilityChecks::new(versions, should_stop), requirement.waivers);
@@ -65,7 +73,7 @@ pub(super) fn judge(
             judge.holding.push(level);
         }
     }
-    requirement.levels().into_iter().map(|level| judge.assess(level)).collect()
+    levels.into_iter().map(|level| judge.assess(level, requirement.wants_witness)).collect()
 }
 
 /// The analysis that all levels share.
@@ -86,6 +94,7 @@ struct LevelFindings {
     waived: Vec<Finding>,
     not_covered: Vec<String>,
     doubt: Option<&'static str>,
+    no_order_under: Option<Order>,
 }
 
 impl LevelFindings {
@@ -124,14 +133,14 @@ impl Judge<'_> {
         let Definition { acyclic, visibility, .. } = Definition::of(level);
         !self.occurrences.iter().any(|occurrence| occurrence.anomaly.is_forbidden(level))
             && !self.cycles.violate(acyclic)
-            && !self.cycles.undecided.contains(&acyclic)
+            && !self.cycles.unproved.contains(&acyclic)
             && (self.is_implied(level)
                 || visibility.iter().all(|scope| self.views.check(*scope) == CheckResult::Holds))
     }
 
-    fn assess(&self, level: Isolation) -> Assessment {
-        let (record, definition) = (self.versions.record(), Definition::of(level));
-        let mut found = LevelFindings::default();
+    /// The findings by the level's own definition.
+    fn examine(&self, level: Isolation) -> LevelFindings {
+        let (mut found, definition) = (LevelFindings::default(), Definition::of(level));
         if !self.is_implied(level) {
             self.add_anomalies(level, &mut found);
             let anomalies = found.findings.len();
@@ -141,7 +150,49 @@ impl Judge<'_> {
             }
             found.not_covered.extend(definition.unobservable.map(str::to_owned));
         }
-        let LevelFindings { findings, waived, not_covered, .. } = found;
+        found
+    }
+
+    /// Adds the findings of a weaker level, or else the result of the exhaustive search. The
+    /// former name the anomaly, and are shorter.
+    fn add_refutation(&self, level: Isolation, found: &mut LevelFindings) {
+        // A pattern would report a waived lost update under the name of its cycle.
+        let waives_lost_updates = self.waivers.contains(Anomaly::LostUpdate.name());
+        let weaker = Isolation::all()
+            .filter(|it| *it != level && level.implies(*it))
+            .filter(|it| !waives_lost_updates || Definition::of(*it).pattern.is_none());
+        let mut findings = weaker.map(|it| self.examine(it).findings);
+        found.findings = findings.find(|it| !it.is_empty()).unwrap_or_default();
+        if !found.findings.is_empty() {
+            return;
+        }
+
+        let definition = Definition::of(level);
+        let refuted = self.cycles.refuted.iter().filter(|it| definition.forbids(it.class));
+        let Some(refuted) = refuted.min_by_key(|it| it.order()) else { return };
+
+        // Without a valid order, there is a cycle of unknown kind. The user may have waived it.
+        if !self.waivers.has_cycles() && !waives_lost_updates {
+            found.findings.push(refuted.finding.clone());
+            found.no_order_under = Some(refuted.order());
+        }
+    }
+
+    /// A schedule does not explain the reads of an anomaly, even if the level allows it.
+    fn witness(&self, level: Isolation) -> Option<Witness> {
+        let mut schedules = self.cycles.schedules.iter().map(|(class, it)| (level_of(*class), it));
+        let (proved, actions) = schedules.find(|(it, _)| Isolation::from(*it).implies(level))?;
+        self.occurrences.is_empty().then(|| Witness::new(self.versions, proved, actions))
+    }
+
+    fn assess(&self, level: Isolation, wants_witness: bool) -> Assessment {
+        let record = self.versions.record();
+        let mut found = self.examine(level);
+        if found.findings.is_empty() && found.doubt.is_some() {
+            self.add_refutation(level, &mut found);
+        }
+
+        let LevelFindings { findings, waived, not_covered, no_order_under, .. } = found;
         let not_judged = doubt(record);
         let is_strongest = |one: &Isolation| {
             not_judged.is_none() && !self.holding.iter().any(|it| it != one && it.implies(*one))
@@ -153,12 +204,14 @@ impl Judge<'_> {
             (true, Some(_)) => None,
             (true, None) => Some(true),
         };
+        let witness = if wants_witness && holds == Some(true) { self.witness(level) } else { None };
+
         let count = |status| record.transactions.iter().filter(|one| one.status == status).count();
         let counts =
             [Status::Committed, Status::Aborted, Status::Unknown].map(|it| count(it) as u64);
         let keys = record.keys.len() as u64;
         let judgement = Judgement { level, holds, strongest, findings, doubt, counts, keys };
-        Assessment { judgement, waived, not_covered }
+        Assessment { judgement, waived, not_covered, no_order_under, witness }
     }
 
     fn add_anomalies(&self, level: Isolation, found: &mut LevelFindings) {
@@ -189,29 +242,27 @@ impl Judge<'_> {
     fn add_cycles(&self, definition: &Definition, found: &mut LevelFindings) {
         let Judge { versions, waivers, should_stop, .. } = *self;
         let cycles = &self.cycles;
-        for (class, violation) in cycles.known.iter().filter(|it| definition.forbids(it.0)) {
-            let mut finding = violation.finding(versions, *class);
-            if let Violation::Cycles(all) = violation
-                && waivers.contains(Anomaly::LostUpdate.name())
-                && all.iter().all(|it| unmask::is_lost_update(versions.record(), &it.edges))
+        for (class, proof) in cycles.known.iter().filter(|it| definition.forbids(it.0)) {
+            let mut finding = of_cycles(versions, proof, *class);
+            if waivers.contains(Anomaly::LostUpdate.name())
+                && proof.iter().all(|it| unmask::is_lost_update(versions.record(), &it.edges))
             {
                 Anomaly::LostUpdate.name().clone_into(&mut finding.name);
             }
-            // If no serial order exists, there is a cycle of unknown kind. The user may have waived
-            // that kind of cycle.
-            let is_unnamed = matches!(violation, Violation::NoOrder(..));
-            let is_waived = waivers.contains(&finding.name) || is_unnamed && waivers.has_cycles();
+            let is_waived = waivers.contains(&finding.name);
             found.add(finding, is_waived);
         }
         if cycles.known.iter().any(|it| definition.forbids(it.0))
             || waivers.cover(definition.acyclic)
+            || waivers.has_cycles() && cycles.is_refuted(definition.acyclic)
         {
             if found.findings.is_empty() {
                 let result = unmask::judge(versions, cycles, definition, waivers, should_stop);
                 found.add_result(result, waivers, false);
             }
-        } else if cycles.undecided.contains(&definition.acyclic) {
-            found.doubt = Some(UNDECIDED);
+        } else if cycles.unproved.contains(&definition.acyclic) {
+            let allows_dirty_reads = matches!(definition.acyclic, (Dependencies::Writes, _));
+            found.doubt.get_or_insert(if allows_dirty_reads { DIVERGENT } else { UNDECIDED });
         }
         if definition.undecided_if_cyclic.is_some_and(|class| cycles.violate(class)) {
             found.doubt = Some(PARTLY_PROSCRIBED);
@@ -251,6 +302,9 @@ impl Judge<'_> {
 
 const MASKED: &str = "only waived anomalies were found, but others behind them could not be ruled \
     out: check a level that allows the waived ones";
+
+const DIVERGENT: &str =
+    "reads disagree about the order of committed appends, so G0 cannot be ruled out";
 
 const PARTLY_PROSCRIBED: &str = "the history has a G0-process or G1c-process cycle, and this level proscribes only some of those";
 

@@ -40,6 +40,7 @@ mod levels;
 mod lists;
 mod reason;
 mod registers;
+mod schedule;
 #[cfg(test)]
 mod tests;
 pub mod verify;
@@ -56,6 +57,7 @@ pub use levels::isolation::{Isolation, UnknownLevel};
 pub use levels::level::{Dependencies, Level, Order};
 pub use levels::requirement::{Requirement, UnknownAnomaly, Waivers};
 pub use reason::Reason;
+pub use schedule::Witness;
 
 use crate::history::Event;
 use crate::value::Value;

@@ -11,11 +11,24 @@ use super::levels::level::{CycleClass, Order};
 use super::reason::Reason;
 use crate::value::Value;
 
+/// The part of a transaction that executes atomically.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Part {
+    Whole,
+    Reads,
+    Writes,
+}
+
+/// A transaction and one of its parts.
+pub(crate) type Action = (u32, Part);
+
 /// The result of searching for a valid order when the known edges have no cycle.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Resolution {
     /// A valid order exists.
     Holds,
+    /// This schedule of register transactions is valid.
+    Scheduled(Vec<Action>),
     /// The two transactions wrote the same key, and either order closes a cycle.
     WriteConflict(Node, Node),
     /// These transactions provably have no valid order, for this reason.
@@ -65,6 +78,11 @@ pub(crate) trait Versions {
 
     /// Searches for a valid order of the transactions, given an acyclic `graph`.
     fn resolve(&self, graph: &Graph, class: CycleClass, should_stop: ShouldStop<'_>) -> Resolution;
+
+    /// Searches exhaustively, for a class that [`Versions::resolve`] left undecided.
+    fn search(&self, _: CycleClass, _steps_max: u64, _: ShouldStop<'_>) -> Resolution {
+        Resolution::Undecided
+    }
 
     /// The reason for an edge, and a third transaction as witness if one is needed.
     fn reason(&self, edge: Edge) -> Option<(Reason, Option<u32>)>;

@@ -4,35 +4,61 @@
 //! strongest. Each test is a topological sort in O(V + E) and, if the sort finds no cycle, a search
 //! for a valid order. A cycle of one class also belongs to every stronger class, so the stronger
 //! classes are then skipped.
+//!
+//! The classes that remain undecided are searched exhaustively. That goes from strongest to weakest,
+//! because a schedule for one class also serves every weaker class.
 
 use crate::transactions::cycles::{Closing, Cycle, ShouldStop, shortest};
-use crate::transactions::findings::{Finding, of_cycles, without_order};
+use crate::transactions::findings::{Finding, without_order};
 use crate::transactions::graph::{Edge, Graph, Kind, edge_filter};
 use crate::transactions::levels::level::{CycleClass, Dependencies, Order, all_classes, is_within};
-use crate::transactions::versions::{Resolution, Versions};
+use crate::transactions::versions::{Action, Resolution, Versions};
 
-/// The proof that a cycle class is violated.
-pub(crate) enum Violation {
-    /// One cycle, or two that cover both orders of a pair of writes.
-    Cycles(Vec<Cycle>),
-    /// These transactions provably have no valid order, for this reason.
-    NoOrder(Vec<u32>, String),
+/// The step limit of an exhaustive search: a constant, plus an allowance per transaction.
+const STEPS_MIN: u64 = 2_000_000;
+const STEPS_PER_TRANSACTION: u64 = 200;
+/// The limit is this many times higher if a verdict depends on the search, and not only the list of
+/// the strongest levels that hold.
+const REQUIRED_FACTOR: u64 = 500;
+
+/// The proof that every order of the transactions has a cycle of a class.
+pub(crate) struct Refutation {
+    pub class: CycleClass,
+    pub finding: Finding,
+}
+
+impl Refutation {
+    pub fn order(&self) -> Order {
+        let (_, order) = self.class;
+        order
+    }
 }
 
 /// The results for all cycle classes.
 pub(crate) struct Cycles<'a> {
     versions: &'a dyn Versions,
     should_stop: ShouldStop<'a>,
-    /// The minimal violated classes, with their proofs.
-    pub known: Vec<(CycleClass, Violation)>,
+    /// The minimal violated classes. The proof is one cycle, or two that cover both orders of a
+    /// pair of writes.
+    pub known: Vec<(CycleClass, Vec<Cycle>)>,
     /// Classes for which neither a cycle nor a valid order was found.
-    pub undecided: Vec<CycleClass>,
+    pub unproved: Vec<CycleClass>,
+    /// The unproved classes for which the exhaustive search ruled out every order.
+    pub refuted: Vec<Refutation>,
+    /// The valid schedules that were found.
+    pub schedules: Vec<(CycleClass, Vec<Action>)>,
 }
 
 impl<'a> Cycles<'a> {
-    pub fn new(versions: &'a dyn Versions, should_stop: ShouldStop<'a>) -> Cycles<'a> {
-        let mut cycles = Cycles { versions, should_stop, known: Vec::new(), undecided: Vec::new() };
+    pub fn new(
+        versions: &'a dyn Versions,
+        required: &[CycleClass],
+        should_stop: ShouldStop<'a>,
+    ) -> Cycles<'a> {
+        let (known, unproved, refuted, schedules) = Default::default();
+        let mut cycles = Cycles { versions, should_stop, known, unproved, refuted, schedules };
         cycles.run();
+        cycles.search(required);
         cycles
     }
 
@@ -45,8 +71,8 @@ impl<'a> Cycles<'a> {
             && graph.real_time_inversion(edge_filter(all), &sorted).is_none()
         {
             let resolution = self.versions.resolve(&graph, all, self.should_stop);
-            if resolution == Resolution::Holds {
-                return;
+            if matches!(resolution, Resolution::Holds | Resolution::Scheduled(_)) {
+                return self.record(resolution, all);
             }
             of_all = Some(resolution);
         }
@@ -55,16 +81,31 @@ impl<'a> Cycles<'a> {
                 continue;
             }
             let graph = self.versions.graph(class);
-            let violation = match self.cycle(&graph, class) {
-                Some(cycle) => Some(Violation::Cycles(vec![cycle])),
+            match self.cycle(&graph, class) {
+                Some(cycle) => self.known.push((class, vec![cycle])),
                 None => {
                     let known = of_all.take_if(|_| class == all);
                     let resolution = known
                         .unwrap_or_else(|| self.versions.resolve(&graph, class, self.should_stop));
-                    self.violation(resolution, class)
+                    self.record(resolution, class);
                 }
+            }
+        }
+    }
+
+    fn search(&mut self, required: &[CycleClass]) {
+        let transactions = self.versions.record().transactions.len() as u64;
+        let steps_max = STEPS_MIN + STEPS_PER_TRANSACTION * transactions;
+
+        for class in std::mem::take(&mut self.unproved).into_iter().rev() {
+            if self.schedules.iter().any(|(proved, _)| is_within(class, *proved)) {
+                continue;
+            }
+            let may_decide = |it: &CycleClass| {
+                is_within(class, *it) && !self.violate(*it) && !self.is_refuted(*it)
             };
-            self.known.extend(violation.map(|violation| (class, violation)));
+            let factor = if required.iter().any(may_decide) { REQUIRED_FACTOR } else { 1 };
+            self.record(self.versions.search(class, factor * steps_max, self.should_stop), class);
         }
     }
 
@@ -82,15 +123,17 @@ impl<'a> Cycles<'a> {
         }
     }
 
-    /// Converts the result of an order search into a violation, or records it as undecided.
-    fn violation(&mut self, resolution: Resolution, class: CycleClass) -> Option<Violation> {
+    /// Records the result of an order search.
+    fn record(&mut self, resolution: Resolution, class: CycleClass) {
         match resolution {
-            Resolution::Holds => None,
-            Resolution::Undecided => {
-                self.undecided.push(class);
-                None
+            Resolution::Holds => {}
+            Resolution::Scheduled(actions) => self.schedules.push((class, actions)),
+            Resolution::Undecided => self.unproved.push(class),
+            Resolution::NoOrder(transactions, why) => {
+                let finding = without_order(self.versions, &transactions, &why);
+                self.refuted.push(Refutation { class, finding });
+                self.unproved.push(class);
             }
-            Resolution::NoOrder(transactions, why) => Some(Violation::NoOrder(transactions, why)),
             Resolution::WriteConflict(one, other) => {
                 let orders = [(one, other), (other, one)];
                 let cycle = |(from, to)| {
@@ -104,7 +147,7 @@ impl<'a> Cycles<'a> {
                 cycles.sort_by_key(|cycle| {
                     std::cmp::Reverse(cycle.edges.iter().filter(|it| it.kind == Kind::Rw).count())
                 });
-                Some(Violation::Cycles(cycles))
+                self.known.push((class, cycles));
             }
         }
     }
@@ -113,13 +156,8 @@ impl<'a> Cycles<'a> {
     pub fn violate(&self, class: CycleClass) -> bool {
         self.known.iter().any(|(known, _)| is_within(*known, class))
     }
-}
 
-impl Violation {
-    pub fn finding(&self, versions: &dyn Versions, class: CycleClass) -> Finding {
-        match self {
-            Violation::Cycles(cycles) => of_cycles(versions, cycles, class),
-            Violation::NoOrder(transactions, why) => without_order(versions, transactions, why),
-        }
+    pub fn is_refuted(&self, class: CycleClass) -> bool {
+        self.refuted.iter().any(|it| is_within(it.class, class))
     }
 }

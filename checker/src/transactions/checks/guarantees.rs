@@ -6,7 +6,7 @@
 //! monotonic writes and writes follow reads, it is proportional to the number of processes observed
 //! before it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use rustc_hash::FxHashMap;
@@ -73,7 +73,7 @@ pub(crate) fn each_constraint(
     let mut frontiers: FxHashMap<i64, BTreeMap<i64, (u32, u32)>> = FxHashMap::default();
 
     for reader in 0..index.took_effect.len() as u32 {
-        let mut observed: Vec<u32> = Vec::new();
+        let mut observed = BTreeSet::new();
         for read in versions.all_reads(reader) {
             if should_stop() {
                 return ControlFlow::Break(());
@@ -86,14 +86,14 @@ pub(crate) fn each_constraint(
                 emit(Constraint { reader, read, other }, hops)
             };
 
-            let source = index.writer(read.version);
+            let sources = index.observed(read).filter(|source| *source != reader);
             match guarantee {
                 Guarantee::MonotonicAtomicView => {
                     let written = |writer: &u32| index.writes.version(*writer, read.key);
                     for other in observed.iter().filter_map(written) {
                         require(other, &[(Wr, reader)])?;
                     }
-                    observed.extend(source.filter(|source| !observed.contains(source)));
+                    observed.extend(sources);
                 }
                 Guarantee::ReadYourWrites | Guarantee::MonotonicReads => {
                     if let Some((by, other)) = accesses.before(process(reader), read.key, reader) {
@@ -109,7 +109,7 @@ pub(crate) fn each_constraint(
                             require(other, &hops)?;
                         }
                     }
-                    if let Some(source) = source {
+                    for source in sources {
                         let latest = frontier.entry(process(source)).or_default();
                         *latest = (*latest).max((source, reader));
                     }

@@ -14,8 +14,8 @@
 //! up to the last read for which it can yield a constraint on a cycle. Time is proportional to the
 //! number of reads times the number of chains that are tracked at once.
 //!
-//! The version of a list is its last element. For causal consistency, the writers of all earlier
-//! elements are visible to the reader too.
+//! The version of a list is its last element. The writers of all earlier elements are
+//! visible to the reader too.
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
@@ -68,7 +68,8 @@ pub(crate) fn each_constraint(
         }
 
         let reads = index.reads.of(reader);
-        for writer in reads.iter().filter_map(|read| index.writer(read.version)) {
+        let observed = reads.iter().flat_map(|read| index.observed(*read));
+        for writer in observed.filter(|writer| *writer != reader) {
             each_common(
                 &index.reads,
                 reader,
@@ -406,7 +407,7 @@ pub(crate) fn path(index: &AccessIndex<'_>, scope: Scope, from: u32, to: u32) ->
                 }
                 let element = version.take().filter(|element| elements.insert(*element));
                 version = element
-                    .zip(index.list_order.as_ref().filter(|_| scope.transitive))
+                    .zip(index.list_order.as_ref())
                     .and_then(|(element, list_order)| list_order.before[element as usize]);
             }
         }

@@ -16,19 +16,24 @@ pub struct Requirement {
     levels: u64,
     /// Anomalies that violate none of the levels.
     pub waivers: Waivers,
+    /// Whether to return [`Assessment::witness`](crate::transactions::Assessment::witness), which
+    /// holds a copy of the history.
+    pub wants_witness: bool,
 }
 
 impl Requirement {
     /// Requires all of `levels`.
     pub fn new(levels: &[Isolation], waivers: Waivers) -> Requirement {
         let bit = |(at, level)| u64::from(levels.contains(&level)) << at;
-        Requirement { levels: Isolation::all().enumerate().map(bit).sum(), waivers }
+        let levels = Isolation::all().enumerate().map(bit).sum();
+        Requirement { levels, waivers, wants_witness: false }
     }
 
     /// Requires `level` if the requirement has no level yet.
     #[must_use]
     pub fn or(self, level: Isolation) -> Requirement {
-        if self.levels == 0 { Requirement::new(&[level], self.waivers) } else { self }
+        let Requirement { levels, .. } = Requirement::new(&[level], self.waivers);
+        if self.levels == 0 { Requirement { levels, ..self } } else { self }
     }
 
     /// The levels: strict serializability if none was named.

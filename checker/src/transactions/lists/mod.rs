@@ -6,6 +6,7 @@
 //! history. K. Kingsbury and P. Alvaro, "Elle: Inferring Isolation Anomalies from Experimental
 //! Observations" (VLDB 2020), section 4.
 
+mod divergent;
 pub(super) mod explain;
 pub(super) mod order;
 pub(super) mod scan;
@@ -98,6 +99,7 @@ impl Versions for Lists<'_> {
     /// The order of unread elements matters for snapshot isolation only.
     fn resolve(&self, graph: &Graph, class: CycleClass, should_stop: ShouldStop<'_>) -> Resolution {
         match class.0 {
+            _ if !divergent::is_acyclic(self, class) => Resolution::Undecided,
             Dependencies::Snapshots => unread::resolve(self, graph, class, should_stop),
             _ => Resolution::Holds,
         }

@@ -1,11 +1,10 @@
 //! The read and write sets of transactions on registers.
 
-use std::cell::OnceCell;
-
 use rustc_hash::FxHashMap;
 
 use crate::transactions::graph::Span;
 use crate::transactions::history::record::{Access, Record, Status, Step, Version};
+use crate::transactions::versions::{Action, Part};
 
 /// The read and write sets of a history on registers.
 pub(crate) struct Registers<'a> {
@@ -18,13 +17,11 @@ pub(crate) struct Registers<'a> {
     all_reads: Vec<Access>,
     all_writes: Vec<Access>,
     /// By transaction: further versions that it read from keys that it had already accessed.
-    pub rereads: FxHashMap<u32, Vec<Access>>,
+    rereads: FxHashMap<u32, Vec<Access>>,
     /// By version: the transactions whose first access to the key was a read of that version.
     pub readers: Vec<Vec<u32>>,
     /// By key: the final write of each writer, in invocation order.
     pub writers: Vec<Vec<Access>>,
-    /// Whether strong snapshot isolation was proved, which also proves its weaker forms.
-    pub has_strong_snapshots: OnceCell<bool>,
 }
 
 impl<'a> Registers<'a> {
@@ -50,7 +47,6 @@ impl<'a> Registers<'a> {
             rereads: FxHashMap::default(),
             readers: vec![Vec::new(); record.elements.len() + record.keys.len()],
             writers: vec![Vec::new(); record.keys.len()],
-            has_strong_snapshots: OnceCell::new(),
         };
         for transaction in 0..count as u32 {
             registers.add(transaction);
@@ -142,6 +138,21 @@ impl<'a> Registers<'a> {
     pub fn writes(&self, transaction: u32) -> &[Access] {
         let at = transaction as usize;
         &self.all_writes[self.writes[at] as usize..self.writes[at + 1] as usize]
+    }
+
+    pub fn reads_of(&self, (one, part): Action) -> &[Access] {
+        if part == Part::Writes { &[] } else { self.reads(one) }
+    }
+
+    pub fn writes_of(&self, (one, part): Action) -> &[Access] {
+        if part == Part::Reads { &[] } else { self.writes(one) }
+    }
+
+    /// The other transactions whose writes a transaction read.
+    pub fn sources(&self, reader: u32) -> impl Iterator<Item = u32> {
+        let reads =
+            self.reads(reader).iter().chain(self.rereads.get(&reader).into_iter().flatten());
+        reads.filter_map(|read| self.writer(read.version)).filter(move |it| *it != reader)
     }
 
     /// The writer of a version; `None` for an initial one.

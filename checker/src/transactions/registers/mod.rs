@@ -4,8 +4,8 @@
 //! rw-register analysis. Reads give the wr edges. A version precedes another if a transaction read
 //! the first and wrote the second. From snapshot isolation upwards, [`inference`] also orders two
 //! versions if the opposite order would close a proscribed cycle. Every cycle among these edges is
-//! a violation. Acyclicity alone proves nothing, so [`schedule`] and [`real_time`] search for a
-//! valid order.
+//! a violation. Acyclicity alone proves nothing, so [`real_time`] tries to find a schedule
+//! quickly, and [`search`] decides the remaining cases.
 //!
 //! Read committed accepts any version order that agrees with the wr edges, and read uncommitted
 //! accepts any at all, so neither needs a search.
@@ -13,10 +13,9 @@
 pub(super) mod accesses;
 pub(super) mod inference;
 pub(super) mod real_time;
-pub(super) mod schedule;
+mod search;
 
 use std::rc::Rc;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use rustc_hash::FxHashMap;
 
@@ -28,19 +27,8 @@ use super::levels::anomalies::{Anomaly, Occurrence};
 use super::levels::level::{CycleClass, Dependencies, Order};
 use super::reason::Reason;
 use super::versions::{Basis, Inference, Resolution, Versions};
-use crate::budget::Budget;
-use crate::history::{History, Operation, Outcome, Point};
-use crate::model::{ModelKind, ModelSpec};
 use crate::value::Value;
-use crate::verdict::Verdict;
 use accesses::Registers;
-
-/// The memory limit of the fallback to the linearizability checker.
-const SEARCH_BYTES_MAX: u64 = 1 << 30;
-/// The time limit of that fallback, in polls of `should_stop`.
-const SEARCH_POLLS_MAX: u32 = 2_000;
-/// The maximum number of transactions for that fallback, which takes quadratic time.
-const SEARCHED_MAX: usize = 1_000;
 
 impl Registers<'_> {
     fn writes_key(&self, transaction: u32, key: u32) -> bool {
@@ -88,10 +76,8 @@ impl Registers<'_> {
     ) {
         let mut last: FxHashMap<i64, u32> = FxHashMap::default();
         for to in self.transactions() {
-            for read in self.reads(to).iter().chain(self.rereads.get(&to).into_iter().flatten()) {
-                if let Some(from) = self.writer(read.version).filter(|from| *from != to) {
-                    emit(Edge { from, to, kind: Kind::Wr });
-                }
+            for from in self.sources(to) {
+                emit(Edge { from, to, kind: Kind::Wr });
             }
             let one = &self.record.transactions[to as usize];
             if let Some(from) = last.get(&one.process) {
@@ -121,70 +107,6 @@ impl Registers<'_> {
             }
             _ => self.older(older, newer, emit),
         });
-    }
-
-    /// Checks strict serializability as the linearizability of one multi-register object.
-    fn search(&self, should_stop: ShouldStop<'_>) -> Resolution {
-        let record = self.record;
-        let steps = |one: u32, with_results: bool| {
-            Value::list(record.steps_of(one).iter().map(|step| match (self.step(*step), step) {
-                (step, Step::Append { .. }) => step,
-                (step, _) if with_results => step,
-                (step, _) => {
-                    let key = step.as_list().and_then(|step| step.get(1)).cloned();
-                    Value::list(["r".into(), key.unwrap_or(Value::Null), Value::Null])
-                }
-            }))
-        };
-
-        let may_have_happened =
-            |one: &u32| record.transactions[*one as usize].status != Status::Aborted;
-        let mut numbers: Vec<u32> =
-            (0..self.took_effect.len() as u32).filter(may_have_happened).collect();
-        numbers.sort_by_key(|one| record.transactions[*one as usize].began);
-        let operations = numbers.iter().map(|&number| {
-            let one = &record.transactions[number as usize];
-            let point = |position: u32, line| Point { position: position.into(), line };
-            let is_committed = one.status == Status::Committed;
-            Operation {
-                process: one.process,
-                f: "txn".into(),
-                key: None,
-                input: steps(number, false),
-                outcome: match is_committed {
-                    true => Outcome::Ok(steps(number, true)),
-                    false => Outcome::Unknown,
-                },
-                invoked: point(one.began, one.lines[0]),
-                completed: is_committed.then(|| point(one.ended, one.lines[1])),
-            }
-        });
-        let history = History::from_operations(operations.collect());
-
-        // The checker polls every few thousand steps.
-        let polls = AtomicU32::new(0);
-        let is_over = || should_stop() || polls.fetch_add(1, Ordering::Relaxed) > SEARCH_POLLS_MAX;
-        let budget = Budget { should_stop: &is_over, bytes_max: SEARCH_BYTES_MAX };
-        let initial = record.keys.iter().zip(0..).map(|(known, key)| {
-            Value::list([record.codes.value(known.code), record.value(key, self.first(key))])
-        });
-        let model = ModelSpec { kind: ModelKind::MultiRegister, init: Some(Value::list(initial)) };
-
-        match crate::check(&history, &model, &budget) {
-            Ok(Verdict::Valid(_)) => Resolution::Holds,
-            Ok(Verdict::Violation(found)) => {
-                let began = |operation: &Operation| operation.invoked.position;
-                let shown = found.operations.iter().map(began);
-                let number = |position: u64| {
-                    numbers
-                        .iter()
-                        .copied()
-                        .find(|one| u64::from(record.transactions[*one as usize].began) == position)
-                };
-                Resolution::NoOrder(shown.filter_map(number).collect(), found.why.clone())
-            }
-            Ok(Verdict::Unknown(_)) | Err(_) => Resolution::Undecided,
-        }
     }
 }
 
@@ -348,30 +270,19 @@ impl Versions for Registers<'_> {
         AccessIndex { record, took_effect, reads, writes, list_order: None, before }
     }
 
-    fn resolve(&self, graph: &Graph, class: CycleClass, should_stop: ShouldStop<'_>) -> Resolution {
-        let holds = match class.0 {
-            Dependencies::Writes | Dependencies::Reads => true,
-            Dependencies::Snapshots => {
-                let is_strong = || real_time::has_order(self, real_time::SNAPSHOTS, should_stop);
-                schedule::snapshots(self, graph, class)
-                    || *self.has_strong_snapshots.get_or_init(is_strong)
-            }
-            Dependencies::All if class.1 == Order::RealTime => {
-                real_time::has_order(self, real_time::SERIAL, should_stop)
-            }
-            Dependencies::All => schedule::serial(self, graph, class.1),
+    fn resolve(&self, _: &Graph, class: CycleClass, should_stop: ShouldStop<'_>) -> Resolution {
+        let parts = match class {
+            (Dependencies::Writes | Dependencies::Reads, _) => return Resolution::Holds,
+            (Dependencies::Snapshots, Order::RealTime) => real_time::SNAPSHOTS,
+            (Dependencies::All, Order::RealTime) => real_time::SERIAL,
+            _ => return Resolution::Undecided,
         };
-        match class {
-            _ if holds => Resolution::Holds,
-            // Search only if there is no non-cycle anomaly. Otherwise the search would report the
-            // anomalous read a second time, even if its anomaly is waived.
-            (Dependencies::All, Order::RealTime)
-                if self.took_effect.len() <= SEARCHED_MAX && self.anomalies().is_empty() =>
-            {
-                self.search(should_stop)
-            }
-            _ => Resolution::Undecided,
-        }
+        let schedule = real_time::schedule(self, parts, should_stop);
+        schedule.map_or(Resolution::Undecided, Resolution::Scheduled)
+    }
+
+    fn search(&self, class: CycleClass, steps_max: u64, should_stop: ShouldStop<'_>) -> Resolution {
+        search::decide(self, class, steps_max, should_stop)
     }
 
     fn reason(&self, edge: Edge) -> Option<(Reason, Option<u32>)> {

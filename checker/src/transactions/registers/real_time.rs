@@ -16,30 +16,19 @@
 use rustc_hash::FxHashSet;
 
 use super::accesses::Registers;
-use super::schedule::priorities;
 use crate::transactions::cycles::ShouldStop;
 use crate::transactions::history::record::{Access, Version};
+use crate::transactions::versions::{Action, Part};
 
 /// The budget of candidates examined, per event.
 const BUDGET_PER_EVENT: u64 = 300;
 /// The base budget, which allows a more thorough search of short histories.
 const BUDGET_MIN: u64 = 1_000_000;
 
-/// The part of a transaction that executes atomically.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Part {
-    Whole,
-    Reads,
-    Writes,
-}
-
 /// The parts of a transaction under serializability.
 pub(crate) const SERIAL: &[Part] = &[Part::Whole];
 /// The parts of a transaction under snapshot isolation.
 pub(crate) const SNAPSHOTS: &[Part] = &[Part::Reads, Part::Writes];
-
-/// A transaction and one of its parts.
-type Action = (u32, Part);
 
 /// A scheduled action, and the start of its entries in `Search::replaced`.
 struct Taken {
@@ -73,19 +62,19 @@ struct Search<'a> {
     examined: u64,
 }
 
-/// Whether a valid order that respects real time was found within the budget.
-pub(crate) fn has_order(
+/// A valid schedule that respects real time, if one is found within the budget.
+pub(crate) fn schedule(
     registers: &Registers<'_>,
     parts: &[Part],
     should_stop: ShouldStop<'_>,
-) -> bool {
+) -> Option<Vec<Action>> {
     let mut search = Search::new(registers, parts);
     let examined_max = BUDGET_MIN + BUDGET_PER_EVENT * search.events.len() as u64;
     let mut tried = FxHashSet::default();
     let mut after = None;
     for step in 1_u64.. {
         if search.examined > examined_max || (step % 4_096 == 0 && should_stop()) {
-            return false;
+            break;
         }
         match search.choose(after.take()) {
             Some(action) => {
@@ -94,16 +83,32 @@ pub(crate) fn has_order(
                     continue;
                 }
             }
-            None if search.next[0] == 0 => return true,
+            None if search.next[0] == 0 => {
+                return Some(search.taken.iter().map(|it| it.action).collect());
+            }
             None => {}
         }
         // Backtrack to the last choice point. Read-only transactions are not choice points.
         while after.is_none() {
-            let Some(action) = search.undo() else { return false };
+            let action = search.undo()?;
             after = (!registers.writes(action.0).is_empty()).then(|| search.priority(action));
         }
     }
-    false
+    None
+}
+
+/// By transaction: its scheduling priority, lowest first. Transactions whose writes are never read
+/// come first, because they block no later writer. The others are ordered by the completion of
+/// their earliest reader.
+fn priorities(registers: &Registers<'_>) -> Vec<u64> {
+    const IS_READ: u64 = 1 << 32;
+    let priority = |one: u32| {
+        let readers =
+            registers.writes(one).iter().flat_map(|write| registers.readers(write.version));
+        let first = readers.map(|reader| registers.span(*reader).ended).min();
+        first.map_or(registers.span(one).ended.into(), |first| IS_READ + u64::from(first))
+    };
+    (0..registers.took_effect.len() as u32).map(priority).collect()
 }
 
 impl<'a> Search<'a> {
@@ -174,14 +179,6 @@ impl<'a> Search<'a> {
         best.map(|(_, action)| action)
     }
 
-    fn reads(&self, (one, part): Action) -> &'a [Access] {
-        if part == Part::Writes { &[] } else { self.registers.reads(one) }
-    }
-
-    fn writes(&self, (one, part): Action) -> &'a [Access] {
-        if part == Part::Reads { &[] } else { self.registers.writes(one) }
-    }
-
     fn is_enabled(&self, action: Action) -> bool {
         let (one, part) = action;
         let is_locked = |write: &Access| self.is_locked[write.key as usize];
@@ -189,21 +186,23 @@ impl<'a> Search<'a> {
             Part::Writes => self.has_read[one as usize],
             Part::Whole | Part::Reads => !self.registers.writes(one).iter().any(is_locked),
         };
-        let reads = self.reads(action);
+        let reads = self.registers.reads_of(action);
         let is_current = |read: &Access| self.current[read.key as usize] == read.version;
         let can_overwrite = |write: &Access| {
             let is_update = reads.iter().any(|read| read.key == write.key);
             self.unread[self.current[write.key as usize] as usize] == u32::from(is_update)
         };
-        may_begin && reads.iter().all(is_current) && self.writes(action).iter().all(can_overwrite)
+        may_begin
+            && reads.iter().all(is_current)
+            && self.registers.writes_of(action).iter().all(can_overwrite)
     }
 
     fn take(&mut self, action: Action) {
         self.taken.push(Taken { action, replaced: self.replaced.len() });
-        for read in self.reads(action) {
+        for read in self.registers.reads_of(action) {
             self.unread[read.version as usize] -= 1;
         }
-        for write in self.writes(action) {
+        for write in self.registers.writes_of(action) {
             let before = std::mem::replace(&mut self.current[write.key as usize], write.version);
             self.replaced.push(before);
             self.state ^= self.version_hash(before) ^ self.version_hash(write.version);
@@ -226,11 +225,11 @@ impl<'a> Search<'a> {
         }
         self.toggle(action, false);
         let before: Vec<Version> = self.replaced.drain(replaced..).collect();
-        for (write, before) in self.writes(action).iter().zip(before) {
+        for (write, before) in self.registers.writes_of(action).iter().zip(before) {
             self.current[write.key as usize] = before;
             self.state ^= self.version_hash(before) ^ self.version_hash(write.version);
         }
-        for read in self.reads(action) {
+        for read in self.registers.reads_of(action) {
             self.unread[read.version as usize] += 1;
         }
         Some(action)

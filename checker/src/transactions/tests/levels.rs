@@ -1,7 +1,7 @@
 //! Tests all levels on random histories with arbitrarily stale reads: against each other, and by
 //! brute force against the axioms of Cerone, Bernardi and Gotsman.
 
-use super::super::verify::check_cycle;
+use super::super::verify::check_violation;
 use super::super::{Assessment, InitialState, Isolation, Level, Requirement, Waivers};
 use super::oracle::{Draw, Keys, Lists, Step, Transaction, history, recorded};
 use crate::history::EventKind;
@@ -36,7 +36,11 @@ pub(super) fn stale_histories(keys: Keys) -> impl Iterator<Item = Vec<Transactio
     })
 }
 
-fn assess(keys: Keys, history: &[Transaction], initial: &InitialState) -> Vec<Assessment> {
+pub(super) fn assess(
+    keys: Keys,
+    history: &[Transaction],
+    initial: &InitialState,
+) -> Vec<Assessment> {
     let all = Requirement::new(&Isolation::all().collect::<Vec<_>>(), Waivers::default());
     recorded(keys, history).assess(all, initial, &|| false).unwrap()
 }
@@ -149,7 +153,12 @@ fn verdicts_and_names_respect_the_hierarchy() {
                         .find(|it| it.implies(one.level) || *it == forbids);
                     assert_eq!(wrong, None, "{}: {finding:?} {history:?}", one.level);
                     if !finding.reasons.is_empty() {
-                        assert_eq!(check_cycle(finding), Ok(()), "{}: {finding:?}", one.level);
+                        assert_eq!(
+                            check_violation(finding, one.level),
+                            Ok(()),
+                            "{}: {finding:?}",
+                            one.level
+                        );
                     }
                 }
             }

@@ -3,8 +3,10 @@
 mod closure;
 mod levels;
 mod lists;
+mod monotonicity;
 mod oracle;
 mod registers;
+mod search;
 mod snapshots;
 mod tampering;
 mod views;

@@ -4,8 +4,8 @@
 //! transaction. Under serializability the snapshot is the state just before the commit. Under
 //! snapshot isolation it is any earlier state with no conflicting write since.
 
-use super::super::verify::check_cycle;
-use super::super::{Isolation, Judgement, Level, Transactions};
+use super::super::verify::{check_violation, check_witness};
+use super::super::{InitialState, Isolation, Judgement, Level, Requirement, Transactions};
 use crate::history::{Event, EventKind};
 use crate::value::Value;
 
@@ -13,6 +13,10 @@ use crate::value::Value;
 pub(super) struct Draw(pub u64);
 
 impl Draw {
+    pub fn of_seed(seed: u64) -> Draw {
+        Draw(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
+    }
+
     pub fn below(&mut self, limit: usize) -> usize {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
@@ -137,7 +141,16 @@ pub(super) fn judge(
     transactions: &[Transaction],
     level: Isolation,
 ) -> Judgement<Isolation> {
-    recorded(keys, transactions).judge_isolation(level, &|| false).unwrap()
+    let mut requirement = Requirement::default().or(level);
+    requirement.wants_witness = true;
+    let assessed =
+        recorded(keys, transactions).assess(requirement, &InitialState::Empty, &|| false);
+    let assessment = assessed.unwrap().remove(0);
+
+    if let Some(witness) = &assessment.witness {
+        assert_eq!(check_witness(witness, level), Ok(()), "{witness:?}");
+    }
+    assessment.judgement
 }
 
 pub(super) fn recorded(keys: Keys, transactions: &[Transaction]) -> Transactions {
@@ -299,7 +312,8 @@ pub(super) fn compare(
                 panic!("{seed}: {level} holds: {explains}, but it says {:?}", judged.holds);
             }
             for finding in judged.findings.iter().filter(|finding| !finding.reasons.is_empty()) {
-                check_cycle(finding).unwrap_or_else(|why| panic!("{seed}: {why} {finding:#?}"));
+                check_violation(finding, level.into())
+                    .unwrap_or_else(|why| panic!("{seed}: {why} {finding:#?}"));
             }
         }
     }
@@ -317,7 +331,7 @@ fn lists_agree_with_brute_force() {
 
 #[test]
 #[ignore = "second tier"]
-fn registers_never_contradict_brute_force() {
-    let (open, histories) = compare(Keys::Registers, 3_000, history);
-    assert!(open <= histories / 25, "{open}");
+fn registers_agree_with_brute_force() {
+    let (open, _) = compare(Keys::Registers, 3_000, history);
+    assert_eq!(open, 0);
 }

@@ -4,7 +4,7 @@ use super::oracle::Draw;
 use crate::history::{Event, EventKind};
 use crate::transactions::history::initial;
 use crate::transactions::registers::accesses::Registers;
-use crate::transactions::registers::real_time::{SERIAL, SNAPSHOTS, has_order};
+use crate::transactions::registers::real_time::{SERIAL, SNAPSHOTS, schedule};
 use crate::transactions::{InitialState, Level, Transactions};
 use crate::value::Value;
 
@@ -171,7 +171,7 @@ fn orders(events: [(i64, &[MicroOp]); 4]) -> (bool, bool) {
     transactions.record.finish().unwrap();
     initial::apply(&mut transactions.record, &InitialState::Empty);
     let registers = Registers::new(&transactions.record);
-    let has = |parts| has_order(&registers, parts, &|| false);
+    let has = |parts| schedule(&registers, parts, &|| false).is_some();
     (has(SERIAL), has(SNAPSHOTS))
 }
 

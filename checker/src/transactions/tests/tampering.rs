@@ -1,6 +1,6 @@
 //! The verifier rejects forged cycles, and confirms the checker's cycles at every level.
 
-use super::super::verify::check_cycle;
+use super::super::verify::{check_cycle, check_violation};
 use super::super::{Finding, InitialState, Isolation, Reason, Requirement, Shown, Waivers};
 use super::oracle::{Draw, Keys, Step, Transaction, recorded};
 use crate::history::EventKind;
@@ -72,8 +72,34 @@ fn a_forged_wr_edge_is_rejected() {
     assert!(!is_cycle([&Shown { steps, ..reader }, &writer]));
 }
 
+#[test]
+fn a_true_cycle_is_rejected_at_a_level_that_allows_it() {
+    let violates =
+        |finding: &Finding, level: &str| check_violation(finding, level.parse().unwrap()).is_ok();
+    let rw = |key: &str| Reason::ReadOlder { key: key.into(), older: 0.into(), newer: 1.into() };
+    let write_skew = Finding {
+        name: "G-single-item".to_owned(),
+        transactions: vec![
+            shown(1, 0, &[("r", "x", 0), ("w", "y", 1)]),
+            shown(0, 1, &[("r", "y", 0), ("w", "x", 1)]),
+        ],
+        reasons: vec![rw("x"), rw("y")],
+        words: ["x", "y"].map(|key| format!("0 is the initial value of {key:?}")).into(),
+        otherwise: None,
+    };
+    let stale_read = Finding { reasons: vec![rw("x"), Reason::EndedBefore], ..write_skew.clone() };
+
+    let levels = ["serializable", "strong-snapshot-isolation", "causal", "strong-read-committed"];
+    assert_eq!(levels.map(|it| violates(&write_skew, it)), [true, false, false, false]);
+    assert_eq!(levels.map(|it| violates(&stale_read, it)), [false, true, false, false]);
+}
+
 /// A history too long for brute force, whose reads may be stale, aborted or from the future.
-fn faulty_history(keys: Keys, draw: &mut Draw, initial: Option<i64>) -> Vec<Transaction> {
+pub(super) fn faulty_history(
+    keys: Keys,
+    draw: &mut Draw,
+    initial: Option<i64>,
+) -> Vec<Transaction> {
     let mut latest = vec![0; 2 + draw.below(6)];
     let (staleness, mut free) = ([5, 20, 50][draw.below(3)], vec![0; 2 + draw.below(6)]);
     let transaction = |number: usize| {
@@ -120,7 +146,7 @@ fn inferred_version_orders_are_confirmed_at_every_level() {
         {
             let (level, findings) = (one.judgement.level, one.judgement.findings);
             for cycle in findings.iter().chain(&one.waived).filter(|it| !it.reasons.is_empty()) {
-                assert_eq!(check_cycle(cycle), Ok(()), "{seed}: {level}: {cycle:?}");
+                assert_eq!(check_violation(cycle, level), Ok(()), "{seed}: {level}: {cycle:?}");
                 cycles += 1;
             }
         }

@@ -90,9 +90,8 @@ impl Oracle<'_> {
                     self.keys.write(&mut state[*key], *value);
                 }
                 Step::Read(key, list) if one.kind == EventKind::Ok => {
-                    // Under causal consistency, all writers of a list are visible to its reader.
-                    let lacks =
-                        self.keys == Keys::Lists && self.scope.transitive && !is_complete[*key];
+                    // All writers of a list are visible to its reader.
+                    let lacks = self.keys == Keys::Lists && !is_complete[*key];
                     if *list != sees[*key] || is_stale[*key] || lacks {
                         return None;
                     }

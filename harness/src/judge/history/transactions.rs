@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use checker::history::{Event, EventKind};
 use checker::transactions::{
-    Assessment, Finding, InitialState, Isolation, Judgement, Level, PlainEvents, Requirement,
-    TransactionError, Transactions, verify,
+    Assessment, Finding, InitialState, Isolation, Judgement, Level, Order, PlainEvents,
+    Requirement, TransactionError, Transactions, verify,
 };
 use checker::value::Value;
 use results::evidence::{Call, Evidence};
@@ -94,7 +94,7 @@ impl EventSink for Transactions {
 pub fn judge(
     source: &HistorySource,
     kind: Kind,
-    requirement: Requirement,
+    mut requirement: Requirement,
     init: Option<&Init>,
     verify: bool,
     origin: Origin,
@@ -122,10 +122,11 @@ pub fn judge(
         init.of_transactions(transactions.keys(), kind != Kind::Registers)
     });
     let initial = initial.map_err(|problem| events::refused(source, &problem))?;
+    requirement.wants_witness = verify;
     let assessed = transactions.assess(requirement, &initial, &should_stop);
     let mut assessed = assessed.map_err(|error| events::refused(source, &error))?;
     if tally.lacks_invocations {
-        assessed.iter_mut().for_each(|one| discount_real_time(&mut one.judgement));
+        assessed.iter_mut().for_each(discount_real_time);
     }
 
     let check =
@@ -152,8 +153,9 @@ pub fn judge(
 /// Discards conclusions that depend on real-time order, for a history without invocations. Such
 /// histories are often hand-written, with completions in any order, so their order can neither
 /// violate an isolation level nor prove one.
-fn discount_real_time(judgement: &mut Judgement<Isolation>) {
-    let needs_time = |it: &Finding| it.name.ends_with("-realtime") || it.name == "no-order";
+fn discount_real_time(Assessment { judgement, no_order_under, .. }: &mut Assessment) {
+    let needs_time =
+        |it: &Finding| it.name.ends_with("-realtime") || *no_order_under == Some(Order::RealTime);
     if let Some(finding) = judgement.findings.iter().find(|it| needs_time(it)) {
         judgement.doubt = Some(format!(
             "the history has no invocations; if its lines are in the order of completion, it has {}: \
@@ -283,21 +285,34 @@ fn shown(judgement: &Judgement<Isolation>) -> Evidence {
     first
 }
 
-/// Rechecks each cycle against the micro-operations of its transactions.
+/// Rechecks each cycle against the micro-operations of its transactions, and executes each witness.
 fn verified(assessed: &[Assessment]) -> Result<Check, HarnessFailure> {
-    let findings = assessed.iter().flat_map(|one| one.judgement.findings.iter().chain(&one.waived));
-    let cycles = findings.filter(|finding| !finding.reasons.is_empty());
-    let mut count = 0;
-    for cycle in cycles {
-        verify::check_cycle(cycle).map_err(|reason| HarnessFailure {
-            during: "verifying the checker's answer".to_owned(),
-            reason,
-        })?;
-        count += 1;
+    let failure =
+        |reason| HarnessFailure { during: "verifying the checker's answer".to_owned(), reason };
+
+    let mut confirmed = BTreeSet::new();
+    for Assessment { judgement, waived, witness, .. } in assessed {
+        let findings = judgement.findings.iter().chain(waived);
+        for cycle in findings.filter(|finding| !finding.reasons.is_empty()) {
+            verify::check_violation(cycle, judgement.level).map_err(failure)?;
+            confirmed.insert(
+                "every edge of the cycles was confirmed, and their levels proscribe them"
+                    .to_owned(),
+            );
+        }
+        if let Some(witness) = witness {
+            verify::check_witness(witness, judgement.level).map_err(failure)?;
+            confirmed.insert(format!("a schedule for {} was replayed", judgement.level));
+        }
     }
-    Ok(match count {
-        0 => Check::new("verified", CheckVerdict::Skipped, "there is no cycle to re-check"),
-        _ => Check::new("verified", CheckVerdict::Valid, "every edge of the cycles was confirmed"),
+
+    Ok(match confirmed.is_empty() {
+        true => Check::new(
+            "verified",
+            CheckVerdict::Skipped,
+            "there is no cycle or schedule to re-check",
+        ),
+        false => Check::new("verified", CheckVerdict::Valid, Vec::from_iter(confirmed).join("; ")),
     })
 }
 

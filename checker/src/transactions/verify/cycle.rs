@@ -1,23 +1,12 @@
-//! Verifies a reported cycle independently of the checker, using only the transactions in the
-//! finding. It trusts the finding to quote them and the initial values correctly.
+//! Verifies the edges of a reported cycle, using only the transactions in the finding.
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::findings::{Finding, Shown, initial_value_sentence};
-use super::reason::Reason;
+use super::steps;
+use crate::transactions::findings::{Finding, Shown, initial_value_sentence};
+use crate::transactions::levels::level::Order;
+use crate::transactions::reason::Reason;
 use crate::value::Value;
-
-/// The micro-operations, as (is a write, key, value).
-fn steps(of: &Shown) -> Vec<(bool, &Value, &Value)> {
-    of.steps.as_list().unwrap_or_default().iter().filter_map(parts).collect()
-}
-
-fn parts(step: &Value) -> Option<(bool, &Value, &Value)> {
-    match step.as_list()? {
-        [name, key, value] => Some((matches!(name.as_text(), Some("append" | "w")), key, value)),
-        _ => None,
-    }
-}
 
 fn writes(of: &Shown, key: &Value, value: &Value) -> bool {
     steps(of).contains(&(true, key, value))
@@ -55,8 +44,13 @@ fn lists<'a>(of: &'a Shown, key: &Value) -> Vec<&'a [Value]> {
 /// # Errors
 /// A description of the first claim that the transactions do not support.
 pub fn check_cycle(finding: &Finding) -> Result<(), String> {
-    let supposed = check_reasons(finding)?;
-    let opposite = finding.otherwise.as_deref().map(check_reasons).transpose()?;
+    check_cycle_under(finding, Order::RealTime)
+}
+
+/// The version order may assume no stronger order than `order`, whatever the anomaly's name.
+pub(super) fn check_cycle_under(finding: &Finding, order: Order) -> Result<(), String> {
+    let supposed = check_reasons(finding, order)?;
+    let opposite = finding.otherwise.as_deref().map(|it| check_reasons(it, order)).transpose()?;
     match (&supposed[..], opposite.as_deref()) {
         // A cycle without assumptions is a proof by itself.
         ([], _) | (_, Some([])) => Ok(()),
@@ -69,7 +63,7 @@ pub fn check_cycle(finding: &Finding) -> Result<(), String> {
 type Pair = ([u64; 2], [u64; 2]);
 
 /// Checks each edge of a cycle. Returns the edges that are only assumed.
-fn check_reasons(finding: &Finding) -> Result<Vec<Pair>, String> {
+fn check_reasons(finding: &Finding, order: Order) -> Result<Vec<Pair>, String> {
     let length = finding.reasons.len();
     if length < 2 {
         return Err(format!("{} shows no cycle", finding.name));
@@ -80,7 +74,7 @@ fn check_reasons(finding: &Finding) -> Result<Vec<Pair>, String> {
         let (Some(from), Some(to)) = (from, to) else {
             return Err("a transaction is missing".to_owned());
         };
-        if from == to || !took_effect(finding, from) || !follows(finding, from, to, reason) {
+        if from == to || !took_effect(finding, from) || !follows(finding, order, from, to, reason) {
             let to = (at + 1) % length + 1;
             return Err(format!("T{} does not have to come before T{to}: {reason:?}", at + 1));
         }
@@ -99,7 +93,7 @@ fn took_effect(finding: &Finding, one: &Shown) -> bool {
     one.is_committed.unwrap_or_else(|| steps(one).into_iter().any(was_read))
 }
 
-fn follows(finding: &Finding, from: &Shown, to: &Shown, reason: &Reason) -> bool {
+fn follows(finding: &Finding, order: Order, from: &Shown, to: &Shown, reason: &Reason) -> bool {
     let ended_before = from.is_committed == Some(true) && from.span[1] < to.span[0];
 
     match reason {
@@ -127,7 +121,7 @@ fn follows(finding: &Finding, from: &Shown, to: &Shown, reason: &Reason) -> bool
         Reason::IsOlder { key, older, newer } => {
             writes(from, key, older)
                 && writes(to, key, newer)
-                && precedes(finding, key, (Some(from), older), (to, newer))
+                && precedes(finding, order, key, (Some(from), older), (to, newer))
         }
         Reason::ReadOlder { key, older, newer } => {
             let writer = finding.transactions.iter().find(|one| writes(one, key, older));
@@ -135,7 +129,7 @@ fn follows(finding: &Finding, from: &Shown, to: &Shown, reason: &Reason) -> bool
                 || finding.words.contains(&initial_value_sentence(key, older));
             external_reads(from).any(|read| read == (key, older))
                 && writes(to, key, newer)
-                && (is_initial || precedes(finding, key, (writer, older), (to, newer)))
+                && (is_initial || precedes(finding, order, key, (writer, older), (to, newer)))
         }
         Reason::SameProcess => from.process == to.process && ended_before,
         Reason::EndedBefore => ended_before,
@@ -149,6 +143,7 @@ fn follows(finding: &Finding, from: &Shown, to: &Shown, reason: &Reason) -> bool
 /// takes O(n log n) in the size of the finding.
 fn precedes(
     finding: &Finding,
+    order: Order,
     key: &Value,
     (source, older): (Option<&Shown>, &Value),
     (target, newer): (&Shown, &Value),
@@ -157,10 +152,15 @@ fn precedes(
     let reads_are_fresh = !finding.name.starts_with("G0") && !finding.name.starts_with("G1c");
     // Transactions on the same timeline are ordered unless they overlap. Two names lack a suffix
     // even if they depend on process or real-time order.
-    let timeline = |one: &Shown| match &*finding.name {
-        name if name.ends_with("-realtime") || name == "lost-update" => Some(0),
-        name if name.ends_with("-process") || name == "cyclic-versions" => Some(one.process),
-        _ => None,
+    let named = match &*finding.name {
+        name if name.ends_with("-realtime") || name == "lost-update" => Order::RealTime,
+        name if name.ends_with("-process") || name == "cyclic-versions" => Order::Session,
+        _ => Order::Any,
+    };
+    let timeline = |one: &Shown| match named.min(order) {
+        Order::RealTime => Some(0),
+        Order::Session => Some(one.process),
+        Order::Any => None,
     };
 
     let mut readers: FxHashMap<_, Vec<&Shown>> = FxHashMap::default();
