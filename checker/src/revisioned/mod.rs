@@ -21,6 +21,8 @@
 //! | `widening` | the state after a gap, whichever request fills it |
 //! | `replay` | executes the log and searches the gaps |
 
+#![expect(clippy::result_large_err, reason = "formatting a violation costs more than moving it")]
+
 mod candidates;
 mod decode;
 mod log;
@@ -70,6 +72,9 @@ const WINDOW: usize = 32;
 /// The maximum number of replays. Each replay omits the watches that earlier replays found faulty.
 const REPLAYS_MAX: usize = 32;
 
+/// The maximum number of assumptions that a violation names.
+const ASSUMPTIONS_MAX: usize = 3;
+
 /// The result of [`judge`]. The history is valid if it has no violation, no doubt and was not
 /// stopped by the budget.
 #[derive(Clone, Debug, Default)]
@@ -112,6 +117,16 @@ pub struct Violation {
     pub operations: Vec<usize>,
     /// The subset of `operations` whose responses show the violation. The others are context.
     pub observers: Vec<usize>,
+    /// The outcomes of indeterminate requests that `why` presumes. Every other outcome leads to a
+    /// violation too.
+    assumed: Vec<Assumption>,
+}
+
+/// That an indeterminate request created a revision.
+#[derive(Clone, Copy, Debug)]
+struct Assumption {
+    operation: usize,
+    revision: i64,
 }
 
 /// A guarantee of the store.
@@ -180,6 +195,7 @@ impl Guarantee {
             why: why.into(),
             operations: Vec::new(),
             observers: Vec::new(),
+            assumed: Vec::new(),
         }
     }
 }
@@ -187,6 +203,26 @@ impl Guarantee {
 impl Violation {
     fn on(self, key: &Key) -> Violation {
         Violation { key: Some(key.to_string()), ..self }
+    }
+
+    /// Adds the latest assumptions to the text and to the evidence.
+    fn state_assumptions(&mut self, operations: &[Operation]) {
+        let unnamed = self.assumed.len().saturating_sub(ASSUMPTIONS_MAX);
+        let mut clauses = Vec::new();
+        for &Assumption { operation, revision } in &self.assumed[unnamed..] {
+            let Operation { f, invoked, .. } = &operations[operation];
+            let line = invoked.line;
+            clauses
+                .push(format!("the indeterminate {f} of line {line} created revision {revision}"));
+            self.operations.push(operation);
+        }
+
+        if !clauses.is_empty() {
+            self.why += &format!("; this assumes that {}", clauses.join(", and that "));
+        }
+        if unnamed > 0 {
+            self.why += &format!(", after {unnamed} more such assumptions");
+        }
     }
 
     /// Adds operations to the evidence. The first operations that are added become the `observers`.
@@ -255,6 +291,7 @@ fn check(
                 violation.operations.extend(watch.polls_showing(revision));
             }
         }
+        violation.state_assumptions(operations);
         violation.operations.sort_unstable();
         violation.operations.dedup();
         distinct.push(violation);

@@ -23,7 +23,7 @@ use super::lookahead::Lookahead;
 use super::request::{Call, End, Key, Request, Step, Watch};
 use super::store::{Cell, Change, Store};
 use super::widening::Widening;
-use super::{Guarantee, Stop, Violation, watch};
+use super::{Assumption, Guarantee, Stop, Violation, watch};
 use crate::budget::{Exhausted, Meter};
 
 pub(super) struct Replay<'a> {
@@ -63,6 +63,9 @@ struct Frame {
     savepoint: Savepoint,
     fingerprint: u128,
     choices: Vec<Choice>,
+    is_ambiguous: bool,
+    /// The choice that is being tried, if it is an assumption.
+    assumed: Option<Assumption>,
 }
 
 /// Bytes accounted for each memoized state.
@@ -79,6 +82,20 @@ fn hash(item: impl Hash) -> u128 {
     let first = hasher.finish();
     hasher.write_u8(0);
     u128::from(first) << 64 | u128::from(hasher.finish())
+}
+
+/// Of two dead ends of the search, the later one, or else the one with fewer assumptions.
+fn likelier(known: Option<Violation>, mut found: Violation, stack: &[Frame]) -> Violation {
+    let assumed = || stack.iter().filter_map(|frame| frame.assumed);
+    let is_likelier = |known: &Violation| match known.revision == found.revision {
+        true => known.assumed.len() <= assumed().count() + found.assumed.len(),
+        false => known.revision > found.revision,
+    };
+
+    known.filter(is_likelier).unwrap_or_else(|| {
+        found.assumed.splice(..0, assumed());
+        found
+    })
 }
 
 impl<'a> Replay<'a> {
@@ -232,11 +249,12 @@ impl<'a> Replay<'a> {
                     slot: at,
                     savepoint: self.savepoint(),
                     fingerprint,
+                    is_ambiguous: choices.len() > 1,
+                    assumed: None,
                     choices,
                 }),
                 Err(Stop::Violation(violation)) => {
-                    deepest =
-                        deepest.filter(|it| it.revision >= violation.revision).or(Some(violation));
+                    deepest = Some(likelier(deepest, violation, &stack));
                 }
                 Err(exhausted) => return Err(exhausted),
             }
@@ -250,6 +268,8 @@ impl<'a> Replay<'a> {
                 };
                 if let Some(choice) = frame.choices.pop() {
                     self.rollback(frame.savepoint);
+                    frame.assumed =
+                        self.assumption(&slots[frame.slot], choice).filter(|_| frame.is_ambiguous);
                     self.fill(&slots[frame.slot], choice)?;
                     break frame.slot + 1;
                 }
@@ -362,18 +382,22 @@ impl<'a> Replay<'a> {
             for succeeded in [true, false].into_iter().take(branches) {
                 meter.step()?;
                 let choice = Choice { class, succeeded };
+                let assumed = self.assumption(gap, choice);
                 match self.fill(gap, choice) {
                     Ok(true) => fits.push((choice, self.store.since(savepoint.0))),
                     Ok(false) => {}
-                    Err(violation) => {
+                    Err(mut violation) => {
                         conflicts += 1;
-                        // Report the candidate that passed the most checks of `fill`, because it
-                        // is the likeliest writer. Another would blame a correct observer.
+                        // Report the likeliest writer: a call that returned the revision, or else
+                        // the one that passed the most checks of `fill`. Another would blame a
+                        // correct observer.
                         let contradicts = |it: &&Watch| violation.observers.contains(&it.operation);
                         let watch = gap.watches.iter().position(contradicts);
                         let passed = watch.map_or(2 * gap.delivering(), |at| 2 * at + 1);
-                        if conflict.as_ref().is_none_or(|(most, _)| passed >= *most) {
-                            conflict = Some((passed, violation.by([call.operation])));
+                        let rank = (assumed.is_none(), passed);
+                        if conflict.as_ref().is_none_or(|(best, _)| rank >= *best) {
+                            violation.assumed.extend(assumed);
+                            conflict = Some((rank, violation.by([call.operation])));
                         }
                     }
                 }
@@ -391,6 +415,12 @@ impl<'a> Replay<'a> {
                 &format!(" (none of {conflicts} possible writers of the revision fits)");
         }
         Err(violation.into())
+    }
+
+    /// `None` if the request of a choice was acknowledged.
+    fn assumption(&self, gap: &Slot<'a>, Choice { class, .. }: Choice) -> Option<Assumption> {
+        let Call { operation, response, .. } = self.candidates.classes[class][self.used[class]];
+        response.is_none().then_some(Assumption { operation: *operation, revision: gap.revision })
     }
 
     fn unexplained(&self, gap: &Slot<'a>) -> Violation {

@@ -247,3 +247,23 @@ fn long_histories_with_many_indeterminate_requests_are_decided() {
         assert!(judged(&ops).violation.is_some(), "watching {watched:?}");
     }
 }
+
+#[test]
+fn a_finding_prefers_an_acknowledged_writer_and_names_an_indeterminate_one() {
+    let finding = |revocation| {
+        let history = sequential([
+            r#"lease-grant {"lease":1} {"revision":1,"lease":1}"#,
+            r#"put {"key":"leased","value":1,"lease":1} {"revision":2}"#,
+            r#"put {"key":"free","value":2} {"revision":3}"#,
+            r#"put {"key":"other","value":3} null"#,
+            revocation,
+            r#"range {"key":"","prefix":true} {"revision":4,"kvs":[]}"#,
+        ]);
+        judged(&history).violation.unwrap()
+    };
+
+    let certain = finding(r#"lease-revoke {"lease":1} {"revision":4}"#);
+    assert_eq!((certain.key.as_deref(), certain.why.contains("assumes")), (Some("free"), false));
+    let why = finding(r#"lease-revoke {"lease":1} null"#).why;
+    assert!(why.contains("assumes that the indeterminate") && why.ends_with("revision 4"), "{why}");
+}
