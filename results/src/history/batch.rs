@@ -11,6 +11,7 @@ use super::fields::{Fields, ParsedEvent, Timed};
 use super::intern::Interner;
 use super::jsonl::{self, LineError};
 use super::keys::{KeyEvidence, KeyLayout};
+use super::torn::hides_a_json_record;
 use crate::lines::LINE_BYTES_MAX;
 
 /// The output that the parser must produce.
@@ -164,7 +165,7 @@ pub(super) fn parse(chunk: Chunk, buffers: EventBuffers, purpose: Purpose) -> Ba
                 }
             }
             Ok(ParsedEvent::Named { kind }) => batch.skipped.count(kind),
-            Err(LineError::Eof(_)) if !is_complete => {
+            Err(LineError::Eof(_)) if !is_complete && !hides_a_json_record(line) => {
                 batch.end = End::Torn { line: batch.lines };
                 break;
             }

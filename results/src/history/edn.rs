@@ -78,6 +78,10 @@ impl<R: BufRead> EdnReader<R> {
         }
     }
 
+    pub fn source(&mut self) -> &mut R {
+        &mut self.source
+    }
+
     /// The next event's form and the line on which it begins; `None` at the end.
     pub fn next_form(&mut self) -> Result<Option<(u64, Form)>, EdnError> {
         loop {

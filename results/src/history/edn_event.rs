@@ -16,6 +16,7 @@ use super::form::Form;
 use super::format::{Content, Format, Source};
 use super::jsonl::NO_PROCESS;
 use super::observed;
+use super::torn::{self, Attempt, Recording};
 use crate::lines::LINE_BYTES_MAX;
 
 /// The hint that ends an error message.
@@ -32,7 +33,7 @@ pub(super) fn recognise(start: &[u8]) -> Option<Box<dyn Format>> {
 impl Format for Edn {
     fn events(&self, source: Source) -> io::Result<Box<dyn EventReader>> {
         // The parser reads byte by byte, which is too slow through the boxed source.
-        Ok(Box::new(EdnReader::new(BufReader::new(source), LINE_BYTES_MAX)))
+        Ok(Box::new(EdnReader::new(BufReader::new(Recording::new(source)), LINE_BYTES_MAX)))
     }
 
     fn are_pairs_keys(&self) -> bool {
@@ -54,20 +55,35 @@ impl Format for Edn {
     }
 }
 
-impl EventReader for EdnReader<BufReader<Source>> {
+impl EventReader for EdnReader<BufReader<Recording<Source>>> {
     fn next(&mut self) -> Result<Parsed, ReadError> {
+        let buffered = self.source().buffer().len();
+        self.source().get_mut().begin_record(buffered);
+
         match self.next_form() {
             Ok(None) => Ok(Parsed::End),
             Ok(Some((line, form))) => match event(form) {
                 Ok(event) => Ok(Parsed::Event(line, event)),
                 Err(problem) => Err(ReadError::Malformed(line, problem)),
             },
-            Err(EdnError::Truncated { began, ends_with_newline: false }) => Ok(Parsed::Torn(began)),
+            Err(EdnError::Truncated { began, ends_with_newline: false }) => {
+                match torn::hides_a_record(self.source().get_ref().record(), attempt) {
+                    true => Err(ReadError::Malformed(began, torn::NOT_TORN.to_owned())),
+                    false => Ok(Parsed::Torn(began)),
+                }
+            }
             Err(EdnError::Truncated { began, .. }) => Err(not_closed(began)),
             Err(EdnError::Malformed(line, problem)) => Err(ReadError::Malformed(line, problem)),
             Err(EdnError::Io(error)) => Err(ReadError::Io(error)),
         }
     }
+}
+
+fn attempt(text: &[u8]) -> Attempt {
+    let mut reader = EdnReader::new(text, LINE_BYTES_MAX);
+    let form = reader.next_form().ok().flatten();
+    let is_record = form.is_some_and(|(_, form)| event(form).is_ok());
+    Attempt { is_record, bytes: text.len() - reader.source().len() }
 }
 
 /// Converts a map to an event.

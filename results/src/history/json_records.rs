@@ -1,15 +1,17 @@
 //! Reads a sequence of JSON objects in any layout: an array, an array inside a wrapper object, or
 //! concatenated objects, whether compact or pretty-printed.
 
-use std::io::{self, BufRead};
+use std::io::{self, BufRead, Read as _};
 
+use serde::de::IgnoredAny;
 use serde_json::Value as Json;
 
 use super::event_reader::{EventReader, Parsed, ReadError, not_closed};
-use super::fields::kind_of;
 use super::format::{Content, Format, Source};
 use super::jsonl::{self, LineError};
 use super::limits::NESTING_MAX;
+use super::roles::looks_like_a_record;
+use super::torn;
 use crate::lines::LINE_BYTES_MAX;
 
 /// JSON events in a layout other than JSON Lines.
@@ -157,7 +159,7 @@ impl<R: BufRead> JsonRecords<R> {
             };
 
             match (byte, self.position) {
-                (_, Position::AfterArray) => return Ok(None),
+                (_, Position::AfterArray) => return self.skip_other_members().map(|()| None),
                 (b',' | b' ' | b'\t' | b'\r' | b'\n', _) => self.bump(byte),
                 (b'[', Position::TopLevel) => {
                     self.bump(byte);
@@ -176,6 +178,9 @@ impl<R: BufRead> JsonRecords<R> {
                     let found = match is_complete {
                         true => RawRecord::Object(&self.record),
                         false if self.last_byte == b'\n' => return Err(not_closed(began)),
+                        false if torn::hides_a_json_record(&self.record) => {
+                            return Err(ReadError::Malformed(number, torn::NOT_TORN.to_owned()));
+                        }
                         false => RawRecord::Torn,
                     };
                     return Ok(Some((number, found)));
@@ -186,6 +191,20 @@ impl<R: BufRead> JsonRecords<R> {
                     return Err(ReadError::Malformed(self.line, problem));
                 }
             }
+        }
+    }
+
+    /// Reads the rest of a wrapper object. After a stray bracket, that would hold further records.
+    fn skip_other_members(&mut self) -> Result<(), ReadError> {
+        let rest = br#"{"":[]"#.chain(&mut self.source);
+        match serde_json::from_reader::<_, IgnoredAny>(rest) {
+            Err(error) if error.is_io() => Err(ReadError::Io(error.into())),
+            Err(error) if !error.is_eof() => {
+                let problem =
+                    "the array of records ends here, but its object does not end the file";
+                Err(ReadError::Malformed(self.line, problem.to_owned()))
+            }
+            _ => Ok(()),
         }
     }
 
@@ -388,16 +407,6 @@ fn string_length(text: &[u8]) -> Option<usize> {
         }
     }
     None
-}
-
-fn looks_like_a_record(record: &Json) -> bool {
-    is_event(record) || super::roles::is_operation(record)
-}
-
-/// Whether an object has a valid event `type`.
-pub(super) fn is_event(record: &Json) -> bool {
-    let kind = record.get("type").and_then(Json::as_str);
-    kind.is_some_and(|kind| kind_of(kind.as_bytes()).is_some())
 }
 
 #[cfg(test)]

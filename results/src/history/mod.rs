@@ -53,6 +53,7 @@ mod roles;
 mod sorter;
 mod source;
 mod timestamp;
+mod torn;
 mod value;
 mod writer;
 mod zip_times;

@@ -17,7 +17,9 @@ use super::fields::ParsedEvent;
 use super::format::{Format, Source};
 use super::json_records::{self, JsonRecords, Layout, RawRecord};
 use super::outcome::{Outcome, outcome};
-use super::roles::{Role, field, has_field, has_time, is_operation, porcupine_event, time_in};
+use super::roles::{
+    Role, field, has_field, has_time, is_event, is_operation, porcupine_event, time_in,
+};
 use super::value::json_to_value;
 use super::{etcd, numbers, timestamp};
 
@@ -35,7 +37,7 @@ pub(super) fn recognise(start: &[u8]) -> Option<Box<dyn Format>> {
         return None;
     }
     let (layout, first) = json_records::layout(start);
-    let is_timed = first.is_some_and(|it| is_operation(&it) && !json_records::is_event(&it));
+    let is_timed = first.is_some_and(|it| is_operation(&it) && !is_event(&it));
     let is_etcd = etcd::is_report(start);
     let record_bytes_max = if is_etcd { ETCD_RECORD_BYTES_MAX } else { crate::LINE_BYTES_MAX };
     (is_timed || is_etcd)

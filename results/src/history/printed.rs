@@ -107,7 +107,8 @@ impl<R: BufRead + Send> EventReader for Printed<R> {
             };
 
             let mut time_ns = None;
-            if self.is_json && line.text.starts_with(b"{") {
+            let names_a_logger = || memchr::memmem::find(&line.text, br#""logger_name""#).is_some();
+            if self.is_json && (line.text.starts_with(b"{") || names_a_logger()) {
                 (line.text, time_ns) = match json_log::message(&line.text) {
                     Some(message) => message,
                     None if !line.is_complete => return Ok(Parsed::Torn(line.number)),
@@ -121,7 +122,8 @@ impl<R: BufRead + Send> EventReader for Printed<R> {
             // In a JSON log, the message is the operation, without a prefix.
             let Some(start) = start_of(&line.text, self.is_log && !self.is_json) else {
                 let is_blank = line.text.iter().all(u8::is_ascii_whitespace);
-                if self.is_log || self.had_error || is_blank || line.text.starts_with(b"#") {
+                let is_other_text = (self.is_log || self.had_error) && !has_columns(&line.text);
+                if is_other_text || is_blank || line.text.starts_with(b"#") {
                     continue;
                 }
                 if !line.is_complete {
@@ -191,6 +193,16 @@ fn is_logged(line: &[u8]) -> bool {
     has(b"jepsen") && [&b"INFO"[..], b"WARN", b"DEBUG"].iter().any(|level| has(level))
 }
 
+/// Whether a line has the columns of an operation, although it may be damaged. An `info` says
+/// nothing that a checker needs.
+fn has_columns(line: &[u8]) -> bool {
+    let columns = Vec::from_iter(line.split(|byte| *byte == b'\t'));
+    let is_keyword =
+        |column: &&[u8]| matches!(column, [b':', first, ..] if first.is_ascii_lowercase());
+    let is_indented = columns[0].is_empty() && !columns.iter().any(|it| TYPES.contains(it));
+    !is_indented && columns[1..].iter().any(is_keyword) && !columns.contains(&&b":info"[..])
+}
+
 /// The offset of the operation in a line, if it has one.
 pub(super) fn start_of(line: &[u8], is_log: bool) -> Option<usize> {
     // Finds the first event type between blanks. The process is the preceding word.
@@ -231,6 +243,19 @@ fn event(text: &[u8]) -> Result<(ParsedEvent<'static>, bool), EdnError> {
         Err(_) if is_info || rest.trim_ascii().is_empty() => (Form::Atom(Value::Null), rest),
         value => value?,
     };
+    if rest.split(|byte| *byte == b'\t').rev().skip(2).any(|column| TYPES.contains(&column)) {
+        return Err(EdnError::Malformed(1, "two operations on one line".to_owned()));
+    }
+
+    // After a stray bracket, the rest of a value would pass for an error.
+    let rest_of_column = rest.split(|byte| *byte == b'\t').next().unwrap_or_default();
+    if !is_info && text.contains(&b'\t') && rest_of_column.iter().any(|it| b"[]{}\"".contains(it)) {
+        return Err(EdnError::Malformed(
+            1,
+            "unbalanced brackets or quotes in the value".to_owned(),
+        ));
+    }
+
     let error = String::from_utf8_lossy(rest);
     let error = error.trim();
     let mut event = EventForm {

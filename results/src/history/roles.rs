@@ -5,6 +5,7 @@
 
 use serde_json::Value as Json;
 
+use super::fields::kind_of;
 use super::timestamp;
 
 /// The meaning of a field.
@@ -184,6 +185,16 @@ fn is_time_field(name: &str, role: Role) -> bool {
 pub(super) fn is_operation(record: &Json) -> bool {
     let has_request = field(record, Role::Name).is_some() || field(record, Role::Input).is_some();
     (has_request && time_in(record, Role::Call).is_some()) || porcupine_event(record).is_some()
+}
+
+pub(super) fn looks_like_a_record(record: &Json) -> bool {
+    is_event(record) || is_operation(record)
+}
+
+/// Whether an object has a valid event `type`.
+pub(super) fn is_event(record: &Json) -> bool {
+    let kind = record.get("type").and_then(Json::as_str);
+    kind.is_some_and(|kind| kind_of(kind.as_bytes()).is_some())
 }
 
 /// The client, return flag, value and id of a `porcupine.Event`.

@@ -5,7 +5,7 @@ use results::{Check, CheckVerdict};
 use super::findings;
 use super::tally::Tally;
 
-/// Withdraws verdicts that skipped operations could overturn, and reports missing invocations.
+/// Withdraws verdicts that skipped operations could overturn, and reports what is missing.
 pub fn qualify(checks: &mut Vec<Check>, tally: &Tally) {
     if tally.skipped > 0 {
         let name = checks.first().map(|check| check.name.clone()).unwrap_or_default();
@@ -19,15 +19,25 @@ pub fn qualify(checks: &mut Vec<Check>, tally: &Tally) {
         }
         *checks = vec![withdrawn];
     }
+    if let Some(line) = tally.torn_line {
+        add_not_covered(
+            checks,
+            &format!("line {line}, which is torn, and any operations after it"),
+        );
+    }
     if tally.lacks_invocations {
         let limit = "real-time order between processes (the history has no invocations)";
-        match checks.iter_mut().find(|check| check.name == Check::NOT_COVERED) {
-            Some(known) => known.reason += &format!("; {limit}"),
-            None => checks.extend(Check::not_covered(&[limit.to_owned()])),
-        }
+        add_not_covered(checks, limit);
         for check in checks.iter_mut().filter(|check| check.verdict == CheckVerdict::Violation) {
             check.reason +=
                 "; the history has no invocations: its lines are taken as the order of completion";
         }
+    }
+}
+
+fn add_not_covered(checks: &mut Vec<Check>, limit: &str) {
+    match checks.iter_mut().find(|check| check.name == Check::NOT_COVERED) {
+        Some(known) => known.reason += &format!("; {limit}"),
+        None => checks.extend(Check::not_covered(&[limit.to_owned()])),
     }
 }

@@ -99,6 +99,19 @@ pub fn each<T: EventSink>(
     Ok((tally, extent))
 }
 
+/// Counts the operations of a history without checking them.
+///
+/// # Errors
+/// A line is malformed.
+pub fn count(
+    source: &HistorySource,
+    origin: Origin,
+    watch: &Arc<Watch>,
+) -> Result<(Tally, Extent), JudgeError> {
+    let reader = HistoryReader::open_source(source, &watch.for_reader());
+    each(source, reader, origin, watch, &mut Counting)
+}
+
 /// The error for an ill-formed history.
 pub fn refused(source: &HistorySource, problem: &dyn std::fmt::Display) -> JudgeError {
     JudgeError::History { path: source.name().to_owned(), problem: problem.to_string() }

@@ -201,9 +201,15 @@ impl HistoryFile<'_> {
                 Ok(second.filter(|it| !it.is(CheckVerdict::Unknown)).unwrap_or(judged))
             }
             Some(Kind::Either) if has_level => self.judge_with(CheckerChoice::ListAppend),
+            // The budget ended before the first operation, so either checker answers `unknown`.
+            None if has_level && self.watch.ended().is_some() => {
+                self.judge_with(CheckerChoice::RwRegister)
+            }
             None if has_level => {
                 let problem = match self.source.is_lasting() {
                     true => {
+                        // A malformed line also hides the kind of the operations.
+                        events::count(self.source, Origin::File, self.watch)?;
                         "--consistency is for transactions, but the history has other operations"
                     }
                     false => {
@@ -357,6 +363,11 @@ fn conclude(
     }
     if tally.is_truncated {
         let reason = "the compressed file is truncated: only its readable prefix was checked";
+        checks.push(Check::new("completed", CheckVerdict::Unknown, reason));
+    } else if let Some(line) = tally.torn_line.filter(|_| invoked == 0) {
+        // A damaged first record also hides the format of those that follow.
+        let reason =
+            format!("the record at line {line} is not closed, and no operation precedes it");
         checks.push(Check::new("completed", CheckVerdict::Unknown, reason));
     }
     let mut verdict = RunVerdict::new(&source.name().display().to_string(), checks, failures);

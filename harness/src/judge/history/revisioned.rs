@@ -104,7 +104,6 @@ pub fn judge(
         let budget = Budget { should_stop: &|| watch.should_stop(), bytes_max: watch.bytes_max() };
         let mut judgement = revisioned::judge(&history, &budget);
         judgement.not_covered.extend(source.unread().iter().cloned());
-        judgement.not_covered.extend(tally.torn_line.map(|line| format!("truncated line {line}")));
 
         // A truncated event log is still a prefix of the history. A truncated etcd report is not in
         // time order, so it may lack any write.
