@@ -19,7 +19,7 @@ pub fn truncate(text: &str, chars_max: usize) -> String {
 
 /// `1 key`, `2 keys`, `2 kinds of fault`.
 pub fn plural(count: u64, one: &str) -> String {
-    let (noun, rest) = one.split_at(one.find(' ').unwrap_or(one.len()));
+    let (noun, rest) = one.split_at(one.find(" of ").unwrap_or(one.len()));
     format!("{count} {noun}{}{rest}", if count == 1 { "" } else { "s" })
 }
 
@@ -28,5 +28,14 @@ pub fn successes(ok: u64, under_faults: Option<u64>) -> String {
     match under_faults {
         Some(under_faults) => format!("{ok} ok ({under_faults} under faults)"),
         None => format!("{ok} ok"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_plural_is_that_of_the_noun() {
+        assert_eq!(super::plural(2, "state line"), "2 state lines");
+        assert_eq!(super::plural(2, "kind of fault"), "2 kinds of fault");
     }
 }

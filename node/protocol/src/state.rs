@@ -150,7 +150,8 @@ impl StateLine {
 /// The rest of a log line from the brace that follows the marker.
 fn object_in(line: &str) -> Option<&str> {
     let rests = line.match_indices(MARKER).map(|(at, _)| &line[at + MARKER.len()..]);
-    let mut rests = rests.map(|rest| rest.trim_start_matches([' ', '\t', ':', '=', '"', '\\']));
+    let is_decoration = |it: char| it.is_whitespace() || it.is_ascii_punctuation() && it != '{';
+    let mut rests = rests.map(|rest| rest.trim_start_matches(is_decoration));
     rests.find(|rest| rest.starts_with('{'))
 }
 
