@@ -19,7 +19,7 @@ pub mod driver;
 #[cfg(target_arch = "x86_64")]
 mod exec;
 pub mod host;
-mod judge;
+pub mod judge;
 pub mod manifest;
 mod nemesis;
 pub mod net;

@@ -23,7 +23,8 @@ pub use breach::BreachKind;
 pub use host::{Entry, Host, Listing};
 pub use quirks::Quirks;
 pub use service::{
-    BlindSpot, LivenessFailure, NodeAnswers, Outcomes, Periods, Response, Responses, Service,
+    Absences, BlindSpot, LivenessFailure, NodeAnswers, Outcomes, Periods, Response, Responses,
+    Service, Unhealthy,
 };
 pub use start::{SECRET_BYTES_MIN, Start, suggests_secret};
 
@@ -187,6 +188,9 @@ pub struct Internal {
     /// Whether polling threads and slow ports are awaited; see [`Quirks`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub awaits_events: bool,
+    /// Whether the recovery awaits ports and health checks under every workload; see [`Quirks`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub surveys_nodes: bool,
     /// `model.needs_majority`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_majority: bool,
@@ -196,6 +200,9 @@ pub struct Internal {
     /// The signals that the tracer saw before some of the `exits`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub crashes: Vec<Crash>,
+    /// The first crash at each place that a node survived.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub child_crashes: Vec<ChildCrash>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unclear_outputs: Vec<UnclearOutput>,
     /// Why the cluster did not serve yet, if the run was interrupted during its start.
@@ -286,6 +293,17 @@ pub struct Crash {
     pub was_handled: bool,
     pub place: String,
     pub offset: Option<u64>,
+}
+
+/// The crash of a process whose node kept running.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ChildCrash {
+    pub time: u64,
+    pub executable: String,
+    pub crash: Crash,
+    /// Why it is no finding.
+    pub excuse: Option<String>,
+    pub log_tail: Vec<String>,
 }
 
 /// Similar outputs of successful reads, which may be values or error texts.

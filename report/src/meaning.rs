@@ -147,7 +147,7 @@ const MEANINGS: &[Meaning] = &[
         name: "unexpected-exit",
         question: "whether a node crashed",
         expected: "nodes exit only when a fault stops them",
-        violated: "Node crash: a node exited although no fault had stopped it.",
+        violated: "Node crash: a node, or a child process of it, exited although no fault had stopped it.",
         remedy: Remedy::WholeRun,
     },
     Meaning {

@@ -6,8 +6,8 @@
 //! - The torn last line of a killed incarnation is an event that did not happen.
 //! - An incarnation that is known to have sent nothing needs no trace.
 //! - Nothing is assumed missing after the last complete line, because an event is written before
-//!   any message that depends on it. [`assess`] uses the run's checkpoints to detect traces that
-//!   have nevertheless lost their end.
+//!   any message that depends on it. [`assess`] uses the run's checkpoints and `status` samples
+//!   to detect traces that have nevertheless lost their end.
 //!
 //! The invariants themselves check sequence numbers and missing incarnations.
 //!
@@ -18,6 +18,7 @@ mod assessment;
 mod compat;
 mod family;
 mod node_trace;
+mod reach;
 mod shown;
 
 use std::cmp::Reverse;

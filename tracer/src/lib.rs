@@ -124,7 +124,7 @@ pub use {
     network::packet::{ConnectionId, Packet, PacketKind, Side},
     network::udp::Datagram,
     process::builder::ProgramBuilder,
-    process::program::{Crash, Exit, Host, Output, ProcessId, Program},
+    process::program::{ChildCrash, Crash, Exit, Host, Output, ProcessId, Program},
 };
 
 /// This build has no tracer.

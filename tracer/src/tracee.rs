@@ -302,6 +302,20 @@ pub(crate) fn is_int3(thread: Pid) -> bool {
     ptrace::getsiginfo(thread).is_ok_and(|info| info.si_code == libc::SI_KERNEL)
 }
 
+/// Whether another process sent the signal of a signal-delivery-stop.
+pub(crate) fn is_from_another_process(thread: Pid) -> bool {
+    let is_sent = |info: &libc::siginfo_t| {
+        [libc::SI_USER, libc::SI_QUEUE, libc::SI_TKILL].contains(&info.si_code)
+    };
+    let Some(info) = ptrace::getsiginfo(thread).ok().filter(is_sent) else { return false };
+    // SAFETY: with these codes, the kernel sets `si_pid`, in the receiver's PID namespace.
+    let sender = unsafe { info.si_pid() };
+
+    let status = std::fs::read_to_string(format!("/proc/{thread}/status")).unwrap_or_default();
+    let ids = status.lines().find_map(|line| line.strip_prefix("NStgid:"));
+    ids.and_then(|ids| ids.split_whitespace().last()?.parse().ok()) != Some(sender)
+}
+
 /// Writes a `timespec` or `timeval`.
 pub(crate) fn write_pair(thread: Pid, at: u64, first: u64, second: u64) -> bool {
     write(thread, at, [first, second].map(u64::to_le_bytes).as_flattened())

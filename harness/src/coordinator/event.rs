@@ -14,7 +14,7 @@ use serde_json::Value as Json;
 use crate::host::guardian::{ExitStatus, NodeSignal};
 use crate::host::supervisor::Request;
 pub use crate::manifest::BreachKind;
-use crate::manifest::{LivenessFailure, NodeAnswers};
+use crate::manifest::{Absences, LivenessFailure, NodeAnswers};
 use crate::nemesis::moments::{Condition, SiteVisit};
 pub use crate::nemesis::{ClockSetting, Damage, HaltPoint};
 use crate::net::{FaultCounters, FaultId, LinkTable};
@@ -153,6 +153,8 @@ pub enum Event {
         /// The part of the node contract that it seems to break.
         suspect: Option<BreachKind>,
     },
+    /// A node's ports or the health check of its container have changed.
+    NodeSurveyed { node: NodeId, survey: NodeSurvey },
     /// A test has asked for a period without faults.
     Quiet(std::time::Duration),
     /// The reply to [`Action::Count`]: a fault's effects on messages and connections so far.
@@ -447,6 +449,29 @@ pub struct Recovery {
     pub were_all_running: bool,
     /// The nodes' answers to clients. Answers to test commands are in [`Note::Service`].
     pub answers: NodeAnswers,
+    pub absences: Box<Absences>,
+}
+
+/// What an incarnation shows without being asked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeSurvey {
+    pub incarnation: u32,
+    pub listens: bool,
+    pub health: Health,
+}
+
+/// The state of a container's health check.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Health {
+    NoCheck,
+    /// No incarnation has passed it.
+    NeverPassed,
+    /// It passed earlier, but not since a restart or the last heal. Holds its last line of output.
+    Failing(String),
+    /// It passed before the last heal, and has no later result.
+    Passed,
+    /// It passed after the last heal.
+    Recovered,
 }
 
 /// How a run ended.

@@ -65,6 +65,41 @@ impl ExitRule {
 }
 
 impl Coordinator {
+    /// A node that has been ready and crashes under a test command is not misconfigured.
+    fn is_startup(&self) -> bool {
+        let is_tested = self.commands.as_ref().is_some_and(|it| it.has_begun());
+        matches!(self.phase, Phase::Starting { .. })
+            || matches!(self.phase, Phase::Preparing) && !is_tested
+    }
+
+    /// Why a child process of a node may crash now. As for the node itself, a fault excuses a
+    /// deliberate abort, but no memory fault.
+    pub fn excuse_for_child(
+        &self,
+        node: &NodeId,
+        status: ExitStatus,
+        log: &[String],
+    ) -> Option<&'static str> {
+        let may_exit = self.exits.plan.rules.get(node).is_some_and(|it| it.may_exit);
+        let has_bad_storage =
+            self.nodes.has_storage_fault(node) || self.faults.restarts.lost_data.is_replaced(node);
+
+        if self.nodes.byzantine.contains(node) {
+            Some("its node is Byzantine")
+        } else if crash_log::is_memory_fault(status, log, self.nodes.has_corrupt_files(node)) {
+            None
+        } else if has_bad_storage {
+            Some("it aborted after a storage fault")
+        } else if self.nodes.has_lost_a_process(node) {
+            Some("it aborted after a fault hit another process of its node")
+        } else if self.is_startup() {
+            Some("it aborted before the cluster served")
+        } else {
+            (may_exit || self.exits.transient.is_in(log))
+                .then_some("the system file allows the exit")
+        }
+    }
+
     pub(super) fn start_failed(
         &mut self,
         now: Nanos,
@@ -133,10 +168,8 @@ impl Coordinator {
             return;
         }
 
-        // A node that has been ready and crashes under a test command is not misconfigured.
-        let is_preparing = matches!(self.phase, Phase::Preparing);
-        let is_tested = self.commands.as_ref().is_some_and(|it| it.has_begun());
-        let is_startup = matches!(self.phase, Phase::Starting { .. }) || is_preparing && !is_tested;
+        let (is_preparing, is_startup) =
+            (matches!(self.phase, Phase::Preparing), self.is_startup());
         let rule = self.exits.plan.rules.get(&node).copied();
         let may_complete = rule.is_some_and(|it| it.may_complete && (is_startup || !it.serves));
         let described = match culprit {

@@ -58,6 +58,11 @@ impl LostData {
         }
     }
 
+    /// Whether a node has yet to accept a replaced directory.
+    pub fn is_replaced(&self, node: &NodeId) -> bool {
+        self.unaccepted.contains_key(node)
+    }
+
     /// Whether a node that exited by itself was refusing a replaced directory. If so, the original
     /// directory is restored.
     pub fn refuses(

@@ -488,6 +488,7 @@ impl Coordinator {
                 self.stop(now, Ending::Unsupported(why), out)
             }
             Event::Misconfigured(_) => {}
+            Event::NodeSurveyed { node, survey } => self.nodes.surveyed(now, &node, survey),
             Event::Problem { node, problem, suspect } => {
                 if let Phase::Starting { .. } = self.phase {
                     self.clients.unclear.seen_at_startup(&problem);

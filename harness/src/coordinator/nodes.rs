@@ -3,6 +3,7 @@
 mod byzantine;
 mod processes;
 mod storage;
+mod surveys;
 
 use std::collections::BTreeSet;
 
@@ -72,6 +73,7 @@ pub struct Node {
     exits: u32,
     exposure: storage::Exposure,
     supervised: processes::Supervised,
+    surveyed: surveys::Surveyed,
 }
 
 /// The signals to the current process that have yet to take effect.
@@ -116,6 +118,7 @@ impl Nodes {
                 held_down_by: BTreeSet::new(),
                 paused_by: BTreeSet::new(),
                 report: Report::Silent,
+                surveyed: Default::default(),
                 has_served: false,
                 problem: String::new(),
                 signals: Signals::default(),

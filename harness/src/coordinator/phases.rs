@@ -70,6 +70,11 @@ impl Coordinator {
         self.is_healed() && !matches!(self.phase, Phase::Recovering(_))
     }
 
+    /// Whether the recovery waits for a port to open, or for a container's health check.
+    pub fn awaits_survey(&self) -> bool {
+        matches!(self.phase, Phase::Recovering(_)) && self.nodes.absences().are_awaited()
+    }
+
     /// The latest time at which the driver must report [`super::Event::Wakeup`].
     pub fn next_wakeup(&self, now: Nanos) -> Option<Nanos> {
         let phase = match &self.phase {
@@ -185,6 +190,7 @@ impl Coordinator {
             if !matches!(self.phase, Phase::Stopping { .. } | Phase::Finished) {
                 if let Phase::Recovering(wait) = &mut self.phase
                     && wait.ends_read_only(
+                        now,
                         self.clients.is_read_only(),
                         &self.nodes,
                         self.faults.operator.membership_problem(),
@@ -344,7 +350,10 @@ impl Coordinator {
                 self.clients.await_service(now, &self.workload),
             ),
         };
-        let awaits_service = awaits_service && !self.quirks.short_recovery;
+        let absences = self.nodes.absences();
+        let is_down = is_down || absences.is_any_down();
+        let awaits_service =
+            absences.are_awaited() || awaits_service && !self.quirks.short_recovery;
 
         let Phase::Recovering(wait) = &mut self.phase else { return None };
         if self.recovery.may_extend {

@@ -29,6 +29,8 @@ pub struct RecoveryWait {
     /// The commit index that every correct node must apply.
     commit: u64,
     served: u64,
+    /// When the count of served operations began.
+    counted_since: Nanos,
     probes: u64,
     late_probes: u64,
     /// Each node's applied index, and when it last increased.
@@ -79,6 +81,7 @@ impl RecoveryWait {
             late_after,
             commit: highest_commit(nodes),
             served: 0,
+            counted_since: now,
             probes: 0,
             late_probes: 0,
             applied: BTreeMap::new(),
@@ -111,6 +114,7 @@ impl RecoveryWait {
     /// the clients have stopped writing.
     pub fn ends_read_only(
         &mut self,
+        now: Nanos,
         is_read_only: bool,
         nodes: &Nodes,
         members: Option<String>,
@@ -124,6 +128,7 @@ impl RecoveryWait {
             ReadOnlyPhase::Active if members.is_none() && self.have_caught_up(nodes) => {
                 // Restart the count of served operations, so that reads alone cannot satisfy it.
                 (self.read_only, self.served) = (ReadOnlyPhase::Over, 0);
+                self.counted_since = now;
                 true
             }
             ReadOnlyPhase::Pending | ReadOnlyPhase::Active | ReadOnlyPhase::Over => false,
@@ -143,7 +148,13 @@ impl RecoveryWait {
     /// The next time at which the wait may end.
     pub fn until(&self, now: Nanos) -> Nanos {
         let limit = self.since.saturating_add(self.limit);
-        [self.earliest_end, limit].into_iter().find(|time| now < *time).unwrap_or(self.last())
+        let mut ends = [self.earliest_end, limit, self.count_ends()].into_iter();
+        ends.find(|time| now < *time).unwrap_or(self.last())
+    }
+
+    /// The count of served operations gets half of the limit, even if the read-only phase ends late.
+    fn count_ends(&self) -> Nanos {
+        self.counted_since.saturating_add(self.limit / 2)
     }
 
     /// Extends the wait if its limit has passed, and the system `is_down` or has served no client.
@@ -187,7 +198,8 @@ impl RecoveryWait {
             && !unmet.unanswered
             && !awaits_service;
         let has_expired = if self.is_extended { self.is_exhausted(now) } else { self.is_late(now) };
-        (holds && now >= self.earliest_end) || has_expired
+        let is_counting = self.served < SERVED_MIN && now < self.count_ends();
+        (holds && now >= self.earliest_end) || (has_expired && !is_counting)
     }
 
     /// Counts a successful operation.
@@ -332,6 +344,7 @@ impl RecoveryWait {
             were_all_running: nodes
                 .iter()
                 .all(|node| node.process != Process::None || node.has_completed),
+            absences: Box::new(nodes.absences()),
             answers: answers.nodes.clone().unwrap_or_default(),
         }
     }

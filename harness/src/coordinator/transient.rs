@@ -22,6 +22,12 @@ impl Transient {
         Transient { errors, streaks: BTreeMap::new() }
     }
 
+    /// Whether a log ends with one of the errors.
+    pub fn is_in(&self, log: &[String]) -> bool {
+        let is_listed = |line: &String| self.errors.iter().any(|error| line.contains(error));
+        log.iter().rev().take(LAST_LINES).any(is_listed)
+    }
+
     /// Whether the node is to be started again, without a finding.
     pub fn excuses(
         &mut self,
@@ -30,10 +36,7 @@ impl Transient {
         status: ExitStatus,
         log: &[String],
     ) -> bool {
-        let is_listed = |line: &String| self.errors.iter().any(|error| line.contains(error));
-        if !matches!(status, ExitStatus::Code { .. })
-            || !log.iter().rev().take(LAST_LINES).any(is_listed)
-        {
+        if !matches!(status, ExitStatus::Code { .. }) || !self.is_in(log) {
             return false;
         }
         let streak = self.streaks.get(node).filter(|(_, last)| last + 1 == incarnation);

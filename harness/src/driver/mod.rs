@@ -21,6 +21,7 @@ pub mod sim;
 mod stdio;
 pub mod storage;
 mod supervised;
+mod survey;
 mod trace_tail;
 mod tries;
 mod twins;

@@ -34,6 +34,9 @@ pub struct Quirks {
     pub short_recovery: bool,
     /// Network faults spare the hosts of test services.
     pub spared_test_hosts: bool,
+    /// Without test commands, the recovery ignores ports and the health checks of containers.
+    /// No health check is repeated after the last heal.
+    pub no_node_surveys: bool,
 }
 
 impl Manifest {
@@ -52,6 +55,7 @@ impl Manifest {
             no_service_evidence: predates_service,
             short_recovery: predates_service,
             spared_test_hosts: predates_service,
+            no_node_surveys: !self.internal.surveys_nodes,
         }
     }
 }

@@ -28,6 +28,9 @@ pub struct Service {
     pub always_failed: BTreeSet<String>,
     /// The nodes that listened before the faults, and not at the end of the recovery.
     pub closed: Vec<NodeId>,
+    /// The nodes that had not recovered. With test commands, `closed` above has the ports.
+    #[serde(skip_serializing_if = "Absences::is_empty")]
+    pub absences: Box<Absences>,
     /// The number of nodes that listened at the end of the recovery.
     pub open_ports: usize,
     /// During the recovery, commands sent data to the nodes and received none.
@@ -49,6 +52,47 @@ pub struct Service {
     /// panic.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_log_bytes: Option<u64>,
+}
+
+/// The running nodes whose ports or health checks do not show a recovery.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Absences {
+    /// They listened earlier, and no other node has taken their place.
+    pub closed: Vec<NodeId>,
+    /// They listened earlier, and another node has taken their place.
+    pub standbys: Vec<NodeId>,
+    pub unhealthy: Vec<Unhealthy>,
+    /// Their health checks have no result since the last heal.
+    pub unchecked: Vec<NodeId>,
+    /// Their health checks never passed, and so prove nothing.
+    pub never_healthy: Vec<NodeId>,
+}
+
+/// A node that passed its health check, but not since its latest start or the last heal.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unhealthy {
+    pub node: NodeId,
+    /// The time of the run by which it had first passed.
+    pub first_ns: u64,
+    /// The latest such time of any node.
+    pub latest_first_ns: u64,
+    /// The last line that the check printed.
+    pub output: String,
+}
+
+impl Absences {
+    pub fn are_awaited(&self) -> bool {
+        self.is_any_down() || !self.unchecked.is_empty()
+    }
+
+    pub fn is_any_down(&self) -> bool {
+        !self.closed.is_empty() || !self.unhealthy.is_empty()
+    }
+
+    fn is_empty(&self) -> bool {
+        *self == Absences::default()
+    }
 }
 
 /// An unmet condition of `liveness`. A run's first condition in this order names the anomaly, so

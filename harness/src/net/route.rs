@@ -1,5 +1,6 @@
 //! Routes to nodes: over loopback, or into their network namespaces.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -34,11 +35,11 @@ impl DirectRoute {
         self.0.dial().await
     }
 
-    /// Whether the node listens on any port. Always `false` without a network namespace.
-    pub fn listens(&self) -> bool {
+    /// The TCP ports on which the node listens. Always empty without a network namespace.
+    pub fn ports(&self) -> BTreeSet<u16> {
         match &self.0 {
-            Route::Loopback(_) => false,
-            Route::Namespace { netns, .. } => !netns.ports().borrow().is_empty(),
+            Route::Loopback(_) => BTreeSet::new(),
+            Route::Namespace { netns, .. } => netns.ports().borrow().clone(),
         }
     }
 }

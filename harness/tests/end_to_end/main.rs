@@ -23,6 +23,8 @@ mod command_lines;
 mod compatibility;
 mod compose;
 mod conformance;
+mod damaged_histories;
+mod damaged_runs;
 #[cfg(target_arch = "x86_64")]
 mod debugging;
 mod detection;

@@ -196,3 +196,77 @@ fn the_setup_of_a_bug_report_reads_a_file_where_it_writes_it() {
         assert!(page.stdout.contains(text), "`{text}`: {page}");
     }
 }
+
+#[test]
+#[ignore = "second tier"]
+fn the_crash_of_a_child_is_a_finding_only_in_the_products_own_code() {
+    let Some(scene) = scene() else { return };
+    for (traits, code, text) in [
+        ("", VIOLATION, "crash: SIGSEGV in in_own_code"),
+        ("exits", VIOLATION, "crash: SIGSEGV in in_own_code"),
+        ("aborts", VIOLATION, "crash: SIGABRT in crash_a_child"),
+        ("signalled", VALID, "another process sent the signal"),
+        ("foreign", VALID, "died of SIGSEGV, which is no finding"),
+    ] {
+        let done = scene.whitewater(&format!("{RUN}=forks+{traits}")).expect(code);
+        assert!(done.words().contains(text), "{done}");
+    }
+    assert!(!scene.whitewater(&format!("{RUN}=forks+quits")).expect(VALID).words().contains("SIG"));
+
+    // Under a shell, the server is a child too. Its crash is still one finding.
+    scene.file(
+        "relay.toml",
+        SYSTEM.replace("\ncommand = [", "\ncommand = ['sh', '-c', '\"$@\"; exit', 'sh', "),
+    );
+    for traits in ["crashes", "forks"] {
+        let verdict =
+            scene.whitewater(&format!("{RUN}={traits} --format json")).expect(VIOLATION).json();
+        assert_eq!(check(&verdict, "unexpected-exit")["evidence"].as_array().unwrap().len(), 1);
+    }
+}
+
+const COMPOSE: &str = "services:
+  n1: { image: ./image, command: [RELAY, serve, n1, none], expose: [7000], volumes: [/data] }
+  n2:
+    { image: ./image, command: [RELAY, serve, n2, TRAIT], expose: [7000], volumes: [/data], healthcheck: CHECK }
+x-whitewater:
+  timing: { election_timeout_ms_min: 50, election_timeout_ms_max: 50 }
+  client:
+    nodes: [n1]
+    command:
+      write: { run: [RELAY, ask, '{node}', '{key}', '{value}'] }
+      read: { run: [RELAY, ask, '{node}', '{key}'] }";
+
+#[test]
+#[ignore = "second tier"]
+fn a_service_that_no_client_asks_must_return_too() {
+    let Some(scene) = scene() else { return };
+    let [relay, cache] = ["relay", "cache"].map(|it| scene.path(it).display().to_string());
+    crate::compose::install(&scene.path("image"), &relay);
+
+    let (has_check, no_check) = ("{ test: [CMD, RELAY, ask, n2, member] }", "{ disable: true }");
+    for (fault, traits, health_check, code, text) in [
+        ("pause-one", "none", has_check, VALID, "progress"),
+        ("pause-one", "tires", has_check, VIOLATION, "not in a group"),
+        ("kill-one", "dawdles", has_check, VALID, "progress"),
+        ("kill-one", "dawdles", no_check, VALID, "progress"),
+        ("kill-one", "hangs", has_check, VIOLATION, "has not passed its health check"),
+        ("kill-one", "hangs", no_check, UNKNOWN, "listened before the faults"),
+    ] {
+        scene.file(
+            "compose.yml",
+            COMPOSE
+                .replace("CHECK", health_check)
+                .replace("TRAIT", traits)
+                .replace("RELAY", &relay),
+        );
+        let fault = format!("kind = '{fault}'\nat = '2s'\nfor = '200ms'\ntargets = ['n2']");
+        scene.file("fault.toml", format!("faults = []\n[[fault]]\n{fault}"));
+
+        let run = "run fault.toml --compose compose.yml --mode lockstep --workload read-write --rate 10 --heuristics no-lulls \
+                   --min-ok 1 --time-limit 3s --recovery-limit 6s --op-timeout 200ms --format json";
+        let verdict =
+            scene.start_with(run, &[("WHITEWATER_CACHE", &cache)]).finish().expect(code).json();
+        assert!(check(&verdict, "liveness")["reason"].to_string().contains(text), "{verdict}");
+    }
+}

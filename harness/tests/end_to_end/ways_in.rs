@@ -107,6 +107,8 @@ fn only_the_correct_store_is_valid(way: &str, keys: &str, flags: &str) {
         let is_expected = codes.iter().any(|code| done.code == Some((*code).into()));
         if !is_expected || !objectors.iter().all(objects) {
             wrong.push(format!("{flaw}: {done}"));
+        } else if ["dead", "stale-reads", "crashes"].contains(&flaw) {
+            crate::damaged_runs::assert_no_damage_clears(&scene.only_run(flaw));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));

@@ -6,7 +6,9 @@ use checker::invariants::{
     Coverage, Finding, Invariant, Invariants, Outcome, Supply, Timing, TimingMeter, TraceItem,
     Witness,
 };
+use protocol::NodeId;
 
+use super::reach::{Lag, Reach};
 use super::{has_no_traces, read_to_ends, stories_until};
 use crate::manifest::AsRunManifest;
 use crate::manifest::RunManifest;
@@ -25,6 +27,9 @@ pub struct Assessment {
     pub timing: Option<Timing>,
     /// The cases that the traces cannot show, by invariant.
     pub not_covered: Vec<String>,
+    /// The `t_ns` of the last event of each node whose trace should show every write. Partial
+    /// traces show it only together, so they have one entry at most.
+    pub last_events: Vec<(NodeId, i64)>,
 }
 
 /// A finding, and the traces that it is about.
@@ -134,7 +139,7 @@ pub fn assess(
         }
     };
 
-    let supply = supply(observed.as_ref(), manifest);
+    let mut supply = supply(observed.as_ref(), manifest);
     // A system without observers or a `describe` command is not expected to have traces.
     if supply.events.is_none()
         && manifest.versions.protocol.is_none()
@@ -143,11 +148,37 @@ pub fn assess(
         return skipped("the nodes left no traces");
     }
 
-    let groups = observed.as_ref().map_or(&[][..], |it| &it.groups);
+    let (mut assessment, reach) = judge(run, manifest, observed.as_ref(), &supply, should_stop)?;
+    if supply.gap.is_none()
+        && !should_stop()
+        && let Some(Lag { node, incarnation, what }) = reach.lag(run, manifest, Some(&supply))
+    {
+        // The missing end of one trace can look like a violation in another, so judge again.
+        supply.gap = Some(format!("{node}, incarnation {incarnation}: {what}"));
+        (assessment, _) = judge(run, manifest, observed.as_ref(), &supply, should_stop)?;
+    }
+
+    let last_events = reach.last_events().filter(|_| supply.has("append"));
+    assessment.last_events = match supply.is_partial() {
+        true => Vec::from_iter(last_events.max_by_key(|(_, time)| *time)),
+        false => last_events.collect(),
+    };
+    Ok(assessment)
+}
+
+fn judge(
+    run: &RunDir,
+    manifest: &RunManifest,
+    observed: Option<&Observed>,
+    supply: &Supply,
+    should_stop: &dyn Fn() -> bool,
+) -> Result<(Assessment, Reach), Error> {
+    let groups = observed.map_or(&[][..], |it| &it.groups);
     // An unreadable fault log is ignored here, because the harness reports it.
     let faults =
         crate::fault_log::read_fault_log(&run.faults()).map(|log| log.records).unwrap_or_default();
     let (mut assessment, mut coverage) = (Assessment::default(), Coverage::default());
+    let mut reach = Reach::default();
 
     for group in [None].into_iter().chain(groups.iter().enumerate().map(Some)) {
         let mut invariants = Invariants::expecting(manifest.members())
@@ -175,6 +206,7 @@ pub fn assess(
                     TraceItem::Event(event) if supply.has(event.kind.name()) => {
                         counts |= !matches!(event.kind.name(), "start" | "fresh" | "assert");
                         meter.push(event);
+                        reach.push(event);
                     }
                     TraceItem::Gap { .. } => counts |= supply.is_partial(),
                     _ => {}
@@ -187,7 +219,7 @@ pub fn assess(
             let (findings, covered) = invariants.finish_with_coverage();
             findings
                 .into_iter()
-                .for_each(|it| assessment.add(GroupFinding::new(it, group, &supply)));
+                .for_each(|it| assessment.add(GroupFinding::new(it, group, supply)));
             assessment.timing = assessment.timing.or(meter.finish());
             coverage.extend(&covered);
         }
@@ -196,8 +228,8 @@ pub fn assess(
     if supply.events.is_some() && supply.has("leader") && manifest.nodes.len() > 1 {
         require_election(&mut assessment);
     }
-    assessment.not_covered = not_covered(&assessment, &coverage, &observed.unwrap_or_default());
-    Ok(assessment)
+    assessment.not_covered = not_covered(&assessment, &coverage, observed);
+    Ok((assessment, reach))
 }
 
 /// Makes election safety unknown if no election was observed. A single group may well have no
@@ -215,8 +247,12 @@ fn require_election(assessment: &mut Assessment) {
 
 /// The limitations that the decoder declares, and the clauses of each valid invariant that could
 /// not be checked.
-fn not_covered(assessment: &Assessment, coverage: &Coverage, observed: &Observed) -> Vec<String> {
-    let mut limits = observed.not_covered.clone();
+fn not_covered(
+    assessment: &Assessment,
+    coverage: &Coverage,
+    observed: Option<&Observed>,
+) -> Vec<String> {
+    let mut limits = observed.map(|it| it.not_covered.clone()).unwrap_or_default();
     for GroupFinding { finding, .. } in &assessment.findings {
         let (mut missing, declared) =
             (coverage.missing(finding.invariant), limits.get(finding.invariant.name()));

@@ -6,6 +6,7 @@ use checker::invariants::TraceItem;
 use super::STOP_POLL_ITEMS;
 use super::assessment::supply;
 use super::node_trace::NodeTrace;
+use super::reach::{Lag, Reach};
 use crate::manifest::AsRunManifest;
 use crate::manifest::RunOutcome;
 use crate::observers::Observed;
@@ -57,6 +58,7 @@ pub fn read_family(
     }
 
     let ends = TraceEnds::of(run, manifest);
+    let mut reach = Reach::default();
     for node in &manifest.nodes {
         let known = manifest.incarnations.get(node).map_or(&[][..], Vec::as_slice);
         let mut trace = NodeTrace::open(run, node, known, &ends, is_partial)?
@@ -75,6 +77,7 @@ pub fn read_family(
             match trace.next()? {
                 None => break,
                 Some(TraceItem::Event(event)) => {
+                    reach.push(&event);
                     let object = trace.object.take().unwrap_or_default();
                     if !traces.push(Event::new(event.head, object)) {
                         break;
@@ -86,6 +89,12 @@ pub fn read_family(
                 Some(_) => {}
             }
         }
+    }
+
+    if traces.is_complete()
+        && let Some(Lag { node, incarnation, what }) = reach.lag(run, manifest, None)
+    {
+        traces.gap(&node, incarnation, &what);
     }
     Ok(traces)
 }

@@ -10,7 +10,7 @@ use nix::unistd::Pid;
 
 use crate::fs::mappings::Mapping;
 use crate::kernel::state::Kernel;
-use crate::process::program::{Crash, Exit};
+use crate::process::program::{ChildCrash, Crash, Exit};
 use crate::process::signals::{Signals, bit};
 use crate::symbols::frames::{self, Frame};
 use crate::tracee;
@@ -19,6 +19,8 @@ const FAULTS: [i32; 6] =
     [libc::SIGSEGV, libc::SIGBUS, libc::SIGILL, libc::SIGFPE, libc::SIGTRAP, libc::SIGABRT];
 /// The handled faults that are remembered for each thread.
 const HANDLED_MAX: usize = 8;
+/// The crashes of children that a program keeps until they are taken.
+const CHILD_CRASHES_MAX: usize = 64;
 const FRAMES_MAX: usize = 64;
 /// The words of the stack that are searched for the return address of code without unwind tables.
 const SCANNED_WORDS: u64 = 512;
@@ -32,6 +34,9 @@ impl Kernel {
         let Some(signals) = FAULTS.contains(&signal).then(|| Signals::of(thread.id)) else {
             return;
         };
+        self.processes[thread.process].was_sent_a_fault |=
+            tracee::is_from_another_process(thread.id);
+
         if signals.caught & bit(signal) != 0 {
             let ip = thread.registers().map_or(0, |it| it.rip);
             thread.handled_faults.insert(0, (signal, ip));
@@ -43,9 +48,21 @@ impl Kernel {
 
     /// Called before a thread ends its process.
     pub(crate) fn examine_end(&mut self, at: usize, exit: Exit) {
-        if let Some(crash) = self.crash_of(at, exit) {
-            let program = self.process(at).program;
-            self.programs[program].crash = Some(crash);
+        let Some(crash) = self.crash_of(at, exit) else { return };
+        let index = self.scheduler[at].process;
+        let process = &self.processes[index];
+        let program = &mut self.programs[process.program];
+
+        if process.parent.is_some() && program.child_crashes.len() < CHILD_CRASHES_MAX {
+            program.child_crashes.push(ChildCrash {
+                executable: process.name.clone(),
+                is_of_server: self.processes.is_of_server(index),
+                was_sent: process.was_sent_a_fault,
+                crash: crash.clone(),
+            });
+        }
+        if !crash.place.is_empty() {
+            program.crash = Some(crash);
         }
     }
 
@@ -70,10 +87,11 @@ impl Kernel {
             thread.handled_faults.iter().find(|it| it.1 == frame.ip).map(|it| (depth, it.0, true))
         });
         let (depth, signal, was_handled) = handled.or(fatal)?;
-        let (place, offset) = all[depth..].iter().find_map(|frame| {
+        let innermost_own = all[depth..].iter().find_map(|frame| {
             let (file, mapping, offset) = stack.code_of(*frame)?;
             frames::place(&file, &mapping.path, offset)
-        })?;
+        });
+        let (place, offset) = innermost_own.unwrap_or_default();
         Some(Crash { signal, was_handled, place, offset, exit, time })
     }
 }

@@ -1,9 +1,10 @@
 //! The public interface for running commands to completion: streams, delays, crashes and deadlocks.
 
+use std::collections::BTreeSet;
 use std::io::{self, PipeReader, PipeWriter};
 
 use super::api::Machine;
-use crate::process::program::{Crash, ProcessId};
+use crate::process::program::{ChildCrash, Crash, ProcessId};
 use crate::time::Nanos;
 
 impl Machine {
@@ -16,6 +17,16 @@ impl Machine {
     /// Takes the latest crash among a program's processes.
     pub fn take_crash(&mut self, program: ProcessId) -> Option<Crash> {
         self.kernel.programs[program].crash.take()
+    }
+
+    /// Takes the crashes of a program's child processes since the last call, up to 64.
+    pub fn take_child_crashes(&mut self, program: ProcessId) -> Vec<ChildCrash> {
+        std::mem::take(&mut self.kernel.programs[program].child_crashes)
+    }
+
+    /// The TCP ports on which a host listens. Its programs do not notice the call.
+    pub fn listening_ports(&self, host: usize) -> BTreeSet<u16> {
+        self.kernel.network.listeners(host).map(|(address, _)| address.port()).collect()
     }
 
     /// Creates a pipe for a program's stdout or stderr. The sinks of all such pipes receive their

@@ -9,7 +9,7 @@ use nix::unistd::Pid;
 use crate::fs::disk::Disk;
 use crate::fs::loss::PowerLoss;
 use crate::network::udp::UdpInjector;
-use crate::process::program::Crash;
+use crate::process::program::{ChildCrash, Crash};
 use crate::random::Random;
 use crate::tracee;
 
@@ -35,6 +35,7 @@ pub(crate) struct Instance {
     pub(crate) mount_points: Option<Vec<PathBuf>>,
     pub(crate) hostname: String,
     pub(crate) crash: Option<Crash>,
+    pub(crate) child_crashes: Vec<ChildCrash>,
     random: Random,
 }
 
@@ -63,6 +64,7 @@ impl Instance {
             mount_points: None,
             hostname: String::new(),
             crash: None,
+            child_crashes: Vec::new(),
             random,
         }
     }

@@ -74,6 +74,21 @@ pub struct Crash {
     pub time: crate::time::Nanos,
 }
 
+/// The crash of a process other than the first of its program.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ChildCrash {
+    /// The name of its executable.
+    pub executable: String,
+    /// Whether it runs a server's code: it, or an ancestor with the same executable, is the
+    /// program's first process or has listened on a TCP port.
+    pub is_of_server: bool,
+    /// Whether another process sent the signal.
+    pub was_sent: bool,
+    /// The signal. Its `place` is empty if no frame belongs to the product.
+    pub crash: Crash,
+}
+
 /// An exit status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {

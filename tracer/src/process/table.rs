@@ -23,6 +23,9 @@ pub(crate) struct Process {
     /// The program that the process belongs to. Children inherit it.
     pub(crate) program: ProcessId,
     pub(crate) parent: Option<ProcessIndex>,
+    pub(crate) has_listened: bool,
+    /// Whether another process has sent it the signal of a fault, such as SIGABRT.
+    pub(crate) was_sent_a_fault: bool,
     /// The number of POSIX timers that the process has created.
     pub(crate) timers_created: i32,
     /// The uid and gid that it gets at its next exec.
@@ -48,6 +51,8 @@ impl Process {
         Process {
             id,
             name: executable_name(id),
+            has_listened: false,
+            was_sent_a_fault: false,
             timers_created: 0,
             deferred_ids: None,
             limits: Default::default(),
@@ -109,6 +114,12 @@ impl ProcessTable {
     pub(crate) fn add(&mut self, process: Process) -> ProcessIndex {
         self.0.push(process);
         self.0.len() - 1
+    }
+
+    /// See [`crate::ChildCrash::is_of_server`].
+    pub(crate) fn is_of_server(&self, process: ProcessIndex) -> bool {
+        let mut lineage = std::iter::successors(Some(&self[process]), |it| Some(&self[it.parent?]));
+        lineage.any(|it| it.name == self[process].name && (it.has_listened || it.parent.is_none()))
     }
 
     /// The processes of a host, including those that have exited.

@@ -17,6 +17,7 @@ pub(super) struct Supervised {
     names: Vec<String>,
     /// The active fault on each process.
     hits: BTreeMap<String, (FaultId, Hit)>,
+    was_hit: bool,
     pub(super) is_initializing: bool,
 }
 
@@ -24,6 +25,7 @@ impl Supervised {
     /// Clears the state at an exit, since the next incarnation starts all processes again.
     pub(super) fn reset(&mut self) {
         self.hits.clear();
+        self.was_hit = false;
         self.is_initializing = false;
     }
 
@@ -53,6 +55,11 @@ impl Nodes {
         }
     }
 
+    /// Whether a fault has killed or paused a process of a node's latest incarnation.
+    pub fn has_lost_a_process(&self, id: &NodeId) -> bool {
+        self.iter().any(|node| node.id == *id && node.supervised.was_hit)
+    }
+
     /// A node whose `init` has not completed.
     pub fn in_init(&self) -> Option<&NodeId> {
         self.iter().find(|node| node.supervised.is_initializing).map(|node| &node.id)
@@ -67,6 +74,7 @@ impl Nodes {
         out: &mut Vec<Action>,
     ) {
         let Some(node) = self.get_mut(id) else { return };
+        node.supervised.was_hit = true;
         node.supervised.hits.insert(process.to_owned(), (fault, hit));
         let operation = if hit == Hit::Kill { Operation::Kill } else { Operation::Stop };
         out.push(node.request(process, operation, Some(fault)));

@@ -60,6 +60,12 @@ impl Nodes {
         self.iter().any(|it| it.id == *id && (it.is_damaged() || it.damaged_by.is_some()))
     }
 
+    /// Whether a storage fault has affected the latest incarnation of a node.
+    pub fn has_storage_fault(&self, id: &NodeId) -> bool {
+        let was_hit = |it: &Exposure| !it.hits.is_empty() || it.healed.is_some();
+        self.has_corrupt_files(id) || self.iter().any(|it| it.id == *id && was_hit(&it.exposure))
+    }
+
     /// Records that an active disk fault affected a node.
     pub fn disk_hit(&mut self, hit: &DiskHit, out: &mut Vec<Action>) {
         let Some(node) = self.current(&hit.node, hit.incarnation) else { return };

@@ -104,19 +104,33 @@ fn nodes_must_catch_up_without_writes_before_operations_count() {
     let is_over = |wait: &RecoveryWait, nodes, now| {
         wait.is_over(now, nodes, None, &AnswerTally::default(), false)
     };
-    assert!(!wait.ends_read_only(false, &caught_up, None), "it has not begun");
-    assert!(!wait.ends_read_only(true, &caught_up, None), "it begins");
-    assert!(!wait.ends_read_only(true, &behind, None));
-    assert!(!wait.ends_read_only(true, &caught_up, Some("n3 is no member".into())));
+    assert!(!wait.ends_read_only(0, false, &caught_up, None), "it has not begun");
+    assert!(!wait.ends_read_only(0, true, &caught_up, None), "it begins");
+    assert!(!wait.ends_read_only(0, true, &behind, None));
+    assert!(!wait.ends_read_only(0, true, &caught_up, Some("n3 is no member".into())));
     assert!(!is_over(&wait, &caught_up, BEGAN) && is_over(&wait, &behind, BEGAN + LIMIT));
     let unmet = wait.end(BEGAN + LIMIT, &behind, None, &AnswerTally::default()).unmet;
     assert!(unmet.len() == 1 && unmet[0].contains("n3 has applied up to 39"), "{unmet:?}");
     assert!(
-        wait.ends_read_only(true, &caught_up, None) && !wait.ends_read_only(true, &caught_up, None)
+        wait.ends_read_only(0, true, &caught_up, None)
+            && !wait.ends_read_only(0, true, &caught_up, None)
     );
     assert!(!is_over(&wait, &caught_up, BEGAN), "successes in the read-only phase do not count");
     serve(&mut wait, 10, BEGAN);
     assert!(is_over(&wait, &caught_up, BEGAN));
+}
+
+#[test]
+fn a_node_that_catches_up_just_before_the_limit_leaves_time_for_operations() {
+    let all = nodes([status("leader", 40), status("follower", 40), status("follower", 40)]);
+    let mut wait = begin(&all).with_read_only_phase();
+    let late = BEGAN + LIMIT - MS;
+    assert!(!wait.ends_read_only(BEGAN, true, &all, None));
+    assert!(wait.ends_read_only(late, true, &all, None));
+
+    let is_over = |now| wait.is_over(now, &all, None, &AnswerTally::default(), false);
+    assert!(!is_over(BEGAN + LIMIT) && is_over(late + LIMIT / 2));
+    assert_eq!(wait.until(BEGAN + LIMIT), late + LIMIT / 2);
 }
 
 #[test]

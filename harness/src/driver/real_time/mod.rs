@@ -269,8 +269,9 @@ impl RealTime {
                     seed: plan.seed,
                     placement,
                 };
+                let checks = |node: &NodeId| (check(node), launcher.surveyor(node));
                 let connections =
-                    Connections::begin(config, check, began, messages, program, &events, clients)?;
+                    Connections::begin(config, checks, began, messages, program, &events, clients)?;
 
                 if let Some(observing) = &observing {
                     connections.network.tap(observing.feed.clone());

@@ -18,6 +18,7 @@ use crate::driver::client_program::ClientProgram;
 use crate::driver::health_check::{HealthCheck, Question};
 use crate::driver::limits;
 use crate::driver::reply::Answer;
+use crate::driver::survey::Surveyor;
 use crate::net::DirectRoute;
 
 /// The maximum length of a reply.
@@ -38,6 +39,7 @@ pub struct Poller {
     pub next_msg_id: Arc<AtomicU64>,
     /// The health-check state machine.
     pub check: HealthCheck,
+    pub surveyor: Option<Surveyor>,
     /// Receives the results.
     pub events: mpsc::Sender<Event>,
 }
@@ -66,7 +68,9 @@ impl Poller {
                 // If the node restarted meanwhile, the reply may be from the new incarnation.
                 let is_same = incarnation.load(Ordering::Relaxed) == asked;
                 let is_over = events.iter().any(|event| matches!(event, Event::Polled { .. }));
-                for event in events {
+                let surveyor = self.surveyor.as_mut().filter(|_| is_same);
+                let survey = surveyor.and_then(|it| it.survey(asked, &self.route.ports()));
+                for event in events.into_iter().chain(survey) {
                     let event = match event {
                         Event::Polled { node, incarnation, .. } if !is_same => {
                             Event::Polled { node, incarnation, report: Report::Silent, raft: None }
@@ -93,7 +97,8 @@ impl Poller {
                 // Reconnect: an idle connection may be stale.
                 *connection = None;
                 if self.program.is_some() {
-                    let listens = self.route.listens() || self.check.has_started(incarnation);
+                    let listens =
+                        !self.route.ports().is_empty() || self.check.has_started(incarnation);
                     let report = if listens { report } else { Report::Silent };
                     return vec![Event::Polled {
                         node: self.node.clone(),

@@ -16,6 +16,7 @@ use super::stdio_transport::StdioTransport;
 use crate::coordinator::event::{Event, Nanos, Traffic, TrafficKind};
 use crate::driver::client_program::ClientProgram;
 use crate::driver::health_check::HealthCheck;
+use crate::driver::survey::Surveyor;
 use crate::net::{
     FaultCounters, FaultId, FramingBreach, LinkTable, MessageRecord, NetError, Network,
     NetworkConfig, TableError,
@@ -42,7 +43,7 @@ impl Connections {
     /// creates a node's health check.
     pub(super) fn begin(
         config: NetworkConfig,
-        check: impl Fn(&NodeId) -> HealthCheck,
+        checks: impl Fn(&NodeId) -> (HealthCheck, Option<Surveyor>),
         began: Instant,
         messages: mpsc::Sender<MessageRecord>,
         program: Option<Arc<ClientProgram>>,
@@ -63,6 +64,7 @@ impl Connections {
             nodes.into_iter().map(|node| (node, Arc::default())).collect();
         for (node, incarnation) in &incarnations {
             let address = network.addresses().node(node).expect("every node has addresses").client;
+            let (check, surveyor) = checks(node);
             let poller = Poller {
                 node: node.clone(),
                 address,
@@ -70,7 +72,8 @@ impl Connections {
                 program: program.clone(),
                 client: harness.clone(),
                 next_msg_id: Arc::clone(&next_msg_id),
-                check: check(node),
+                check,
+                surveyor,
                 events: events.clone(),
             };
             tokio::spawn(poller.run(Arc::clone(incarnation)));

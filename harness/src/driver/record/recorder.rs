@@ -32,6 +32,7 @@ use super::statuses::Statuses;
 use crate::coordinator::event::{BreachKind, Complete, Invoke, Nanos, Note, client_name};
 use crate::driver::node_files::log_tail_from;
 use crate::driver::{limits, storage};
+use crate::host::supervisor::container::{HEALED, READY};
 use crate::manifest::{Manifest, Service};
 use crate::net::{MessageFate, MessageRecord};
 
@@ -231,7 +232,14 @@ impl Recorder {
             Note::Obstacle(why) => manifest.internal.obstacle = Some(why),
             Note::MajorityLost => manifest.internal.majority_lost_at = Some(time),
             Note::Unclear(outputs) => manifest.internal.unclear_outputs = outputs,
-            Note::Healed => manifest.times.healed_at = Some(time),
+            Note::Healed => {
+                manifest.times.healed_at = Some(time);
+                // Containers wait for this file to repeat their health checks.
+                let ready = self.run_dir.path().join(READY);
+                if manifest.internal.surveys_nodes && ready.is_dir() {
+                    results::write_atomically(&ready.join(HEALED), b"")?;
+                }
+            }
             Note::UnexpectedExit { node, incarnation, status, excuse, log_tail } => {
                 manifest.exits.push(results::manifest::UnexpectedExit {
                     time,
@@ -251,13 +259,14 @@ impl Recorder {
                     let client_log_bytes =
                         self.run_dir.client_log().metadata().ok().map(|it| it.len());
                     // These fields come from `Note::Recovery`.
-                    let Service { unmet, lagging, is_late, were_all_running, .. } =
+                    let Service { unmet, lagging, is_late, were_all_running, absences, .. } =
                         std::mem::take(recorded);
                     *recorded = Service {
                         unmet,
                         lagging,
                         is_late,
                         were_all_running,
+                        absences,
                         client_log_bytes,
                         ..service
                     };
@@ -279,6 +288,7 @@ impl Recorder {
                 }
                 if let Some(service) = &mut manifest.internal.service {
                     (service.lagging, service.nodes) = (recovery.lagging, recovery.answers);
+                    service.absences = recovery.absences;
                     service.unmet = recovery.failures;
                     service.is_late = recovery.is_extended;
                     service.were_all_running = recovery.were_all_running;

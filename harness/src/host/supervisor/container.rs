@@ -34,6 +34,9 @@ pub const SUBCOMMAND: &str = "__container";
 pub const READY: &str = "ready";
 pub const RECORDS: &str = "/.whitewater";
 
+/// A file in [`READY`] that the harness creates at the last heal.
+pub const HEALED: &str = "healed";
+
 pub const POLL: Duration = Duration::from_millis(250);
 /// The timeout of a health check, in polls. It equals Docker's default of 30 s.
 const HEALTH_POLLS: u32 = 120;
@@ -47,6 +50,10 @@ pub enum Marker {
     Started,
     /// Its health check has passed, or its job has completed.
     Healthy,
+    /// After the last heal, its health check has passed.
+    Recovered,
+    /// After the last heal, it has failed a health check that it had passed.
+    Relapsed,
     /// Its health check cannot be executed.
     Uncheckable,
     /// The output of its latest health check, or the failure of a hook.
@@ -61,12 +68,20 @@ impl Marker {
         let suffix = match self {
             Marker::Started => ".started",
             Marker::Healthy => "",
+            Marker::Recovered => ".recovered",
+            Marker::Relapsed => ".relapsed",
             Marker::Uncheckable => ".uncheckable",
             Marker::Log => ".log",
             Marker::Exited => ".exited",
         };
         records.join(READY).join(format!("{subject}{suffix}"))
     }
+}
+
+/// The last line of a node's [`Marker::Log`].
+pub fn last_line(records: &Path, node: &str) -> Option<String> {
+    let log = fs::read(Marker::Log.path(records, node)).ok()?;
+    Some(String::from_utf8_lossy(&log).lines().last().unwrap_or("it printed nothing").to_owned())
 }
 
 /// A command of `post_start`.
@@ -86,6 +101,9 @@ pub struct Lifecycle {
     /// The subjects of its own markers: its node, then its incarnation. Empty on the clients' host.
     pub subjects: Vec<String>,
     pub healthcheck: Vec<String>,
+    /// Whether the health check runs again after the last heal.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub rechecks: bool,
     pub hooks: Vec<Hook>,
     /// The program that starts test commands in the container, if it has any.
     pub agent: Vec<String>,
@@ -258,7 +276,24 @@ impl Lifecycle {
             let _ = self.signal(Marker::Started);
             while !self.healthcheck.is_empty() && !self.is_healthy(env) {}
             let _ = self.signal(Marker::Healthy);
+            if self.rechecks {
+                self.recheck(env);
+            }
         })
+    }
+
+    /// Repeats a passed health check after the last heal, unless that has already happened.
+    fn recheck(&self, env: &BTreeMap<String, String>) {
+        let healed = Path::new(RECORDS).join(READY).join(HEALED);
+        if !healed.exists() {
+            while !healed.exists() {
+                sleep(POLL);
+            }
+            while !self.is_healthy(env) {
+                let _ = self.signal(Marker::Relapsed);
+            }
+        }
+        let _ = self.signal(Marker::Recovered);
     }
 
     fn is_healthy(&self, env: &BTreeMap<String, String>) -> bool {

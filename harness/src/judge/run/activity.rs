@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 
+use protocol::NodeId;
 use results::RunDir;
 use serde::Deserialize;
 use serde_json::Value as Json;
@@ -11,7 +12,7 @@ use serde_json::Value as Json;
 use super::parts;
 use crate::judge::history::tally::FaultTimes;
 use crate::judge::signature::text;
-use crate::manifest::{Manifest, Outcomes, STOPPED, is_observation, operation_kind};
+use crate::manifest::{Manifest, Outcomes, STOPPED, is_observation, may_write, operation_kind};
 
 #[derive(Deserialize)]
 struct Line {
@@ -31,6 +32,9 @@ struct Line {
 /// A register counts as unreadable after this many failures once the system has had time to
 /// recover, such as failures of its final read.
 const FINAL_FAILURES_MIN: u64 = 3;
+
+/// A write may be missing from a trace for this long.
+const TRACE_DELAY_NS: u64 = 1_000_000_000;
 
 #[derive(Default)]
 struct Register {
@@ -55,6 +59,8 @@ pub struct Activity {
     pub errors_after_heal: BTreeMap<String, u64>,
     /// The registers that failed from the last heal until the end of the run.
     pub unreadable_keys: Vec<String>,
+    /// The latest invocation of a write that was acknowledged.
+    pub last_write_ns: Option<u64>,
 }
 
 /// The outcomes of one kind of operation, or of one command.
@@ -81,6 +87,19 @@ impl Kind {
 }
 
 impl Activity {
+    /// Names the traces that end well before an acknowledged write. That does not prove a gap: a
+    /// node may lag, and its clock may be wrong.
+    pub fn untraced_writes(&self, last_events: &[(NodeId, i64)]) -> Option<String> {
+        let due = self.last_write_ns?.saturating_sub(TRACE_DELAY_NS).cast_signed();
+        let early = last_events.iter().filter(|(_, time)| *time < due);
+        let ends = Vec::from_iter(
+            early.map(|(node, time)| format!("{node} ({:.1} s)", *time as f64 / 1e9)),
+        );
+        (!ends.is_empty()).then(|| {
+            format!("the acknowledged writes after the last trace event of {}", ends.join(", "))
+        })
+    }
+
     /// Reads the history, and skips its unreadable lines.
     pub fn of(run: &RunDir, manifest: &Manifest, faults: Option<FaultTimes>) -> Activity {
         let mut activity = Activity::default();
@@ -120,6 +139,10 @@ impl Activity {
             let began = invoked.remove(&process).unwrap_or(line.time);
             let name = line.key.as_str().filter(|_| has_commands);
             let name = name.unwrap_or(operation_kind(&line.f, &line.value)).to_owned();
+            if line.r#type == "ok" && !has_commands && may_write(&name) {
+                activity.last_write_ns = activity.last_write_ns.max(Some(began));
+            }
+
             let part = parts::owner(process, clients, parts);
             let kind = kinds.entry((part, name)).or_default();
             let outcomes =

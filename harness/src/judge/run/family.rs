@@ -7,6 +7,7 @@ use checker::invariants::{Outcome, Witness};
 use results::evidence::Evidence;
 use results::{Check, CheckVerdict, RunDir, trace_file};
 
+use super::activity::Activity;
 use super::liveness::is_settled;
 use crate::manifest::Manifest;
 
@@ -14,6 +15,7 @@ use crate::manifest::Manifest;
 pub fn checks(
     run: &RunDir,
     manifest: &Manifest,
+    activity: &Activity,
     family: &'static Family,
     should_stop: &dyn Fn() -> bool,
 ) -> Option<Vec<Check>> {
@@ -47,7 +49,11 @@ pub fn checks(
         }
         check => check,
     });
-    Some(checks.collect())
+
+    let heads = traces.correct().filter_map(|events| Some(&events.last()?.head));
+    let last_events = Vec::from_iter(heads.map(|head| (head.node.clone(), head.t_ns)));
+    let untraced = activity.untraced_writes(&last_events).filter(|_| has_shared);
+    Some(checks.chain(Check::not_covered(untraced.as_slice())).collect())
 }
 
 fn judge(property: &Property, traces: &Traces) -> Check {

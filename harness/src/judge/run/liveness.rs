@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use protocol::NodeId;
 use results::manifest::{Recovery, RunOutcome};
 use results::scenario::Mode;
 use results::{Check, CheckVerdict};
@@ -14,7 +15,7 @@ use super::activity::{Activity, Kind};
 use crate::host::suspensions;
 use crate::judge::compat;
 use crate::manifest::LivenessFailure::{self, ClosedPort, RefusedOperation, UnresponsiveNode};
-use crate::manifest::{Manifest, Part, Periods, Response, Responses, Service};
+use crate::manifest::{Absences, Manifest, Part, Periods, Response, Responses, Service, Unhealthy};
 use crate::nemesis::heuristics::Heuristic;
 use crate::words::plural;
 
@@ -46,6 +47,9 @@ pub const WERE_ALL_RUNNING: &str = "were_all_running";
 /// `FAILURES_TO_BLAME` failures.
 const FAILURES_MIN: u64 = 3;
 const FAILURES_TO_BLAME: u64 = 20;
+
+/// The harness may learn of a passed health check this much later.
+const HEALTH_DELAY_NS: u64 = 1_500_000_000;
 
 /// The maximum number of distinct errors that a violation quotes.
 const QUOTED_MAX: usize = 3;
@@ -86,6 +90,7 @@ impl Shortfall {
             let is_dead = service.served_again.is_empty() && recovery.waited_ns / 2 >= start_ns;
             shortfall.add_commands(service, &activity.kinds, is_dead);
         }
+        shortfall.add_absences(&service.absences, recovery.waited_ns, manifest.times.first_fault);
         if shortfall.blamed.is_empty() && shortfall.doubts.is_empty() {
             // If no command ever worked, the run is vacuous instead.
             let had_worked = manifest.internal.commands.as_ref().is_some_and(|it| it.worked > 0);
@@ -137,6 +142,32 @@ impl Shortfall {
         }
     }
 
+    /// A restart may take longer than the first start, so it gets twice that time. A closed port
+    /// never blames the system, because a standby may listen only when it is active.
+    fn add_absences(&mut self, absences: &Absences, waited_ns: u64, first_fault: Option<u64>) {
+        for Unhealthy { node, first_ns, latest_first_ns, output } in &absences.unhealthy {
+            // Some health checks pass only on the active node.
+            let undisturbed_until = first_fault.unwrap_or(u64::MAX).max(*first_ns);
+            let may_be_standby =
+                latest_first_ns.saturating_sub(HEALTH_DELAY_NS) > undisturbed_until;
+
+            let why = format!("{node} has not passed its health check again: {output}");
+            self.add(waited_ns / 2 >= *first_ns && !may_be_standby, UnresponsiveNode, why);
+        }
+        self.add_closed(&absences.closed, false);
+
+        let unchecked = absences.unchecked.iter().chain(&absences.never_healthy);
+        self.untried.extend(unchecked.map(|node| format!("the health of {node}")));
+        self.untried.extend(absences.standbys.iter().map(|node| format!("an open port of {node}")));
+    }
+
+    fn add_closed(&mut self, nodes: &[NodeId], is_blamed: bool) {
+        for node in nodes {
+            let why = format!("{node} listened before the faults, and no longer does");
+            self.add(is_blamed, ClosedPort, why);
+        }
+    }
+
     fn add_nodes(&mut self, service: &Service, has_commands: bool, is_built_in: bool) {
         // A backup may ignore requests by design, but then only the primary answers. If several
         // nodes answer, a silent node is therefore suspect.
@@ -184,10 +215,7 @@ impl Shortfall {
         // therefore not blamed while another node listens and no command fails.
         let has_failed = kinds.iter().any(|it| it.after_heal.failed > 0);
         let is_dead = is_dead && (has_failed || service.open_ports == 0);
-        for node in &service.closed {
-            let why = format!("{node} listened before the faults, and no longer does");
-            self.add(is_dead, ClosedPort, why);
-        }
+        self.add_closed(&service.closed, is_dead);
 
         for name in service.stuck.difference(&service.served_again) {
             if !service.repeatable.contains(name) {
@@ -387,7 +415,6 @@ fn why_undecided(manifest: &Manifest, recovery: &Recovery) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use protocol::NodeId;
     use results::evidence::Evidence;
     use results::manifest::UnexpectedExit;
 

@@ -39,7 +39,7 @@ use checker::verdict::Verdict;
 use results::coverage::{self, Scanned};
 use results::evidence::Evidence;
 use results::fault_log::{FaultEvidence, FaultOp};
-use results::history::{HistoryReader, HistorySource};
+use results::history::HistorySource;
 use results::manifest::RunOutcome;
 use results::{BudgetLimits, Check, CheckVerdict, FaultEvent, HarnessFailure, RunDir, RunVerdict};
 use serde_json::Value as Json;
@@ -47,7 +47,7 @@ use serde_json::Value as Json;
 use super::history::findings::{Entries, Extent};
 use super::history::model::Model;
 use super::history::object::{self, CheckRequest, Claim, Judged};
-use super::history::tally::{FaultTimes, Origin, Tally};
+use super::history::tally::{FaultTimes, Origin};
 use super::history::transactions::{self, Kind};
 use super::history::write_verify;
 use super::history::{durability, durability::Lists, events, workload_checks};
@@ -94,8 +94,9 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
 
     let mut found = Findings::default();
     found.failures.extend(run_checks::harness_failures(&manifest));
-    let tested = judge.check_history(&mut found);
-    let timing = judge.check_traces(&mut found);
+    let activity = &Activity::of(run, &manifest, under_faults::times(&manifest, &faults));
+    let tested = judge.check_history(activity, &mut found);
+    let timing = judge.check_traces(activity, &mut found);
     let scanned = coverage::scan(run, &manifest);
     judge.list_not_covered(&tested, &scanned, &mut found.checks);
     judge.check_system(tested, &scanned, &mut found);
@@ -149,14 +150,13 @@ struct Findings {
 
 impl RunJudge<'_> {
     /// Checks what the clients saw, and decides whether the run tested anything.
-    fn check_history(&self, found: &mut Findings) -> Tested {
+    fn check_history(&self, activity: &Activity, found: &mut Findings) -> Tested {
         let RunJudge { run, manifest, faults, damage, limits, options } = *self;
         let Findings { checks, failures, stats, idle } = found;
         let fault_times = under_faults::times(manifest, faults);
         let lost_history = damage.of_file(&run.history());
         // A truncated history may lack the final reads.
         let is_settled = liveness::is_settled(manifest) && lost_history.is_none();
-        let activity = &Activity::of(run, manifest, fault_times);
         let mut records =
             Records { manifest, faults, activity, history: None, are_nodes_silent: false };
 
@@ -219,9 +219,10 @@ impl RunJudge<'_> {
     }
 
     /// Checks the protocol's invariants, and returns the timing that the traces show.
-    fn check_traces(&self, found: &mut Findings) -> Json {
+    fn check_traces(&self, activity: &Activity, found: &mut Findings) -> Json {
         let RunJudge { run, manifest, damage, limits, options, .. } = *self;
-        let (invariants, timing) = traces::check(run, manifest, damage, limits, options.at_once);
+        let (invariants, timing) =
+            traces::check(run, manifest, activity, damage, limits, options.at_once);
         if let Some(names) = traces::unchecked(&invariants, manifest) {
             found.stats.insert(traces::UNCHECKED.to_owned(), names.into());
         }
@@ -273,6 +274,7 @@ impl RunJudge<'_> {
         let RunJudge { run, manifest, faults, .. } = *self;
         let mut caveats = outside_files::judge(manifest, &mut checks);
         caveats.extend(manifest.caveats.clone());
+        caveats.extend(exits::notes(manifest));
         caveats.extend(run_checks::unclear_outputs(manifest, false));
         caveats.extend(manifest.internal.commands.iter().flat_map(|it| it.notes.clone()));
         mark_outside_model(manifest, &mut checks);
@@ -349,7 +351,7 @@ fn judge_histories(
         let healed_ns = manifest.times.healed_at.filter(|_| is_settled);
 
         if part.model == programs::MODEL || manifest.internal.commands.is_some() {
-            let (tally, extent) = count(&source, origin, &watch())?;
+            let (tally, extent) = events::count(&source, origin, &watch())?;
             let is_own = part.model == programs::MODEL;
             let checks = Vec::from_iter(
                 is_own.then(|| parts::of_program(&source, manifest, &part.workload)),
@@ -421,20 +423,10 @@ fn judge_histories(
         // timed out.
         let watch = Watch::start(limits, options.at_once);
         (judged.tally, judged.extent) =
-            count(&HistorySource::path(&run.history()), origin, &watch)?;
+            events::count(&HistorySource::path(&run.history()), origin, &watch)?;
         judged.stats.extend(judged.tally.stats());
     }
     Ok(judged)
-}
-
-/// Counts the operations of a history without checking them.
-fn count(
-    source: &HistorySource,
-    origin: Origin,
-    watch: &Arc<Watch>,
-) -> Result<(Tally, Extent), JudgeError> {
-    let reader = HistoryReader::open_source(source, &watch.for_reader());
-    events::each(source, reader, origin, watch, &mut events::Counting)
 }
 
 /// Judges the history of one workload, and returns the budget's monitor with the result.

@@ -107,7 +107,7 @@ pub fn source(
     Ok(HistorySource::part(&path, Arc::new(file), 0, length))
 }
 
-/// Like [`source`], but as a file that is positioned at its start.
+/// Like `source`, but as a file that is positioned at its start.
 ///
 /// # Errors
 /// [`Error::Io`].

@@ -14,6 +14,7 @@ use results::{BudgetLimits, Check, CheckVerdict, RunDir, RunVerdict, trace_file}
 use serde::{Deserialize as _, Serialize};
 use serde_json::{Value as Json, json};
 
+use super::activity::Activity;
 use super::family::{self, of_outcome};
 use super::integrity::FileDamage;
 use super::samples;
@@ -33,6 +34,7 @@ const LOG_START_BYTES: u64 = 64 << 10;
 pub fn check(
     run: &RunDir,
     manifest: &Manifest,
+    activity: &Activity,
     damage: &FileDamage,
     limits: BudgetLimits,
     at_once: usize,
@@ -46,8 +48,9 @@ pub fn check(
 
     let family = trace_file::family_of(manifest);
     let is_raft = family == Some(&raft::FAMILY);
-    let own =
-        family.filter(|_| !is_raft).and_then(|it| family::checks(run, manifest, it, &watch()));
+    let own = family
+        .filter(|_| !is_raft)
+        .and_then(|it| family::checks(run, manifest, activity, it, &watch()));
     if let Some(mut checks) = own {
         checks.extend(observers(run, manifest));
         let limits = Observed::read(run, manifest).ok().flatten().unwrap_or_default().not_covered;
@@ -61,6 +64,7 @@ pub fn check(
         measured = assessed.timing.map_or(Json::Null, |timing| timing_stats(&timing, manifest));
         let stories = assessed.stories(run, manifest, &watch())?;
         not_covered = assessed.not_covered;
+        not_covered.extend(activity.untraced_writes(&assessed.last_events));
         Ok((assessed.findings, stories, assessed.others))
     });
 
@@ -157,7 +161,7 @@ pub fn unchecked(checks: &[Check], manifest: &Manifest) -> Option<Vec<String>> {
     Some(checks.iter().filter(is_property).filter(is_skipped).map(|it| it.name.clone()).collect())
 }
 
-/// The stat [`UNCHECKED`] of a verdict.
+/// The stat `UNCHECKED` of a verdict.
 pub fn unchecked_in(verdict: &RunVerdict) -> Option<BTreeSet<String>> {
     BTreeSet::deserialize(verdict.stats.get(UNCHECKED)?).ok()
 }

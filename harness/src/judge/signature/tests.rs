@@ -263,3 +263,10 @@ fn a_violation_before_a_crash_is_the_first_cause() {
     verdict.stats.insert(BEFORE_EXIT.to_owned(), "log-matching".into());
     assert_eq!(causes(&verdict)[0].check.name, "log-matching");
 }
+
+#[test]
+fn the_role_in_a_log_prefix_does_not_split_a_signature() {
+    let of = |role| text::of(&format!("2:{role} 14 Nov 2023 22:13:33.697 # ==> 'ok' is not true"));
+    assert_eq!([of('S'), of('C')], [of('M'), of('M')]);
+    assert_eq!(text::of_pattern("#:S # ==> 'ok' is not true"), of('M'));
+}

@@ -51,7 +51,7 @@ pub fn of_pattern(message: &str) -> String {
     // `panic: panic: 1`. Each round shortens the text or removes digits. Real messages need two
     // rounds.
     for _ in 0..CHARS_MAX {
-        let next = truncated(without_numbers(&without_envelope(&text)));
+        let next = truncated(without_role(&without_numbers(&without_envelope(&text))));
         if next == text {
             break;
         }
@@ -92,6 +92,12 @@ fn without_envelope(line: &str) -> String {
         }
         _ => line.to_owned(),
     }
+}
+
+/// Redis and its forks begin a line with `PID:ROLE`. Every role becomes that of a primary.
+fn without_role(text: &str) -> String {
+    static ROLE: LazyLock<Regex> = LazyLock::new(|| regex("#:[CSX] #"));
+    ROLE.replace_all(text, "#:M #").into_owned()
 }
 
 fn without_numbers(text: &str) -> String {

@@ -12,7 +12,7 @@ use super::process::{Output, follow};
 use super::protocol::{ContainerState, Exited, Readiness};
 use super::{HEALTH_CHECK, Runner, SUCCESS};
 use crate::host::antithesis::{has_asserted, has_signalled_setup};
-use crate::host::supervisor::container::{Marker, POLL};
+use crate::host::supervisor::container::{Marker, POLL, last_line};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// `commands.ready` is killed after this many polls without output.
@@ -37,12 +37,8 @@ impl Runner {
         marker.path(&self.spec.records, subject).exists()
     }
 
-    /// The last line of a node's [`Marker::Log`].
     fn last_line(&self, node: &str) -> Option<String> {
-        let log = std::fs::read(Marker::Log.path(&self.spec.records, node)).ok()?;
-        Some(
-            String::from_utf8_lossy(&log).lines().last().unwrap_or("it printed nothing").to_owned(),
-        )
+        last_line(&self.spec.records, node)
     }
 
     /// Describes the first of these dependencies that is not met.

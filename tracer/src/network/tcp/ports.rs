@@ -135,7 +135,7 @@ impl Network {
     }
 
     /// The address and inode of each listening socket of a host.
-    pub(super) fn listeners(&self, host: usize) -> impl Iterator<Item = (SocketAddr, u64)> {
+    pub(crate) fn listeners(&self, host: usize) -> impl Iterator<Item = (SocketAddr, u64)> {
         let own = self.bindings.values().filter(move |it| it.host == host && it.is_listening);
         own.filter(|it| it.is_open()).map(|it| (it.address, it.inode))
     }

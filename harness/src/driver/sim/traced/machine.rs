@@ -35,6 +35,7 @@ use crate::driver::sim::limits::LATENCY;
 use crate::driver::sim::processor::CpuPin;
 use crate::driver::sim::state::{Driven, LockstepSetup, Sim};
 use crate::driver::supervised::Control;
+use crate::driver::survey::Surveyor;
 use crate::driver::trace_tail::Tail;
 use crate::driver::{Launcher, Watcher};
 use crate::host::guardian::ExitStatus;
@@ -65,6 +66,7 @@ pub(super) struct Node {
     pub(super) is_terminating: bool,
     pub(super) stop_signal: StopSignal,
     pub(super) health: HealthPoller,
+    pub(super) surveyor: Option<Surveyor>,
     /// The incarnations that sent data. An incarnation that sent nothing, for example because it
     /// rejected a corrupt file, is not required to have a trace.
     senders: BTreeSet<u32>,
@@ -249,6 +251,7 @@ impl Traced {
             stop_signal: StopSignal::default(),
             senders: BTreeSet::new(),
             health: HealthPoller::new(launcher.health_check(id, &read).with_status()),
+            surveyor: launcher.surveyor(id),
         };
 
         Ok(Traced {
@@ -316,6 +319,10 @@ impl Traced {
         self.report_commands();
         self.report_traces(before);
         self.report_observed();
+        self.record_child_crashes();
+        if self.sim.coordinator.awaits_survey() {
+            (0..self.nodes.len()).for_each(|at| self.survey(at));
+        }
 
         for output in outputs {
             let decoded = decoded.next().flatten();
@@ -418,6 +425,16 @@ impl Traced {
         let incarnation = self.nodes[node].incarnation;
         self.sim.schedule(next, Timer::HealthPoll { node, incarnation });
         for event in events {
+            self.dispatch(event);
+        }
+        self.survey(node);
+    }
+
+    pub(super) fn survey(&mut self, at: usize) {
+        if let Node { surveyor: Some(surveyor), program: Some(_), incarnation, .. } =
+            &mut self.nodes[at]
+            && let Some(event) = surveyor.survey(*incarnation, &self.machine.listening_ports(at))
+        {
             self.dispatch(event);
         }
     }
@@ -581,13 +598,10 @@ impl Traced {
         };
         let event =
             self.sim.exited(id.clone(), *incarnation, status, by_us, senders.contains(incarnation));
-        if let Some(crash) = crash.and_then(|it| super::crashes::behind(&event, it, self.sim.now)) {
-            self.sim
-                .records
-                .write(|recorder| recorder.update(|it| it.internal.crashes.push(crash)));
-        }
+        let (id, incarnation) = (id.clone(), *incarnation);
+        self.attribute_crash(&event, crash);
 
-        let hung_up = self.stdio.iter_mut().flat_map(|it| it.router.ended(id, *incarnation));
+        let hung_up = self.stdio.iter_mut().flat_map(|it| it.router.ended(&id, incarnation));
         for event in hung_up.chain([event]) {
             self.sim.post(self.sim.now + LATENCY.min_ns, event);
         }
