@@ -160,7 +160,8 @@ impl Judge<'_> {
         let waives_lost_updates = self.waivers.contains(Anomaly::LostUpdate.name());
         let weaker = Isolation::all()
             .filter(|it| *it != level && level.implies(*it))
-            .filter(|it| !waives_lost_updates || Definition::of(*it).pattern.is_none());
+            .filter(|it| !waives_lost_updates || Definition::of(*it).pattern.is_none())
+            .take_while(|_| !(self.should_stop)());
         let mut findings = weaker.map(|it| self.examine(it).findings);
         found.findings = findings.find(|it| !it.is_empty()).unwrap_or_default();
         if !found.findings.is_empty() {

@@ -38,6 +38,10 @@ pub(crate) fn decide(
     steps_max: u64,
     should_stop: ShouldStop<'_>,
 ) -> Resolution {
+    if should_stop() {
+        return Resolution::Undecided;
+    }
+
     let points = Points::new(registers, class);
     let Some(graph) = points.known_edges() else { return Resolution::Undecided };
     let replay = Replay::new(points);
