@@ -35,6 +35,7 @@ use crate::driver::{limits, storage};
 use crate::host::supervisor::container::{HEALED, READY};
 use crate::manifest::{Manifest, Service};
 use crate::net::{MessageFate, MessageRecord};
+use crate::programs::runner::{DIRECTORY, HISTORY};
 
 /// The records of a run.
 pub struct Recorder {
@@ -474,7 +475,9 @@ impl Recorder {
             }
         }
         if last {
-            lengths.extend(length(run.messages()).ok());
+            let of_commands = regular_files(run.path().join(DIRECTORY).join(HISTORY));
+            let finished = of_commands.into_iter().chain([run.messages()]);
+            lengths.extend(finished.filter_map(|path| length(path).ok()));
         }
         self.traces.retain(|_, has_ended| !*has_ended);
         if storage::is_nearly_full(run.path()) {
@@ -570,6 +573,19 @@ fn record_of(message: &MessageRecord) -> message_log::MessageRecord {
         fault: message.fault.map(|fault| u64::from(fault.0)),
         bytes: message.bytes as u64,
         number: Some(message.number),
+    }
+}
+
+/// The files at or below a path. A checkpoint can name only those with UTF-8 names.
+fn regular_files(path: PathBuf) -> Vec<PathBuf> {
+    match path.symlink_metadata() {
+        Ok(found) if found.is_file() => vec![path],
+        Ok(found) if found.is_dir() => {
+            let entries = std::fs::read_dir(path).into_iter().flatten().map_while(Result::ok);
+            let named = entries.filter(|entry| entry.file_name().to_str().is_some());
+            named.flat_map(|entry| regular_files(entry.path())).collect()
+        }
+        _ => Vec::new(),
     }
 }
 
