@@ -191,6 +191,9 @@ pub struct Internal {
     /// Whether the recovery awaits ports and health checks under every workload; see [`Quirks`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub surveys_nodes: bool,
+    /// Whether the final comparison awaits an unavailable replica; see [`Quirks`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_replicas: bool,
     /// `model.needs_majority`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_majority: bool,

@@ -188,12 +188,17 @@ impl Assertions {
         if assertion.kind == Kind::Sometimes {
             *self.sometimes.entry(assertion.message).or_default() |= assertion.holds == Some(true);
         } else if assertion.holds == Some(false)
-            && self.failures.len() < FAILURES_MAX
+            && !self.is_full()
             && self.failures.iter().all(|it| it.assertion.message != assertion.message)
         {
             let (node, group) = (node.clone(), group.map(str::to_owned));
             self.failures.push(Failure { node, observer: None, incarnation, group, assertion });
         }
+    }
+
+    /// Whether so many distinct assertions have failed that further ones are not listed.
+    pub fn is_full(&self) -> bool {
+        self.failures.len() >= FAILURES_MAX
     }
 }
 

@@ -11,7 +11,7 @@ use crate::{Check, compat};
 pub use compat::evidence::{
     group, in_group, lines, of_events, of_operations, order, place_in, places, times,
 };
-pub use fields::{Basis, Budget, Call, EventPlace, Evidence, Record};
+pub use fields::{Basis, Budget, Call, EventPlace, Evidence, Omitted, Record};
 pub use times::event_times;
 
 impl Evidence {

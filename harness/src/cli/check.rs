@@ -96,6 +96,7 @@ pub fn main(arguments: &Arguments) -> u8 {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let at_once = threads.min(found.subjects.len());
     let options = judge::Options {
+        every_key: false,
         limits: arguments.budget,
         verify: arguments.verify,
         at_once,

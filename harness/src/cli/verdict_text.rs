@@ -330,7 +330,11 @@ fn evidence(page: &mut Page, check: &Check, verbose: bool) {
     let Evidence { operations, events, around, implies, events_in_around: marked, to_do, .. } =
         Evidence::of(check);
     if operations.is_empty() && events.is_empty() {
-        outline(page, &check.evidence, &check.reason, 2);
+        let mut shown = check.evidence.clone();
+        let records = shown.as_array_mut().into_iter().flatten().filter(|_| !verbose);
+        records.filter_map(|it| it.as_object_mut()).for_each(|it| _ = it.remove("more"));
+
+        outline(page, &shown, &check.reason, 2);
         if !check.evidence.is_null() {
             page.gap();
         }

@@ -328,6 +328,10 @@ impl Coordinator {
         self.clients.begin_recovery(now);
         self.clients.watch_only(must_answer);
 
+        if let Some(replicas) = self.replicas.as_mut().filter(|_| self.recovery.awaits_replicas) {
+            replicas.recovery_end = Some(now.saturating_add(nanos(self.recovery.limit)));
+        }
+
         let wait = RecoveryWait::begin(now, &self.recovery, self.host_load.late_after, &self.nodes);
         if let Some(commands) = &mut self.commands {
             commands.healed(now, must_answer);

@@ -154,6 +154,8 @@ pub struct RecoveryPlan {
     pub limit: Duration,
     /// Whether a system that may only be slow gets more time.
     pub may_extend: bool,
+    /// Whether the limit also applies to a replica that is unavailable in the final comparison.
+    pub awaits_replicas: bool,
     /// The protocol family's definition of progress.
     pub progress: Progress,
     /// When a block is final, if the system declares it.

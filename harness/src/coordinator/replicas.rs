@@ -12,6 +12,9 @@ use std::time::Duration;
 
 use protocol::NodeId;
 use protocol::any::AnyReply;
+use protocol::error_code::TEMPORARILY_UNAVAILABLE;
+use protocol::message::Reply;
+use results::evidence::Omitted;
 use serde_json::{Value as Json, json};
 
 use super::event::{Action, ClientIndex, Nanos, nanos};
@@ -25,6 +28,19 @@ const KEYS_MAX: usize = 1_000;
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The pause before a failed request or a differing key is retried.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// The pause once a replica has been unavailable for longer than it may take to converge.
+const OUTAGE_PAUSE: Duration = Duration::from_secs(3);
+/// The comparison ends after this many keys that some node does not serve.
+const UNSERVED_MAX: usize = 10;
+
+/// A key that a node did not serve.
+struct Unserved {
+    key: Json,
+    problem: String,
+    /// The time of the last attempt, if the client program said that the node is unavailable. Any
+    /// other error may be that program's own.
+    unavailable_at: Option<Nanos>,
+}
 
 /// Reads every key from every node.
 pub struct Replicas {
@@ -47,8 +63,11 @@ pub struct Replicas {
     until: Nanos,
     compared: usize,
     differing: Vec<Json>,
-    /// Why a node did not answer.
-    problem: Option<String>,
+    /// The end of the recovery limit, until which an unavailable replica is awaited. An old run has none.
+    pub recovery_end: Option<Nanos>,
+    /// The first such refusal since all nodes last answered.
+    unavailable_since: Option<Nanos>,
+    unserved: Vec<Unserved>,
 }
 
 impl Replicas {
@@ -69,7 +88,9 @@ impl Replicas {
             until: 0,
             compared: 0,
             differing: Vec::new(),
-            problem: None,
+            recovery_end: None,
+            unavailable_since: None,
+            unserved: Vec::new(),
         })
     }
 
@@ -119,8 +140,7 @@ impl Replicas {
         }
     }
 
-    /// Handles the end of a request. A failed request is retried until the deadline; a failure
-    /// after the deadline ends the comparison.
+    /// Handles the end of a request.
     pub fn ended(
         &mut self,
         now: Nanos,
@@ -142,12 +162,36 @@ impl Replicas {
                 self.answers.push(replica.map(|it| it.value));
                 self.compare(now);
             }
-            Err(_) if now < self.until => self.due = now.saturating_add(nanos(RETRY_PAUSE)),
             Err(why) => {
-                let node = &self.nodes[self.answers.len()];
-                self.problem = Some(format!("{node} did not answer `{LOCAL_READ}`: {why}"));
-                self.queue.clear();
+                let is_refused = matches!(
+                    reply,
+                    Ok(AnyReply::Known(Reply::Error { code: TEMPORARILY_UNAVAILABLE, .. }))
+                );
+                self.failed(now, &why, is_refused && self.recovery_end.is_some());
             }
+        }
+    }
+
+    /// Retries a failed request until the deadline, and then gives up its key.
+    fn failed(&mut self, now: Nanos, why: &str, is_unavailable: bool) {
+        self.unavailable_since = self.unavailable_since.or(is_unavailable.then_some(now));
+        let outage_end = self.unavailable_since.filter(|_| self.unserved.is_empty()).map(|since| {
+            since.saturating_add(nanos(CONVERGENCE_TIMEOUT)).max(self.recovery_end.unwrap_or(0))
+        });
+        if now < self.until.max(outage_end.unwrap_or(0)) {
+            let pause = if now < self.until { RETRY_PAUSE } else { OUTAGE_PAUSE };
+            self.due = now.saturating_add(nanos(pause));
+            return;
+        }
+
+        let node = &self.nodes[std::mem::take(&mut self.answers).len()];
+        self.unserved.push(Unserved {
+            key: self.queue.pop_front().unwrap_or_default(),
+            problem: format!("{node} did not answer `{LOCAL_READ}`: {why}"),
+            unavailable_at: is_unavailable.then_some(now),
+        });
+        if !is_unavailable || self.unserved.len() >= UNSERVED_MAX {
+            self.queue.clear();
         }
     }
 
@@ -155,6 +199,12 @@ impl Replicas {
         if self.answers.len() < self.nodes.len() {
             return;
         }
+
+        // A replica that returns within the recovery limit needs time to catch up.
+        if self.unavailable_since.take().is_some_and(|since| Some(since) < self.recovery_end) {
+            self.until = now.saturating_add(nanos(CONVERGENCE_TIMEOUT));
+        }
+
         let answers = self.nodes.iter().zip(std::mem::take(&mut self.answers));
         let values = answers.filter_map(|(node, value)| Some((node.clone(), value?))).collect();
         let agree = agree(&values);
@@ -176,8 +226,15 @@ impl Replicas {
             let mut result = json!({
                 "compared": self.compared,
                 "differing": Vec::from_iter(earlier.chain(&self.differing)),
-                "problem": self.problem,
+                "problem": self.unserved.first().map(|it| &it.problem),
             });
+
+            if let Some(Unserved { key, unavailable_at: Some(at), .. }) = self.unserved.first() {
+                (result["key"], result["unavailable_at"]) = (key.clone(), json!(at));
+            }
+            if self.versioned.as_ref().is_some_and(|it| it.has_more) {
+                result["omitted"] = json!(Omitted::Findings);
+            }
             if let Some(versioned) = &self.versioned {
                 result["versioned"] = versioned.compared.into();
             }
@@ -196,12 +253,16 @@ mod tests {
 
     use super::*;
 
-    /// Runs a comparison. `answer` gives a node's value for a key at a time, or null for no replica.
+    const RECOVERY_END: Nanos = 100_000_000_000;
+
+    /// Runs a comparison. `answer` gives a node's value for a key at a time, null for no replica, or
+    /// `down` for a refusal.
     fn ask(keys: &[&str], answer: impl Fn(&str, &str, Nanos) -> Option<Json>) -> Json {
         let nodes = ["n1", "n2"].map(NodeId::new).to_vec();
         let plan = ClientPlan { count: 4, nodes, has_local_reads: true, ..ClientPlan::default() };
         let mut replicas = Replicas::new(&plan, Duration::ZERO).unwrap();
         keys.iter().for_each(|key| replicas.used(&json!(key)));
+        replicas.recovery_end = Some(RECOVERY_END);
         replicas.begin(0, vec![json!("a")]);
         loop {
             if let Some(result) = replicas.result() {
@@ -215,7 +276,11 @@ mod tests {
                     let key = body["key"].as_str().unwrap();
                     if let Some(value) = answer(node.as_str(), key, now) {
                         let fields = json!({ "value": value, "replica": !value.is_null() });
-                        let reply = AnyReply::new("local-read_ok", fields);
+                        let (code, text) = (TEMPORARILY_UNAVAILABLE, String::new());
+                        let reply = match value == "down" {
+                            true => AnyReply::Known(Reply::Error { code, text, leader: None }),
+                            false => AnyReply::new("local-read_ok", fields),
+                        };
                         replicas.ended(now, 4, *msg_id, Ok(&reply));
                     }
                 }
@@ -251,5 +316,20 @@ mod tests {
     fn a_node_that_does_not_answer_is_named() {
         let result = ask(&["a"], |node, _, _| (node == "n1").then_some(json!(1)));
         assert_eq!(result["problem"], "n2 did not answer `local-read`: timeout");
+        assert!(result["unavailable_at"].is_null(), "the client program may hang");
+    }
+
+    #[test]
+    fn an_unavailable_replica_is_awaited_and_hides_no_other_key() {
+        let returning = |node: &str, _: &str, now| match (node, now * 10 / RECOVERY_END) {
+            ("n2", ..9) => Some(json!("down")),
+            ("n2", 9) => Some(json!("lagging")),
+            _ => Some(json!("current")),
+        };
+        assert_eq!(ask(&[], returning), json!({ "compared": 1, "differing": [], "problem": null }));
+
+        let lost = ask(&["b"], |node, key, _| Some(json!(if key == "a" { "down" } else { node })));
+        assert!(lost["unavailable_at"].as_u64() >= Some(RECOVERY_END), "{lost}");
+        assert_eq!([&lost["key"], &lost["differing"][0]["key"]], ["a", "b"]);
     }
 }

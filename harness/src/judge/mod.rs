@@ -82,11 +82,13 @@ pub struct Options {
     pub at_once: usize,
     /// Overrides the isolation level of a run's transactions.
     pub level: Option<Requirement>,
+    /// Whether a standalone history's other keys are checked after a violation, as a run's are.
+    pub every_key: bool,
 }
 
 impl Default for Options {
     fn default() -> Options {
-        Options { limits: None, verify: false, at_once: 1, level: None }
+        Options { limits: None, verify: false, at_once: 1, level: None, every_key: false }
     }
 }
 

@@ -37,6 +37,8 @@ pub struct Quirks {
     /// Without test commands, the recovery ignores ports and the health checks of containers.
     /// No health check is repeated after the last heal.
     pub no_node_surveys: bool,
+    /// The final comparison does not wait until the recovery limit for an unavailable replica.
+    pub short_comparison: bool,
 }
 
 impl Manifest {
@@ -56,6 +58,7 @@ impl Manifest {
             short_recovery: predates_service,
             spared_test_hosts: predates_service,
             no_node_surveys: !self.internal.surveys_nodes,
+            short_comparison: !self.internal.awaits_replicas,
         }
     }
 }

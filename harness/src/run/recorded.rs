@@ -37,6 +37,7 @@ impl Prepared {
     pub fn schedule_version(&self) -> Option<u32> {
         let is_elsewhere = self.quirks.host_settings || self.restored.is_some() || self.is_packed();
         let is_old = self.quirks.short_recovery
+            || self.quirks.short_comparison
             || self.backend().is_traced()
                 && (is_elsewhere || self.quirks.busy_polls || self.quirks.no_node_surveys);
         (!is_old).then_some(crate::host::release::SCHEDULE)

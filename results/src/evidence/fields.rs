@@ -114,6 +114,8 @@ lenient! {
         /// For an item of `others`: the reason that the check would report if this were the only
         /// anomaly.
         pub reason: Option<String>,
+        /// What a limit has left out.
+        pub omitted: Option<Omitted>,
         /// Anomalies that were found and waived.
         pub waived: Vec<Evidence>,
         /// The strongest isolation levels that hold.
@@ -178,6 +180,12 @@ lenient! {
         pub signature: Option<String>,
         /// The message of an assertion.
         pub message: String,
+        /// For the alarm of a data race: its report, up to the end of the second stack.
+        pub stacks: Vec<String>,
+        /// The texts of later alarms with the same signature.
+        pub more: Vec<String>,
+        /// What a limit has left out.
+        pub omitted: Option<Omitted>,
     }
 }
 
@@ -185,6 +193,17 @@ impl Record {
     fn is_required(&self, _: &str) -> bool {
         false
     }
+}
+
+/// The findings that a violated check does not list, because it reached a limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Omitted {
+    /// Further findings with the signature of this one.
+    Repeats,
+    /// Findings that may have any signature.
+    Findings,
 }
 
 /// A budget of a check.

@@ -38,6 +38,8 @@ pub struct Versioned {
     pub(super) compared: usize,
     /// The first difference of each key.
     pub(super) differing: Vec<Json>,
+    /// Whether more keys differed than that list holds.
+    pub(super) has_more: bool,
 }
 
 /// The replies for one key.
@@ -62,6 +64,7 @@ impl Versioned {
             current: None,
             compared: 0,
             differing: Vec::new(),
+            has_more: false,
         }
     }
 
@@ -135,7 +138,12 @@ impl Versioned {
         for (version, values) in versions.into_iter().filter(|(_, values)| values.len() > 1) {
             self.compared += 1;
             let is_new = self.differing.iter().all(|it| it["key"] != key);
-            if !super::agree(&values) && is_new && self.differing.len() < DIFFERING_MAX {
+            if super::agree(&values) || !is_new {
+                continue;
+            }
+
+            self.has_more = self.differing.len() >= DIFFERING_MAX;
+            if !self.has_more {
                 let found =
                     json!({ "key": key, "version": version, "time": now, "values": values });
                 self.differing.push(found);

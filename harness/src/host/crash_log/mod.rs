@@ -5,6 +5,7 @@
 
 mod identity;
 mod memory_fault;
+mod race;
 
 use std::collections::BTreeSet;
 
@@ -12,6 +13,7 @@ pub use identity::{
     LAST_LINE, continues, identify, identify_first, identify_plain, is_distinctive,
 };
 pub use memory_fault::is_memory_fault;
+pub use race::Race;
 
 /// Lines that an excerpt keeps from the cause onwards, and from the end of the log.
 const CAUSE_LINES: usize = 10;

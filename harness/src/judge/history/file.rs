@@ -37,7 +37,8 @@ pub fn history_file(
     let source = &source.with_late_replies()?.peeked(&watch.for_reader())?;
     let rules = &revisioned::select(source, rules, &watch);
     let (init, level) = (rules.init.as_ref(), rules.level);
-    let file = HistoryFile { source, init, level, verify: options.verify, watch: &watch };
+    let Options { verify, every_key, .. } = options;
+    let file = HistoryFile { source, init, level, verify, every_key, watch: &watch };
     let judged = match rules.model {
         Some(model) => file.judge_with(model)?,
         None => match maelstrom::Test::of(source, &watch) {
@@ -65,12 +66,13 @@ struct HistoryFile<'a> {
     init: Option<&'a Init>,
     level: Option<Requirement>,
     verify: bool,
+    every_key: bool,
     watch: &'a Arc<Watch>,
 }
 
 impl HistoryFile<'_> {
     fn judge_with(self, model: CheckerChoice) -> Result<HistoryJudged, JudgeError> {
-        let HistoryFile { source, init, level, verify, watch } = self;
+        let HistoryFile { source, init, level, verify, watch, .. } = self;
         let refused = |problem: String| Err(events::refused(source, &problem));
         match (model, level) {
             (CheckerChoice::ListAppend | CheckerChoice::RwRegister, _) => {
@@ -246,7 +248,10 @@ impl HistoryFile<'_> {
             is_of_run: false,
             reads_within: None,
         };
-        let found = object::judge(&request, self.watch)?;
+        let mut found = object::judge(&request, self.watch)?;
+        if self.every_key {
+            found.check_other_keys(&request, self.watch);
+        }
 
         let (mut checks, failures) = found.checks(self.watch, &Entries::new());
         if let Some(hint) = initial_value::hint(&request, &found, self.watch) {

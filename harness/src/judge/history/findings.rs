@@ -118,7 +118,7 @@ fn places(operation: &Operation) -> Vec<u64> {
     [operation.invoked.position].into_iter().chain(end).collect()
 }
 
-fn of_violation(violation: &Violation, entries: &Entries) -> Check {
+pub fn of_violation(violation: &Violation, entries: &Entries) -> Check {
     let key = violation.key.as_ref().map(|key| format!("key {key}: ")).unwrap_or_default();
     let reason = format!("{key}{}", violation.why);
     let mut evidence = Evidence::of_operations(&violation.operations);

@@ -28,7 +28,7 @@ pub fn merge(parts: Vec<(String, HistoryJudged)>) -> HistoryJudged {
             match checks.iter_mut().find(|other| other.name == check.name) {
                 Some(other) if severity(check.verdict) > severity(other.verdict) => *other = check,
                 Some(other) if check.verdict == CheckVerdict::Violation => {
-                    anomaly::add(other, &check)
+                    anomaly::add(other, [check])
                 }
                 Some(_) => {}
                 None => checks.push(check),
@@ -99,6 +99,6 @@ mod tests {
         let all = merge(parts.map(|it| ("w".to_owned(), part(CheckVerdict::Violation, it))).into());
         let checks = [all.checks[0].clone()].into_iter().chain(anomaly::others(&all.checks[0]));
         let names = Vec::from_iter(checks.map(|it| anomaly::name(&it)));
-        assert_eq!(names, ["lost-write", "stale-read"]);
+        assert_eq!(names, ["lost-write", "stale-read", "lost-write"]);
     }
 }

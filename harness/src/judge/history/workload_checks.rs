@@ -75,7 +75,7 @@ pub fn judge(
             let mut first = violation(why, &operations);
             for other in conclusion.others {
                 if let CheckOutcome::Violated { why, operations } = other {
-                    anomaly::add(&mut first, &violation(why, &operations));
+                    anomaly::add(&mut first, [violation(why, &operations)]);
                 }
             }
             first

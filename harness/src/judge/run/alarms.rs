@@ -1,5 +1,5 @@
-//! `log-alarms`: no node logs a line that the system file forbids, such as a panic. The same scan
-//! finds the uncaught exceptions that nodes survived.
+//! `log-alarms`: no node logs a line that the system file forbids, such as a panic, or reports a
+//! data race. The same scan finds the uncaught exceptions that nodes survived.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -8,14 +8,15 @@ use std::io::{BufRead as _, BufReader, Read as _};
 
 use protocol::NodeId;
 use results::assertions::CLIENT_PROGRAM;
+use results::evidence::Omitted;
 use results::{Check, CheckVerdict, RunDir};
-use rustc_hash::{FxBuildHasher, FxHashSet};
+use rustc_hash::{FxBuildHasher, FxHashMap};
 use serde::Serialize;
 use serde_json::json;
 
 use super::integrity::FileDamage;
 use super::run_checks::LOG_ALARMS;
-use crate::host::crash_log;
+use crate::host::crash_log::{self, Race};
 use crate::judge::signature::Signature;
 use crate::manifest::Manifest;
 use crate::system::test_commands::ENTRYPOINT;
@@ -24,11 +25,12 @@ use crate::system::test_commands::ENTRYPOINT;
 const LINE_MAX: u64 = 64 << 10;
 /// Beyond this many alarms, only the first of each signature is listed.
 const SHOWN_MAX: usize = 20;
-/// The maximum number of alarms listed beyond `SHOWN_MAX`. A run with more signatures would not
-/// match a list of known failures anyway.
+/// The maximum number of alarms listed beyond `SHOWN_MAX`.
 const SIGNATURES_MAX: usize = 100;
+/// The maximum number of further texts, which known failures may have to match.
+const REPEATS_MAX: usize = 200;
 /// Lines of an alarm and its stack trace that are read for its signature.
-const REPORT_LINES: usize = 100;
+const REPORT_LINES: usize = 300;
 const REPORT_CHARS: usize = 4_096;
 /// The longest line that is quoted, in characters.
 const SHOWN_CHARS: usize = 400;
@@ -43,6 +45,12 @@ struct Alarm {
     line: u64,
     text: String,
     signature: Signature,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    stacks: Vec<String>,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    more: BTreeSet<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    omitted: Option<Omitted>,
     /// The message of its crash report, which may be on a later line.
     #[serde(skip)]
     cause: String,
@@ -53,8 +61,9 @@ struct Alarm {
 struct Collector {
     count: usize,
     shown: Vec<Alarm>,
-    /// Hashes of the messages without their digits. They are much cheaper than signatures.
-    seen: FxHashSet<u64>,
+    repeats: usize,
+    /// The signatures by a hash of their message without its digits, which is much cheaper.
+    seen: FxHashMap<u64, Signature>,
     /// The latest alarm, and its lines so far.
     open: Option<(Alarm, Vec<String>)>,
 }
@@ -65,14 +74,23 @@ impl Collector {
         // second panic in a deferred function.
         let is_open =
             |report: &[String]| report.len() < REPORT_LINES && crash_log::continues(report, text);
-        if self.open.as_ref().is_some_and(|(_, report)| is_open(report)) {
+        if self.open.as_ref().is_some_and(|(_, report)| is_open(report))
+            && Race::start(text).is_none()
+        {
             self.count += 1;
             return self.follow(text);
         }
         self.close();
-        let (shown, signature) = (text.chars().take(SHOWN_CHARS).collect(), Signature::default());
-        let alarm =
-            Alarm { node: node.clone(), line, text: shown, signature, cause: String::new() };
+        let alarm = Alarm {
+            node: node.clone(),
+            line,
+            text: text.chars().take(SHOWN_CHARS).collect(),
+            signature: Signature::default(),
+            stacks: Vec::new(),
+            more: BTreeSet::new(),
+            omitted: None,
+            cause: String::new(),
+        };
         self.open = Some((alarm, vec![text.to_owned()]));
     }
 
@@ -87,9 +105,34 @@ impl Collector {
         let Some((mut alarm, report)) = self.open.take() else { return };
         self.count += 1;
         if self.shown.len() >= SHOWN_MAX + SIGNATURES_MAX {
+            self.shown[0].omitted = Some(Omitted::Findings);
             return;
         }
-        let mut message = crash_log::identify_first(&report).unwrap_or_else(|| report[0].clone());
+
+        match Race::of(&report) {
+            Some(race) => {
+                alarm.text = format!("{} {race}", alarm.text);
+                (alarm.signature, alarm.stacks) = (Signature::of_race(&race), race.stacks);
+            }
+            None => self.identify(&mut alarm, &report),
+        }
+
+        let is_early = self.count <= SHOWN_MAX && alarm.stacks.is_empty();
+        match self.shown.iter_mut().find(|it| it.signature == alarm.signature && !is_early) {
+            None => self.shown.push(alarm),
+            // The reports of one race differ only in addresses and ids.
+            Some(_) if !alarm.stacks.is_empty() => {}
+            Some(first) if first.text == alarm.text || first.more.contains(&alarm.text) => {}
+            Some(first) if self.repeats >= REPEATS_MAX => first.omitted = Some(Omitted::Repeats),
+            Some(first) => {
+                first.more.insert(alarm.text);
+                self.repeats += 1;
+            }
+        }
+    }
+
+    fn identify(&mut self, alarm: &mut Alarm, report: &[String]) {
+        let mut message = crash_log::identify_first(report).unwrap_or_else(|| report[0].clone());
         alarm.cause = message.chars().take(SHOWN_CHARS).collect();
         // A bracket at the end may hold a source line or a signal number, whose digits must be
         // kept.
@@ -97,18 +140,21 @@ impl Collector {
             message.rfind(" [").filter(|_| message.ends_with(']')).unwrap_or(message.len()),
         );
         message.retain(|char| !char.is_ascii_digit());
-        if self.seen.insert(FxBuildHasher.hash_one((message, place))) || self.count <= SHOWN_MAX {
-            alarm.signature = Signature::of_alarm(&report);
-            let is_new = self.shown.iter().all(|other| other.signature != alarm.signature);
-            self.shown.extend((is_new || self.count <= SHOWN_MAX).then_some(alarm));
-        }
+
+        let hash = FxBuildHasher.hash_one((message, place));
+        alarm.signature = match self.count <= SHOWN_MAX {
+            true => Signature::of_alarm(report),
+            false => self.seen.entry(hash).or_insert_with(|| Signature::of_alarm(report)).clone(),
+        };
     }
 }
 
 /// Scans the logs of the correct nodes, and the output of the tests' entrypoint. `None` if the
-/// system file has no `alarms`, and the entrypoint did not panic.
+/// system file has no `alarms`, nothing reported a race, and the entrypoint did not panic.
 pub fn check(run: &RunDir, manifest: &Manifest, damage: &FileDamage) -> Option<Check> {
-    let alarms = |text: &str| manifest.alarms.iter().find_map(|alarm| text.find(alarm));
+    let alarms = |text: &str| {
+        manifest.alarms.iter().find_map(|alarm| text.find(alarm)).or_else(|| Race::start(text))
+    };
     let (mut collector, mut unread) = (Collector::default(), None);
     let mut scan = |node: &NodeId, label: &str, find: Find<'_>| {
         if let Some(why) = damage.of_file(&run.node_log(node)) {
@@ -118,9 +164,8 @@ pub fn check(run: &RunDir, manifest: &Manifest, damage: &FileDamage) -> Option<C
             unread.get_or_insert(format!("the log of {node} cannot be read: {error}"));
         }
     };
-    if !manifest.alarms.is_empty() {
-        manifest.correct_nodes().iter().for_each(|node| scan(node, "", &alarms));
-    }
+    manifest.correct_nodes().iter().for_each(|node| scan(node, "", &alarms));
+
     // Scan only the entrypoint's lines. Test commands quote the errors of nodes in their output,
     // and are judged by their exit status instead.
     if manifest.internal.commands.is_some() && !manifest.quirks().no_service_evidence {
@@ -265,6 +310,39 @@ mod tests {
         let check = check_of(Some(&log), None);
         assert!(check.reason.contains("(and 500 other lines)"), "{}", check.reason);
         assert_eq!(signatures(&check)[SHOWN_MAX], "log-alarms: ALARM gap");
+    }
+
+    #[test]
+    fn every_text_is_a_finding_and_a_limit_leaves_a_mark() {
+        let findings = |lines: Vec<String>| {
+            let verdict =
+                results::RunVerdict::new("x", vec![check_of(Some(&lines.concat()), None)], vec![]);
+            let all = crate::judge::signature::every_cause(&verdict);
+            (all.len(), all[0].omitted())
+        };
+        let numbered = |count| (0..count).map(|at| format!("ALARM {at}\n")).collect();
+        let distinct = (1..150).map(|at| format!("ALARM {}\n", "x".repeat(at))).collect();
+
+        assert_eq!(findings(numbered(100)), (100, None));
+        assert_eq!(findings(numbered(500)), (220, Some(Omitted::Repeats)));
+        assert_eq!(findings(distinct), (120, Some(Omitted::Findings)));
+    }
+
+    #[test]
+    fn each_race_is_a_finding_that_the_released_signature_still_matches() {
+        let report = |[first, second]: [&str; 2]| {
+            format!(
+                "WARNING: DATA RACE\nRead at 0x1 by goroutine 8:\n  main.{first}()\n\n\
+                 Previous write at 0x1 by goroutine 7:\n  main.{second}()\n\n"
+            )
+        };
+        let log = [["get", "put"], ["put", "get"], ["get", "trim"]].map(report).concat();
+        let verdict = results::RunVerdict::new("x", vec![check_of(Some(&log), None)], vec![]);
+
+        let named = |it| format!("log-alarms: data race between main.get and main.{it}");
+        assert_eq!(signatures(&verdict.checks[0]), ["put", "trim"].map(named));
+        let released = Signature::from("log-alarms: WARNING: DATA RACE");
+        assert!(crate::judge::signature::causes(&verdict).iter().all(|it| released.describes(it)));
     }
 
     #[test]

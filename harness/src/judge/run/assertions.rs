@@ -3,6 +3,7 @@
 
 use results::assertions::{CLIENT_PROGRAM, Failure, Kind};
 use results::coverage::Scanned;
+use results::evidence::Omitted;
 use results::{Check, CheckVerdict};
 use serde::Serialize;
 use serde_json::json;
@@ -35,7 +36,10 @@ pub fn check(scanned: &Scanned, damage: &FileDamage) -> Option<Check> {
         _ if !failures.is_empty() => {
             let reason = failures.iter().map(describe).collect::<Vec<_>>().join("; ");
             let evidence = json!(Details { failures });
-            let check = check(CheckVerdict::Violation, &reason).with_evidence(evidence);
+            let mut check = check(CheckVerdict::Violation, &reason).with_evidence(evidence);
+            let omitted = scanned.assertions.is_full().then_some(Omitted::Findings);
+            check.add_evidence(|it| it.omitted = omitted);
+
             if failures[0].node.as_str() == CLIENT_PROGRAM {
                 let headline = "Assertion failure: an assertion of the client program failed.";
                 return Some(check.with_headline(headline));

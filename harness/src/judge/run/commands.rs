@@ -152,6 +152,7 @@ pub fn histories(
 /// The worst result of each check of these histories.
 pub fn history_checks(run: &RunDir, manifest: &Manifest, options: Options) -> Vec<Check> {
     let unknown = |why: String| Check::new(HISTORY, CheckVerdict::Unknown, why);
+    let options = Options { every_key: has_all_operations(manifest), ..options };
     let mut checks = Vec::new();
     for (source, verdict) in histories(run, manifest, options).unwrap_or_else(|why| {
         checks.push(unknown(why));
@@ -169,15 +170,29 @@ pub fn history_checks(run: &RunDir, manifest: &Manifest, options: Options) -> Ve
             }
             // Drop the line numbers: they refer to the commands' history, but readers of the
             // verdict would look them up in the run's own history.
-            check.evidence.as_object_mut().and_then(|it| it.remove("lines"));
+            let unlink =
+                |it: &mut serde_json::Value| _ = it.as_object_mut().map(|it| it.remove("lines"));
+            let others = check.evidence.get_mut("others").and_then(|it| it.as_array_mut());
+            others.into_iter().flatten().for_each(unlink);
+            unlink(&mut check.evidence);
             checks.push(check);
         }
     }
     checks.sort_by_key(|it| {
         (it.name.clone(), u8::MAX - crate::judge::history::merge::severity(it.verdict))
     });
-    checks.dedup_by(|later, first| later.name == first.name);
-    checks
+    let same_name = checks.chunk_by(|one, next| one.name == next.name);
+    let merged = same_name.map(|all| {
+        let violations = all.iter().filter(|it| it.verdict == CheckVerdict::Violation);
+        anomaly::combine(violations.cloned()).unwrap_or_else(|| all[0].clone())
+    });
+    merged.collect()
+}
+
+/// Whether every command ran to its end, and so recorded all its operations.
+fn has_all_operations(manifest: &Manifest) -> bool {
+    let results = manifest.internal.commands.as_ref();
+    manifest.outcome == RunOutcome::Completed && results.is_some_and(|it| it.killed == 0)
 }
 
 /// Whether a read finds a register empty after an acknowledged write, in a history without deletes.
@@ -212,7 +227,7 @@ fn has_lost_register(source: &HistorySource) -> bool {
 fn may_be_explained(manifest: &Manifest, source: &HistorySource, check: &Check) -> bool {
     let results = manifest.internal.commands.as_ref();
     let is_completed = manifest.outcome == RunOutcome::Completed;
-    if is_completed && results.is_some_and(|it| it.killed == 0) {
+    if has_all_operations(manifest) {
         return false;
     }
     if manifest.quirks().no_service_evidence {

@@ -359,7 +359,7 @@ fn has_late_probes(recovery: &Recovery) -> bool {
 }
 
 /// The reason, if any, why a lack of progress may not be the system's fault.
-fn why_undecided(manifest: &Manifest, recovery: &Recovery) -> Option<String> {
+pub(super) fn why_undecided(manifest: &Manifest, recovery: &Recovery) -> Option<String> {
     if let Some(exit) = manifest.exits.iter().find(|exit| exit.excuse.is_some()) {
         return Some(format!("node {} was down because of the harness or the host", exit.node));
     }

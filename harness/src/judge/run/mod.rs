@@ -255,7 +255,7 @@ impl RunJudge<'_> {
         checks.push(tested.liveness);
         checks.extend(availability::check(run, manifest, faults, damage));
         checks.extend(confidentiality::check(run, faults, damage));
-        checks.extend(replicas::check(manifest));
+        checks.extend(replicas::check(manifest, checks));
         checks.extend(upgrade::check(manifest, faults));
         checks.extend(alarms::check(run, manifest, damage));
         checks.extend(regression::check(&manifest.scenario, faults, found.idle.take()));
@@ -474,7 +474,8 @@ fn judge_history_of(
     let is_tried_later = has_claim && model == Model::Standard(ModelKind::CasRegister);
     let time = if is_tried_later { limits.time / 2 } else { limits.time };
     let watch = Watch::start(BudgetLimits { time, ..limits }, options.at_once);
-    let judged = object::judge(&request, &watch)?;
+    let mut judged = object::judge(&request, &watch)?;
+    judged.check_other_keys(&request, &watch);
 
     let is_undecided = matches!(judged.verdict, None | Some(Verdict::Unknown(_)));
     let is_checker_error = judged.verification.as_ref().is_some_and(Result::is_err);
@@ -488,7 +489,8 @@ fn judge_history_of(
 
     let rest = limits.time.saturating_sub(watch.began().elapsed());
     let second_watch = Watch::start(BudgetLimits { time: rest, ..limits }, options.at_once);
-    let second = object::judge_buffered(&request, &second_watch)?;
+    let mut second = object::judge_buffered(&request, &second_watch)?;
+    second.check_other_keys(&request, &second_watch);
     match (&second.verdict, second.extent) {
         (Some(Verdict::Violation(_)), _) | (Some(Verdict::Valid(_)), Extent::Whole) => {
             Ok((second, second_watch))

@@ -2,21 +2,71 @@
 
 use std::collections::BTreeSet;
 
+use results::evidence::Evidence;
+use results::manifest::Recovery;
 use results::{Check, CheckVerdict};
 use serde_json::{Map, Value as Json};
 
-use super::liveness::is_settled;
+use super::liveness::{LIVENESS, is_settled, why_undecided};
+use super::run_checks::UNEXPECTED_EXIT;
 use crate::manifest::Manifest;
 use crate::words::{plural, truncate};
 
 /// The check's name.
 pub const REPLICAS: &str = "replicas";
+/// The anomaly of a replica that stays unavailable.
+pub const UNANSWERED: &str = "unanswered";
 /// Longer values are truncated in the reason. The evidence has them in full.
 const CHARS_MAX: usize = 80;
 
-/// `None` if the replicas were not compared.
-pub fn check(manifest: &Manifest) -> Option<Check> {
-    Some(judge(manifest.replicas.clone()?, is_settled(manifest)))
+/// `None` if the replicas were not compared. The `earlier` checks may explain why one is unavailable.
+pub fn check(manifest: &Manifest, earlier: &[Check]) -> Option<Check> {
+    let mut comparison = manifest.replicas.clone()?;
+    let is_explained = earlier.iter().any(is_outage);
+    let is_late = is_settled(manifest) && is_overdue(manifest, &comparison);
+    if is_late && !is_explained {
+        comparison[UNANSWERED] = true.into();
+    }
+
+    let mut check = judge(comparison.clone(), is_settled(manifest));
+    if is_late && check.verdict != CheckVerdict::Violation {
+        check = unanswered(&comparison);
+        check.add_evidence(|it| it.implied = is_explained);
+    }
+    Some(check)
+}
+
+/// Whether a replica was still unavailable after a wait that would decide `liveness`. Without a
+/// fault, a misconfigured client is the likelier cause.
+fn is_overdue(manifest: &Manifest, comparison: &Json) -> bool {
+    let (Some(at), Some(healed), Some(recovery)) =
+        (comparison["unavailable_at"].as_u64(), manifest.times.healed_at, &manifest.recovery)
+    else {
+        return false;
+    };
+
+    let wait = update!(Recovery { waited_ns: at.saturating_sub(healed), ..recovery.clone() });
+    manifest.times.first_fault.is_some()
+        && manifest.outside_model.is_empty()
+        && wait.waited_ns >= recovery.limit_ns
+        && why_undecided(manifest, &wait).is_none()
+}
+
+/// Whether a check already reports that a node or an object is down.
+fn is_outage(check: &Check) -> bool {
+    let first = Evidence::of(check);
+    let mut anomalies = first.others.iter().flatten().chain([&first]).flat_map(|it| &it.anomaly);
+    check.verdict == CheckVerdict::Violation
+        && ([LIVENESS, UNEXPECTED_EXIT].contains(&check.name.as_str())
+            || anomalies.any(|it| it.starts_with("unavailable-")))
+}
+
+fn unanswered(comparison: &Json) -> Check {
+    let (key, problem) = (&comparison["key"], comparison["problem"].as_str().unwrap_or_default());
+    let reason = format!("{key} is still unavailable after the recovery limit: {problem}");
+    Check::new(REPLICAS, CheckVerdict::Violation, reason)
+        .with_evidence(serde_json::json!({ UNANSWERED: true }))
+        .with_headline("Unavailable replica: a node could not read its copy after the last heal.")
 }
 
 fn judge(mut comparison: Json, is_settled: bool) -> Check {
@@ -72,19 +122,15 @@ fn differing(comparison: &Json) -> &[Json] {
     comparison["differing"].as_array().map_or(&[], Vec::as_slice)
 }
 
-/// Groups the differing keys by the part of the state that they name, and builds a separate check
-/// for each group. The part is `None` for keys that name no part.
+/// A check for each differing key, with the part of the state that the key names, if any.
 pub fn parts(check: &Check) -> Vec<(Option<&str>, Check)> {
-    let mut parts: Vec<(Option<&str>, Vec<&Json>)> = Vec::new();
-    for it in differing(&check.evidence) {
+    let keys = differing(&check.evidence).iter().map(|it| {
         let part = it["key"]["part"].as_str().or(it["key"]["store"].as_str());
-        match parts.iter_mut().find(|(known, _)| *known == part) {
-            Some((_, keys)) => keys.push(it),
-            None => parts.push((part, vec![it])),
-        }
-    }
-    let own = |keys| judge(serde_json::json!({ "differing": keys }), true);
-    parts.into_iter().map(|(part, keys)| (part, own(keys))).collect()
+        (part, judge(serde_json::json!({ "differing": [it] }), true))
+    });
+
+    let is_unanswered = check.evidence[UNANSWERED] == true;
+    keys.chain(is_unanswered.then(|| (Some(UNANSWERED), unanswered(&check.evidence)))).collect()
 }
 
 /// Describes a divergence: each node's value, or for long lists the elements that nodes lack.
@@ -146,6 +192,32 @@ mod tests {
             let check = judge(json!({ "differing": [early, late, { "key": "k0" }] }), is_settled);
             assert_eq!(check.verdict, CheckVerdict::Violation);
             assert_eq!(Vec::from_iter(parts(&check).iter().map(|it| it.0.unwrap_or(""))), named);
+        }
+    }
+
+    #[test]
+    fn a_replica_that_stays_unavailable_after_a_fault_is_a_finding() {
+        const SECOND: u64 = 1_000_000_000;
+        let judged = |seconds: Option<u64>, first_fault, earlier: &[Check]| {
+            let mut manifest = crate::testing::manifest();
+            manifest.outcome = results::manifest::RunOutcome::Completed;
+            manifest.scenario.mode = results::scenario::Mode::Lockstep;
+            (manifest.times.first_fault, manifest.times.healed_at) = (first_fault, Some(0));
+            let recovery = json!({ "waited_ns": 1, "limit_ns": 90 * SECOND, "unmet": [], "probes": 0, "late_probes": 0 });
+            manifest.recovery = serde_json::from_value(recovery).unwrap();
+            manifest.replicas = Some(
+                json!({ "problem": "no leader", "unavailable_at": seconds.map(|it| it * SECOND) }),
+            );
+
+            let check = check(&manifest, earlier).unwrap();
+            (check.verdict, check.is_implied())
+        };
+        let stuck = [Check::new(LIVENESS, CheckVerdict::Violation, "")];
+
+        assert_eq!(judged(Some(90), Some(0), &[]), (CheckVerdict::Violation, false));
+        assert_eq!(judged(Some(90), Some(0), &stuck), (CheckVerdict::Violation, true));
+        for (seconds, first_fault) in [(Some(89), Some(0)), (None, Some(0)), (Some(90), None)] {
+            assert_eq!(judged(seconds, first_fault, &[]), (CheckVerdict::Unknown, false));
         }
     }
 

@@ -73,9 +73,7 @@ pub fn check(
             let check = |(found, story): (&GroupFinding, Vec<Witness>)| {
                 let mut check = of_group(found, &story);
                 let is_same = |it: &&GroupFinding| it.finding.invariant == found.finding.invariant;
-                for other in others.iter().filter(is_same) {
-                    anomaly::add(&mut check, &of_group(other, &[]));
-                }
+                anomaly::add(&mut check, others.iter().filter(is_same).map(|it| of_group(it, &[])));
                 check
             };
             findings.iter().zip(stories).map(check).collect()

@@ -6,12 +6,15 @@
 //! to `judge::compat`.
 
 use results::Check;
-use results::evidence::Evidence;
+use results::evidence::{Evidence, Omitted};
 
 use crate::judge::compat::{self, Phrases};
 
 /// The name of a finding that its check does not classify.
 pub const OTHER: &str = "other";
+
+/// Beyond this many further anomalies, a check lists only the first of each kind.
+const OTHERS_MAX: usize = 200;
 
 const RAFT_PHRASES: &[(&str, Phrases)] = &[
     (
@@ -130,35 +133,43 @@ pub fn others(check: &Check) -> impl Iterator<Item = Check> {
     })
 }
 
-/// Adds the anomalies of `other` to the evidence of `check`, skipping the kinds that `check`
-/// already has. Both arguments must be violations of the same check.
-pub fn add(check: &mut Check, other: &Check) {
-    let own = name(check);
-    let Evidence { circumstance, .. } = Evidence::of(check);
-    let mut all = Evidence::of(check).others.unwrap_or_default();
-    let count = all.len();
-    for other in [other.clone()].into_iter().chain(others(other)) {
-        let (name, mut evidence) = (name(&other), Evidence::of(&other));
-        let kind = (Some(&name), &evidence.circumstance);
-        if kind != (Some(&own), &circumstance)
-            && all.iter().all(|it| (it.anomaly.as_ref(), &it.circumstance) != kind)
-        {
-            (evidence.anomaly, evidence.reason) = (Some(name), Some(other.reason));
-            evidence.others = None;
-            all.push(evidence);
+/// Adds the anomalies of further violations of the same check to the evidence of `check`.
+pub fn add(check: &mut Check, further: impl IntoIterator<Item = Check>) {
+    // The first anomaly's name is stored, because a reason that grows no longer identifies it.
+    let mut first = Evidence::of(check);
+    first.anomaly = Some(name(check));
+    let mut all = first.others.take().unwrap_or_default();
+
+    let with_others = |it: Check| Vec::from_iter([it.clone()].into_iter().chain(others(&it)));
+    for other in further.into_iter().flat_map(with_others) {
+        let mut evidence = Evidence::of(&other);
+        (evidence.anomaly, evidence.others) = (Some(name(&other)), None);
+        evidence.reason = Some(other.reason);
+
+        let is_full = all.len() >= OTHERS_MAX;
+        let same_kind = [&mut first]
+            .into_iter()
+            .chain(&mut all)
+            .find(|it| it.anomaly == evidence.anomaly && it.circumstance == evidence.circumstance);
+        match same_kind.filter(|_| is_full) {
+            Some(listed) => {
+                listed.omitted = listed.omitted.max(evidence.omitted).max(Some(Omitted::Repeats));
+            }
+            None => all.push(evidence),
         }
     }
-    if all.len() > count {
-        // Store the anomaly's name explicitly: once the reason of `other` is appended, the reason
-        // of `check` no longer identifies the anomaly.
-        check.add_evidence(|it| (it.anomaly, it.others) = (Some(own), Some(all)));
+
+    if !all.is_empty() {
+        check.add_evidence(|it| {
+            (it.anomaly, it.omitted, it.others) = (first.anomaly, first.omitted, Some(all));
+        });
     }
 }
 
-/// One check with the first anomaly of each kind among these violations; `None` if there are none.
+/// One check with the anomalies of all these violations; `None` if there are none.
 pub fn combine(violations: impl IntoIterator<Item = Check>) -> Option<Check> {
-    violations.into_iter().reduce(|mut first, other| {
-        add(&mut first, &other);
-        first
-    })
+    let mut violations = violations.into_iter();
+    let mut first = violations.next()?;
+    add(&mut first, violations);
+    Some(first)
 }

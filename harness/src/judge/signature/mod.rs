@@ -16,7 +16,7 @@ use std::fmt;
 
 use checker::invariants::Invariant;
 use checker::transactions::Isolation;
-use results::evidence::{Evidence, Record};
+use results::evidence::{Evidence, Omitted, Record};
 use results::{Check, CheckVerdict, RunVerdict};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -97,8 +97,15 @@ pub struct Finding<'a> {
     pub check: Cow<'a, Check>,
 }
 
-/// The findings of a verdict, in the order of its checks. A check may have several.
+/// The first finding of each signature of each check, in the order of the checks.
 pub fn findings(verdict: &RunVerdict) -> Vec<Finding<'_>> {
+    let mut seen = std::collections::BTreeSet::new();
+    let mut all = every_finding(verdict);
+    all.retain(|it| seen.insert((it.check.name.clone(), it.signature.clone())));
+    all
+}
+
+fn every_finding(verdict: &RunVerdict) -> Vec<Finding<'_>> {
     let violated = verdict.checks.iter().filter(|check| check.verdict == CheckVerdict::Violation);
     let mut all: Vec<Finding<'_>> = violated.flat_map(Finding::all).collect();
     // If an alarm's text is part of an exit's message, both are the same crash, and share the
@@ -120,14 +127,26 @@ pub fn findings(verdict: &RunVerdict) -> Vec<Finding<'_>> {
 /// of consequence are omitted: violations that another check implies, and a lack of progress after
 /// a crash if some node was still down.
 pub fn causes(verdict: &RunVerdict) -> Vec<Finding<'_>> {
-    let mut all = findings(verdict);
-    let has_exited = all.iter().any(|it| it.check.name == UNEXPECTED_EXIT);
     let mut seen = std::collections::BTreeSet::new();
-    all.retain(|Finding { signature, check }| {
-        let is_explained = has_exited && check.evidence[WERE_ALL_RUNNING] != true;
+    let mut all = every_cause(verdict);
+    all.retain(|it| seen.insert(it.signature.clone()));
+    all
+}
+
+/// Like [`causes`], with a finding for each key, object, exit or alarm.
+pub fn every_cause(verdict: &RunVerdict) -> Vec<Finding<'_>> {
+    let mut all = every_finding(verdict);
+    let exits = all.iter().filter(|it| it.check.name == UNEXPECTED_EXIT);
+    let exits = Vec::from_iter(exits.map(|it| it.signature.clone()));
+    all.retain(|finding @ Finding { signature, check }| {
+        let is_explained = !exits.is_empty() && check.evidence[WERE_ALL_RUNNING] != true;
         let is_consequence = check.is_implied() || is_explained && signature.is_about_progress();
-        !is_consequence && seen.insert(signature.clone())
+        let repeats_exit = check.name == LOG_ALARMS
+            && exits.contains(signature)
+            && finding.omitted() != Some(Omitted::Findings);
+        !is_consequence && !repeats_exit
     });
+
     let first = verdict.stats.get(BEFORE_EXIT).and_then(Json::as_str);
     all.sort_by_cached_key(|it| (Some(it.check.name.as_str()) != first, it.signature.rank()));
     all
@@ -135,16 +154,26 @@ pub fn causes(verdict: &RunVerdict) -> Vec<Finding<'_>> {
 
 impl Finding<'_> {
     /// For a crash that the tracer has identified: the signature that its log alone gives, as in
-    /// real time and in the files of earlier versions.
+    /// real time and in the files of earlier versions. For a data race: the signature of its first
+    /// line as a plain alarm, which those files have too.
     pub fn by_log(&self) -> Option<Signature> {
-        let evidence = (self.check.name == UNEXPECTED_EXIT).then(|| Evidence::of(&self.check))?;
-        evidence.records().first().filter(|it| it.signature.is_some()).map(Signature::of_exit)
+        let record = Record::from(self.check.evidence.get(0)?.clone());
+        match self.check.name.as_str() {
+            UNEXPECTED_EXIT if record.signature.is_some() => Some(Signature::of_exit(&record)),
+            LOG_ALARMS if !record.stacks.is_empty() => Some(Signature::of_alarm(&record.stacks)),
+            _ => None,
+        }
     }
 
-    /// The findings of a violated check: one for each signature, and at least one.
+    /// What its check left out, besides this finding.
+    pub fn omitted(&self) -> Option<Omitted> {
+        let evidence = Evidence::of(&self.check);
+        evidence.records().first().map_or(evidence.omitted, |it| it.omitted)
+    }
+
+    /// The findings of a violated check, of which there is at least one.
     fn all(check: &Check) -> Vec<Finding<'_>> {
-        let mut seen = std::collections::BTreeSet::new();
-        let mut parts = parts(check).into_iter().filter(|it| seen.insert(it.0.clone()));
+        let mut parts = parts(check).into_iter();
         let signature = parts.next().map_or_else(|| Signature::new(&check.name, ""), |it| it.0);
         let others = parts.map(|(signature, mut own)| {
             own.outside_model = check.outside_model;
@@ -159,13 +188,18 @@ fn parts(check: &Check) -> Vec<(Signature, Check)> {
     let name = check.name.as_str();
     // The signature and the reason of each record.
     let of_records = |describe: &dyn Fn(&Record) -> (Signature, String)| {
-        let evidence = Evidence::of(check);
-        let part = |(record, json): (&Record, &Json)| {
-            let (signature, reason) = describe(record);
+        let records = check.evidence.as_array().into_iter().flatten();
+        let repeats = records.clone().flat_map(|it| {
+            let Record { node, signature, more, .. } = Record::from(it.clone());
+            let record = move |text| json!({ "node": node, "signature": signature, "text": text });
+            more.into_iter().map(record)
+        });
+
+        let part = |json: Json| {
+            let (signature, reason) = describe(&json.clone().into());
             (signature, Check::new(name, check.verdict, reason).with_evidence(json!([json])))
         };
-        let records = check.evidence.as_array().into_iter().flatten();
-        evidence.records().iter().zip(records).map(part).collect()
+        records.cloned().chain(repeats).map(part).collect()
     };
 
     let node = |it: &Record| it.node.as_ref().map_or_else(String::new, ToString::to_string);
@@ -261,6 +295,11 @@ impl Signature {
         }
     }
 
+    /// The signature of a data race between these functions.
+    pub(super) fn of_race(race: &crash_log::Race) -> Signature {
+        Signature::new(LOG_ALARMS, text::of(&format!("data race {race}")))
+    }
+
     /// The name of its check.
     pub fn check(&self) -> &str {
         if self.check == CRASH { UNEXPECTED_EXIT } else { &self.check }
@@ -299,6 +338,7 @@ impl Signature {
 
     fn is_about_progress(&self) -> bool {
         [LIVENESS, AVAILABILITY].contains(&self.check.as_str())
+            || self.check == REPLICAS && self.cause == replicas::UNANSWERED
     }
 
     /// Orders by specificity: crashes, other messages of the system, protocol invariants, history
@@ -325,6 +365,12 @@ impl Signature {
     #[must_use]
     pub fn in_any_build(&self) -> Signature {
         Signature::new(&self.check, text::with_any_line(&self.cause))
+    }
+
+    /// The source line that identifies a crash, if one does.
+    pub fn line(&self) -> Option<u32> {
+        let (_, line) = self.cause.strip_suffix(']')?.rsplit_once(" [line ")?;
+        line.parse().ok()
     }
 
     /// The pattern that reports show: a wildcard replaces each value that a start omits.
@@ -384,7 +430,10 @@ impl Signature {
 
     /// The check of the first finding that this pattern describes.
     pub fn find<'a>(&self, verdict: &'a RunVerdict) -> Option<Cow<'a, Check>> {
-        findings(verdict).into_iter().find(|finding| self.describes(finding)).map(|it| it.check)
+        every_finding(verdict)
+            .into_iter()
+            .find(|finding| self.describes(finding))
+            .map(|it| it.check)
     }
 }
 

@@ -141,6 +141,10 @@ impl Issue {
             );
             let _ = write!(text, "\nThe log ends with:\n\n{}", block("text", &crash));
         }
+        if let Some(race) = evidence.records().first().filter(|it| !it.stacks.is_empty()) {
+            let stacks = Vec::from_iter(race.stacks.iter().map(|it| Start::masked(it)));
+            let _ = write!(text, "\nThe two accesses are:\n\n{}", block("text", &stacks));
+        }
         list(
             &mut text,
             "The rarest warnings and errors before it were",

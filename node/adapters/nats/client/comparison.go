@@ -5,8 +5,12 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 )
 
 type localRead struct {
@@ -16,7 +20,19 @@ type localRead struct {
 
 type part struct{ Stream, Consumer string }
 
+// localRead tells a server's refusal or silence, which is a finding if it lasts, from this program's own errors.
 func (c *connection) localRead(ctx context.Context, request localRead) (Fields, error) {
+	fields, err := c.localPart(ctx, request)
+
+	var refusal *jetstream.APIError
+	isSilent := errors.Is(err, nats.ErrNoResponders) || errors.Is(err, context.DeadlineExceeded)
+	if isSilent || errors.Is(err, errNoLeader) || errors.As(err, &refusal) {
+		return nil, Refuse(Unavailable, "%v", err)
+	}
+	return fields, err
+}
+
+func (c *connection) localPart(ctx context.Context, request localRead) (Fields, error) {
 	var key part
 	if json.Unmarshal(request.Key, &key) != nil {
 		return c.localSet(ctx, request.Key)

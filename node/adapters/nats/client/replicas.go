@@ -71,6 +71,7 @@ type replica struct {
 }
 
 var errNoReplica = errors.New("the node has no replica")
+var errNoLeader = errors.New("the group has no leader")
 
 // replicaAt returns a node's copy of a stream or of its mirror.
 func replicaAt(node string, s *stream, name string, hasConsumers bool) (*replica, error) {
@@ -101,7 +102,7 @@ type group struct {
 
 func (c *connection) group(ctx context.Context, subject string) (g group, err error) {
 	if err = c.api(ctx, subject, nil, &g); err == nil && g.Cluster.Leader == "" {
-		err = errors.New("the group has no leader")
+		err = errNoLeader
 	}
 	return g, err
 }

@@ -11,6 +11,7 @@ mod full_counterexample;
 mod headline;
 pub(super) mod initial_value;
 mod names;
+mod other_keys;
 mod reading;
 mod stale;
 mod verification;
@@ -22,7 +23,8 @@ use checker::budget::{Budget, Exhausted};
 use checker::history::{Event, History, Operation};
 use checker::model::{ModelKind, ModelSpec};
 use checker::value::Value;
-use checker::verdict::{Stats, Unknown, Verdict};
+use checker::verdict::{Stats, Unknown, Verdict, Violation};
+use results::evidence::Omitted;
 use results::history::HistorySource;
 use results::{Check, CheckVerdict, HarnessFailure};
 use serde_json::{Map, Value as Json};
@@ -32,6 +34,7 @@ use super::init::Init;
 use super::model::{Model, renamed};
 use super::tally::Tally;
 use crate::judge::JudgeError;
+use crate::judge::signature::anomaly;
 use crate::judge::watch::Watch;
 use buffered::Rules;
 use format_quirks::FormatQuirks;
@@ -86,6 +89,7 @@ pub struct Judged {
     pub clients: Option<i64>,
     /// `None` if the budget ran out before any verdict, or if two checkers disagree.
     pub verdict: Option<Verdict>,
+    other_keys: other_keys::OtherKeys,
     /// The first observation that the model may have ignored.
     pub ignored: Option<Event>,
     /// The servers added metadata, such as versions, to the values, and it was not compared.
@@ -117,6 +121,7 @@ impl Judged {
             initial,
             clients: None,
             verdict: None,
+            other_keys: Default::default(),
             ignored: None,
             drops_versions: false,
             note: None,
@@ -143,9 +148,17 @@ impl Judged {
         if let (Some(Verdict::Violation(found)), CheckVerdict::Violation) =
             (&self.verdict, first.verdict)
         {
-            let (anomaly, headline) = headline::of(found, self.initial.as_ref(), self.clients);
-            first.add_evidence(|it| it.anomaly = Some(anomaly.to_owned()));
-            first = first.with_headline(&headline);
+            let named = |violation: &Violation| {
+                let (name, headline) = headline::of(violation, self.initial.as_ref(), self.clients);
+                let mut check = findings::of_violation(violation, entries);
+                check.add_evidence(|it| it.anomaly = Some(name.to_owned()));
+                check.with_headline(&headline)
+            };
+            first = named(found);
+
+            let others = &self.other_keys;
+            first.add_evidence(|it| it.omitted = others.is_partial.then_some(Omitted::Findings));
+            anomaly::add(&mut first, others.violations.iter().map(named));
         }
         if let Some(note) = &self.note {
             first.reason += &format!("; {note}");
@@ -293,12 +306,6 @@ fn judge_normalised(
     };
 
     let mut operations = builder.finish().operations().to_vec();
-    if let Some(within) = request.reads_within {
-        stale::relax(&mut operations, within, request.source, watch)?;
-    }
-    let sentinel =
-        if request.is_of_run { None } else { absent_values::replace_sentinels(&mut operations) };
-
     let only_puts = operations.iter().all(|operation| matches!(&*operation.f, "get" | "put"));
     if (model, &request.init, only_puts)
         == (Model::Standard(ModelKind::KvAppend), &Some(Init::Unknown), true)
@@ -306,9 +313,7 @@ fn judge_normalised(
         // Without appends, each key is a plain register.
         model = Model::Standard(ModelKind::CasRegister);
     }
-    if let Model::Standard(kind) = model {
-        rename(kind, &mut operations);
-    }
+    let sentinel = prepare(request, model, &mut operations, watch)?;
 
     let rules = request.rules(model, budget);
     let checked =
@@ -338,7 +343,7 @@ fn judge_normalised(
         let judge = |history| rules.judge_history(&history).ok();
         if let Some(first) = earliest::earliest(&of_key, found.cut.position, &judge) {
             let stats = found.stats.clone();
-            **found = checker::verdict::Violation { stats, key: found.key.clone(), ..*first };
+            **found = Violation { stats, key: found.key.clone(), ..*first };
         }
     }
 
@@ -347,6 +352,26 @@ fn judge_normalised(
         judged.verification = Some(Ok(Check::new("verified", CheckVerdict::Skipped, reason)));
     }
     Ok(judged)
+}
+
+/// Applies the staleness bound, and replaces sentinels and aliases. Returns the line and the value of
+/// the first sentinel.
+fn prepare(
+    request: &CheckRequest<'_>,
+    model: Model,
+    operations: &mut Vec<Operation>,
+    watch: &Arc<Watch>,
+) -> Result<Option<(u64, Value)>, JudgeError> {
+    if let Some(within) = request.reads_within {
+        stale::relax(operations, within, request.source, watch)?;
+    }
+    let sentinel =
+        if request.is_of_run { None } else { absent_values::replace_sentinels(operations) };
+
+    if let Model::Standard(kind) = model {
+        rename(kind, operations);
+    }
+    Ok(sentinel)
 }
 
 /// Reads and checks the history in one pass, streaming unless `buffers` is set. Returns `None` if
