@@ -271,6 +271,10 @@ pub fn scripted_faults(events: &[FaultEvent], ready_ns: u64) -> Vec<ScriptedFaul
             let loses_data = matches!(event.fault.as_str(), "restart-empty" | "restart-stale");
             let node = actor.filter(|_| !loses_data);
 
+            // A stall holds the thread that fires its trigger, which may be any node's.
+            let is_on_any_node = event.fault == "stall"
+                && when.as_ref().is_some_and(|it| it.site.is_some() && it.node.is_none());
+
             ScriptedFault {
                 id: u32::try_from(event.id).ok(),
                 kind: event.fault.clone(),
@@ -278,7 +282,7 @@ pub fn scripted_faults(events: &[FaultEvent], ready_ns: u64) -> Vec<ScriptedFaul
                 when,
                 patience: waited.map(|ns| Span(Duration::from_nanos(ns) + TRIGGER_SLACK)),
                 lasts: event.lasts_ns.or(lasted).filter(|ns| *ns > 0).map(span),
-                targets: event.targets.clone(),
+                targets: if is_on_any_node { Vec::new() } else { event.targets.clone() },
                 roles: Roles { leader: event.leader.clone(), node },
                 params: event.params.clone(),
             }
@@ -388,6 +392,22 @@ mod tests {
         assert_eq!(scripts[1].roles, roles(Some("n5"), Some("n3")));
         assert_eq!(scripts[0].lasts.unwrap().0.as_nanos(), 500);
         assert_eq!(scripts[0].params["halt_after"], json!(2));
+    }
+
+    #[test]
+    fn a_stall_has_a_target_only_if_its_trigger_names_that_node() {
+        let targets = |when: Json| {
+            let stall = FaultEvent {
+                targets: vec!["n1".into()],
+                trigger: json!({
+                    "when": when, "armed_ns": 0, "late_ns": 0, "event": { "node": "n1" },
+                }),
+                ..FaultEvent::new(0, 9, FaultOp::Inject, "stall")
+            };
+            scripted_faults(&[stall], 0)[0].targets.len()
+        };
+        assert_eq!(targets(json!({ "site": "apply" })), 0);
+        assert_eq!(targets(json!({ "site": "apply", "node": "n1" })), 1);
     }
 
     #[test]
