@@ -36,14 +36,18 @@ jobs:
           tar -xzf earlier/soak.tar.gz -C earlier
       - name: Soak
         # Cancellation signals only the step's own process, hence `exec`.
-        run: exec whitewater soak --for 5h --min-runs 100 --system ./system.toml --mode lockstep --out soaks --earlier earlier
+        run: exec whitewater soak --for 4h --min-runs 100 --system ./system.toml --mode lockstep --out soaks --earlier earlier/soaks
+      - name: Soak a build with a race detector
+        # Build it as ./server-race, with Go's -race or with -fsanitize=thread.
+        if: ${{ !cancelled() && hashFiles('server-race') != '' }}
+        run: exec whitewater soak --for 1h --system ./system.toml --mode lockstep --binary ./server-race --out races --earlier earlier/races
       - name: Show the summary
         if: always()
-        run: if [ -d soaks/latest ]; then cat soaks/latest/summary.md >> "$GITHUB_STEP_SUMMARY"; fi
+        run: for out in soaks races; do if [ -d $out/latest ]; then cat $out/latest/summary.md >> "$GITHUB_STEP_SUMMARY"; fi; done
       - name: Archive the soak
         # upload-artifact rejects a file name with a colon, which a node may create.
         if: always()
-        run: mkdir -p soaks && tar -czf soak.tar.gz soaks
+        run: mkdir -p soaks races && tar -czf soak.tar.gz soaks races
       - uses: actions/upload-artifact@v4
         if: always()
         with:

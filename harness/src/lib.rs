@@ -30,6 +30,7 @@ pub mod run;
 pub mod search;
 mod system;
 mod time;
+mod triage;
 mod words;
 
 #[cfg(test)]

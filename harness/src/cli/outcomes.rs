@@ -20,7 +20,7 @@ use crate::judge::{self, Disruption, unchecked_in, unchecked_text};
 use crate::run::{Finished, Prepared, Repeated, RunResult, storage_problem};
 use crate::search::interrupts::Interrupts;
 use crate::search::launcher::Failure;
-use crate::search::statistics::Counts;
+use crate::triage::statistics::Counts;
 
 /// The most failed runs that a summary lists.
 const LISTED: usize = 20;

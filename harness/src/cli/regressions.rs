@@ -1,32 +1,22 @@
 //! `whitewater run --regressions`.
 
-use std::path::Path;
 use std::time::Duration;
 
 use results::exit_code;
-use results::scenario::Overrides;
 
-use super::output::{GREEN, RED};
-use super::verdict_text::{TEXT_AT, cpu_time, plural};
+use super::output::{BOLD, GREEN, RED};
+use super::terminal::Terminal;
+use super::verdict_text::{TEXT_AT, cpu_time, plural, shown};
 use super::{Format, output};
-use crate::search::regressions::{Row, WEAK_EVIDENCE, run};
+use crate::search::regressions::{Request, Row, WEAK_EVIDENCE, run};
 
 /// The default directory of regression tests.
 pub const DEFAULT_DIR: &str = "results/corpus";
 
-/// Runs the regression tests and returns the exit code. `system` overrides the system named in the
-/// scenarios, and `times` limits the runs of a marked real-time scenario.
-pub fn main(
-    folder: &Path,
-    system: Option<&str>,
-    overrides: &Overrides,
-    times: Option<u32>,
-    jobs: Option<u32>,
-    budget: Option<Duration>,
-    format: Format,
-) -> anyhow::Result<u8> {
+/// Runs the regression tests and returns the exit code.
+pub fn main(request: Request<'_>, format: Format) -> anyhow::Result<u8> {
     let runtime = super::runtime()?;
-    let (rows, cpu) = run(folder, system, overrides, times, jobs, budget, runtime.handle())?;
+    let (rows, cpu) = run(request, runtime.handle(), &Terminal)?;
 
     let weak = Vec::from_iter(rows.iter().filter(|it| it.lacks_evidence).map(|it| &*it.name));
     if !weak.is_empty() {
@@ -47,7 +37,20 @@ fn print(rows: &[Row], cpu: Duration) {
     for row in rows {
         let label = if row.ok { (GREEN, "ok") } else { (RED, "NOT OK") };
         page.item(0, label, TEXT_AT, &format!("{}: {}", row.name, row.words()));
+        if let Some(run) = &row.run {
+            let text = format!("{} (seed {})", shown(&run.path), run.seed.unwrap_or_default());
+            page.item(0, (BOLD, "run"), TEXT_AT, &text);
+        }
     }
+    if rows.iter().any(|it| !it.unexpected.is_empty()) {
+        page.item(
+            0,
+            (BOLD, "next"),
+            TEXT_AT,
+            "If another failure is an open bug, accept it with --known.",
+        );
+    }
+
     let bad = rows.iter().filter(|row| !row.ok).count();
     let all = plural(rows.len() as u64, "scenario");
     page.gap();

@@ -18,7 +18,7 @@ use crate::run::{Finished, RunResult};
 use crate::search::frontend::usage;
 use crate::search::launcher::{recurrences, violations};
 use crate::search::replay::{self, Difference, Replay, first_difference};
-use crate::search::statistics::Rate;
+use crate::triage::statistics::Rate;
 
 /// The default of `--repeat` in real time.
 const TIMES_DEFAULT: u32 = 10;

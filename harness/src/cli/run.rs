@@ -56,6 +56,10 @@ pub struct Arguments {
     #[arg(long = "for", value_name = "DURATION", requires = "regressions")]
     #[arg(help_heading = "Seeds", hide_short_help = true)]
     length: Option<results::Span>,
+    /// Open bugs that do not fail a regression test (a TOML file; docs/guide/soak.md#known-failures).
+    #[arg(long, value_name = "FILE", requires = "regressions")]
+    #[arg(help_heading = "Seeds", hide_short_help = true)]
+    known: Option<PathBuf>,
     /// The old form of --regressions. Its directory is --corpus-dir, or takes the scenario's place.
     #[arg(long, hide = true)]
     corpus: bool,
@@ -90,17 +94,18 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         (None, scenario) if arguments.corpus => (arguments.corpus_dir.as_path(), scenario),
         (None, scenario) => return run_scenario(arguments, scenario),
     };
-    let system = arguments.flags.system_file();
-    let times = Some(arguments.repeat).filter(|times| *times > 1);
-    let code = regressions::main(
+    let request = crate::search::regressions::Request {
         folder,
-        system,
-        &arguments.flags.overrides.get(),
-        times,
-        arguments.jobs,
-        arguments.length.map(|it| it.0),
-        arguments.format,
-    )?;
+        system: arguments.flags.system_file(),
+        overrides: &arguments.flags.overrides.get(),
+        known: arguments.known.as_deref(),
+        times: Some(arguments.repeat).filter(|times| *times > 1),
+        jobs: arguments.jobs,
+        budget: arguments.length.map(|it| it.0),
+        out: &arguments.out,
+    };
+    let code = regressions::main(request, arguments.format)?;
+
     let is_done = scenario.is_none() && arguments.seed.is_none();
     match is_done || code == exit_code::USAGE {
         true => Ok(code),

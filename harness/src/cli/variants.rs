@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use results::scenario::Branch;
-use results::{RunVerdict, Span, exit_code};
+use results::{RunVerdict, Settings, Span, exit_code};
 use serde_json::json;
 
 use super::output::{BOLD, GREEN, RED, YELLOW};
@@ -20,14 +20,18 @@ use crate::search::executor::processors;
 use crate::search::explain::found_at;
 use crate::search::frontend::{Frontend as _, usage};
 use crate::search::launcher::{Launcher, recurrences, violations};
-use crate::search::recurrence::{Presence, Recurrence, needed};
 use crate::search::replay::Replay;
-use crate::search::statistics::Rate;
 use crate::search::variants::{Kind, VariationResults, Variations};
+use crate::triage::known::Known;
+use crate::triage::recurrence::{Presence, Recurrence, needed};
+use crate::triage::statistics::Rate;
+use crate::triage::trial::Wanted;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 const NO_EARLIER_RATE: &str = "the recorded files have changed, so the earlier failure rate cannot be \
     measured. To measure it, restore them, and name a corrected copy with --system or --binary";
+const PACKED_RATE: &str = "the run has a pack: with --trust-embedded and --binary, the earlier failure rate \
+    is measured on the packed programs";
 
 /// Runs one branch as an ordinary run.
 pub fn branch(
@@ -93,11 +97,11 @@ pub fn rate(
         ..Launcher::new(&replay.prepared, &out, runtime.handle())
     };
 
-    // On the recorded build, variation 0 shows the failure, and the others only measure its rate.
     let (mut before, mut checks) = (None, recorded.clone());
     let mut known = BTreeSet::from_iter(causes(&verdict).into_iter().map(|it| it.signature));
     let faulty = (!recorded.is_empty()).then(|| replay.as_recorded(trust_embedded)).flatten();
-    if !recorded.is_empty() && faulty.as_ref().is_none_or(|it| it.scenario != replay.scenario) {
+    let is_same_build = faulty.as_ref().is_some_and(|it| is_unchanged(it, &replay));
+    if !recorded.is_empty() && !is_same_build {
         let stored = replay.manifest.internal.evidence.as_ref().filter(|_| known.len() == 1);
         let is_lost = faulty.is_none();
         before = match faulty {
@@ -105,7 +109,9 @@ pub fn rate(
             None => stored.map(|it| Rate { failed: it.failed, runs: it.runs }),
         };
         if is_lost && before.is_none_or(|it| it.failed == 0) {
-            output::print_note(NO_EARLIER_RATE);
+            let has_pack =
+                !trust_embedded && crate::pack::contents_of(replay.recorded.path()).is_some();
+            output::print_note(if has_pack { PACKED_RATE } else { NO_EARLIER_RATE });
         }
 
         // The line must stay in the pattern if nothing else tells two known failures apart.
@@ -119,11 +125,11 @@ pub fn rate(
         variations.unbranched = needed(before).map_or(0, |it| it.max(count - count / 4));
     }
 
-    // A pack holds the faulty build, so passes cannot show a fix.
-    before = before.or(replay.prepared.is_packed().then(Rate::default));
-
+    let wanted =
+        Wanted { companions: known, ..crate::search::findings::wanted(&checks, &replay.prepared) };
+    let results = VariationResults::new(wanted, Known::default());
     let mut shown = Instant::now();
-    let results = variations.measure(0..count, processors(), &checks, &launcher, |results| {
+    let results = variations.measure(0..count, processors(), results, &launcher, |results| {
         if shown.elapsed() >= PROGRESS_INTERVAL {
             shown = Instant::now();
             let (done, failed) = (results.all.runs + results.undecided, results.all.failed);
@@ -134,10 +140,8 @@ pub fn rate(
     let _ = std::fs::remove_file(out.join("latest"));
     let _ = std::fs::remove_dir(&out);
 
-    let lookalikes = results.count_others(|other| {
-        !known.contains(other) && recorded.iter().any(|it| it.resembles(other))
-    });
-    let recurrence = Recurrence::of(before, results.independent()).despite_lookalikes(lookalikes);
+    let recurrence = results.recurrence(before);
+    let recurrence = if is_same_build { recurrence.on_the_same_build() } else { recurrence };
     let recurrence = (!recorded.is_empty()).then_some(recurrence);
     let code = match recurrence.filter(|_| only.is_some() || results.other_violations == 0) {
         Some(recurrence) => results.exit_code_for(recurrence.presence),
@@ -156,6 +160,14 @@ pub fn rate(
         Format::Text => print(&results, &recorded, recurrence, code),
     }
     Ok(code)
+}
+
+/// Whether a replay has the programs and the settings that failed, if only under another path.
+fn is_unchanged(faulty: &Replay, replay: &Replay) -> bool {
+    let (binary, system) = (replay.scenario.binary.clone(), replay.scenario.system.clone());
+    let moved = update!(Settings { binary, system, ..faulty.scenario.clone() });
+    faulty.scenario == replay.scenario
+        || moved == replay.scenario && replay.prepared.has_digests(&faulty.prepared.build())
 }
 
 /// The failure that `--same-failure` selects.
@@ -191,7 +203,8 @@ fn earlier_rate(
     let launcher = Launcher { prepared: &faulty.prepared, out: scratch.path(), ..launcher };
     let (numbers, goes_on) =
         (1..count.saturating_add(1), |it: &VariationResults| !it.all.is_measured());
-    let results = variations.measure(numbers, processors(), checks, &launcher, goes_on);
+    let results = VariationResults::new(Wanted::any_of(checks), Known::default());
+    let results = variations.measure(numbers, processors(), results, &launcher, goes_on);
     known.extend(results.other_failures.into_keys());
 
     // Undecided runs count as passes. Otherwise a build that decides more runs would need too few.
@@ -225,6 +238,9 @@ fn print(
     }
 
     match recurrence.map(|it| (it.presence, format!("Without the branches, {it}."))) {
+        Some((Presence::Gone, text)) if recurrence.is_some_and(|it| it.before.is_none()) => {
+            page.item(0, (YELLOW, "not seen"), TEXT_AT, &text);
+        }
         Some((Presence::Gone, text)) => page.item(0, (GREEN, "gone"), TEXT_AT, &text),
         Some((Presence::Undecided, text)) => page.item(0, (YELLOW, "unproven"), TEXT_AT, &text),
         Some((Presence::Present, _)) | None => {}

@@ -31,7 +31,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// The pause once a replica has been unavailable for longer than it may take to converge.
 const OUTAGE_PAUSE: Duration = Duration::from_secs(3);
 /// The comparison ends after this many keys that some node does not serve.
-const UNSERVED_MAX: usize = 10;
+const UNSERVED_MAX: usize = 100;
 
 /// A key that a node did not serve.
 struct Unserved {
@@ -190,7 +190,9 @@ impl Replicas {
             problem: format!("{node} did not answer `{LOCAL_READ}`: {why}"),
             unavailable_at: is_unavailable.then_some(now),
         });
-        if !is_unavailable || self.unserved.len() >= UNSERVED_MAX {
+
+        // An unavailable replica may be a known failure, which must not hide a difference elsewhere.
+        if self.unserved[0].unavailable_at.is_none() || self.unserved.len() >= UNSERVED_MAX {
             self.queue.clear();
         }
     }
@@ -230,10 +232,12 @@ impl Replicas {
             });
 
             if let Some(Unserved { key, unavailable_at: Some(at), .. }) = self.unserved.first() {
-                (result["key"], result["unavailable_at"]) = (key.clone(), json!(at));
+                (result["unserved"], result["unavailable_at"]) = (key.clone(), json!(at));
             }
-            if self.versioned.as_ref().is_some_and(|it| it.has_more) {
+            if self.unserved.len() >= UNSERVED_MAX {
                 result["omitted"] = json!(Omitted::Findings);
+            } else if self.versioned.as_ref().is_some_and(|it| it.has_more) {
+                result["omitted"] = json!(Omitted::Repeats);
             }
             if let Some(versioned) = &self.versioned {
                 result["versioned"] = versioned.compared.into();
@@ -330,6 +334,6 @@ mod tests {
 
         let lost = ask(&["b"], |node, key, _| Some(json!(if key == "a" { "down" } else { node })));
         assert!(lost["unavailable_at"].as_u64() >= Some(RECOVERY_END), "{lost}");
-        assert_eq!([&lost["key"], &lost["differing"][0]["key"]], ["a", "b"]);
+        assert_eq!([&lost["unserved"], &lost["differing"][0]["key"]], ["a", "b"]);
     }
 }

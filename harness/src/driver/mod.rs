@@ -33,6 +33,6 @@ pub use launcher::Surroundings;
 pub use node_files::{Launcher, log_tail};
 pub use real_time::{RealTime, RealTransport, Setup};
 pub use record::digest::{DIGEST_FORMAT, digest_format};
-pub use record::kept_data::tidy_containers;
+pub use record::kept_data::{copy_tree, tidy_containers};
 pub use record::recorder::Recorder;
 pub use watcher::Watcher;

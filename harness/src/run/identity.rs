@@ -75,6 +75,20 @@ impl Prepared {
         self.snapshot().inputs.build(&self.program_digests(), version)
     }
 
+    /// Whether one of its programs has ThreadSanitizer's runtime, which Go's race detector uses too.
+    pub fn detects_races(&self) -> bool {
+        let own = std::env::current_exe().ok();
+        let paths = self.system_files().into_iter().filter(|it| Some(it) != own.as_ref());
+        let mut files = paths.filter_map(|it| std::fs::read(it).ok());
+        files.any(|bytes| memchr::memmem::find(&bytes, b"__tsan_init").is_some())
+    }
+
+    /// Whether each of its programs and files is one of that build, under whatever name.
+    pub fn has_digests(&self, build: &BTreeMap<String, String>) -> bool {
+        let own = self.build();
+        !own.is_empty() && own.values().all(|digest| build.values().any(|it| it == digest))
+    }
+
     /// A snapshot of the current inputs. The files are read again only after one of them has
     /// changed.
     pub(crate) fn snapshot(&self) -> Arc<Snapshot> {

@@ -143,11 +143,14 @@ impl Prepared {
         self.built.describe.iter().flat_map(|it| &it.bugs).map(|bug| bug.name.as_str())
     }
 
-    /// The open bugs of the version under test. Empty with `binary` or `upgrade_to`, because that
-    /// other build may have fixed them.
+    /// The open bugs of the system's version.
     pub(crate) fn known_bugs(&self) -> impl Iterator<Item = &system::KnownBug> {
-        let Settings { binary, upgrade_to, .. } = &self.scenario;
-        self.built.system.known_bugs().filter(move |_| binary.is_none() && upgrade_to.is_none())
+        self.built.system.known_bugs()
+    }
+
+    /// Whether the nodes run a build that may have fixed those bugs.
+    pub(crate) fn is_other_build(&self) -> bool {
+        self.scenario.binary.is_some() || self.scenario.upgrade_to.is_some()
     }
 
     /// The strings that its logs must not contain.

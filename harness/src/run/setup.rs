@@ -224,6 +224,11 @@ impl Prepared {
             self.scenario.expect.as_ref().and_then(|it| it.evidence.clone());
         manifest.internal.changed_options = self.changed_options(seed);
         manifest.internal.known_bugs = self.known_bugs().map(Into::into).collect();
+        manifest
+            .internal
+            .known_bugs
+            .iter_mut()
+            .for_each(|it| it.is_candidate |= self.is_other_build());
         manifest.internal.draws_stalls = self.draws(|name| name == stall::KIND.name);
         manifest.internal.kills_discard_state = !self.built.system.model.durable
             || self.disk(seed) == Disk::ForgetUnsynced && !self.promises_power_loss(seed);

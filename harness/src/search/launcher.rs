@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::panic::AssertUnwindSafe;
 use std::path::Path;
-use std::sync::OnceLock;
+use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use results::{CheckVerdict, RunVerdict, Settings, Span};
@@ -14,7 +14,7 @@ use super::early_stop::{EarlyStop, Question};
 use crate::coordinator::Snapshot;
 use crate::driver::{Watcher, storage};
 use crate::host::{doctor, panics};
-use crate::judge::signature::{Signature, findings};
+use crate::judge::signature::{Signature, causes, findings};
 use crate::run::{Finished, Prepared, Repeated, RunResult, UsageError};
 
 /// Runs scenarios of one system.
@@ -32,6 +32,8 @@ pub struct Launcher<'a> {
     pub recovery_max: Option<Duration>,
     /// Receives the first storage problem of any run, for searches that discard their runs.
     pub storage_problem: Option<&'a OnceLock<String>>,
+    /// Receives the signatures of every run, likewise.
+    pub signatures: Option<&'a Mutex<BTreeSet<Signature>>>,
     /// A lockstep run is stopped as soon as it shows this failure. Real-time runs are not checked
     /// while they run, because the checks would delay the clients.
     pub question: Option<Question<'a>>,
@@ -56,6 +58,7 @@ impl<'a> Launcher<'a> {
             should_stop: &|| false,
             recovery_max: None,
             storage_problem: None,
+            signatures: None,
             question: None,
             optional_sites: false,
         }
@@ -92,6 +95,12 @@ impl<'a> Launcher<'a> {
             && let Some(problem) = self.storage_problem_of(finished.as_ref())
         {
             first.get_or_init(|| problem);
+        }
+        if let (Some(all), Some(RunResult::Judged(verdict))) =
+            (self.signatures, finished.as_ref().map(|it| &it.result))
+        {
+            let own = causes(verdict).into_iter().map(|it| it.signature);
+            all.lock().unwrap_or_else(PoisonError::into_inner).extend(own);
         }
         finished
     }

@@ -4,41 +4,32 @@
 //! if it enables seeded bugs, it must violate nothing without them.
 //!
 //! On the recorded build, the recorded seed shows the failure. If it does not, something has
-//! changed, and [`super::recurrence`] decides from other seeds.
+//! changed, and [`crate::triage`] decides from other seeds.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod row;
+mod series;
+
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use results::scenario::{Mark, Overrides};
-use results::{Check, CheckVerdict, Overall, PartialSettings, RunDir, Settings, exit_code};
-use serde::Serialize;
+use results::{PartialSettings, Settings};
 use tokio::runtime::Handle;
 
-use super::early_stop::Question;
-use super::executor;
-use super::recurrence::{Presence, Recurrence, needed};
-use super::statistics::Rate;
-use super::undecided::{Problem, undecided};
-use super::variants::Variations;
+use super::frontend::Frontend;
+use super::launcher::Launcher;
+use super::variants::FailedRun;
+use super::{executor, known_file};
+use crate::driver::copy_tree;
 use crate::host::cpu_meter::CpuMeter;
 use crate::host::scratch::Scratch;
-use crate::judge::REGRESSION;
-use crate::judge::signature::{Signature, causes};
-use crate::run::{Prepared, RunResult, UsageError};
-use crate::search::launcher::{Launcher, violations};
-use crate::words::plural;
+use crate::judge::signature::Signature;
+use crate::run::{Prepared, UsageError};
+use crate::triage::known::{Known, PlannedBug};
+pub use row::Row;
+use series::Series;
 
-/// The default maximum number of runs of a marked real-time scenario, whose failure is
-/// intermittent.
-const REAL_TIME_RUNS_MAX: u32 = 10;
-/// The other seeds that a lockstep scenario without evidence gets.
-const SEEDS_WITHOUT_EVIDENCE: u32 = 8;
-/// The other seeds of a scenario that failed under none before. They can only show its presence.
-const SEEDS_WITHOUT_HOPE: u32 = 40;
-/// A test gives up after this many runs for each decided run that it needs.
-const ATTEMPTS_PER_RUN: u32 = 4;
 /// The default time for the other seeds of one scenario.
 const BUDGET: Duration = Duration::from_mins(10);
 
@@ -47,290 +38,6 @@ pub const WEAK_EVIDENCE: &str = "no failure rate is stored, so a pass may be cha
                                  come from another version of whitewater or of the system. To add \
                                  the evidence, run `whitewater shrink FILE` on a build with the \
                                  bug, and keep the result";
-
-/// The result of a regression test.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Row {
-    /// The stem of the scenario's file name.
-    pub name: String,
-    /// The expected result; null if the scenario has no mark.
-    pub mark: Option<Mark>,
-    /// The check that the scenario is known to violate.
-    pub expected: String,
-    /// The signature of the expected failure, or only the name of its check.
-    pub signature: Signature,
-    /// The violated checks.
-    pub found: Vec<String>,
-    /// The signatures of its failures.
-    pub signatures: BTreeSet<Signature>,
-    /// The checks violated without its seeded bugs; null if it has no seeded bug, or has a mark.
-    pub without_bug: Option<Vec<String>>,
-    /// The failure rate of its variations, if it has `variants`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub variants: Option<Rate>,
-    /// What other seeds showed, if the recorded one did not fail.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub recurrence: Option<Recurrence>,
-    /// The number of those seeds with each other failure.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub other_failures: BTreeMap<Signature, u32>,
-    /// Whether the expected failure occurred.
-    pub is_found: bool,
-    /// Whether [`WEAK_EVIDENCE`] applies.
-    pub lacks_evidence: bool,
-    /// Whether the test passed.
-    pub ok: bool,
-    /// Why the test is undecided, if it is.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub problem: Option<Problem>,
-}
-
-/// The combined findings of a scenario's runs.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Observed {
-    violated: Vec<String>,
-    signatures: BTreeSet<Signature>,
-    /// Whether the expected failure was found.
-    is_found: bool,
-    /// Why the expected check is undecided, if it is.
-    problem: Option<Problem>,
-    /// For a `must-stay-fixed` scenario: why no run followed its script.
-    untested: Option<String>,
-    recurrence: Option<Recurrence>,
-    other_failures: BTreeMap<Signature, u32>,
-}
-
-impl Observed {
-    /// The findings of one run, compared with the expected failure.
-    fn of(result: Option<&RunResult>, expected: &Signature) -> Observed {
-        let problem = |code: u8, reason: &str| Observed {
-            problem: Some(Problem { code, reason: reason.to_owned() }),
-            ..Observed::default()
-        };
-        match result {
-            None => problem(exit_code::USAGE, "it could not be run"),
-            Some(RunResult::NeverServed(why) | RunResult::Unsupported(why)) => {
-                problem(exit_code::USAGE, why)
-            }
-            Some(RunResult::Judged(verdict)) => {
-                let is_untested =
-                    |it: &&Check| it.name == REGRESSION && it.verdict == CheckVerdict::Unknown;
-                Observed {
-                    violated: violations(verdict),
-                    signatures: causes(verdict).into_iter().map(|it| it.signature).collect(),
-                    is_found: expected.find(verdict).is_some()
-                        || expected.check().is_empty() && verdict.verdict == Overall::Violation,
-                    problem: undecided(verdict, expected.check()),
-                    untested: verdict.checks.iter().find(is_untested).map(|it| it.reason.clone()),
-                    ..Observed::default()
-                }
-            }
-        }
-    }
-
-    /// Adds the results of the scenario's variations, and returns their failure rate.
-    fn vary(
-        &mut self,
-        scenario: &Settings,
-        checks: &[Signature],
-        run: &RunDir,
-        count: u32,
-        workers: usize,
-        launcher: &Launcher<'_>,
-    ) -> Option<Rate> {
-        let variations = match Variations::of(scenario, run, None) {
-            Ok(variations) => variations,
-            Err(error) => {
-                let (code, reason) = (exit_code::HARNESS_FAILURE, error.to_string());
-                self.problem.get_or_insert(Problem { code, reason });
-                return None;
-            }
-        };
-        let tally = variations.measure(0..count, workers, checks, launcher, |_| true);
-        self.is_found |= tally.all.failed > 0;
-        self.add_violations(&tally.violated);
-
-        let code = tally.exit_code(count);
-        if !matches!(code, exit_code::VALID | exit_code::VIOLATION) {
-            let why = tally.undecided_because.unwrap_or_default();
-            let reason = format!("{} of {count} variations are undecided: {why}", tally.undecided);
-            self.problem.get_or_insert(Problem { code, reason });
-        }
-        Some(tally.all)
-    }
-
-    fn add_violations(&mut self, checks: &BTreeSet<String>) {
-        let known = BTreeSet::from_iter(self.violated.clone());
-        self.violated.extend(checks - &known);
-    }
-
-    /// Runs other seeds, until the failure recurs or is gone. Without the rate `before`, only a
-    /// recurrence changes the result.
-    fn try_other_seeds(
-        &mut self,
-        scenario: &Settings,
-        checks: &[Signature],
-        before: Option<Rate>,
-        workers: usize,
-        launcher: &Launcher<'_>,
-    ) {
-        let attempts = match before {
-            Some(_) => needed(before).map_or(SEEDS_WITHOUT_HOPE, |it| it * ATTEMPTS_PER_RUN),
-            None => SEEDS_WITHOUT_EVIDENCE,
-        };
-        let tally = Variations::of_test(scenario).measure(
-            1..attempts + 1,
-            workers,
-            checks,
-            launcher,
-            |it| Recurrence::of(before, it.all).presence == Presence::Undecided,
-        );
-        let lookalikes =
-            tally.count_others(|other| checks.iter().any(|it| it.check() == other.check()));
-        let recurrence = Recurrence::of(before, tally.all).despite_lookalikes(lookalikes);
-
-        let code = tally.exit_code_for(recurrence.presence);
-        let problem = match (code, &tally.undecided_because) {
-            (exit_code::VIOLATION | exit_code::VALID, _) => None,
-            _ if recurrence.has_lookalike => Some(recurrence.to_string()),
-            _ if recurrence.needed.is_none() => Some(format!(
-                "{recurrence}: shrink it on a build with the bug, with a larger --budget"
-            )),
-            _ if (launcher.should_stop)() => {
-                Some(format!("{recurrence}, but the time ran out (--for)"))
-            }
-            (_, why) => Some(format!(
-                "{recurrence}, and {} were undecided: {}",
-                tally.undecided,
-                why.as_deref().unwrap_or_default()
-            )),
-        };
-
-        self.is_found = code == exit_code::VIOLATION;
-        if self.is_found {
-            self.add_violations(&tally.violated);
-            self.signatures.extend(checks.iter().cloned());
-        }
-        if self.is_found || before.is_some() || recurrence.has_lookalike {
-            let code = exit_code::worst(code, exit_code::UNKNOWN);
-            (self.problem, self.untested) = (problem.map(|reason| Problem { code, reason }), None);
-        }
-        (self.recurrence, self.other_failures) = (Some(recurrence), tally.other_failures);
-    }
-
-    /// The violated checks. If the system never served, returns a placeholder so that the test
-    /// fails too.
-    fn or_not_run(self) -> Vec<String> {
-        match self.problem {
-            Some(problem) if problem.code == exit_code::USAGE => vec!["(not run)".to_owned()],
-            _ => self.violated,
-        }
-    }
-}
-
-impl Row {
-    fn new(case: &RegressionTest, observed: Observed, without: Option<Vec<String>>) -> Row {
-        let RegressionTest { name, scenario, expected } = case;
-        let untested = observed.untested.map(Problem::unknown);
-        let problem = observed.problem.or(untested);
-        let ok = match scenario.mark {
-            Some(Mark::MustStayFixed) => observed.violated.is_empty() && problem.is_none(),
-            _ => observed.is_found && without.as_ref().is_none_or(Vec::is_empty),
-        };
-        Row {
-            name: name.to_owned(),
-            mark: scenario.mark,
-            expected: scenario.expect.iter().map(|it| it.violation.as_str()).collect(),
-            signature: expected.clone(),
-            found: observed.violated,
-            signatures: observed.signatures,
-            without_bug: without,
-            variants: None,
-            recurrence: observed.recurrence,
-            other_failures: observed.other_failures,
-            is_found: observed.is_found,
-            lacks_evidence: !observed.is_found
-                && observed.recurrence.is_none_or(|it| it.before.is_none())
-                && problem.is_none(),
-            ok,
-            problem: problem.filter(|_| !ok),
-        }
-    }
-
-    /// A false positive or a regression is a violation. An expected failure that did not occur is
-    /// only undecided.
-    pub fn exit_code(&self) -> u8 {
-        if self.ok {
-            return exit_code::VALID;
-        }
-        let has_regressed = self.mark == Some(Mark::MustStayFixed) && !self.found.is_empty();
-        let is_false_positive =
-            self.without_bug.as_ref().is_some_and(|violated| !violated.is_empty());
-        match &self.problem {
-            _ if has_regressed || is_false_positive => exit_code::VIOLATION,
-            Some(problem) if self.mark.is_some() => problem.code,
-            _ => exit_code::UNKNOWN,
-        }
-    }
-
-    /// The result in one sentence.
-    pub fn words(&self) -> String {
-        let found = match self.found.is_empty() {
-            true => "nothing".to_owned(),
-            false if self.signatures.is_empty() => self.found.join(", "),
-            false => Vec::from_iter(self.signatures.iter().map(Signature::to_string)).join("; "),
-        };
-
-        let (signature, must_pass) = (&self.signature, self.mark == Some(Mark::MustStayFixed));
-        let mut text = match &self.problem {
-            _ if self.ok && must_pass => "stays fixed".to_owned(),
-            _ if self.ok => format!("fails as expected ({signature})"),
-            _ if must_pass && self.is_found => {
-                format!("was fixed and fails again: it violates {found}")
-            }
-            _ if must_pass && !self.found.is_empty() => {
-                format!("its own failure did not recur, but it violates {found}")
-            }
-            Some(problem) if must_pass => format!("inconclusive: {}", problem.reason),
-            Some(problem) => format!(
-                "must violate {signature} (it violates {found}), but is inconclusive: {}",
-                problem.reason
-            ),
-            None if self.mark.is_some() => {
-                format!("does not violate {signature} any more (it violates {found})")
-            }
-            None => format!("must violate {signature}, and violates {found}"),
-        };
-
-        match self.recurrence.filter(|_| self.problem.is_none()) {
-            Some(it @ Recurrence { before: Some(_), .. }) => text += &format!("; {it}"),
-            Some(Recurrence { now, .. }) => {
-                text += &format!("; {} of {} other seeds fail", now.failed, now.runs)
-            }
-            None => {}
-        }
-        for (failure, count) in &self.other_failures {
-            text += &format!("; another failure in {}: {failure}", plural((*count).into(), "run"));
-        }
-        if let Some(Rate { failed, runs }) = self.variants {
-            text += &format!("; {failed} of {runs} variations fail");
-        }
-        match &self.without_bug {
-            Some(violated) if !violated.is_empty() => {
-                format!(
-                    "{text}. Without its seeded bug the system violates {}",
-                    violated.join(", ")
-                )
-            }
-            _ if self.mark == Some(Mark::MustFail) && !self.ok && self.problem.is_none() => {
-                format!(
-                    "{text}. If the bug is fixed, write mark = \"must-stay-fixed\" into the file"
-                )
-            }
-            _ => text,
-        }
-    }
-}
 
 /// The failure that a scenario file expects, if it has `[expect]`.
 ///
@@ -398,20 +105,34 @@ pub fn read(folder: &Path) -> Result<Vec<RegressionTest>, UsageError> {
         .collect()
 }
 
-/// Runs all scenarios, `jobs` runs at a time. Returns their results and their total CPU time.
-/// `budget` limits the time of all runs under other seeds.
+/// The flags of `run --regressions`.
+#[derive(Clone, Copy)]
+pub struct Request<'a> {
+    pub folder: &'a Path,
+    /// Overrides the system that the scenarios name.
+    pub system: Option<&'a str>,
+    pub overrides: &'a Overrides,
+    pub known: Option<&'a Path>,
+    /// The most runs of a marked real-time scenario.
+    pub times: Option<u32>,
+    pub jobs: Option<u32>,
+    /// The time for all runs under other seeds.
+    pub budget: Option<Duration>,
+    /// Where the run that fails a test is kept.
+    pub out: &'a Path,
+}
+
+/// Runs all scenarios. Returns their results and their total CPU time.
 ///
 /// # Errors
 /// [`UsageError`] as for [`read`], or a system cannot be prepared.
 pub fn run(
-    folder: &Path,
-    system: Option<&str>,
-    overrides: &Overrides,
-    times: Option<u32>,
-    jobs: Option<u32>,
-    budget: Option<Duration>,
+    request: Request<'_>,
     runtime: &Handle,
+    frontend: &dyn Frontend,
 ) -> Result<(Vec<Row>, Duration), UsageError> {
+    let Request { folder, system, overrides, known, times, jobs, budget, out } = request;
+    let known = accepted(known, frontend)?;
     let mut scenarios = read(folder)?;
     for RegressionTest { scenario, .. } in &mut scenarios {
         scenario.apply(overrides);
@@ -446,140 +167,63 @@ pub fn run(
         // The scenarios that have yet to start share the rest of the budget equally.
         let rounds = waiting.fetch_sub(1, Ordering::Relaxed).div_ceil(workers as u32);
         let share = budget.map_or(BUDGET, |it| it.saturating_sub(began.elapsed()) / rounds);
-        let launcher = Launcher::new(prepared, scratch.path(), runtime);
-        row(case, times, share, variation_workers.max(1), &launcher)
+        let series = Series {
+            case,
+            launcher: Launcher::new(prepared, scratch.path(), runtime),
+            known: known.clone().with_bugs(&open_bugs(prepared)),
+            times,
+            has_other_settings: *overrides
+                != Overrides::new(overrides.binary.clone(), Default::default()),
+            budget: share,
+            began: Instant::now(),
+            workers: variation_workers.max(1),
+            frontend,
+        };
+
+        let row = series.run();
+        Row { run: row.run.and_then(|it| keep(it, out, frontend)), ..row }
     });
     Ok((rows, cpu.elapsed()))
 }
 
-fn row(
-    case: &RegressionTest,
-    times: Option<u32>,
-    budget: Duration,
-    workers: usize,
-    launcher: &Launcher<'_>,
-) -> Row {
-    let (scenario, prepared, began) = (&case.scenario, launcher.prepared, Instant::now());
-    let is_lockstep = prepared.backend().is_deterministic();
-    let evidence = scenario.expect.as_ref().and_then(|it| it.evidence.as_ref());
-    let is_recorded_build = is_lockstep
-        && evidence.is_some_and(|it| {
-            it.schedule == prepared.schedule_version() && it.binaries == prepared.build()
-        });
-    let expected =
-        &if is_recorded_build { case.expected.clone() } else { case.expected.in_any_build() };
-    let checks = Vec::from_iter(scenario.expect.iter().map(|_| expected.clone()));
-
-    let run = |scenario: &Settings| {
-        let finished = launcher.run(scenario);
-        Observed::of(finished.as_ref().map(|run| &run.result), expected)
-    };
-    let is_once = scenario.mark.is_none() || is_lockstep;
-    let default = if evidence.is_some() { 1 } else { REAL_TIME_RUNS_MAX };
-    let times = if is_once { 1 } else { times.unwrap_or(default) };
-    let first = launcher.run(scenario);
-    let mut observed = Observed::of(first.as_ref().map(|run| &run.result), expected);
-    for _ in 1..times {
-        if !observed.violated.is_empty() {
-            break;
-        }
-        let next = run(scenario);
-        // In real time a trigger need not fire in every run.
-        let untested = observed.untested.and(next.untested.clone());
-        observed =
-            Observed { problem: observed.problem.or(next.problem.clone()), untested, ..next };
+/// The entries of `--known` that have not expired.
+fn accepted(path: Option<&Path>, frontend: &dyn Frontend) -> Result<Known, UsageError> {
+    let mut known = known_file::read(path).map_err(UsageError)?;
+    for expired in known.failure.extract_if(.., |it| it.is_expired(known_file::today())) {
+        frontend.note(&format!("the known failure {:?} has expired", expired.reason));
     }
+    Ok(known)
+}
 
-    let mut variants = None;
-    if let (Some(count), Some(first)) = (scenario.variants.filter(|it| *it > 0), &first) {
-        variants = observed.vary(scenario, &checks, &first.run_dir, count, workers, launcher);
-    }
+fn open_bugs(prepared: &Prepared) -> Vec<PlannedBug> {
+    let (cells, is_of_other_build) = (vec![String::new()], prepared.is_other_build());
+    prepared
+        .known_bugs()
+        .map(|it| PlannedBug { bug: it.clone(), cells: cells.clone(), is_of_other_build })
+        .collect()
+}
 
-    // Where no other seed ever failed, only the recorded seed on the recorded build can decide.
-    let usable = evidence.filter(|it| it.failed > 0 || !is_recorded_build);
-    let before = usable.map(|it| Rate { failed: it.failed, runs: it.runs });
-    let can_run = observed.problem.as_ref().is_none_or(|it| it.code == exit_code::UNKNOWN);
-    if !observed.is_found
-        && can_run
-        && (before.is_some() || is_lockstep && scenario.variants.is_none())
-    {
-        let should_stop = &|| began.elapsed() >= budget;
-        let question = Some(Question { failure: expected, is_cancelled: should_stop });
-        let launcher = Launcher { should_stop, question, ..*launcher };
-        observed.try_other_seeds(scenario, &checks, before, workers, &launcher);
-    }
+/// Copies a run from the scratch directory to `out`. Only a whole copy gets the run's name.
+fn keep(run: FailedRun, out: &Path, frontend: &dyn Frontend) -> Option<FailedRun> {
+    let path = out.join(run.path.file_name()?);
+    let partial = out.join(format!(".{}", run.path.file_name()?.display()));
+    let copied = std::fs::create_dir_all(out)
+        .and_then(|()| copy_tree(&run.path, &partial, &mut { u64::MAX }))
+        .and_then(|()| std::fs::rename(&partial, &path));
 
-    if scenario.mark.is_some() {
-        return Row { variants, ..Row::new(case, observed, None) };
+    if let Err(error) = copied {
+        let _ = std::fs::remove_dir_all(partial);
+        let (seed, out) = (run.seed.unwrap_or_default(), results::shown(out));
+        frontend
+            .note(&format!("the failed run, with seed {seed}, cannot be kept in {out}: {error}"));
+        return None;
     }
-    let without = (!scenario.bug.is_empty())
-        .then(|| run(&update!(Settings { bug: Vec::new(), ..scenario.clone() })).or_not_run());
-    let observed = Observed { violated: observed.clone().or_not_run(), ..observed };
-    Row { variants, ..Row::new(case, observed, without) }
+    Some(FailedRun { path, ..run })
 }
 
 #[cfg(test)]
 mod tests {
-    use results::script::Expectation;
-
     use super::*;
-
-    fn names(list: &[&str]) -> Vec<String> {
-        list.iter().map(|&name| name.to_owned()).collect()
-    }
-
-    fn observed(violated: Vec<String>, problem: Option<Problem>) -> Observed {
-        Observed {
-            is_found: violated.contains(&"a".to_owned()),
-            violated,
-            problem,
-            ..Observed::default()
-        }
-    }
-
-    fn case(mark: Option<Mark>) -> RegressionTest {
-        let expect = Some(Expectation::new("a".to_owned(), None));
-        let scenario = update!(Settings { mark, expect, ..Settings::default() });
-        RegressionTest { name: "x".to_owned(), scenario, expected: "a".into() }
-    }
-
-    #[test]
-    fn an_unmarked_scenario_must_fail_only_with_its_bug() {
-        for (found, without, ok, code) in [
-            (names(&["a", "b"]), Some(names(&[])), true, exit_code::VALID),
-            (names(&["a"]), None, true, exit_code::VALID),
-            (names(&["b"]), Some(names(&[])), false, exit_code::UNKNOWN),
-            (names(&[]), None, false, exit_code::UNKNOWN),
-            (names(&["a"]), Some(names(&["a"])), false, exit_code::VIOLATION),
-        ] {
-            let observed = observed(found, None);
-            let row = Row::new(&case(None), observed, without);
-            assert_eq!((row.ok, row.exit_code()), (ok, code), "{row:?}");
-        }
-    }
-
-    #[test]
-    fn a_mark_sets_the_expected_result() {
-        use Mark::{MustFail, MustStayFixed};
-        let open = || Some(Problem { code: exit_code::HARNESS_FAILURE, reason: "w".to_owned() });
-        for (mark, found, problem, code) in [
-            (MustFail, &["a"][..], None, exit_code::VALID),
-            (MustFail, &["a"], open(), exit_code::VALID),
-            (MustFail, &["b"], None, exit_code::UNKNOWN),
-            (MustFail, &[], None, exit_code::UNKNOWN),
-            (MustFail, &[], open(), exit_code::HARNESS_FAILURE),
-            (MustStayFixed, &[], None, exit_code::VALID),
-            (MustStayFixed, &["a"], None, exit_code::VIOLATION),
-            (MustStayFixed, &["b"], open(), exit_code::VIOLATION),
-            (MustStayFixed, &[], open(), exit_code::HARNESS_FAILURE),
-        ] {
-            let observed = observed(names(found), problem);
-            let row = Row::new(&case(Some(mark)), observed, None);
-            assert_eq!(row.exit_code(), code, "{row:?}");
-            assert_eq!(row.ok, code == exit_code::VALID, "{row:?}");
-            assert!(!row.words().is_empty());
-        }
-    }
 
     #[test]
     fn a_scenario_that_expects_nothing_is_refused() {

@@ -9,6 +9,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use results::evidence::Evidence;
 use results::scenario::{Branch, Mark, Mode};
 use results::script::{SCRIPT_IDS, ScriptedFault};
 use results::{Error, RunDir, RunVerdict, Settings, Span, exit_code};
@@ -16,15 +17,18 @@ use serde::Serialize;
 use workloads::random::Stream;
 
 use super::executor;
+use super::findings::observe;
 use super::launcher::{Launcher, violations};
-use super::recurrence::Presence;
 use super::roles::{Casting, unpin_site};
-use super::statistics::Rate;
-use super::undecided;
-use crate::judge::signature::{Signature, causes};
+use super::undecided::Problem;
+use crate::judge::signature::{Finding, Signature, causes, every_cause};
 use crate::manifest::Manifest;
 use crate::nemesis::stage;
 use crate::run::RunResult;
+use crate::triage::known::Known;
+use crate::triage::recurrence::{Presence, Recurrence};
+use crate::triage::statistics::Rate;
+use crate::triage::trial::{Role, Runs, Trial, Wanted};
 
 /// How a variation differs from the recorded run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -96,13 +100,13 @@ impl Variations {
         }
     }
 
-    /// Runs these variations while `goes_on`, in lockstep `workers` at a time. Keeps one run for each
+    /// Adds these variations to `results` while `goes_on`, in lockstep `workers` at a time. Keeps one run for each
     /// set of violated checks, and another if the same checks fail with a different signature.
     pub fn measure(
         &self,
         numbers: Range<u32>,
         workers: usize,
-        checks: &[Signature],
+        mut results: VariationResults,
         launcher: &Launcher<'_>,
         mut goes_on: impl FnMut(&VariationResults) -> bool,
     ) -> VariationResults {
@@ -111,10 +115,12 @@ impl Variations {
         // Under another seed, a drawn stall may never fire. A site that the scenario scripts must.
         let launcher = Launcher { optional_sites: !scripts_sites(&self.base), ..*launcher };
 
-        let mut results = VariationResults::default();
-        let run = |(kind, scenario): (Kind, Settings)| (kind, launcher.run(&scenario));
+        let run = |number| {
+            let (kind, scenario) = self.get(number);
+            (number, kind, scenario.seed, launcher.run(&scenario))
+        };
         let numbers = numbers.take_while(|_| !(launcher.should_stop)());
-        executor::for_each(numbers.map(|it| self.get(it)), workers, run, |(kind, finished)| {
+        executor::for_each(numbers, workers, run, |(number, kind, seed, finished)| {
             let Some(finished) = finished else {
                 results.undecide(exit_code::USAGE, "the run could not be started".to_owned());
                 return false;
@@ -123,9 +129,16 @@ impl Variations {
             let mut is_kept = false;
             match &finished.result {
                 RunResult::Judged(verdict) => {
-                    results.add(kind, verdict, checks, self.is_test);
-                    let violated = example_name(verdict, checks);
-                    is_kept = !violated.is_empty()
+                    let role = match kind {
+                        _ if number == 0 => Role::OwnSeed,
+                        Kind::Branch => Role::Biased,
+                        Kind::Unchanged | Kind::OtherSeed => Role::Independent,
+                    };
+                    let run = Judged { verdict, dir: Some(&finished.run_dir), seed };
+                    is_kept = results.add(kind, role, run);
+
+                    let violated = example_name(verdict, results.wanted.signatures());
+                    is_kept |= !violated.is_empty()
                         && results.examples.entry(violated).or_insert(path.to_owned()) == path;
                 }
                 RunResult::NeverServed(why) | RunResult::Unsupported(why) => {
@@ -150,65 +163,153 @@ fn example_name(verdict: &RunVerdict, recorded: &[Signature]) -> String {
     violated.join(", ") + if is_other { "; another failure" } else { "" }
 }
 
+/// The failures of a run that cannot be consequences of the wanted one. One bug often causes several
+/// anomalies, but a message or another key points to another bug.
+fn distinct_failures(verdict: &RunVerdict, wanted: &[Signature]) -> BTreeSet<Signature> {
+    let key_of = |it: &Finding<'_>| Evidence::of(&it.check).calls.pop()?.key;
+    let all = every_cause(verdict);
+    let own = all.iter().filter(|it| wanted.iter().any(|pattern| pattern.describes(it)));
+    let keys = BTreeSet::from_iter(own.filter_map(key_of));
+
+    let is_elsewhere =
+        |it: &Finding<'_>| !keys.is_empty() && key_of(it).is_some_and(|key| !keys.contains(&key));
+    all.iter()
+        .filter(|it| it.signature.is_message() || is_elsewhere(it))
+        .map(|it| it.signature.clone())
+        .collect()
+}
+
 fn scripts_sites(scenario: &Settings) -> bool {
     scenario.fault.iter().flat_map(stage::triggers).any(|when| when.site.is_some())
+}
+
+/// A run with a verdict.
+#[derive(Clone, Copy)]
+pub struct Judged<'a> {
+    pub verdict: &'a RunVerdict,
+    pub dir: Option<&'a RunDir>,
+    pub seed: Option<u64>,
+}
+
+/// A run to debug.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct FailedRun {
+    pub seed: Option<u64>,
+    pub path: PathBuf,
 }
 
 /// The results of variations.
 #[derive(Debug, Default, Serialize)]
 pub struct VariationResults {
+    #[serde(skip)]
+    pub wanted: Wanted,
+    #[serde(skip)]
+    known: Known,
     /// Runs with a recorded failure.
     #[serde(flatten)]
     pub all: Rate,
     pub by_kind: BTreeMap<Kind, Rate>,
-    /// Runs with only other failures.
+    /// Runs with only other failures, not all of them known.
     pub other_violations: u32,
     /// The number of runs with each other failure.
     pub other_failures: BTreeMap<Signature, u32>,
     /// The checks that any run violated.
     #[serde(skip)]
-    pub violated: BTreeSet<String>,
+    pub violated: Vec<String>,
+    /// The signatures of the runs that count as failed.
+    #[serde(skip)]
+    pub signatures: BTreeSet<Signature>,
+    /// The other failures that are not known, and cannot be consequences of the recorded one.
+    #[serde(skip)]
+    pub unexpected: BTreeSet<Signature>,
+    #[serde(skip)]
+    pub first_recurrence: Option<FailedRun>,
+    #[serde(skip)]
+    pub first_unexpected: Option<FailedRun>,
+    #[serde(skip)]
+    runs: Runs,
     pub undecided: u32,
     /// The reason of the worst undecided run.
     pub undecided_because: Option<String>,
     /// A run directory for each set of violated checks.
     pub examples: BTreeMap<String, PathBuf>,
     #[serde(skip)]
-    worst_undecided: u8,
+    pub worst_undecided: u8,
 }
 
 impl VariationResults {
-    fn add(&mut self, kind: Kind, verdict: &RunVerdict, checks: &[Signature], is_test: bool) {
-        let violated = violations(verdict);
-        let has_failed = match checks.is_empty() {
-            true => !violated.is_empty(),
-            false => checks.iter().any(|wanted| wanted.find(verdict).is_some()),
-        };
+    pub fn new(wanted: Wanted, known: Known) -> VariationResults {
+        VariationResults { wanted, known, ..VariationResults::default() }
+    }
 
-        self.other_violations += u32::from(!has_failed && !violated.is_empty());
-        self.violated.extend(violated);
+    /// Adds a run, and returns whether it is the first recurrence or the first unexpected failure.
+    pub fn add(&mut self, kind: Kind, role: Role, run: Judged<'_>) -> bool {
+        let (verdict, patterns) = (run.verdict, self.wanted.signatures());
+        let (observation, mut rejected) = observe(run.dir, verdict, &self.wanted, &self.known);
+        let trial = self.wanted.classify(&observation);
+        let has_failed = trial == Trial::Recurrence;
+
+        self.other_violations += u32::from(!has_failed && observation.is_rejected);
+        let new = Vec::from_iter(
+            violations(verdict).into_iter().filter(|it| !self.violated.contains(it)),
+        );
+        self.violated.extend(new);
+        self.signatures.extend(rejected.clone());
         for cause in causes(verdict) {
-            if !checks.is_empty() && !checks.iter().any(|wanted| wanted.describes(&cause)) {
+            if patterns.iter().any(|it| it.describes(&cause)) {
+                rejected.remove(&cause.signature);
+                self.signatures.insert(cause.signature);
+            } else if !patterns.is_empty() {
                 *self.other_failures.entry(cause.signature).or_default() += 1;
             }
         }
-
-        if !has_failed && let Some(problem) = undecided::of_variation(verdict, checks, is_test) {
-            return self.undecide(problem.code, problem.reason);
+        if has_failed {
+            let distinct = distinct_failures(verdict, patterns);
+            rejected.retain(|it| distinct.contains(it));
         }
-        self.all.add(has_failed);
-        self.by_kind.entry(kind).or_default().add(has_failed);
+
+        if let Trial::NoEvidence(doubt) = &trial {
+            let Problem { code, reason } = Problem::of(doubt, verdict);
+            self.undecide(code, reason);
+        } else {
+            self.all.add(has_failed);
+            self.by_kind.entry(kind).or_default().add(has_failed);
+        }
+        let count = self.runs.entry((role, observation)).or_default();
+        *count = if role == Role::OwnSeed { 1 } else { *count + 1 };
+
+        let this = run.dir.map(|it| FailedRun { seed: run.seed, path: it.path().to_owned() });
+        let mut is_first = false;
+        for (first, applies) in [
+            (&mut self.first_recurrence, has_failed),
+            (&mut self.first_unexpected, !rejected.is_empty()),
+        ] {
+            if applies && first.is_none() {
+                (*first, is_first) = (this.clone(), true);
+            }
+        }
+        self.unexpected.extend(rejected);
+        is_first
     }
 
-    /// The evidence for [`super::recurrence`]. A branch can show a failure, but not its absence.
-    pub fn independent(&self) -> Rate {
-        let branches = self.by_kind.get(&Kind::Branch).filter(|_| self.all.failed == 0);
-        Rate { runs: self.all.runs - branches.map_or(0, |it| it.runs), ..self.all }
+    /// Whether the failure is gone, given its earlier rate.
+    pub fn recurrence(&self, before: Option<Rate>) -> Recurrence {
+        Recurrence::of_sample(before, self.wanted.sample(&self.runs), 1)
     }
 
-    /// How often the other failures that satisfy `is_counted` occurred.
-    pub fn count_others(&self, is_counted: impl Fn(&Signature) -> bool) -> u32 {
-        self.other_failures.iter().filter(|it| is_counted(it.0)).map(|it| it.1).sum()
+    /// Starts the counts of another series of runs. The findings and the evidence stay.
+    #[must_use]
+    pub fn recounted(self) -> VariationResults {
+        let (all, by_kind) = Default::default();
+        VariationResults {
+            all,
+            by_kind,
+            other_violations: 0,
+            undecided: 0,
+            undecided_because: None,
+            worst_undecided: 0,
+            ..self
+        }
     }
 
     /// The exit code for the recorded failure alone.
@@ -222,7 +323,7 @@ impl VariationResults {
         }
     }
 
-    fn undecide(&mut self, code: u8, reason: String) {
+    pub fn undecide(&mut self, code: u8, reason: String) {
         self.undecided += 1;
         if exit_code::worst(self.worst_undecided, code) != self.worst_undecided {
             (self.worst_undecided, self.undecided_because) = (code, Some(reason));
@@ -254,11 +355,11 @@ mod tests {
         for (kind, it) in
             [(Kind::Unchanged, Valid), (Kind::Branch, Valid), (Kind::OtherSeed, Unknown)]
         {
+            let verdict = RunVerdict::new("x", vec![Check::new("a", it, "")], vec![]);
             results.add(
                 kind,
-                &RunVerdict::new("x", vec![Check::new("a", it, "")], vec![]),
-                &[],
-                false,
+                Role::Independent,
+                Judged { verdict: &verdict, dir: None, seed: None },
             );
         }
         assert_eq!(results.exit_code(3), exit_code::UNKNOWN);
@@ -281,10 +382,15 @@ mod tests {
     #[test]
     fn only_decided_runs_show_that_a_failure_is_gone() {
         let code = |runs: &[(&str, CheckVerdict)]| {
-            let mut results = VariationResults::default();
+            let mut results =
+                VariationResults::new(Wanted::any_of(&["a".into()]), Known::default());
             for (name, verdict) in runs {
                 let verdict = RunVerdict::new("x", vec![Check::new(name, *verdict, "")], vec![]);
-                results.add(Kind::OtherSeed, &verdict, &["a".into()], false);
+                results.add(
+                    Kind::OtherSeed,
+                    Role::Independent,
+                    Judged { verdict: &verdict, dir: None, seed: None },
+                );
             }
             (results.exit_code(3), results.all.failed)
         };

@@ -20,6 +20,9 @@ pub struct KnownBug {
     /// Text that the finding's reason must contain.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub contains: String,
+    /// What must precede the finding.
+    #[serde(default, skip_serializing_if = "Steps::is_empty")]
+    pub needs: Steps,
     /// The affected releases; empty if all are affected.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub versions: Vec<Releases>,
@@ -30,6 +33,25 @@ pub struct KnownBug {
     /// Other bugs can have this signature too, so a soak names this one and does not accept it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub candidate: bool,
+}
+
+/// The kinds of step that a bug needs, or that preceded a finding, in the order of their first
+/// occurrence.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, expecting = "a table with `faults` and `operations`")]
+pub struct Steps {
+    /// Faults and actions.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub faults: Vec<String>,
+    /// Operations other than reads.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub operations: Vec<String>,
+}
+
+impl Steps {
+    pub fn is_empty(&self) -> bool {
+        self.faults.is_empty() && self.operations.is_empty()
+    }
 }
 
 impl KnownBug {
@@ -45,7 +67,9 @@ impl KnownBug {
 impl From<&KnownBug> for OpenBug {
     fn from(bug: &KnownBug) -> OpenBug {
         let (signature, contains) = (bug.signature.clone(), bug.contains.clone());
-        OpenBug { signature, contains, is_candidate: bug.candidate, name: bug.name() }
+        // A verdict names bugs by their symptom alone.
+        let is_candidate = bug.candidate || !bug.needs.is_empty();
+        OpenBug { signature, contains, is_candidate, name: bug.name() }
     }
 }
 

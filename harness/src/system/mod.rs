@@ -72,7 +72,7 @@ pub use command_lines::{ClientCommand, CommandLine, CommandLines, Sign};
 pub use container::{Container, Volume, is_compose, recall_images};
 pub use error::SystemError;
 pub use http::{Exchange, Http};
-pub use known_bug::KnownBug;
+pub use known_bug::{KnownBug, Steps};
 pub use membership::{Membership, Restart, RestartData};
 pub use options::Options;
 pub use placeholder::{Places, fill};

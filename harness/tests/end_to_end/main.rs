@@ -44,6 +44,7 @@ mod histories;
 mod interrupted;
 mod isolation_levels;
 mod kits;
+mod known_failures;
 mod lockstep;
 mod logs;
 mod maelstrom;

@@ -51,6 +51,7 @@ const LAYERS: &[&str] = &[
     "nemesis",
     "coordinator",
     "judge",
+    "triage",
     "driver",
     "run",
     "pack",

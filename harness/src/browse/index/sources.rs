@@ -215,6 +215,7 @@ impl Source {
             seed: manifest.seed,
             system: manifest.versions.system.clone().unwrap_or_default(),
             omitted: Default::default(),
+            experiment: None,
             ended_unix_ms: began_ms,
         };
         let judged = RunResult::Judged(Box::new(verdict));

@@ -1,5 +1,7 @@
 //! Prints the result of shrinking.
 
+use std::collections::BTreeSet;
+
 use results::exit_code;
 use results::scenario::Mark;
 use serde_json::json;
@@ -8,18 +10,30 @@ use super::super::output::{BOLD, DIM, RED};
 use super::super::text::Page;
 use super::super::verdict_text::{TEXT_AT, plural, shown, typed};
 use super::super::{Format, output};
-use crate::host::cpu_meter;
 use crate::host::shell::quoted;
+use crate::host::{cpu_meter, machine};
+use crate::judge::signature::Signature;
 use crate::search::issue;
+use crate::search::known_file::Suggestion;
 use crate::search::shrink::outcome::{Confirmation, Shrunk, size};
 
 /// The column at which the text of a timeline step begins.
 const STEP_AT: usize = 14;
 
-/// Prints the result and returns the exit code.
-pub fn conclude(shrunk: &Shrunk, format: Format) -> u8 {
+/// Prints the result and returns the exit code. `met` has the signatures of all runs.
+pub fn conclude(shrunk: &Shrunk, met: &BTreeSet<Signature>, format: Format) -> u8 {
     let Shrunk { path, scenario, check, runs, elapsed, is_minimal, confirmation, .. } = shrunk;
     let Confirmation { rate, steps, .. } = confirmation;
+    let text = |entry: Suggestion| entry.text(machine::unix_ns() / 1_000_000);
+    let own = text(Suggestion {
+        needs: shrunk.steps(),
+        is_tentative: !is_minimal,
+        ..Suggestion::by_symptom(check)
+    });
+    let others = Vec::from_iter(
+        met.iter().filter(|it| !check.matches(it)).map(Suggestion::by_symptom).map(text),
+    );
+
     match format {
         Format::Json => {
             output::print_json(&json!({
@@ -32,6 +46,8 @@ pub fn conclude(shrunk: &Shrunk, format: Format) -> u8 {
                 "depends_on_seed": shrunk.depends_on_seed(),
                 "other_seeds": shrunk.trials.other_seeds.map(|it| json!({ "runs": it.runs, "failed": it.failed })),
                 "is_smaller": shrunk.is_smaller(), "needs": shrunk.needs(),
+                "steps": shrunk.steps(), "last_fault": shrunk.needs().and(confirmation.before.faults.last()),
+                "known_entry": own, "other_entries": others,
                 "real_time": shrunk.trials.real_time.as_ref().and_then(|it| it.as_ref().ok()),
                 "issue": confirmation.issue.as_ref().map(|_| issue::beside(path)),
                 "account": Vec::from_iter(steps.iter().map(ToString::to_string)),
@@ -41,12 +57,33 @@ pub fn conclude(shrunk: &Shrunk, format: Format) -> u8 {
             let mut page = output::results_page();
             let size = if shrunk.is_smaller() { size(scenario) } else { shrunk.reduction() };
             describe(&mut page, shrunk, &size, &shrunk.how_often());
+            if scenario.bug.is_empty() {
+                suggest(
+                    &mut page,
+                    "To accept it until it is fixed, add this to the --known file:",
+                    &[own],
+                );
+                suggest(
+                    &mut page,
+                    "Some runs had other failures. These fail a regression test too, unless they are known:",
+                    &others,
+                );
+            }
             output::print(page);
         }
     }
     match shrunk.is_deterministic && rate.failed < rate.runs {
         true => exit_code::UNKNOWN,
         false => exit_code::VALID,
+    }
+}
+
+fn suggest(page: &mut Page, advice: &str, entries: &[String]) {
+    if !entries.is_empty() {
+        page.paragraph(TEXT_AT, advice);
+    }
+    for line in entries.iter().flat_map(|it| it.lines()) {
+        page.line(format!("{:TEXT_AT$}  {line}", ""));
     }
 }
 

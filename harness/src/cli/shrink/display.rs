@@ -84,7 +84,7 @@ fn describe(progress: &Progress, elapsed: Duration, budget: Duration) -> String 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::search::statistics::Rate;
+    use crate::triage::statistics::Rate;
 
     #[test]
     fn a_line_shows_the_pass_the_size_and_the_budget() {

@@ -4,8 +4,8 @@ mod conclude;
 mod display;
 
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
 use std::sync::atomic::Ordering;
+use std::sync::{Mutex, OnceLock};
 use std::time::Instant;
 
 use anyhow::Context as _;
@@ -105,7 +105,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let runtime = runtime()?;
     let scratch = Scratch::new("shrink").context("cannot create a temporary directory")?;
     let stop = listen(&runtime);
-    let storage_problem = OnceLock::new();
+    let (storage_problem, signatures) = (OnceLock::new(), Mutex::default());
     let earlier = keep_earlier(&out)?;
     let found = minimize(&Job {
         frontend: &Terminal,
@@ -120,6 +120,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         prepared: &prepared,
         launcher: Launcher {
             storage_problem: Some(&storage_problem),
+            signatures: Some(&signatures),
             ..Launcher::new(&prepared, scratch.path(), runtime.handle())
         },
         out: &out,
@@ -152,7 +153,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
             .ok();
         anyhow::bail!("{problem}");
     }
-    Ok(conclude::conclude(&found?, arguments.format))
+    Ok(conclude::conclude(&found?, &signatures.into_inner().unwrap_or_default(), arguments.format))
 }
 
 /// Copies the file at `out`, which the first intermediate result would replace.

@@ -12,12 +12,13 @@ use super::super::output::{self, BOLD, GREEN, RED, YELLOW};
 use super::super::text::{self, Page, plain, shortened};
 use super::super::verdict_text::{TEXT_AT, disruption, exercised, plural, shown};
 use crate::host::shell::quoted;
+use crate::search::soak::acceptance::KnownSummary;
 use crate::search::soak::junit::{errors, is_flaky};
 use crate::search::soak::markdown::{
-    faults, frequency, headline, shrink_command, size, unchecked, versions,
+    faults, frequency, headline, other_needs, shrink_command, size, unchecked, versions,
 };
 use crate::search::soak::plan::Plan;
-use crate::search::soak::summary::{Example, GroupSummary, KnownSummary, Summary};
+use crate::search::soak::summary::{Example, GroupSummary, Summary};
 use crate::search::soak::tally::Tally;
 use crate::words::successes;
 
@@ -214,6 +215,7 @@ fn result(summary: &Summary, folder: &Path) -> Page {
 fn known(page: &mut Page, known: &KnownSummary) {
     let (title, KnownSummary { reason, until, count, .. }) = (known.title(), known);
     let mut note = |style, text: String| page.item(0, (style, "known"), TEXT_AT, &text);
+    let (runs, basis) = (plural(*count, "run"), known.basis());
     match count {
         0 if known.is_upstream() => {}
         0 => note(YELLOW, format!("{title} did not occur ({reason}): is it fixed?")),
@@ -221,9 +223,9 @@ fn known(page: &mut Page, known: &KnownSummary) {
             note(RED, format!("{title} was accepted until {until} only ({reason})"))
         }
         _ if known.is_upstream() => {
-            note(YELLOW, format!("{title}: {} with an open bug, {reason}", plural(*count, "run")));
+            note(YELLOW, format!("{title}: {runs} with an open bug, {reason}; it matches {basis}"));
         }
-        _ => note(YELLOW, format!("{title}: {}, {reason}", plural(*count, "run"))),
+        _ => note(YELLOW, format!("{title}: {runs}, {reason}; it matches {basis}")),
     }
     known.breadth_warning().into_iter().for_each(|warning| note(YELLOW, warning));
 }
@@ -236,6 +238,8 @@ fn failure(page: &mut Page, summary: &Summary, group: &GroupSummary, folder: &Pa
         page.paragraph(TEXT_AT, &versions);
     }
     page.paragraph(TEXT_AT, &first.reason);
+    group.remarks.iter().for_each(|it| page.item(0, (BOLD, "rejected"), TEXT_AT, it));
+    group.splits.iter().for_each(|it| page.item(0, (BOLD, "split"), TEXT_AT, &other_needs(it)));
     group.follows.iter().for_each(|it| page.item(0, (BOLD, "follows"), TEXT_AT, &it.to_string()));
     if let Some(clue) = group.clues.first() {
         page.item(0, (BOLD, "peculiar"), TEXT_AT, &format!("{}: {}", clue.counts(), clue.text));

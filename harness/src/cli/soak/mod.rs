@@ -18,13 +18,13 @@ use crate::run::{Prepared, resolve, resolve_for_search};
 use crate::search::frontend::usage;
 use crate::search::guide::{self, Search};
 use crate::search::soak::criteria::Criteria;
-use crate::search::soak::known::Known;
-use crate::search::soak::lifecycle::{Soak, known_bugs, own_checks, systems};
+use crate::search::soak::lifecycle::{Soak, alarms, known_bugs, own_checks, systems};
 use crate::search::soak::observe::Thresholds;
 use crate::search::soak::plan::{self, PLAN_FORMAT, Plan, Shard, Variation};
 use crate::search::soak::reports;
 use crate::search::soak::store::Store;
 use crate::search::soak::summary::{State, Summary};
+use crate::triage::known::Known;
 
 /// Where soaks are recorded by default, relative to the working directory.
 const DEFAULT_OUT: &str = "results/soaks";
@@ -74,8 +74,8 @@ pub struct Arguments {
     #[arg(long, help_heading = "Soak", value_parser = clap::value_parser!(u32).range(1..=1000))]
     #[arg(hide_short_help = true)]
     jobs: Option<u32>,
-    /// Time budget for shrinking the first failure of each kind; `0s` disables it [default: 2m, in
-    /// real time 10m].
+    /// Time budget for shrinking the first failure of each kind, for testing what a known one needs, and
+    /// for retrying an earlier one; `0s` disables all three [default: 2m, in real time 10m].
     #[arg(long, value_name = "TIME", value_parser = span, help_heading = "Soak")]
     #[arg(hide_short_help = true)]
     shrink: Option<Duration>,
@@ -139,7 +139,7 @@ struct CriteriaFlags {
 
 impl CriteriaFlags {
     fn known(&self) -> Result<Known, String> {
-        let known = self.known.as_deref().map(Known::read).transpose()?.unwrap_or_default();
+        let known = crate::search::known_file::read(self.known.as_deref())?;
         Ok(Known { ignores_bugs: self.no_known_bugs, ..known })
     }
 
@@ -249,7 +249,7 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
         sequences: cells_of(Search::Sequences),
         profiles: profiles.enumerate().filter(|it| !it.1.is_empty() && !has_thresholds).collect(),
         known_bugs: known_bugs(&cells, &prepared),
-        alarms: prepared.iter().flat_map(Prepared::alarms).cloned().collect(),
+        alarms: alarms(&prepared),
         is_search_given: arguments.search.is_some(),
         may_draw_stalls: true,
         heuristics_off: guide::switched_off(),

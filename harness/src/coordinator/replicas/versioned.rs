@@ -19,7 +19,7 @@ const INTERVAL_MIN: Duration = Duration::from_secs(1);
 const INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// The time for replicas to catch up after a heal.
 const CATCH_UP: Duration = Duration::from_millis(300);
-/// The maximum number of differing keys kept as evidence.
+/// Beyond this many differing keys, only the first of each part of the state is kept as evidence.
 const DIFFERING_MAX: usize = 20;
 
 pub struct Versioned {
@@ -142,8 +142,11 @@ impl Versioned {
                 continue;
             }
 
-            self.has_more = self.differing.len() >= DIFFERING_MAX;
-            if !self.has_more {
+            let has_part =
+                |it: &Json| ["part", "store"].iter().all(|name| it["key"][name] == key[name]);
+            if self.differing.len() >= DIFFERING_MAX && self.differing.iter().any(has_part) {
+                self.has_more = true;
+            } else {
                 let found =
                     json!({ "key": key, "version": version, "time": now, "values": values });
                 self.differing.push(found);

@@ -187,6 +187,7 @@ pub fn plan(seed: u64, length_s: u64, rate: Option<f64>) -> Plan {
             ..ClientPlan::default()
         },
         recovery: RecoveryPlan {
+            awaits_replicas: true,
             limit: seconds(20),
             may_extend: true,
             progress: checker::families::Progress::Leader,

@@ -51,7 +51,11 @@ fn size_of_tree(dir: &Path) -> u64 {
     std::fs::read_dir(dir).into_iter().flatten().flatten().map(size).sum()
 }
 
-fn copy_tree(from: &Path, to: &Path, left: &mut u64) -> std::io::Result<()> {
+/// Copies the directories and regular files below `from`, and subtracts their bytes from `left`.
+///
+/// # Errors
+/// A file cannot be copied, or exceeds what is left.
+pub fn copy_tree(from: &Path, to: &Path, left: &mut u64) -> std::io::Result<()> {
     std::fs::create_dir_all(to)?;
     for entry in std::fs::read_dir(from)? {
         let entry = entry?;

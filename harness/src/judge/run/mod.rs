@@ -475,9 +475,10 @@ fn judge_history_of(
     let time = if is_tried_later { limits.time / 2 } else { limits.time };
     let watch = Watch::start(BudgetLimits { time, ..limits }, options.at_once);
     let mut judged = object::judge(&request, &watch)?;
-    judged.check_other_keys(&request, &watch);
+    let claim = request.claim.filter(|_| !is_tried_later);
+    judged.check_other_keys(&CheckRequest { claim, ..request.clone() }, &watch);
 
-    let is_undecided = matches!(judged.verdict, None | Some(Verdict::Unknown(_)));
+    let is_undecided = judged.has_undecided_key();
     let is_checker_error = judged.verification.as_ref().is_some_and(Result::is_err);
     if !is_tried_later
         || !is_undecided

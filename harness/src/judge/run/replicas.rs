@@ -7,8 +7,7 @@ use results::manifest::Recovery;
 use results::{Check, CheckVerdict};
 use serde_json::{Map, Value as Json};
 
-use super::liveness::{LIVENESS, is_settled, why_undecided};
-use super::run_checks::UNEXPECTED_EXIT;
+use super::liveness::{LIVENESS, WERE_ALL_RUNNING, is_settled, why_undecided};
 use crate::manifest::Manifest;
 use crate::words::{plural, truncate};
 
@@ -22,14 +21,17 @@ const CHARS_MAX: usize = 80;
 /// `None` if the replicas were not compared. The `earlier` checks may explain why one is unavailable.
 pub fn check(manifest: &Manifest, earlier: &[Check]) -> Option<Check> {
     let mut comparison = manifest.replicas.clone()?;
-    let is_explained = earlier.iter().any(is_outage);
+    let is_down = manifest.exits.iter().any(|it| Some(it.time) >= manifest.times.healed_at);
+    let is_explained = is_down || earlier.iter().any(|it| is_outage(it, &comparison["unserved"]));
     let is_late = is_settled(manifest) && is_overdue(manifest, &comparison);
     if is_late && !is_explained {
         comparison[UNANSWERED] = true.into();
     }
 
     let mut check = judge(comparison.clone(), is_settled(manifest));
-    if is_late && check.verdict != CheckVerdict::Violation {
+    // An implied violation needs the one that implies it, which an excused exit is not.
+    let has_cause = !is_explained || earlier.iter().any(|it| it.verdict == CheckVerdict::Violation);
+    if is_late && has_cause && check.verdict != CheckVerdict::Violation {
         check = unanswered(&comparison);
         check.add_evidence(|it| it.implied = is_explained);
     }
@@ -52,21 +54,25 @@ fn is_overdue(manifest: &Manifest, comparison: &Json) -> bool {
         && why_undecided(manifest, &wait).is_none()
 }
 
-/// Whether a check already reports that a node or an object is down.
-fn is_outage(check: &Check) -> bool {
-    let first = Evidence::of(check);
-    let mut anomalies = first.others.iter().flatten().chain([&first]).flat_map(|it| &it.anomaly);
+/// Whether a check already reports that the cluster is down, or an object that this key names.
+fn is_outage(check: &Check, key: &Json) -> bool {
+    let (first, key) = (Evidence::of(check), key.to_string());
+    let is_of_key = |it: &Evidence| {
+        it.anomaly.as_ref().is_some_and(|it| it.starts_with("unavailable-"))
+            && it.calls.iter().flat_map(|it| &it.key).any(|it| key.contains(it))
+    };
     check.verdict == CheckVerdict::Violation
-        && ([LIVENESS, UNEXPECTED_EXIT].contains(&check.name.as_str())
-            || anomalies.any(|it| it.starts_with("unavailable-")))
+        && (check.name == LIVENESS || first.others.iter().flatten().chain([&first]).any(is_of_key))
 }
 
 fn unanswered(comparison: &Json) -> Check {
-    let (key, problem) = (&comparison["key"], comparison["problem"].as_str().unwrap_or_default());
+    let (key, problem) =
+        (&comparison["unserved"], comparison["problem"].as_str().unwrap_or_default());
     let reason = format!("{key} is still unavailable after the recovery limit: {problem}");
-    Check::new(REPLICAS, CheckVerdict::Violation, reason)
-        .with_evidence(serde_json::json!({ UNANSWERED: true }))
-        .with_headline("Unavailable replica: a node could not read its copy after the last heal.")
+    let evidence = serde_json::json!({ UNANSWERED: true, "unserved": key, WERE_ALL_RUNNING: true });
+    let mut check = Check::new(REPLICAS, CheckVerdict::Violation, reason).with_evidence(evidence);
+    check.add_evidence(|it| it.omitted = Evidence::from(comparison.clone()).omitted);
+    check.with_headline("Unavailable replica: a node could not read its copy after the last heal.")
 }
 
 fn judge(mut comparison: Json, is_settled: bool) -> Check {
@@ -126,7 +132,13 @@ fn differing(comparison: &Json) -> &[Json] {
 pub fn parts(check: &Check) -> Vec<(Option<&str>, Check)> {
     let keys = differing(&check.evidence).iter().map(|it| {
         let part = it["key"]["part"].as_str().or(it["key"]["store"].as_str());
-        (part, judge(serde_json::json!({ "differing": [it] }), true))
+        (
+            part,
+            judge(
+                serde_json::json!({ "differing": [it], "omitted": check.evidence["omitted"] }),
+                true,
+            ),
+        )
     });
 
     let is_unanswered = check.evidence[UNANSWERED] == true;

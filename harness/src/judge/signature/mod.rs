@@ -33,6 +33,9 @@ use crate::manifest::{Crash, SECRET_BYTES_MIN, Start};
 /// The check name in the signature of a crash, which `unexpected-exit` or `log-alarms` reports.
 const CRASH: &str = "crash";
 
+/// Begins the cause of a data race.
+pub const RACE: &str = "data race";
+
 /// The stat that names the earliest violated check, if a node crashed later.
 pub const BEFORE_EXIT: &str = "violated_before_exit";
 
@@ -297,7 +300,11 @@ impl Signature {
 
     /// The signature of a data race between these functions.
     pub(super) fn of_race(race: &crash_log::Race) -> Signature {
-        Signature::new(LOG_ALARMS, text::of(&format!("data race {race}")))
+        Signature::new(LOG_ALARMS, text::of(&format!("{RACE} {race}")))
+    }
+
+    pub fn is_race(&self) -> bool {
+        self.check == LOG_ALARMS && self.cause.starts_with(RACE)
     }
 
     /// The name of its check.
@@ -308,6 +315,11 @@ impl Signature {
     /// Its cause; empty if it has none.
     pub fn cause(&self) -> &str {
         &self.cause
+    }
+
+    /// Whether it is only the name of a check.
+    pub fn is_check(&self) -> bool {
+        self.cause.is_empty() && self.check != CRASH
     }
 
     /// Whether `check` can report a finding with this signature.
@@ -386,8 +398,11 @@ impl Signature {
 
     /// Whether two failures of one check share at least half of the words of the shorter.
     pub fn resembles(&self, other: &Signature) -> bool {
-        let [own, others] = [self, other]
-            .map(|it| std::collections::BTreeSet::from_iter(it.cause.split_whitespace()));
+        // Every race has the same words around its two functions.
+        let [own, others] = [self, other].map(|it| match it.is_race() {
+            true => it.cause.split(" between ").skip(1).flat_map(|it| it.split(" and ")).collect(),
+            false => std::collections::BTreeSet::from_iter(it.cause.split_whitespace()),
+        });
         self.check == other.check
             && 2 * own.intersection(&others).count() >= own.len().min(others.len())
     }
@@ -407,19 +422,25 @@ impl Signature {
         }
         let is_logged = |check: &str| [CRASH, LOG_ALARMS].contains(&check);
         // An anomaly such as G1c is the same at every level that forbids it.
-        let is_same_check = self.check == found.check
-            || (is_logged(&self.check) && is_logged(&found.check))
-            || (is_level(&self.check) && is_level(&found.check));
-        let has_circumstance = is_built_in(&found.check) && !found.is_message();
-        let general = found.cause.split_once(" (").filter(|_| has_circumstance).map(|it| it.0);
-        let mut causes = general.into_iter().chain([found.cause.as_str()]);
-        is_same_check && causes.any(|cause| text::matches(&self.cause, cause))
+        let is_same_check = || {
+            self.check == found.check
+                || (is_logged(&self.check) && is_logged(&found.check))
+                || (is_level(&self.check) && is_level(&found.check))
+        };
+        let has_anomaly = |(anomaly, _)| {
+            text::matches(&self.cause, anomaly) && !found.is_message() && is_built_in(&found.check)
+        };
+
+        // The texts come first, because looking up a check's name is slow.
+        let has_cause = text::matches(&self.cause, &found.cause)
+            || found.cause.split_once(" (").is_some_and(has_anomaly);
+        has_cause && is_same_check()
     }
 
     /// Whether this pattern describes the finding. A bare check name matches only findings of that
     /// check.
     pub fn describes(&self, finding: &Finding<'_>) -> bool {
-        match self.cause.is_empty() && self.check != CRASH {
+        match self.is_check() {
             true => self.check == finding.check.name,
             false => {
                 self.matches(&finding.signature)

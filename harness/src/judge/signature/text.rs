@@ -35,7 +35,11 @@ pub fn of_verdict(check: &Check) -> String {
 /// Replaces the source line or the offset in a cause with a wildcard.
 pub fn with_any_line(cause: &str) -> String {
     static LINE: LazyLock<Regex> = LazyLock::new(|| regex(r" \[(line|offset) [0-9]+\]$"));
-    LINE.replace(cause, " [$1 *]").into_owned()
+    if cause.ends_with(']') {
+        LINE.replace(cause, " [$1 *]").into_owned()
+    } else {
+        cause.to_owned()
+    }
 }
 
 /// The same as [`of`], but keeps wildcards. It is idempotent.

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use serde::Serialize;
 
-use crate::search::statistics::Rate;
+use crate::triage::statistics::Rate;
 
 /// Bisection ends at an interval of this length, in ns.
 const RESOLUTION: u64 = 1_000_000;

@@ -19,10 +19,10 @@ use super::frontend::{Frontend, usage};
 use super::launcher::{Launcher, shows_failure};
 use super::replay::Replay;
 use super::shrink::job::NotReproduced;
-use super::statistics::Rate;
 use crate::judge::signature::Signature;
 use crate::manifest::Manifest;
 use crate::run::RunResult;
+use crate::triage::statistics::Rate;
 pub use bisect::{Probe, is_significant};
 
 /// Each rerun heals its faults this long after the original violation and a client timeout.

@@ -18,13 +18,13 @@ use std::time::Duration;
 
 use results::scenario::{Branch, Episode, SiteName};
 use results::{Check, CheckVerdict, Overall, Settings, Span};
-use serde::{Deserialize, Serialize};
 use workloads::random::{Draw, Stream};
 
 use crate::nemesis::episode::Log;
 use crate::nemesis::follow_up::{log_uniform, shortly};
 use crate::nemesis::heuristics::{Heuristic, Heuristics, OFF};
 use crate::run::{Backend, Finished, Prepared, RunResult};
+pub use crate::triage::origin::Origin;
 pub use corpus::Corpus;
 use corpus::{Pick, Site};
 use ledger::sequences;
@@ -123,39 +123,6 @@ pub fn with_profile(mut scenario: Settings, profile: &[String]) -> Settings {
         scenario.heuristics.get_or_insert_default().splice(..0, profile.iter().cloned());
     }
     scenario
-}
-
-/// The seed, and the branches or episodes, that determine a run of a scenario.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Origin {
-    pub seed: u64,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub branches: Vec<Branch>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub episodes: Vec<Episode>,
-    /// The faults and groups that it does not draw.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub omitted: Vec<String>,
-}
-
-impl Origin {
-    pub fn fresh(seed: u64) -> Origin {
-        Origin { seed, branches: Vec::new(), episodes: Vec::new(), omitted: Vec::new() }
-    }
-
-    /// The run as a scenario.
-    pub fn of(&self, scenario: &Settings) -> Settings {
-        let omitted = self.omitted.iter().map(|name| format!("{OFF}{name}"));
-        update!(Settings {
-            seed: Some(self.seed),
-            faults: scenario.faults.iter().cloned().chain(omitted).collect(),
-            branch: self.branches.clone(),
-            episode: Some(self.episodes.clone())
-                .filter(|it| !it.is_empty())
-                .or(scenario.episode.clone()),
-            ..scenario.clone()
-        })
-    }
 }
 
 /// The next run.

@@ -9,7 +9,7 @@ mod shell;
 mod steps;
 pub mod trials;
 
-pub use steps::{fault_name, last_fault};
+pub use steps::{OF_ALL_NODES, fault_name};
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -23,6 +23,7 @@ const OPERATIONS_MAX: usize = 50;
 const STEPS_MAX: usize = 200;
 const REQUEST_CHARS: usize = 2_000;
 const TRIGGERS_MAX: usize = 3;
+pub const OF_ALL_NODES: &str = " of all nodes";
 const THEN: &str = ", then ";
 
 /// A time, the step as Markdown, and the lines below it.
@@ -96,18 +97,12 @@ pub(super) fn trigger(run: &RunDir, manifest: &Manifest, until: u64) -> Option<S
     (names.len() <= TRIGGERS_MAX).then(|| names.join(THEN))
 }
 
-/// The kind or the group of the last fault in a trigger, or of a [`fault_name`].
-pub fn last_fault(trigger: &str) -> Option<&str> {
-    let trigger = trigger.trim_start_matches(super::AT_MOST);
-    trigger.rsplit(THEN).next().filter(|it| *it != super::NO_FAULT)?.split(' ').next()
-}
-
 /// A fault's kind, and whether it stopped the whole cluster.
 pub fn fault_name(event: &FaultEvent, manifest: &Manifest) -> String {
     let stops = matches!(Group::of_fault(&event.fault), Some(Group::Kill | Group::Pause));
     let is_total = stops && event.targets.len() >= manifest.nodes.len().max(2);
     let is_implied = event.fault.ends_with("-all");
-    event.fault.clone() + if is_total && !is_implied { " of all nodes" } else { "" }
+    event.fault.clone() + if is_total && !is_implied { OF_ALL_NODES } else { "" }
 }
 
 /// The operations to show, and the number of others before the finding. Reads after the last heal

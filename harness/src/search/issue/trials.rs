@@ -10,7 +10,7 @@ use crate::search::early_stop::Question;
 use crate::search::executor;
 use crate::search::launcher::Launcher;
 use crate::search::markdown::escaped;
-use crate::search::statistics::Rate;
+use crate::triage::statistics::Rate;
 
 /// The seeds that are tried before real time, which is enough for a bug report.
 pub const FEW_SEEDS: u32 = 8;

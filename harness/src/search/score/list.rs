@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::judge::signature::{Signature, findings};
 use crate::run::resolve_for_search;
-use crate::search::failure_pattern::{FailurePattern, is_check};
 use crate::search::frontend::Frontend;
 use crate::search::soak::lifecycle::own_checks;
 use crate::search::soak::plan::Cell;
+use crate::triage::pattern::{FailurePattern, is_check};
 
 /// The reference node's list.
 const REFERENCE: &str = include_str!("../../../../results/bugs/seeded.toml");

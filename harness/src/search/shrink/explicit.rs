@@ -18,10 +18,20 @@ use crate::manifest::Manifest;
 /// # Errors
 /// A file of the run cannot be read.
 pub fn of_run(run: &RunDir, manifest: &Manifest) -> Result<Settings, Error> {
+    let mut scenario = with_operations(run, manifest)?;
+    scenario.op.iter_mut().for_each(|it| it.position = None);
+    Ok(scenario)
+}
+
+/// Like [`of_run`], with the positions that keep later operations valid if earlier ones are removed.
+///
+/// # Errors
+/// A file of the run cannot be read.
+pub fn with_operations(run: &RunDir, manifest: &Manifest) -> Result<Settings, Error> {
     let scenario = with_faults(run, manifest)?;
     let healed = manifest.times.healed_at.unwrap_or(u64::MAX);
     let all = operations(run, manifest).into_iter().filter(|it| it.0.time() < healed);
-    let op = all.map(|(_, op)| update!(ScriptedOp { position: None, ..op })).collect();
+    let op = all.map(|(_, op)| op).collect();
     Ok(update!(Settings { op, ..scenario }))
 }
 
@@ -95,8 +105,23 @@ fn timed_faults(run: &RunDir, manifest: &Manifest) -> Result<Vec<ScriptedFault>,
     let mut events = results::fault_log::read_fault_log(&run.faults())?.records;
     events.retain(|it| Group::of_fault(&it.fault) != Some(Group::Stall));
     events.iter_mut().for_each(|it| it.trigger = "schedule".into());
-    let faults = scripted_faults(&events, manifest.times.ready.unwrap_or(0)).into_iter();
-    Ok(faults.map(|it| update!(ScriptedFault { roles: Roles::default(), ..it })).collect())
+    Ok(pinned(&events, manifest))
+}
+
+/// The faults on their recorded nodes. Each is injected even if its trigger no longer fires.
+///
+/// # Errors
+/// The fault log cannot be read.
+pub fn faults_with_timeouts(
+    run: &RunDir,
+    manifest: &Manifest,
+) -> Result<Vec<ScriptedFault>, Error> {
+    Ok(pinned(&results::fault_log::read_fault_log(&run.faults())?.records, manifest))
+}
+
+fn pinned(events: &[FaultEvent], manifest: &Manifest) -> Vec<ScriptedFault> {
+    let faults = scripted_faults(events, manifest.times.ready.unwrap_or(0)).into_iter();
+    faults.map(|it| update!(ScriptedFault { roles: Roles::default(), ..it })).collect()
 }
 
 /// The run's scenario with its seed and scripted faults. The workload is unchanged.

@@ -25,7 +25,7 @@ use crate::search::early_stop::Question;
 use crate::search::issue::trials::Trials;
 use crate::search::launcher::Launcher;
 use crate::search::roles::Casting;
-use crate::search::statistics::Rate;
+use crate::triage::statistics::Rate;
 
 /// The number of seeds to try for each subset of faults under the tracer, where any change alters
 /// the thread schedule.
@@ -173,6 +173,7 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
         is_minimal,
         confirmation,
         is_deterministic: true,
+        has_tried_kinds: is_traced,
         trials,
     }))
 }

@@ -1,5 +1,6 @@
 //! The result of shrinking: its confirmation runs and its scenario file.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -11,16 +12,22 @@ use results::timeline::{self, Detail, Op};
 use super::job::Job;
 use crate::judge::signature::Signature;
 use crate::run::RunResult;
+use crate::search::findings::steps_before;
 use crate::search::issue::trials::Trials;
 use crate::search::issue::{self, Issue};
 use crate::search::launcher::{Launcher, shows_failure};
-use crate::search::recurrence::needed;
-use crate::search::statistics::Rate;
 use crate::system::originals;
+use crate::triage::needs::Steps;
+use crate::triage::recurrence::needed;
+use crate::triage::statistics::Rate;
 use crate::words::truncate;
 
 /// An outline also shows the scripted operations, if there are at most this many.
 const OPERATIONS_SHOWN: usize = 50;
+/// If shrinking ran out of time, more classes of faults or more operations than these are mostly
+/// what it had yet to remove.
+const NEEDED_FAULTS_MAX: usize = 3;
+const NEEDED_OPERATIONS_MAX: usize = 20;
 
 /// The result of shrinking.
 pub struct Shrunk {
@@ -37,6 +44,8 @@ pub struct Shrunk {
     pub confirmation: Confirmation,
     /// Whether the scenario must fail in every run.
     pub is_deterministic: bool,
+    /// Whether the passes tried to remove whole kinds of operation.
+    pub has_tried_kinds: bool,
     pub trials: Trials,
     /// What was shrunk.
     pub original: Settings,
@@ -51,6 +60,23 @@ impl Shrunk {
         } else {
             format!("{}{trigger}", issue::AT_MOST)
         })
+    }
+
+    /// The `needs` of an entry for this failure.
+    pub fn steps(&self) -> Steps {
+        let mut needs = self.confirmation.before.as_needs();
+        let are_drawn = self.scenario.episodes().is_empty()
+            && self.scenario.faults.iter().any(|it| it != "none");
+        if are_drawn || !self.is_minimal && needs.faults.len() > NEEDED_FAULTS_MAX {
+            needs.faults.clear();
+        }
+
+        // A script is never emptied, so its last kind of operation may be arbitrary.
+        let kinds = BTreeSet::from_iter(self.scenario.op.iter().map(|it| &it.f));
+        let is_small = self.is_minimal || self.scenario.op.len() <= NEEDED_OPERATIONS_MAX;
+        let are_tested = self.has_tried_kinds && is_small && kinds.len() > 1;
+        needs.operations.retain(|it| are_tested && kinds.contains(it));
+        needs
     }
 
     /// The name of the violated check.
@@ -175,6 +201,8 @@ pub struct Confirmation {
     pub steps: Vec<Step>,
     /// The violated check of that run.
     pub violated: Option<results::Check>,
+    /// What preceded that violation.
+    pub before: Steps,
     pub issue: Option<Issue>,
 }
 
@@ -193,6 +221,7 @@ pub fn confirm_once(
         confirmation.rate.add(fails);
         if let Some(violation) = check.find(verdict).as_deref() {
             confirmation.violated = Some(violation.clone());
+            confirmation.before = steps_before(&finished.run_dir, &[violation]).remove(0);
             confirmation.issue = Issue::of(&finished.run_dir, verdict, violation).ok();
 
             let line = |it: timeline::Step| Step { time: Some(it.time), text: it.text };
@@ -230,9 +259,8 @@ impl Confirmation {
     /// Merges two sets of runs.
     #[must_use]
     pub fn and(self, other: Confirmation) -> Confirmation {
-        let steps = if self.steps.is_empty() { other.steps } else { self.steps };
-        let (violated, issue) = (self.violated.or(other.violated), self.issue.or(other.issue));
-        Confirmation { rate: self.rate.and(other.rate), steps, violated, issue }
+        let rate = self.rate.and(other.rate);
+        Confirmation { rate, ..if self.violated.is_some() { self } else { other } }
     }
 }
 

@@ -21,8 +21,8 @@ use crate::judge::{AVAILABILITY, DURABILITY, LIVENESS};
 use crate::search::capacity::{Gauge, Machine, Need};
 use crate::search::issue::trials::Trials;
 use crate::search::launcher::Launcher;
-use crate::search::statistics::Rate;
 use crate::search::{executor, frontend::usage};
+use crate::triage::statistics::Rate;
 
 /// Runs that measure the failure rate of the result.
 const CONFIRMATIONS: usize = 10;
@@ -121,6 +121,7 @@ pub fn shrink(job: &Job<'_>) -> anyhow::Result<Shrunk> {
         is_minimal,
         confirmation,
         is_deterministic: false,
+        has_tried_kinds: false,
         original: job.target.scripted(),
         trials,
     })

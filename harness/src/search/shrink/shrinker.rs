@@ -10,7 +10,7 @@ use crate::judge::signature::Signature;
 use crate::search::early_stop::Question;
 use crate::search::executor;
 use crate::search::launcher::Launcher;
-use crate::search::statistics::Rate;
+use crate::triage::statistics::Rate;
 
 /// Failures that the statistical oracle requires: a single one may be a fluke.
 pub const FAILURES_MIN: u32 = 2;

@@ -15,7 +15,7 @@ use super::shrinker::{Oracle, Runner, Shrinker};
 use super::{real_time, seed_search};
 use crate::judge::signature::Signature;
 use crate::search::early_stop::Question;
-use crate::search::statistics::Rate;
+use crate::triage::statistics::Rate;
 
 /// A deterministic runner that counts its runs.
 struct Fake<F> {

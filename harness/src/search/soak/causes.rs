@@ -1,23 +1,23 @@
-//! The causes of a soak, and whether each is new, recurring or gone since earlier soaks.
+//! The rows of the table of causes: this soak's failures, and the earlier ones that it did not see.
 
 use std::collections::BTreeMap;
 
-use results::Overall;
 use serde::Serialize;
 
-use super::log::{Record, Sighting};
-use super::plan::Plan;
+use super::groups::{Group, GroupKey};
+use super::log::Record;
 use super::tally::{Rates, Tally};
-use crate::judge::LOG_ALARMS;
 use crate::judge::signature::Signature;
 use crate::search::issue::damage;
-use crate::search::recurrence::{Presence, Recurrence};
-use crate::search::statistics::Rate;
+use crate::triage::comparison::{Absence, Comparison, Status};
+use crate::triage::known::Day;
+use crate::triage::memory::Sighting;
+use crate::triage::recurrence::Recurrence;
 use crate::words::truncate;
 
 const DAMAGE_CHARS: usize = 160;
 
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub struct CauseSummary {
     pub signature: Signature,
     /// The finding of its first run; empty if this soak did not see it.
@@ -29,148 +29,109 @@ pub struct CauseSummary {
     /// Whether some runs omitted a fault that it needs, which lowers the count.
     pub is_damped: bool,
     pub is_known: bool,
-    /// `new`, `recurring`, `not seen` or `gone`; null without an earlier soak.
-    pub status: Option<&'static str>,
+    /// Whether it keeps the soak from passing.
+    pub is_counting: bool,
+    /// Whether only experiments had it.
+    pub is_of_experiment: bool,
+    /// Null without an earlier soak.
+    pub status: Option<Status>,
     /// The signatures that only follow it.
     pub consequences: Vec<Signature>,
-    /// For a failure of another build that this soak did not see: whether it is gone.
+    /// For a failure that this soak did not see: whether it is gone.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recurrence: Option<Recurrence>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_seen: Option<Sighting>,
 }
 
-/// For each failure that is presented under another: that one.
-pub type Origins<'a> = BTreeMap<&'a Signature, &'a Signature>;
+/// For each group that is presented under another: that one.
+pub type Origins<'a> = BTreeMap<&'a GroupKey, &'a GroupKey>;
 
-pub fn origins(tally: &Tally) -> Origins<'_> {
-    let has_group =
-        |it: &Signature| tally.groups.keys().any(|key| key.signature.as_ref() == Some(it));
-    let mut all = tally.contrast.origins();
-    all.retain(|later, cause| has_group(later) && has_group(cause));
-    all
+/// A group is only presented under one of the same standing, so that a red night shows a red row.
+pub fn origins(tally: &Tally, today: Day) -> Origins<'_> {
+    let signatures = tally.contrast.origins();
+    let counts = |key: &GroupKey| tally.counting(&tally.groups[key], today) > 0;
+    let origin = |later: &GroupKey| {
+        let signature = Some((*signatures.get(later.signature.as_ref()?)?).clone());
+        let (cause, _) = tally.groups.get_key_value(&GroupKey { signature, ..later.clone() })?;
+        (!counts(later) || counts(cause) && !later.is_known).then_some(cause)
+    };
+    tally.groups.keys().filter_map(|later| Some((later, origin(later)?))).collect()
 }
 
-/// This soak's causes, and then the earlier failures that it did not see.
-pub fn all(tally: &Tally, plan: &Plan, origins: &Origins<'_>) -> Vec<CauseSummary> {
-    let groups =
-        tally.groups.iter().filter_map(|(key, it)| Some((key.signature.as_ref()?, key, it)));
-    let firsts = groups.clone().filter(|it| !origins.contains_key(it.0));
-    let mut rows = Vec::from_iter(firsts.map(|(signature, key, group)| {
-        let damage = damage::headline(signature.check(), &group.all.first.reason);
-        let was_seen = tally.earlier.as_ref().map(|it| it.contains_key(signature));
-        CauseSummary {
+pub fn all(
+    tally: &Tally,
+    comparison: &Comparison,
+    origins: &Origins<'_>,
+    today: Day,
+) -> Vec<CauseSummary> {
+    let row = |(key, group): (&GroupKey, &Group)| {
+        let (signature, first) = (key.signature.as_ref()?, &group.all.first);
+        let consequences = origins.iter().filter(|(_, cause)| **cause == key);
+        let precedent = comparison.precedent(signature, key.is_known);
+        Some(CauseSummary {
             signature: signature.clone(),
-            damage: truncate(&damage, DAMAGE_CHARS),
+            damage: truncate(&damage::headline(signature.check(), &first.reason), DAMAGE_CHARS),
             count: group.failures.range(..Record::FIRST_RETRY).count() as u64,
             rates: tally.rates(group),
             is_damped: !tally.omitted_for(key).is_empty(),
             is_known: key.is_known,
-            status: was_seen.map(|it| if it { "recurring" } else { "new" }),
-            consequences: origins
-                .iter()
-                .filter(|it| *it.1 == signature)
-                .map(|it| (*it.0).clone())
-                .collect(),
+            is_counting: tally.counting(group, today) > 0,
+            is_of_experiment: first.experiment.is_some(),
+            status: comparison.status(signature, key.is_known, tally.objection(group)),
+            consequences: consequences.filter_map(|(later, _)| later.signature.clone()).collect(),
             recurrence: None,
-            last_seen: (tally.earlier.as_ref().and_then(|it| it.get(signature)))
-                .filter(|_| group.all.first.run >= Record::FIRST_RETRY)
-                .cloned(),
-        }
-    }));
-    rows.sort_by_key(|it| (it.is_known, it.status, u64::MAX - it.count));
+            last_seen: precedent
+                .filter(|_| first.run >= Record::FIRST_RETRY)
+                .map(|it| it.seen.clone()),
+        })
+    };
+    let firsts = tally.groups.iter().filter(|(key, _)| !origins.contains_key(key));
+    let mut rows = Vec::from_iter(firsts.filter_map(row));
+    rows.sort_by_key(|it| (!it.is_counting, it.is_known, it.status, u64::MAX - it.count));
 
-    let absent =
-        tally.earlier.iter().flatten().filter(|(name, _)| groups.clone().all(|it| it.0 != *name));
-    rows.extend(absent.map(|(signature, seen)| {
-        let recurrence = recurrence(tally, plan, signature, seen);
-        let is_gone = recurrence.is_some_and(|it| it.presence == Presence::Gone);
+    rows.extend(comparison.absent.iter().map(|it @ Absence { failure, track, recurrence }| {
         CauseSummary {
-            signature: signature.clone(),
-            damage: String::new(),
-            count: 0,
-            rates: Rates::new(),
-            is_damped: false,
-            is_known: false,
-            status: Some(if is_gone { "gone" } else { "not seen" }),
-            consequences: Vec::new(),
-            recurrence,
-            last_seen: Some(seen.clone()),
+            signature: failure.signature.clone(),
+            is_known: failure.is_known(),
+            status: Some(it.status()),
+            recurrence: *recurrence,
+            last_seen: Some(track.seen.clone()),
+            ..CauseSummary::default()
         }
     }));
     rows
 }
 
-/// `None` unless the soak tests one other build with the same check, and the failure's own seed has
-/// passed. A search steers its runs differently in each soak, so only the others are compared. Only
-/// valid runs are evidence, because any other may hide the failure.
-pub fn recurrence(
-    tally: &Tally,
-    plan: &Plan,
-    signature: &Signature,
-    seen: &Sighting,
-) -> Option<Recurrence> {
-    let retries = tally.retries.values().filter(|it| it.0 == seen.cell);
-    let passed = retries.clone().filter(|it| it.2 == Overall::Valid);
-    if seen.is_searched
-        || seen.failed == 0
-        || seen.heuristics != plan.scenario(seen.cell).heuristics()
-        || signature.is_of(LOG_ALARMS) && !seen.alarms.is_subset(&plan.alarms)
-        || !tally.cells.get(seen.cell)?.checks.iter().any(|it| signature.is_of(it))
-        || tally.systems.len() > 1
-        || seen.systems.iter().any(|it| tally.systems.contains_key(it))
-        || passed.clone().all(|it| it.1 != seen.origin)
-    {
-        return None;
-    }
-
-    let counts = tally.cells.get(seen.cell)?.unsteered;
-    let valid = counts.runs - counts.failed - counts.undecided - counts.harness_failed
-        + passed.count() as u64;
-    let others = counts.runs + retries.count() as u64 - valid;
-    let before = Rate { failed: seen.failed.min(seen.runs), runs: seen.runs };
-    let now = Rate { failed: 0, runs: valid as u32 };
-    Some(Recurrence::of(Some(before), now).despite_lookalikes(others as u32))
-}
-
 #[cfg(test)]
 mod tests {
-    use super::super::log::tests::record;
-    use super::super::plan::Shard;
-    use super::super::plan::tests::plan;
+    use super::super::features::{Features, Symptom};
+    use super::super::log::tests::failed;
     use super::*;
-    use crate::search::guide::Origin;
+    use crate::triage::known::tests::entries;
 
     #[test]
-    fn only_unsteered_runs_with_the_same_heuristics_show_that_a_failure_is_gone() {
-        let seen = Sighting {
-            began_unix_ms: 0,
-            failed: 10,
-            runs: 20,
-            systems: ["old".to_owned()].into(),
-            is_searched: false,
-            heuristics: vec!["all".to_owned()],
-            alarms: Default::default(),
-            cell: 0,
-            origin: Origin::fresh(7),
-        };
-        let presence = |is_steered, guided: &[usize]| {
-            let mut tally = Tally::new(1, Default::default());
-            tally.add_checks(0, ["stream".to_owned()]);
-            for run in 0..40 {
-                tally.add(&Record { is_steered, ..record(run, Overall::Valid, &[]) }, "");
-            }
-            tally.add_rerun(
-                &Record { seed: 7, ..record(Record::FIRST_RETRY, Overall::Valid, &[]) },
-                "",
-            );
+    fn a_failure_that_follows_a_known_one_has_a_row_of_its_own() {
+        let [first, later] = ["stream: lost", "stream: skipped"];
+        let rows = |accepted: &[&str]| {
+            let mut tally = Tally::new(1, entries(accepted));
+            tally.add(&failed(0, &[first, later]), "");
+            let symptom = |(name, follows): (&str, _)| Symptom {
+                signature: name.into(),
+                time: 0,
+                onset: 0,
+                follows,
+            };
+            let symptoms =
+                [(first, vec![]), (later, vec![(first.into(), true)])].map(symptom).into();
+            tally.contrast.merge(Features { symptoms, ..Features::default() }.into());
 
-            let plan = Plan { guided: guided.into(), ..plan(1, None, Shard::WHOLE) };
-            recurrence(&tally, &plan, &"stream: a".into(), &seen).map(|it| it.presence)
+            let today = Day::of(0);
+            let rows = all(&tally, &tally.night.compare(), &origins(&tally, today), today);
+            Vec::from_iter(rows.iter().map(|it| it.signature.to_string()))
         };
 
-        assert_eq!(presence(false, &[0]), Some(Presence::Gone));
-        assert_eq!(presence(true, &[0]), Some(Presence::Undecided));
-        assert_eq!(presence(false, &[]), None);
+        assert_eq!(rows(&[]), [first]);
+        assert_eq!(rows(&["signature = 'stream: lost'"]), [later, first]);
     }
 }

@@ -11,8 +11,9 @@ use results::json_log::FormatOne;
 use results::{Error, write_atomically};
 use serde::{Deserialize, Serialize};
 
-use super::features::{FEATURES_MAX, Features, Kind, SIGNATURES_MAX, words};
+use super::features::{FEATURES_MAX, Features, Kind, SIGNATURES_MAX, fault_hashes, words};
 use crate::judge::signature::Signature;
+use crate::triage::statistics::fisher;
 
 const FILE_NAME: &str = "contrast.json.zst";
 const BYTES_MAX: u64 = 512 << 20;
@@ -81,23 +82,6 @@ impl Clue {
             None => own,
         }
     }
-}
-
-/// Fisher's exact test, one-sided: whether the first share is higher than chance explains.
-fn fisher((with, failing): (u32, u32), (also, others): (u32, u32)) -> f64 {
-    let ln_choose = |n: u32, k: u32| -> f64 {
-        (0..k.min(n - k)).map(|it| (f64::from(n - it) / f64::from(it + 1)).ln()).sum()
-    };
-    let observed = ln_choose(failing, with) + ln_choose(others, also)
-        - ln_choose(failing + others, with + also);
-
-    let (mut term, mut sum) = (observed.exp(), 0.0);
-    for more in 0..=also.min(failing - with) {
-        sum += term;
-        term *= f64::from(failing - with - more) * f64::from(also - more);
-        term /= f64::from(with + more + 1) * f64::from(others - also + more + 1);
-    }
-    sum
 }
 
 fn add_counts<K: Ord, const N: usize>(
@@ -179,6 +163,12 @@ impl Contrast {
     /// sorted by their p-value, and then by time.
     pub fn clues(&self, signature: &Signature) -> Vec<Clue> {
         self.clues_by_hash(signature).into_iter().map(|it| it.1).collect()
+    }
+
+    /// Those of these kinds and groups of faults that are clues, the best first.
+    pub fn peculiar_faults<'a>(&self, signature: &Signature, names: &[&'a str]) -> Vec<&'a str> {
+        let named = |(hash, _)| names.iter().copied().find(|it| fault_hashes(it).contains(&hash));
+        self.clues_by_hash(signature).into_iter().filter_map(named).collect()
     }
 
     /// Whether this is a log line that no passing run has.

@@ -2,10 +2,10 @@
 
 use results::exit_code;
 
-use super::known::Day;
 use super::tally::Tally;
-use crate::search::recurrence::Presence;
-use crate::search::statistics::Counts;
+use crate::triage::known::Day;
+use crate::triage::recurrence::Presence;
+use crate::triage::statistics::Counts;
 
 /// The fraction of runs that known failures may leave untested, unless `--max-undecided` is higher.
 /// A known crash leaves each run that it hits untested, so under the usual limit a soak could never
@@ -107,14 +107,14 @@ impl Criteria {
         }
 
         let decided = runs - undecided - harness_failed - untested;
-        let decided = tally.versions.decided_current().unwrap_or(decided);
+        let decided = tally.night.decided_current().unwrap_or(decided);
         if decided < self.runs_min {
             return Some(format!(
                 "--min-runs requires {} decided runs, and this version of the system has {decided}",
                 self.runs_min
             ));
         }
-        if let Some(version) = tally.versions.untested() {
+        if let Some(version) = tally.night.untested() {
             return Some(format!("the system changed, and version {version} has no decided run"));
         }
 

@@ -3,13 +3,11 @@
 
 use workloads::random::Stream;
 
-use super::features::Kind;
 use super::groups::Group;
 use super::log::Omitted;
 use super::tally::Tally;
 use crate::judge::signature::Signature;
 use crate::nemesis;
-use crate::search::issue;
 
 /// A failure is well recorded after this many runs, which is enough for its clues.
 const FAILURES_MIN: u64 = 8;
@@ -39,7 +37,7 @@ pub fn omitted(tally: &Tally, cell: usize, seed: u64, drawn: &[&nemesis::FaultKi
     draw.shuffle(&mut groups);
     let (mut all, mut left) = (Omitted::new(), drawn.to_vec());
     for (signature, group) in groups {
-        let Some(name) = need(tally, signature, group) else { continue };
+        let Some(name) = need(tally, signature, group, drawn) else { continue };
         let hit = left.iter().filter(|it| it.is_called(&name)).count();
         if all.len() < OMITTED_MAX && (1..left.len()).contains(&hit) {
             left.retain(|it| !it.is_called(&name));
@@ -51,11 +49,16 @@ pub fn omitted(tally: &Tally, cell: usize, seed: u64, drawn: &[&nemesis::FaultKi
 
 /// A fault or group that a failure needs: the last of its shrunk scenario, or else one that is
 /// peculiar to its runs. Another fault may do as well, which shows once it recurs without that one.
-fn need(tally: &Tally, signature: &Signature, group: &Group) -> Option<String> {
-    let needs = group.shrink_result.as_ref().and_then(|it| it.needs.clone());
-    let clues = tally.contrast.clues(signature).into_iter().filter(|it| it.kind == Kind::Fault);
-    let descriptions = needs.into_iter().chain(clues.map(|it| it.text));
-    let mut names = descriptions.filter_map(|it| issue::last_fault(&it).map(str::to_owned));
+fn need(
+    tally: &Tally,
+    signature: &Signature,
+    group: &Group,
+    drawn: &[&nemesis::FaultKind],
+) -> Option<String> {
+    let last = group.shrink_result().and_then(|it| it.last_fault.clone());
+    let kinds = Vec::from_iter(drawn.iter().flat_map(|it| [it.name, it.group_name()]));
+    let peculiar = tally.contrast.peculiar_faults(signature, &kinds);
+    let mut names = last.into_iter().chain(peculiar.into_iter().map(str::to_owned));
 
     let unsteered: u64 = tally.cells.iter().map(|it| it.unsteered.runs).sum();
     names.find(|name| {
@@ -87,7 +90,7 @@ mod tests {
 
         let shrunk = serde_json::json!({
             "run": 0, "violated": [], "signature": "crash: gap", "runs": 1, "failed": 1,
-            "needs": "at most kill-all",
+            "last_fault": "kill-all",
         });
         tally.add_shrink_result(serde_json::from_value::<ShrinkResult>(shrunk).unwrap());
 

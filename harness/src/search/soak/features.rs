@@ -12,13 +12,14 @@ use serde::{Deserialize, Serialize};
 use crate::host::crash_log;
 use crate::judge::signature::{Signature, causes};
 use crate::manifest::{Manifest, Start};
-use crate::search::issue::fault_name;
+use crate::search::issue::{OF_ALL_NODES, fault_name};
 use crate::words::truncate;
 
 /// The most features of a run, and of a soak.
 pub const FEATURES_MAX: usize = 100_000;
 /// The most failures of a run, and of a soak, that are compared.
 pub const SIGNATURES_MAX: usize = 64;
+const OF_ANY_KIND: &str = " of any kind";
 const TEXT_CHARS: usize = 300;
 /// The words that identify a kind of log line.
 const WORDS_MAX: usize = 24;
@@ -81,6 +82,11 @@ fn hash<'a>(kind: Kind, parts: impl IntoIterator<Item = &'a [u8]>) -> u64 {
     bytes.fold(0xcbf2_9ce4_8422_2325, |sum, it| (sum ^ u64::from(it)).wrapping_mul(0x100_0000_01b3))
 }
 
+/// The hashes of the features that stand for a kind or a group of faults.
+pub fn fault_hashes(name: &str) -> [u64; 3] {
+    ["", OF_ALL_NODES, OF_ANY_KIND].map(|it| hash(Kind::Fault, [name, it].map(str::as_bytes)))
+}
+
 impl Features {
     /// `None` if a file is unreadable, since absent features would count as evidence.
     pub fn read(run: &RunDir, verdict: &RunVerdict, cell: &str) -> Option<Features> {
@@ -96,7 +102,7 @@ impl Features {
         for (event, _) in timeline::fault_steps(run).iter().filter(|it| it.0.op == FaultOp::Inject)
         {
             let family = event.fault.split('-').next().unwrap_or_default();
-            for name in [fault_name(event, &manifest), format!("{family} of any kind")] {
+            for name in [fault_name(event, &manifest), format!("{family}{OF_ANY_KIND}")] {
                 all.add(Kind::Fault, [name.as_bytes()], event.time, || name.clone());
             }
         }

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::known::Part;
-use super::log::{Record, ShrinkResult};
-use super::versions::Failure;
+use super::log::{Experiment, Record, ShrinkResult};
 use crate::judge::signature::Signature;
 use crate::search::guide::Origin;
+use crate::triage::known::Part;
+use crate::triage::needs::Steps;
+use crate::triage::reruns::Occurrence;
 
 /// The lowest-numbered run of a set.
 #[derive(Clone, Debug, PartialEq)]
@@ -15,6 +16,7 @@ pub struct FirstRun {
     pub cell: usize,
     pub seed: u64,
     pub origin: Option<Origin>,
+    pub experiment: Option<Experiment>,
     pub reason: String,
     pub kept: Option<std::path::PathBuf>,
 }
@@ -44,6 +46,7 @@ impl FirstRun {
             cell: record.cell,
             seed: record.seed,
             origin: record.origin.clone(),
+            experiment: record.experiment.clone(),
             reason: record.shown_reason().clone(),
             kept: record.kept.clone(),
         }
@@ -90,6 +93,11 @@ impl GroupKey {
         GroupKey { is_known: part.entry.is_some(), signature, violated }
     }
 
+    /// The group of the findings with this signature that no entry matches.
+    pub(super) fn rejected(signature: &Signature) -> GroupKey {
+        GroupKey { is_known: false, signature: Some(signature.clone()), violated: Vec::new() }
+    }
+
     /// The group's name in reports.
     pub fn title(&self) -> String {
         self.signature
@@ -120,7 +128,7 @@ pub struct Group {
     /// The signatures of their runs, selected like `checks`.
     pub signatures: BTreeSet<Signature>,
     /// By run number.
-    pub failures: BTreeMap<u64, Failure>,
+    pub failures: BTreeMap<u64, Occurrence>,
     /// The runs by normalised reason. Beyond [`PATTERNS_MAX`] reasons, the alphabetically last are
     /// dropped, so that the result does not depend on the order of the runs.
     pub patterns: BTreeMap<String, RunSet>,
@@ -130,8 +138,10 @@ pub struct Group {
     pub systems: BTreeMap<String, u64>,
     /// The indices of the matching entries of the known failures.
     pub known: BTreeSet<usize>,
-    /// The result of shrinking one of the failures.
-    pub shrink_result: Option<ShrinkResult>,
+    /// The number of its findings after each set of steps.
+    pub steps: BTreeMap<Steps, u64>,
+    /// The results of shrinking, by run. An experiment that splits the group adds one.
+    pub shrunk: BTreeMap<u64, ShrinkResult>,
     /// The number and directory of the earliest kept run.
     pub kept: Option<(u64, std::path::PathBuf)>,
 }
@@ -150,9 +160,28 @@ impl Group {
             cells: BTreeMap::new(),
             systems: BTreeMap::new(),
             known: BTreeSet::new(),
-            shrink_result: None,
+            steps: BTreeMap::new(),
+            shrunk: BTreeMap::new(),
             kept: None,
         }
+    }
+
+    /// Its smallest result of shrinking.
+    pub fn shrink_result(&self) -> Option<&ShrinkResult> {
+        self.shrunk.values().min_by_key(|it| it.size())
+    }
+}
+
+impl ShrinkResult {
+    /// A sort key.
+    pub(super) fn size(&self) -> impl Ord {
+        (
+            self.shrunk.is_none(),
+            self.episodes,
+            self.fault_events + self.operations,
+            self.run,
+            &self.shrunk,
+        )
     }
 }
 

@@ -113,6 +113,7 @@ fn details(group: &GroupSummary) -> String {
         let status = if group.counting == 0 { " (accepted or fixed)" } else { "" };
         let _ = writeln!(text, "Signature: {}{status}", signature.masked());
     }
+    group.remarks.iter().for_each(|it| _ = writeln!(text, "Note: {it}"));
     if let Some(path) = group.shrunk.as_ref().and_then(|it| it.shrunk.as_ref()) {
         let _ = writeln!(text, "Smallest scenario that fails: {}", path.display());
     }

@@ -1,6 +1,6 @@
 //! Starts or resumes a soak, and concludes the interrupted soaks before it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,6 @@ use tokio::runtime::Handle;
 
 use super::criteria::Criteria;
 use super::guides::Guides;
-use super::known::{Known, PlannedBug};
 use super::markdown;
 use super::plan::{Cell, Plan};
 use super::shrinker::Shrinker;
@@ -20,10 +19,12 @@ use super::summary::{Problem, State, Summary};
 use super::tally::Tally;
 use crate::driver::storage;
 use crate::host::machine;
+use crate::judge::signature::RACE;
 use crate::programs::OwnWorkload;
 use crate::run::Prepared;
 use crate::search::frontend::Frontend;
 use crate::search::interrupts::Interrupts;
+use crate::triage::known::{Known, PlannedBug};
 use crate::words::{plural, shown};
 
 /// A soak that is ready to start. The fields from `out` on are the flags of the same names.
@@ -85,14 +86,30 @@ pub fn systems(cells: &[Cell], frontend: &dyn Frontend) -> Result<Vec<Prepared>,
     Ok(prepared)
 }
 
+/// What the runs look for in the logs: the systems' alarms, and races if a build can report them.
+pub fn alarms(prepared: &[Prepared]) -> BTreeSet<String> {
+    let builds =
+        BTreeMap::from_iter(prepared.iter().map(|it| ((it.system_name(), it.binary()), it)));
+    let races = builds.into_values().any(Prepared::detects_races).then(|| RACE.to_owned());
+    prepared.iter().flat_map(Prepared::alarms).cloned().chain(races).collect()
+}
+
 /// The open bugs of the systems that these cells test.
 pub fn known_bugs(cells: &[Cell], prepared: &[Prepared]) -> Vec<PlannedBug> {
     let mut all: Vec<PlannedBug> = Vec::new();
     for (cell, prepared) in cells.iter().zip(prepared) {
         for bug in prepared.known_bugs() {
-            match all.iter_mut().find(|planned| planned.bug == *bug) {
+            let is_of_other_build = prepared.is_other_build();
+            match all
+                .iter_mut()
+                .find(|it| it.bug == *bug && it.is_of_other_build == is_of_other_build)
+            {
                 Some(planned) => planned.cells.push(cell.name.clone()),
-                None => all.push(PlannedBug { bug: bug.clone(), cells: vec![cell.name.clone()] }),
+                None => all.push(PlannedBug {
+                    bug: bug.clone(),
+                    cells: vec![cell.name.clone()],
+                    is_of_other_build,
+                }),
             }
         }
     }
@@ -164,7 +181,7 @@ impl Soak {
         nights.extend((!fresh).then(|| out.clone()));
         if let Err(error) = store.log_earlier(&nights) {
             frontend.note(&storage::explain(&error));
-        } else if has_nights && store.tally().earlier.is_none() {
+        } else if has_nights && store.tally().night.earlier.is_none() {
             frontend.note("--earlier has no soak with this system and these settings");
         }
 

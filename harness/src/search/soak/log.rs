@@ -14,6 +14,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::judge::signature::Signature;
 use crate::search::guide::Origin;
+use crate::triage::finding::Cause;
+use crate::triage::known::{Acceptance, Known};
+use crate::triage::memory::{Memory, Sighting};
+use crate::triage::needs::Steps;
+use crate::triage::night::Night;
 
 /// Version of the `runs.jsonl` format; field `v` of every line.
 pub const RUNS_FORMAT: u32 = 1;
@@ -27,7 +32,8 @@ const LINE_BYTES_MAX: u64 = 1 << 20;
 pub enum Line {
     /// A finished run.
     Run(Record),
-    /// A failed run, repeated on another version of the system, or a retry of an earlier soak's.
+    /// A failed run, repeated on another version of the system, a retry of an earlier soak's, or an
+    /// experiment.
     Rerun(Record),
     /// Checks that appeared in a cell's runs for the first time.
     Checks { cell: usize, checks: Vec<String> },
@@ -41,7 +47,9 @@ pub enum Line {
     /// A `sometimes` assertion or a log pattern. Logged when first seen, and when first exercised.
     #[serde(rename = "coverage")]
     Exercised(Coverage),
-    /// The failures of earlier soaks with the same settings.
+    /// A part of what earlier soaks with the same settings have passed on.
+    Memory(Memory),
+    /// The same, as older versions logged it.
     Earlier { failures: Earlier },
     /// A kind of line that a later version added.
     #[serde(other)]
@@ -89,6 +97,12 @@ pub struct Record {
     /// The distinct failures, most specific first; empty in older records.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub causes: Vec<Cause>,
+    /// The other findings with those signatures, such as on other keys.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub further: Vec<Cause>,
+    /// If it is an experiment, `seed` and `origin` are those of the run that it repeats.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub experiment: Option<Experiment>,
     /// The undecided checks, sorted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub undecided: Vec<String>,
@@ -135,57 +149,41 @@ pub struct Record {
 }
 
 impl Record {
-    /// The lowest number of a run that retries an earlier soak's failure. No plan reaches it.
-    pub const FIRST_RETRY: u64 = 1 << 40;
+    pub const FIRST_RETRY: u64 = Night::FIRST_EXTRA;
+
+    pub fn findings(&self) -> impl Iterator<Item = &Cause> {
+        self.causes.iter().chain(&self.further)
+    }
+
+    /// Matches the run, of the named cell, against the known failures.
+    pub fn acceptance(&self, known: &Known, cell: &str) -> Acceptance<'_> {
+        let violated = if self.verdict == Overall::Violation { &self.violated[..] } else { &[] };
+        known.accept(&Vec::from_iter(self.findings()), violated, &self.reason, cell)
+    }
+
+    pub fn origin(&self) -> Origin {
+        self.origin.clone().unwrap_or(Origin::fresh(self.seed))
+    }
 
     pub fn shown_reason(&self) -> &String {
         self.masked_reason.as_ref().unwrap_or(&self.reason)
     }
 
+    /// Whether it is a retry or an experiment, or a rerun of either.
     pub fn is_retry(&self) -> bool {
         (Record::FIRST_RETRY..2 * Record::FIRST_RETRY).contains(&self.run)
     }
 }
 
-/// A failure of a run.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Cause {
-    pub signature: Signature,
-    /// See [`crate::judge::signature::Finding::by_log`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub by_log: Option<Signature>,
-    /// The reason of its finding.
-    pub reason: String,
-    /// See [`Record::masked_reason`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub masked_reason: Option<String>,
-}
-
-impl Cause {
-    pub fn shown_reason(&self) -> &String {
-        self.masked_reason.as_ref().unwrap_or(&self.reason)
-    }
-}
-
-/// A failure in the latest soak that had it.
+/// A failed run that is repeated without what its failure is thought to need.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sighting {
-    pub began_unix_ms: u64,
-    pub failed: u32,
-    pub runs: u32,
-    /// The versions that failed.
-    pub systems: BTreeSet<String>,
-    /// Whether the counts include runs that a search steered, as those of an older soak may.
-    pub is_searched: bool,
-    /// The heuristics of the runs, on which the rate depends.
-    #[serde(default)]
-    pub heuristics: Vec<String>,
-    /// The alarms that the runs looked for.
-    #[serde(default)]
-    pub alarms: BTreeSet<String>,
-    /// Its first run.
-    pub cell: usize,
-    pub origin: Origin,
+pub struct Experiment {
+    /// The number of that run.
+    pub of: u64,
+    pub signature: Signature,
+    pub without: Steps,
+    /// Whether the failure occurred, and nothing else explained it.
+    pub has_stayed: bool,
 }
 
 pub type Omitted = BTreeMap<Signature, String>;
@@ -218,7 +216,7 @@ impl FaultTally {
 }
 
 /// The result of shrinking the first failure of a group.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ShrinkResult {
     pub run: u64,
     /// The checks that the original run violated.
@@ -245,6 +243,15 @@ pub struct ShrinkResult {
     /// The faults that remain before the failure, if they are few.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub needs: Option<String>,
+    /// The kind of the last of them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_fault: Option<String>,
+    /// The `needs` of its suggested entry.
+    #[serde(default, skip_serializing_if = "Steps::is_empty")]
+    pub steps: Steps,
+    /// Whether shrinking ended within its budget.
+    #[serde(default)]
+    pub is_minimal: bool,
     /// Why there is no shrunk scenario.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub problem: String,
@@ -402,6 +409,8 @@ pub mod tests {
             verdict,
             violated: violated.iter().map(|name| (*name).to_owned()).collect(),
             causes: Vec::new(),
+            further: Vec::new(),
+            experiment: None,
             undecided: Vec::new(),
             cut_short: false,
             reason: String::new(),

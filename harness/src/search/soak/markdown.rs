@@ -9,19 +9,20 @@ use std::time::Duration;
 use results::Span;
 use results::code_coverage::{Binary, Report, Totals};
 
+use super::acceptance::KnownSummary;
 use super::causes::CauseSummary;
 use super::features::Kind;
 use super::junit::is_flaky;
-use super::known::{Day, utc};
 use super::log::{FaultTally, ShrinkResult};
-use super::summary::{GroupSummary, KnownSummary, PatternSummary, State, Summary};
+use super::summary::{GroupSummary, PatternSummary, State, Summary};
 use super::tally::Rates;
 use crate::host::shell::quoted;
-use crate::judge::signature::Signature;
 use crate::judge::unchecked_text;
 use crate::manifest::Listing;
 use crate::search::markdown::{code, escaped};
-use crate::words::{successes, truncate};
+use crate::triage::comparison::Status;
+use crate::triage::known::utc;
+use crate::words::{plural, successes, truncate};
 
 /// The maximum number of cells listed. `summary.json` has all of them.
 const CELLS_MAX: usize = 100;
@@ -30,8 +31,6 @@ const PATTERNS_MAX: usize = 8;
 const REASON_CHARS: usize = 300;
 /// The maximum number of packages, and of files, listed per binary.
 const COVERAGE_ROWS_MAX: usize = 20;
-/// The time until a suggested known-failure entry expires.
-const ACCEPTED_FOR: Duration = Duration::from_hours(14 * 24);
 
 /// Renders the report. `folder` is the soak's directory, as it should appear in commands.
 pub fn page(summary: &Summary, folder: &Path) -> String {
@@ -50,7 +49,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
 
     out += &causes_table(&summary.causes, summary.runs);
     let follows = |it: &GroupSummary, cause: &GroupSummary| {
-        it.follows.is_some() && it.follows == cause.signature
+        it.follows.is_some() && it.follows == cause.signature && it.is_known == cause.is_known
     };
     for group in counting.iter().filter(|it| !counting.iter().any(|cause| follows(it, cause))) {
         let _ = write!(out, "\n## {}\n\n{}", escaped(&group.title), body(summary, group, folder));
@@ -63,7 +62,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
             );
         }
     }
-    if !counting.is_empty() {
+    if counting.iter().any(|it| !it.suggestions.is_empty()) {
         out += &suggested_entries(summary, &counting);
     }
     for group in groups(|group| group.counting == 0 && !group.is_known) {
@@ -73,7 +72,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
     }
 
     if !summary.known_failures.is_empty() {
-        out += "\n## Known failures\n\n| failure | runs | until | reason |\n|---|---|---|---|\n";
+        out += "\n## Known failures\n\n| failure | runs | until | reason | matches |\n|---|---|---|---|---|\n";
         for known in &summary.known_failures {
             let runs = match known.count {
                 0 if !known.is_upstream() => "none: does it still occur?".to_owned(),
@@ -86,10 +85,11 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
             };
             let _ = writeln!(
                 out,
-                "| {} | {runs} | {}{until} | {} |",
+                "| {} | {runs} | {}{until} | {} | {} |",
                 escaped(&known.title()),
                 known.until,
-                escaped(&known.reason)
+                escaped(&known.reason),
+                escaped(&known.basis())
             );
         }
 
@@ -216,12 +216,17 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
 /// The table of causes, for a soak of so many runs.
 fn causes_table(causes: &[CauseSummary], runs: u64) -> String {
     let row = |cause: &CauseSummary| {
-        let known = if cause.is_known { " (known)" } else { "" };
+        let known = match (cause.is_known, cause.is_counting) {
+            (true, true) => " (**no longer accepted**)",
+            (true, false) => " (known)",
+            (false, _) => "",
+        };
         let later = String::from_iter(
             cause.consequences.iter().map(|it| format!("; then {}", it.masked())),
         );
         let evidence = match cause.recurrence {
             Some(it) => format!(": {it}"),
+            None if cause.is_of_experiment => ", in an experiment".to_owned(),
             None if cause.count == 0 && !cause.damage.is_empty() => ", in a retry".to_owned(),
             None => String::new(),
         };
@@ -235,7 +240,7 @@ fn causes_table(causes: &[CauseSummary], runs: u64) -> String {
             escaped(&cause.signature.masked().to_string()),
             escaped(&(cause.damage.clone() + &later)),
             escaped(&rate),
-            cause.status.unwrap_or("no earlier soak"),
+            cause.status.map_or("no earlier soak", Into::into),
         )
     };
 
@@ -421,6 +426,13 @@ pub fn headline(summary: &Summary) -> String {
 pub fn frequency(group: &GroupSummary) -> String {
     let (low, high) = group.interval_95;
     let runs = if group.count == 1 { "run" } else { "runs" };
+    if let Some(experiment) = &group.first.experiment {
+        return format!(
+            "only in an experiment, which repeated a run with {} without {}",
+            experiment.signature.masked(),
+            experiment.without
+        );
+    }
     if group.first.run >= super::log::Record::FIRST_RETRY {
         return "only in a retry of an earlier soak's failure".to_owned();
     }
@@ -472,6 +484,12 @@ pub fn size(shrink_result: &ShrinkResult) -> String {
     format!("{faults}, {}", counted(shrink_result.operations, "operation"))
 }
 
+/// Introduces a further shrunk scenario of a signature.
+pub fn other_needs(split: &ShrinkResult) -> String {
+    let needs = if split.steps.is_empty() { size(split) } else { split.steps.to_string() };
+    format!("it may be several bugs, since it also occurs after {needs}")
+}
+
 /// A fraction as a percentage with two significant digits.
 fn percent(share: f64) -> String {
     let percent = share * 100.0;
@@ -514,41 +532,24 @@ pub fn shrink_command(group: &GroupSummary, kept: &str) -> String {
 /// The section that suggests `--known` entries for the failures that are neither accepted nor
 /// fixed.
 fn suggested_entries(summary: &Summary, groups: &[&GroupSummary]) -> String {
-    let until = Day::of(summary.updated_unix_ms + ACCEPTED_FOR.as_millis() as u64);
     let mut out =
         "\n## To accept them until they are fixed\n\nCopy the entries to accept into the \
          `--known` file:\n\n```toml\n"
             .to_owned();
     let mut listed = BTreeSet::new();
-    for group in groups {
-        let keys = match &group.signature.as_ref().map(Signature::masked) {
-            Some(signature) if signature.is_vague() => format!(
-                "# The node logged no cause, so this may accept other exits too.\nsignature = {}",
-                toml(signature)
-            ),
-            Some(signature) => format!("signature = {}", toml(signature)),
-            // The version that recorded these runs had no signatures.
-            None => format!("may_violate = {}", toml(&group.checks)),
-        };
-        if listed.insert(keys.clone()) {
-            let _ = writeln!(
-                out,
-                "[[failure]]\n{keys}\nreason = \"where it is being fixed\"\nuntil = {until}\n"
-            );
-        }
-    }
-    out.trim_end().to_owned() + "\n```\n"
-}
+    let entries =
+        groups.iter().flat_map(|it| &it.suggestions).map(|it| it.text(summary.updated_unix_ms));
+    out += &Vec::from_iter(entries.filter(|it| listed.insert(it.clone()))).join("\n");
+    out += "```\n";
 
-/// A string or a list of strings as one line of TOML. Backticks are escaped, because they could
-/// close the code block.
-fn toml(value: &impl serde::Serialize) -> String {
-    let json = serde_json::to_string(value).expect("names are text");
-    let escaped = |char: char| match results::is_control(char) || char == '`' {
-        true => format!("\\u{:04x}", u32::from(char)),
-        false => char.to_string(),
-    };
-    json.chars().map(escaped).collect()
+    for group in groups.iter().filter(|it| it.unexplained > 0 && !it.suggestions.is_empty()) {
+        let (findings, title) = (plural(group.unexplained, "finding"), escaped(&group.title));
+        let _ = write!(
+            out,
+            "\nThese needs leave {findings} of {title} unexplained. The next soak that has one fails, and shrinks it.\n"
+        );
+    }
+    out
 }
 
 fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
@@ -556,6 +557,9 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     let mut out = format!("{}\n\n- {}\n", escaped(&first.reason), escaped(&frequency(group)));
     if let Some(needs) = group.shrunk.as_ref().and_then(|it| it.needs.as_ref()) {
         let _ = writeln!(out, "- needs {}", escaped(needs));
+    }
+    for remark in &group.remarks {
+        let _ = writeln!(out, "- {}", escaped(remark));
     }
     for clue in group.clues.iter().filter(|_| group.follows.is_none()) {
         let kind = match clue.kind {
@@ -627,6 +631,10 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
             }
         }
     }
+    for (split, path) in group.splits.iter().filter_map(|it| Some((it, it.shrunk.as_ref()?))) {
+        let command = code(&format!("whitewater run {}", shell_path(folder, path)));
+        let _ = writeln!(out, "- {}: {command}", escaped(&other_needs(split)));
+    }
 
     if let Some(kept) = &group.kept
         && !is_shrunk(group)
@@ -636,7 +644,7 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
             + packed.map_or("", |_| " --trust-embedded");
         let _ = writeln!(out, "- next: {}", code(&command));
     }
-    let mut new = summary.causes.iter().filter(|it| it.status == Some("new"));
+    let mut new = summary.causes.iter().filter(|it| it.status == Some(Status::New));
     if let Some(cause) = new.find(|it| Some(&it.signature) == group.signature.as_ref())
         && let Some(kept) = group.kept.as_ref().filter(|_| !group.is_threshold())
     {
@@ -686,7 +694,7 @@ mod tests {
             "## linearizable\n\na \\| b &lt;7\n\n- 2 runs: 2.0 % (95 % confidence interval: 0.55 % to 7.0 %)\n",
             "- shrunk to 2 fault events, 7 operations: `whitewater run \
              soaks/x/failures/linearizable/shrunk.toml`",
-            "| liveness | 1 | 2999-01-31 | bug &lt;7> |\n| log-matching | none: does it still occur?",
+            "| liveness | 1 | 2999-01-31 | bug &lt;7> | by symptom alone |\n| log-matching | none: does it still occur?",
             "| vacuity | 1 | 113 |",
             "- Caveat: n1 wrote /srv/db",
             "| cell=1 | 50 | 3 | 1 |",

@@ -8,11 +8,11 @@ use results::Overall;
 use rustc_hash::{FxHashMap, FxHasher};
 
 use super::code_coverage;
-use super::known::Known;
 use super::log::{Line, Record, read};
 use super::plan::{Plan, Shard};
 use super::reports::Reported;
 use super::tally::Tally;
+use crate::triage::known::Known;
 
 /// The maximum directory depth of the search for soaks.
 const DEPTH_MAX: usize = 4;
@@ -202,7 +202,8 @@ fn add_up(
                 shrink_result.push(one);
             }
             Line::Exercised(exercised) => tally.add_exercised(exercised),
-            Line::Earlier { failures } => tally.add_earlier(failures),
+            Line::Memory(memory) => tally.add_earlier(memory),
+            Line::Earlier { failures } => tally.add_earlier(super::compat::memory_of(failures)),
             Line::Unknown => {}
         })?;
     }
@@ -225,7 +226,7 @@ fn rank(record: &Record, plan: &Plan, known: &Known) -> (u8, u64) {
         Overall::HarnessFailure => 0,
         Overall::Unknown => 1,
         Overall::Valid => 2,
-        Overall::Violation if known.accept(record, cell).entry.is_some() => 3,
+        Overall::Violation if record.acceptance(known, cell).entry.is_some() => 3,
         Overall::Violation => 4,
     };
     let mut hasher = FxHasher::default();

@@ -4,13 +4,15 @@
 //! `guides` choose them in a guided search. The [`store`] appends each finished run to the [`log`],
 //! and adds it to the [`tally`], which groups failures by signature.
 //!
-//! The outcome depends on the accepted failures ([`known`]), the fixed ones ([`versions`]), and
+//! The outcome depends on which failures `triage` accepts or finds fixed, and on
 //! whether enough was tested ([`criteria`]). The [`summary`] states it, and [`reports`] writes it
 //! as JSON, [`markdown`] and [`junit`].
 //!
 //! The summary's `causes` rest on the `contrast` between the `features` of failing and other runs,
-//! and on `earlier` soaks. Only the `retries` of their failures can affect the outcome.
+//! and on `earlier` soaks. `retries` look for their failures again, and `experiments` test what the
+//! accepted ones need.
 
+pub mod acceptance;
 mod causes;
 mod cell;
 mod code_coverage;
@@ -22,13 +24,13 @@ pub mod discovery;
 mod downtime;
 mod earlier;
 mod effort;
+mod experiments;
 mod features;
 mod folders;
 mod groups;
 pub mod guides;
 mod ineffective;
 pub mod junit;
-pub mod known;
 pub mod lifecycle;
 pub mod log;
 pub mod markdown;
@@ -43,4 +45,3 @@ pub mod store;
 mod strategy;
 pub mod summary;
 pub mod tally;
-pub mod versions;

@@ -3,22 +3,24 @@
 use std::collections::BTreeSet;
 
 use results::coverage::Coverage;
-use results::{Check, CheckVerdict, Overall, RunVerdict, Span};
+use results::{Check, CheckVerdict, Overall, RunDir, RunVerdict, Span};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-use super::log::{Cause, FaultTally, Omitted, Record};
+use super::log::{Experiment, FaultTally, Omitted, Record};
 use crate::judge::{OK_UNDER_FAULTS, signature};
-use crate::manifest::{Manifest, Start};
+use crate::manifest::Manifest;
 use crate::run::page::THRESHOLDS_STAT;
 use crate::run::{Finished, RunResult};
+use crate::search::findings::{self, masked};
+use crate::triage::finding::Cause;
+use crate::triage::needs::Need;
 
 /// The check name under which a run is undecided if its nodes never served.
 const START: &str = "start";
 
-/// The logged reason of a cause is truncated to this length. A run has at most a few hundred
-/// causes.
-const REASON_BYTES_MAX: usize = 2_000;
+/// The size of a record's further findings. A line of the log must stay below its limit.
+const FURTHER_BYTES_MAX: usize = 400_000;
 
 /// Performance thresholds. A run that crosses one fails, even if the system is correct.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -98,13 +100,14 @@ pub struct Place {
     pub seed: u64,
     pub system: String,
     pub omitted: Omitted,
+    pub experiment: Option<Experiment>,
     pub ended_unix_ms: u64,
 }
 
 impl Place {
     /// A record without findings or measurements.
     pub fn record(self, verdict: Overall, reason: String) -> Record {
-        let Place { run, cell, seed, system, omitted, ended_unix_ms } = self;
+        let Place { run, cell, seed, system, omitted, experiment, ended_unix_ms } = self;
         Record {
             run,
             cell,
@@ -121,6 +124,8 @@ impl Place {
             verdict,
             violated: Vec::new(),
             causes: Vec::new(),
+            further: Vec::new(),
+            experiment,
             undecided: Vec::new(),
             cut_short: false,
             masked_reason: masked(&reason),
@@ -140,8 +145,18 @@ impl Place {
     }
 }
 
-/// The log record of a run.
+/// The log record of a run whose directory is not at hand.
 pub fn record(place: Place, result: &RunResult, thresholds: Thresholds) -> Record {
+    record_in(None, place, result, thresholds)
+}
+
+/// The log record of a run. Its directory supplies the steps of its findings.
+pub fn record_in(
+    run: Option<&RunDir>,
+    place: Place,
+    result: &RunResult,
+    thresholds: Thresholds,
+) -> Record {
     let verdict = match result {
         RunResult::Judged(verdict) => verdict,
         RunResult::NeverServed(why) | RunResult::Unsupported(why) => {
@@ -162,15 +177,8 @@ pub fn record(place: Place, result: &RunResult, thresholds: Thresholds) -> Recor
     let faults = injected.map(|it| {
         (it.fault.clone(), FaultTally { injected: it.injected, effective: it.effective })
     });
-    let cause = |found: signature::Finding<'_>| {
-        let cut = |text: &str| text[..text.floor_char_boundary(REASON_BYTES_MAX)].to_owned();
-        let reason = &found.check.reason;
-        let (reason, masked_reason) = (cut(reason), masked(reason).map(|it| cut(&it)));
-        Cause { by_log: found.by_log(), signature: found.signature, reason, masked_reason }
-    };
 
     let mut record = Record {
-        causes: signature::causes(verdict).into_iter().map(cause).collect(),
         faults: Some(faults.collect()),
         ineffective_groups: ineffective_groups(verdict),
         ok_under_faults: verdict.stats.get(OK_UNDER_FAULTS).and_then(Json::as_u64),
@@ -184,13 +192,16 @@ pub fn record(place: Place, result: &RunResult, thresholds: Thresholds) -> Recor
         ok_per_second: number("ok_per_second"),
         ..place.record(verdict.verdict, reason(verdict))
     };
+    add_findings(&mut record, findings::read(verdict, run));
 
     // The performance of an incomplete run, or of one with a harness failure, is meaningless.
     if record.verdict != Overall::HarnessFailure && !is_cut_short(result) {
         for check in thresholds.unmet(&record) {
             if check.verdict == CheckVerdict::Violation {
                 let (signature, reason) = (check.name.as_str().into(), check.reason.clone());
-                record.causes.push(Cause { signature, reason, ..Cause::default() });
+                let faults = record.faults.iter().flat_map(|it| it.keys());
+                let steps = faults.map(|it| Need::Fault(it)).collect();
+                record.causes.push(Cause { signature, reason, steps, ..Cause::default() });
             }
 
             let (names, verdict) = match check.verdict {
@@ -209,8 +220,23 @@ pub fn record(place: Place, result: &RunResult, thresholds: Thresholds) -> Recor
     record
 }
 
-fn masked(reason: &str) -> Option<String> {
-    Some(Start::masked(reason)).filter(|it| it != reason)
+fn add_findings(record: &mut Record, findings: Vec<Cause>) {
+    let mut bytes = 0;
+    for finding in findings {
+        let Some(first) = record.causes.iter_mut().find(|it| it.signature == finding.signature)
+        else {
+            record.causes.push(finding);
+            continue;
+        };
+
+        bytes += serde_json::to_vec(&finding).map_or(0, |it| it.len());
+        if bytes > FURTHER_BYTES_MAX {
+            first.omitted =
+                first.omitted.max(finding.omitted).max(Some(results::evidence::Omitted::Repeats));
+        } else if *first != finding {
+            record.further.push(finding);
+        }
+    }
 }
 
 /// [`Record::ineffective_groups`], from the evidence of an undecided `vacuity` check.
@@ -285,6 +311,7 @@ mod tests {
             seed: 103,
             system: String::new(),
             omitted: Omitted::new(),
+            experiment: None,
             ended_unix_ms: 0,
         }
     }

@@ -15,11 +15,12 @@ use serde_json::Value as Json;
 
 pub use super::cell::Cell;
 use super::cell::Given;
-use super::known::PlannedBug;
 use super::log::Record;
 use super::observe::Thresholds;
 use crate::nemesis::heuristics::{Heuristic, OFF};
 use crate::search::guide::{self, Search};
+use crate::triage::known::PlannedBug;
+use crate::triage::night::{CellSetting, Setting};
 
 /// Version of the `plan.json` format.
 pub const PLAN_FORMAT: u32 = 1;
@@ -292,6 +293,20 @@ impl Plan {
             Search::Episodes | Search::Sequences | Search::Random => scenario.clone(),
         };
         guide::with_profile(scenario, self.profiles.get(&cell).map_or(&[], Vec::as_slice))
+    }
+
+    pub fn setting(&self) -> Setting {
+        let cell = |(at, cell): (usize, &Cell)| CellSetting {
+            name: cell.name.clone(),
+            heuristics: self.scenario(at).heuristics().into(),
+            checks: BTreeSet::new(),
+        };
+        Setting {
+            began_unix_ms: self.began_unix_ms,
+            first_seed: self.first_seed,
+            cells: self.cells.iter().enumerate().map(cell).collect(),
+            alarms: self.alarms.clone(),
+        }
     }
 
     pub fn seed_of(&self, run: u64) -> u64 {

@@ -4,53 +4,50 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use super::causes;
-use super::log::Record;
 use super::plan::Plan;
 use super::tally::Tally;
-use crate::judge::signature::Signature;
 use crate::search::guide::Origin;
-use crate::search::recurrence::Presence;
+use crate::triage::finding::Failure;
+use crate::triage::memory::Track;
+use crate::triage::recurrence::Recurrence;
 
 #[derive(Default)]
 pub struct Retries {
-    began: BTreeMap<Signature, Instant>,
-    /// The retry in progress. Its result decides on the next.
-    pub running: Option<u64>,
+    /// The failures that have yet to end their turn; `None` before the first retry.
+    waiting: Option<BTreeMap<Failure, Track>>,
+    /// When the first of them began its turn.
+    began: Option<Instant>,
 }
 
 impl Retries {
-    /// The number and the origin of the next retry, given the budget in each cell.
+    /// The number and the origin of the next retry, given the budget in each cell. The previous one
+    /// must have ended, because its result decides on this one.
     pub fn next(
         &mut self,
         tally: &Tally,
         plan: &Plan,
         budget: impl Fn(usize) -> Duration,
     ) -> Option<(u64, Origin)> {
-        let earlier = tally.earlier.as_ref().filter(|_| self.running.is_none())?;
-        let free = tally.retries.keys().last().map_or(Record::FIRST_RETRY, |it| it + 1);
+        let night = &tally.night;
+        let waiting = self.waiting.get_or_insert_with(|| night.tracks());
 
-        for (signature, seen) in earlier {
-            if tally.groups.keys().any(|it| it.signature.as_ref() == Some(signature))
-                || self.began.entry(signature.clone()).or_insert_with(Instant::now).elapsed()
-                    >= budget(seen.cell)
-            {
-                continue;
+        while let Some((failure, track @ Track { seen, .. })) = waiting.first_key_value() {
+            let has_time =
+                self.began.get_or_insert_with(Instant::now).elapsed() < budget(seen.cell);
+            if has_time && !night.has_row(failure) {
+                let run = tally.next_extra(plan, seen.cell)?;
+                if !night.has_retried(seen.cell, &seen.origin) {
+                    return Some((run, seen.origin.clone()));
+                }
+
+                let is_open = |it: Recurrence| it.lacks_passes() && !it.has_lookalike;
+                if night.absence(failure, track).recurrence.is_some_and(is_open) {
+                    return Some((run, Origin::fresh(plan.seed_of(run))));
+                }
             }
 
-            let run = (free..2 * Record::FIRST_RETRY)
-                .find(|it| plan.cell_of(*it) == seen.cell && plan.is_in_shard(*it))?;
-            let is_retried =
-                tally.retries.values().any(|it| it.0 == seen.cell && it.1 == seen.origin);
-            let origin = match causes::recurrence(tally, plan, signature, seen) {
-                _ if !is_retried => seen.origin.clone(),
-                Some(it) if it.presence == Presence::Undecided && !it.has_lookalike => {
-                    Origin::fresh(plan.seed_of(run))
-                }
-                _ => continue,
-            };
-            self.running = Some(run);
-            return Some((run, origin));
+            waiting.pop_first();
+            self.began = None;
         }
         None
     }

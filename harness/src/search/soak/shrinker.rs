@@ -60,14 +60,8 @@ impl Shrinker {
             run: failure.run,
             violated: failure.violated.clone(),
             signature: failure.signature.clone(),
-            runs: 0,
-            failed: 0,
-            shrunk: None,
-            fault_events: 0,
-            operations: 0,
-            episodes: 0,
-            needs: None,
             problem,
+            ..ShrinkResult::default()
         };
 
         let folder = failure.record.parent()?;
@@ -84,23 +78,27 @@ impl Shrinker {
         let report: Json = serde_json::from_slice(&text).unwrap_or_default();
         let number = |name: &str| report.get(name).and_then(Json::as_u64).unwrap_or(0);
         cpu_meter::add_traced_ms(number("traced_cpu_ms"));
+        let described = |problem| ShrinkResult {
+            runs: number("confirmations"),
+            failed: number("failed"),
+            last_fault: report["last_fault"].as_str().map(str::to_owned),
+            steps: serde_json::from_value(report["steps"].clone()).unwrap_or_default(),
+            is_minimal: report["is_least"] == true,
+            ..unshrunk(problem)
+        };
         if report["is_smaller"] == false {
-            let (runs, failed) = (number("confirmations"), number("failed"));
-            let problem = "nothing could be removed within the budget".to_owned();
-            return Some(ShrinkResult { runs, failed, ..unshrunk(problem) });
+            return Some(described("nothing could be removed within the budget".to_owned()));
         }
 
         if scenario.exists() && report.is_object() {
             let relative = scenario.strip_prefix(soak).unwrap_or(&scenario);
             return Some(ShrinkResult {
-                runs: number("confirmations"),
-                failed: number("failed"),
                 shrunk: Some(relative.to_owned()),
                 fault_events: number("fault_events"),
                 operations: number("operations"),
                 episodes: number("episodes"),
                 needs: report["needs"].as_str().map(str::to_owned),
-                ..unshrunk(String::new())
+                ..described(String::new())
             });
         }
 

@@ -30,8 +30,6 @@ use super::criteria::Criteria;
 use super::features::Features;
 use super::folders::{KnownStatus, folder_of};
 use super::groups::{Group, GroupKey};
-use super::known::Day;
-use super::log::Cause;
 use super::log::{Line, Record, RunLog, ShrinkResult, read};
 use super::pattern;
 use super::plan::Plan;
@@ -43,6 +41,9 @@ use crate::judge::unchecked_in;
 use crate::pack;
 use crate::run::page;
 use crate::search::issue;
+use crate::triage::finding::Cause;
+use crate::triage::known::Day;
+use crate::triage::memory::Memory;
 
 /// A soak's directory, locked and open for more runs.
 pub struct Store {
@@ -168,7 +169,8 @@ impl Store {
         Ok(interrupted)
     }
 
-    fn open(folder: PathBuf, lock: File, plan: Plan, tally: Tally) -> Result<Store, Error> {
+    fn open(folder: PathBuf, lock: File, plan: Plan, mut tally: Tally) -> Result<Store, Error> {
+        tally.night.setting = plan.setting();
         let running = folder.join("running");
         if running.exists() {
             // These runs were in progress when the harness was killed.
@@ -198,7 +200,7 @@ impl Store {
     pub fn set_current(&mut self, current: Vec<String>) {
         let is_current = |version: &str| current.iter().any(|it| it == version);
         self.tally.code_coverage_mut().retain_versions(is_current);
-        self.tally.versions.set_current(current);
+        self.tally.night.current = current;
     }
 
     /// Sets the quotas: `keep_max` bytes for kept runs, and `disk_max` for the first run of a
@@ -235,7 +237,8 @@ impl Store {
             Line::Unchecked { cell, properties } => _ = tally.add_unchecked(cell, properties),
             Line::ShrinkResult(shrink_result) => tally.add_shrink_result(shrink_result),
             Line::Exercised(exercised) => tally.add_exercised(exercised),
-            Line::Earlier { failures } => tally.add_earlier(failures),
+            Line::Memory(memory) => tally.add_earlier(memory),
+            Line::Earlier { failures } => tally.add_earlier(super::compat::memory_of(failures)),
             Line::Unknown => {}
         };
         read(&self.folder.join("runs.jsonl"), &mut take)?;
@@ -283,7 +286,7 @@ impl Store {
     /// all accepted or fixed are omitted.
     pub fn unshrunk_failures(&self, today: Day) -> Vec<FirstFailure> {
         let is_open = |(_, group): &(&GroupKey, &Group)| {
-            self.tally.counting(group, today) > 0 && group.shrink_result.is_none()
+            self.tally.counting(group, today) > 0 && group.shrunk.is_empty()
         };
         let groups = self.tally.groups.iter().filter(is_open);
         let first = |(key, group): (&GroupKey, &Group)| {
@@ -297,9 +300,7 @@ impl Store {
 
     /// The number of this run's signatures that have a shrink result.
     pub fn shrunk_signatures(&self, run: u64) -> usize {
-        let shrink_result =
-            self.tally.groups.values().filter_map(|group| group.shrink_result.as_ref());
-        shrink_result.filter(|it| it.run == run).count()
+        self.tally.groups.values().filter(|group| group.shrunk.contains_key(&run)).count()
     }
 
     /// Logs and tallies a finished run, and keeps its directory if it is the first with one of its
@@ -310,13 +311,18 @@ impl Store {
     /// The log cannot be written. The run then counts as unfinished.
     pub fn add_run(
         &mut self,
-        mut record: Record,
+        record: &mut Record,
         checks: Vec<String>,
         run: Option<&RunDir>,
     ) -> Result<Vec<FirstFailure>, Error> {
         let cell = record.cell;
         let is_new = |check: &String| {
-            self.tally.cells.get(cell).is_some_and(|cell| !cell.checks.contains(check))
+            self.tally
+                .night
+                .setting
+                .cells
+                .get(cell)
+                .is_some_and(|cell| !cell.checks.contains(check))
         };
         let new_checks: Vec<String> = checks.into_iter().filter(is_new).collect();
         if !new_checks.is_empty() {
@@ -324,35 +330,36 @@ impl Store {
             self.tally.add_checks(cell, new_checks);
         }
 
-        let (folder, firsts) = self.place(&record);
+        let (folder, firsts) = self.place(record);
         let is_first = !self.occupied.contains(&folder);
+        let run = run.filter(|_| record.experiment.is_none() || !firsts.is_empty());
         let mut functions = CodeCoverage::default();
         if let Some(run) = run {
             match CodeCoverage::read(run.path()) {
                 Ok(read) => functions = read,
                 Err(error) => self.log_caveat(&code_coverage::caveat(&error))?,
             }
-            record.kept = match is_first || self.differs(&record, run) {
-                true => self.keep(run, &record, &folder),
-                false => self.keep_replay_files(run, &record, &folder),
+            record.kept = match is_first || self.differs(record, run) {
+                true => self.keep(run, record, &folder),
+                false => self.keep_replay_files(run, record, &folder),
             };
         }
 
         let name = self.plan.cells.get(cell).map_or("", |cell| &cell.name);
         if record.is_retry() || self.tally.failed_in(record.run) {
             self.log.add(&Line::Rerun(record.clone()))?;
-            self.tally.add_rerun(&record, name);
+            self.tally.add_rerun(record, name);
         } else {
             self.log.add(&Line::Run(record.clone()))?;
-            self.tally.add(&record, name);
+            self.tally.add(record, name);
         }
 
-        if self.tally.versions.is_current(&record) {
+        if self.tally.night.is_current(record.cell, &record.system) {
             functions.add_version(&record.system);
             self.tally.code_coverage_mut().merge(functions);
         }
-        self.register_kept(&record);
-        if is_first && record.verdict != Overall::Violation {
+        self.register_kept(record);
+        if is_first && record.verdict != Overall::Violation && record.experiment.is_none() {
             // A sample that did not fit is not tried again.
             self.occupied.insert(folder);
         }
@@ -384,11 +391,7 @@ impl Store {
     /// Whether a run shows a new failure with another message, and half of the quota is still free.
     fn differs(&self, record: &Record, run: &RunDir) -> bool {
         let differs = |cause: &Cause| {
-            let key = GroupKey {
-                is_known: false,
-                signature: Some(cause.signature.clone()),
-                violated: Vec::new(),
-            };
+            let key = GroupKey::rejected(&cause.signature);
             let seen = self.tally.groups.get(&key).map(|it| &it.patterns);
             seen.is_some_and(|it| {
                 it.len() < VARIETIES_MAX && !it.contains_key(&pattern::of(cause.shown_reason()))
@@ -411,8 +414,11 @@ impl Store {
             }
             Some(_) => KnownStatus::Accepted,
         };
-        let parts = self.tally.known().accept(record, name).parts.into_iter();
+        let parts = record.acceptance(self.tally.known(), name).parts.into_iter();
         let mut kinds = Vec::from_iter(parts.map(|it| (status(it.entry), it.signature().cloned())));
+        let mut seen = BTreeSet::new();
+        kinds.retain(|it| seen.insert(it.clone()));
+        kinds.retain(|(status, _)| record.experiment.is_none() || *status == KnownStatus::New);
         kinds.sort_by_key(|(status, _)| *status);
         kinds
     }
@@ -427,7 +433,10 @@ impl Store {
         };
         let mut kinds = self.kinds_of(record);
         let usual = kinds.first().and_then(kept_in);
-        kinds.retain(|kind| kept_in(kind).is_none());
+        let split = record.experiment.as_ref().filter(|it| it.has_stayed).map(|it| &it.signature);
+        kinds.retain(|kind @ (_, signature)| {
+            kept_in(kind).is_none() || split.is_some() && signature.as_ref() == split
+        });
         let Some((status, _)) = kinds.first() else {
             return (usual.unwrap_or_else(|| folder_of(record, KnownStatus::New)), kinds);
         };
@@ -484,14 +493,15 @@ impl Store {
     /// The log cannot be written.
     pub fn log_earlier(&mut self, folders: &[PathBuf]) -> Result<(), Error> {
         let mut caveats = Vec::new();
-        let failures = super::earlier::read(folders, &self.plan, &mut caveats);
+        let memory = super::earlier::read(folders, &self.plan, &mut caveats);
         caveats.iter().try_for_each(|it| self.log_caveat(it))?;
-        let Some(failures) = failures else { return Ok(()) };
-        self.tally.add_earlier(failures.clone());
+        let Some(mut memory) = memory else { return Ok(()) };
+        self.tally.add_earlier(memory.clone());
 
         // A line has a limited length, so each failure gets its own.
-        let mut lines = failures.into_iter().map(|it| [it].into()).chain([BTreeMap::new()]);
-        lines.try_for_each(|failures| self.log.add(&Line::Earlier { failures }))
+        let failures = std::mem::take(&mut memory.failures).into_iter();
+        let parts = failures.map(|it| Memory { failures: vec![it], ..Memory::default() });
+        parts.chain([memory]).try_for_each(|it| self.log.add(&Line::Memory(it)))
     }
 
     /// Logs the result of shrinking a failure.
@@ -569,7 +579,7 @@ impl Store {
         fs::create_dir_all(&target).ok()?;
         for name in REPLAY_FILES {
             // A run that was cancelled may lack the file.
-            let _ = fs::rename(run.path().join(name), target.join(name));
+            let _ = fs::copy(run.path().join(name), target.join(name));
         }
         self.kept_bytes += bytes;
         None

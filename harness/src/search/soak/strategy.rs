@@ -1,7 +1,7 @@
 //! The strategy of a soak: schedules runs, records them, and shrinks each new kind of failure.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use results::{Overall, Settings, exit_code};
@@ -10,11 +10,12 @@ use tokio::runtime::Handle;
 use super::criteria::Criteria;
 use super::damping;
 use super::downtime;
+use super::experiments::{self, Experiments, Planned};
 use super::features::Features;
 use super::guides::Guides;
-use super::known::Day;
 use super::log::{Omitted, Record, ShrinkResult};
 use super::observe::{self, Place, Thresholds};
+use super::plan::Plan;
 use super::retries::Retries;
 use super::shrinker::Shrinker;
 use super::store::{self, FirstFailure, Store};
@@ -24,13 +25,17 @@ use crate::driver::storage;
 use crate::host::cpu_meter::CpuMeter;
 use crate::host::machine;
 use crate::judge::{self, UNEXPECTED_EXIT};
-use crate::run::{FileStamps, Prepared, Repeated, RunResult, UsageError, storage_problem};
+use crate::run::{
+    FileStamps, Finished, Prepared, Repeated, RunResult, UsageError, storage_problem,
+};
 use crate::search::capacity::{Gauge, Machine};
 use crate::search::executor::{self, Strategy};
 use crate::search::frontend::Frontend;
+use crate::search::frontend::usage;
 use crate::search::guide::signals::Reached;
 use crate::search::guide::{self, Origin, Proposal, Search};
 use crate::search::interrupts::Interrupts;
+use crate::search::known_file::today;
 use crate::search::launcher::{Failure, Unwatched, caught};
 
 /// How often the reports are written.
@@ -64,31 +69,117 @@ pub struct Setup<'a> {
 }
 
 impl Setup<'_> {
+    /// The time for shrinking, testing or retrying one failure of a cell.
+    fn budget(&self, cell: usize) -> Duration {
+        self.shrinker.budget(self.prepared[cell].backend().is_deterministic())
+    }
+
     /// Whether all runs are cancelled.
     fn is_over(&self) -> bool {
         self.interrupts.was_signalled() || !self.interrupts.is_wanted(0)
     }
 }
 
-/// How a search changes a run of a cell.
-struct Steering {
+/// How a run differs from its cell's scenario.
+enum Change {
+    None,
+    Steered(Box<Settings>),
+    /// An experiment on the run in this directory.
+    Repeats(PathBuf),
+}
+
+struct RunJob {
+    place: Place,
     proposal: Proposal,
-    scenario: Settings,
+    change: Change,
     syscalls_max: Option<u64>,
+    /// Directories of earlier runs. The job deletes them, to keep that I/O off the scheduler's thread.
+    garbage: Vec<PathBuf>,
 }
 
 enum Job {
-    /// A run, with its scenario if the search changes it. The job first deletes an earlier run's directory,
-    /// to keep that I/O off the scheduler's thread.
-    Run(Place, Option<Box<Steering>>, Option<PathBuf>),
+    Run(Box<RunJob>),
     /// A failure to shrink, the number of its run's signatures that were shrunk before, and whether
     /// its backend is deterministic.
     Shrink(FirstFailure, usize, bool),
 }
 
+/// A run that has ended.
+struct Ran {
+    record: Record,
+    proposal: Proposal,
+    /// `None` if it could not start.
+    repeated: Option<Repeated>,
+    reached: Option<Reached>,
+    features: Option<Features>,
+    took: Duration,
+}
+
 enum Output {
-    Run(Place, Result<Repeated, Failure>, Option<(Proposal, Option<Reached>)>, Option<Features>),
-    Shrink(Option<ShrinkResult>),
+    Run(Box<Ran>),
+    Shrink(Option<Box<ShrinkResult>>),
+}
+
+impl RunJob {
+    /// Makes the run below `running`, and reads its results.
+    fn run(self, setup: &Setup<'_>, plan: &Plan, running: &Path) -> Ran {
+        let RunJob { mut place, proposal, change, syscalls_max, garbage } = self;
+        garbage.into_iter().for_each(|it| _ = std::fs::remove_dir_all(it));
+
+        let began = Instant::now();
+        let (mut reached, mut features) = (None, None);
+        let repeated = caught(|| {
+            let scenario = match (change, &place.experiment) {
+                (Change::Steered(scenario), _) => Some(*scenario),
+                (Change::Repeats(folder), Some(it)) => {
+                    Some(experiments::scenario(&folder, &it.without).map_err(usage)?)
+                }
+                _ => None,
+            };
+            let cell = &setup.prepared[place.cell];
+            let own = scenario.map(|it| cell.for_search(it)).transpose()?;
+            let mut own = own.map(|it| it.stopping_after(syscalls_max));
+            own.iter_mut().for_each(|it| it.hooks.optional_sites |= place.experiment.is_some());
+
+            let (prepared, mut watcher) = (own.as_ref().unwrap_or(cell), Unwatched);
+            let interrupts = || setup.interrupts.receiver(place.run);
+            let run = prepared.repeat(proposal.origin.seed, 1, running, interrupts, &mut watcher);
+            let repeated = setup.runtime.block_on(run)?;
+
+            if let Some(run) = repeated.runs.first().filter(|_| place.run < Record::FIRST_RETRY) {
+                reached = own.and_then(|own| guide::reached(run, &own));
+                if let RunResult::Judged(verdict) = &run.result
+                    && matches!(verdict.verdict, Overall::Valid | Overall::Violation)
+                {
+                    features = Features::read(&run.run_dir, verdict, &plan.cells[place.cell].name);
+                }
+            }
+            Ok(repeated)
+        });
+
+        place.ended_unix_ms = machine::unix_ns() / 1_000_000;
+        let record = match repeated.as_ref().map(|it| it.runs.first()) {
+            Ok(Some(finished)) => record_of(finished, place, &proposal.origin, plan.limits),
+            Ok(None) => place.record(Overall::Unknown, String::new()),
+            Err(Failure::Usage(UsageError(reason)) | Failure::Panic(reason)) => {
+                place.record(Overall::HarnessFailure, reason.clone())
+            }
+        };
+        Ran { record, proposal, repeated: repeated.ok(), reached, features, took: began.elapsed() }
+    }
+}
+
+fn record_of(finished: &Finished, place: Place, origin: &Origin, limits: Thresholds) -> Record {
+    // An experiment has another workload than the one for which the thresholds were chosen.
+    let limits = if place.experiment.is_some() { Thresholds::default() } else { limits };
+    let mut record = observe::record_in(Some(&finished.run_dir), place, &finished.result, limits);
+    record.cut_short = record.violated.iter().any(|check| check == UNEXPECTED_EXIT)
+        && downtime::is_cut_short(&finished.run_dir);
+
+    let syscalls = finished.stats.map(|it| it.syscalls).filter(|it| *it > 0 && !record.cut_short);
+    record.work = syscalls.map(|it| (it, !origin.episodes.is_empty()));
+    record.cost_ms = observe::cost_ms(finished);
+    record
 }
 
 /// A soak in progress.
@@ -106,6 +197,9 @@ struct Scheduler<'a, D> {
     /// Failed runs to repeat on the current version, scheduled before new runs.
     reruns: BTreeSet<u64>,
     retries: Retries,
+    experiments: Experiments,
+    /// The retry or the experiment in progress. Its result decides on the next.
+    extra: Option<u64>,
     /// Runs that an interruption left unfinished.
     missing: VecDeque<u64>,
     next: u64,
@@ -124,10 +218,6 @@ struct Scheduler<'a, D> {
     problem: Option<Problem>,
 }
 
-fn today() -> Day {
-    Day::of(machine::unix_ns() / 1_000_000)
-}
-
 /// Executes the soak's remaining runs and returns its summary.
 pub fn run(
     setup: &Setup<'_>,
@@ -140,7 +230,7 @@ pub fn run(
     let workers = setup.jobs.or_else(|| is_deterministic.then(executor::processors));
     let folder = store.folder().to_owned();
     let running = folder.join("running");
-    let cells = store.plan().cells.clone();
+    let plan = store.plan().clone();
     let mut scheduler = Scheduler {
         setup,
         failures: store.unshrunk_failures(today()).into(),
@@ -153,6 +243,8 @@ pub fn run(
         systems: Vec::new(),
         reruns: BTreeSet::new(),
         retries: Retries::default(),
+        experiments: Experiments::default(),
+        extra: None,
         missing: finished.missing.into(),
         next: finished.next,
         is_shrinking: false,
@@ -174,42 +266,14 @@ pub fn run(
 
     // The scheduler applies its own limit, which varies.
     executor::execute(&mut scheduler, usize::MAX, |job| match job {
-        Job::Run(place, guided, garbage) => {
-            let _ = garbage.map(std::fs::remove_dir_all);
-            let (proposal, scenario) =
-                guided.map(|it| (it.proposal, (it.scenario, it.syscalls_max))).unzip();
-            let (mut reached, mut features) = (None, None);
-            let repeated = caught(|| {
-                let cell = &setup.prepared[place.cell];
-                let own = scenario
-                    .map(|(it, most)| cell.for_search(it).map(|it| it.stopping_after(most)));
-                let own = own.transpose()?;
-                let (prepared, mut watcher) = (own.as_ref().unwrap_or(cell), Unwatched);
-                let seed = proposal.as_ref().map_or(place.seed, |it| it.origin.seed);
-                let interrupts = || setup.interrupts.receiver(place.run);
-                let run = prepared.repeat(seed, 1, &running, interrupts, &mut watcher);
-                let repeated = setup.runtime.block_on(run)?;
-                reached =
-                    own.zip(repeated.runs.first()).and_then(|(own, it)| guide::reached(it, &own));
-                if let Some(run) = repeated.runs.first()
-                    && let RunResult::Judged(verdict) = &run.result
-                    && matches!(verdict.verdict, Overall::Valid | Overall::Violation)
-                {
-                    features = Features::read(&run.run_dir, verdict, &cells[place.cell].name);
-                }
-                Ok(repeated)
-            });
-
-            let place = Place { ended_unix_ms: machine::unix_ns() / 1_000_000, ..place };
-            Output::Run(place, repeated, proposal.map(|it| (it, reached)), features)
+        Job::Run(job) => Output::Run(Box::new(job.run(setup, &plan, &running))),
+        Job::Shrink(failure, earlier, is_deterministic) => {
+            let result =
+                setup
+                    .shrinker
+                    .shrink(&failure, earlier, &folder, is_deterministic, || setup.is_over());
+            Output::Shrink(result.map(Box::new))
         }
-        Job::Shrink(failure, earlier, is_deterministic) => Output::Shrink(setup.shrinker.shrink(
-            &failure,
-            earlier,
-            &folder,
-            is_deterministic,
-            || setup.is_over(),
-        )),
     });
 
     let _ = std::fs::remove_dir_all(running);
@@ -245,17 +309,22 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
         if self.running >= self.workers.saturating_sub(usize::from(self.is_shrinking)).max(1) {
             return None;
         }
+
+        let is_last =
+            self.running == 0 && self.missing.is_empty() && plan.next_from(self.next).is_none();
+        if let Some(job) = self.experiment(is_last) {
+            return Some(job);
+        }
+
         // Retries come late, because most earlier failures recur without them.
+        let plan = self.store.plan();
         let left = self.setup.deadline.map(|it| it.saturating_duration_since(Instant::now()));
         let is_late = left.zip(plan.length).is_some_and(|(left, length)| left < length.0 / 4)
-            && self.setup.criteria.unmet(self.store.tally(), false).is_none()
-            || self.running == 0 && self.missing.is_empty() && plan.next_from(self.next).is_none();
-        let budget = |cell: usize| {
-            self.setup.shrinker.budget(self.setup.prepared[cell].backend().is_deterministic())
-        };
-        let retry = (is_late && !self.is_shrinking)
-            .then(|| self.retries.next(self.store.tally(), plan, budget));
+            && self.setup.criteria.unmet(self.store.tally(), false).is_none();
+        let retry = ((is_late || is_last) && !self.is_shrinking && self.extra.is_none())
+            .then(|| self.retries.next(self.store.tally(), plan, |cell| self.setup.budget(cell)));
         let (retry, origin) = retry.flatten().unzip();
+        self.extra = self.extra.or(retry);
 
         let rerun = retry.or_else(|| self.reruns.pop_first());
         let run = rerun.or_else(|| self.missing.pop_front());
@@ -265,58 +334,47 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
         let seed = if run < Record::FIRST_RETRY { plan.seed_of(run) } else { origin.seed };
         let cell = plan.cell_of(run);
 
-        // The system may be replaced during the soak.
-        if self.systems[cell].0 != self.setup.prepared[cell].system_stamps() {
-            self.refresh_versions();
-        }
-
-        self.running += 1;
-        let system = self.systems[cell].1.clone();
+        let place = self.place(run, cell, seed);
         let (proposal, omitted) = match rerun {
             Some(_) => (origin.into(), Omitted::new()),
             None => self.propose(cell, origin),
         };
 
         // A rerun has to be decided, whatever it costs.
-        let effort = &self.store.tally().cells[cell].effort;
-        let syscalls_max = effort[usize::from(!proposal.origin.episodes.is_empty())].limit();
-        let plan = self.store.plan();
-        let has_own_limit = plan.cells[cell].scenario.wall_limit.is_some();
-        let syscalls_max = syscalls_max.filter(|_| rerun.is_none() && !has_own_limit);
+        let syscalls_max = self.syscalls_max(cell, &proposal.origin).filter(|_| rerun.is_none());
 
+        let plan = self.store.plan();
         let is_plain = plan.search_of(cell) == Search::Random
             && !plan.profiles.contains_key(&cell)
             && proposal.origin == Origin::fresh(seed);
-        let guided = (!is_plain).then(|| {
-            let scenario = proposal.origin.of(&plan.scenario(cell));
-            Box::new(Steering { proposal, scenario, syscalls_max })
-        });
-        Some(Job::Run(
-            Place { run, cell, seed, system, omitted, ended_unix_ms: 0 },
-            guided,
-            self.garbage.pop(),
-        ))
+        let change = match is_plain {
+            true => Change::None,
+            false => Change::Steered(Box::new(proposal.origin.of(&plan.scenario(cell)))),
+        };
+        Some(self.start(Place { omitted, ..place }, proposal, change, syscalls_max))
     }
 
     fn observe(&mut self, output: Output) {
         match output {
-            Output::Run(place, repeated, guided, features) => {
+            Output::Run(mut ran) => {
                 self.running -= 1;
-                self.retries.running.take_if(|it| *it == place.run);
+                self.extra.take_if(|it| *it == ran.record.run);
+                self.experiments.add_time(ran.record.experiment.as_ref(), ran.took);
                 if let Some(gauge) = self.gauge.take() {
-                    let nodes = self.store.plan().cells[place.cell].scenario.nodes;
+                    let nodes = self.store.plan().cells[ran.record.cell].scenario.nodes;
                     self.workers = Machine::here().fits(gauge.stop(1, nodes));
                 }
 
-                let runs = self.store.tally().counts.runs;
-                self.record(place, repeated, guided);
+                let (runs, features) = (self.store.tally().counts.runs, ran.features.take());
+                self.record(*ran);
                 if let Some(features) = features.filter(|_| self.store.tally().counts.runs > runs) {
                     self.store.add_features(features);
                 }
             }
             Output::Shrink(shrink_result) => {
                 self.is_shrinking = false;
-                if let Some(Err(error)) = shrink_result.map(|it| self.store.add_shrink_result(it)) {
+                if let Some(Err(error)) = shrink_result.map(|it| self.store.add_shrink_result(*it))
+                {
                     self.stop(exit_code::HARNESS_FAILURE, storage::explain(&error));
                 }
             }
@@ -343,6 +401,72 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
 }
 
 impl<D> Scheduler<'_, D> {
+    fn place(&mut self, run: u64, cell: usize, seed: u64) -> Place {
+        // The system may be replaced during the soak.
+        if self.systems[cell].0 != self.setup.prepared[cell].system_stamps() {
+            self.refresh_versions();
+        }
+        let system = self.systems[cell].1.clone();
+        Place {
+            run,
+            cell,
+            seed,
+            system,
+            omitted: Omitted::new(),
+            experiment: None,
+            ended_unix_ms: 0,
+        }
+    }
+
+    fn syscalls_max(&self, cell: usize, origin: &Origin) -> Option<u64> {
+        let effort =
+            &self.store.tally().cells[cell].effort[usize::from(!origin.episodes.is_empty())];
+        effort.limit().filter(|_| self.store.plan().cells[cell].scenario.wall_limit.is_none())
+    }
+
+    fn start(
+        &mut self,
+        place: Place,
+        proposal: Proposal,
+        change: Change,
+        syscalls_max: Option<u64>,
+    ) -> Job {
+        self.running += 1;
+        let garbage = std::mem::take(&mut self.garbage);
+        Job::Run(Box::new(RunJob { place, proposal, change, syscalls_max, garbage }))
+    }
+
+    fn experiment(&mut self, is_last: bool) -> Option<Job> {
+        let tally = Some(self.store.tally()).filter(|_| self.extra.is_none())?;
+        let Planned { experiment, original, folder } = self.experiments.next(
+            tally,
+            |cell| self.setup.budget(cell),
+            !self.is_shrinking,
+            is_last,
+        )?;
+        let (cell, origin) = (original.cell, original.origin());
+        let run = *self.extra.insert(tally.next_extra(self.store.plan(), cell)?);
+
+        let place = Place { experiment: Some(experiment), ..self.place(run, cell, origin.seed) };
+        let syscalls_max = self.syscalls_max(cell, &origin);
+        Some(self.start(place, origin.into(), Change::Repeats(folder), syscalls_max))
+    }
+
+    /// Holds a failed run for experiments, or else has its directory deleted.
+    fn dispose(&mut self, record: Record, run: &results::RunDir) {
+        if record.causes.is_empty()
+            || record.experiment.is_some()
+            || !self.setup.shrinker.is_enabled()
+        {
+            return self.garbage.push(run.path().to_owned());
+        }
+
+        // The nodes' files are most of a run, and no experiment reads them.
+        self.garbage.push(run.nodes_dir());
+        let kept = record.kept.as_ref().map(|it| self.store.folder().join(it));
+        self.garbage.extend(self.experiments.offer(record, kept.unwrap_or(run.path().to_owned())));
+    }
+
     /// A cell's next run, and the faults that it omits. `fresh` is the run without a search.
     fn propose(&mut self, cell: usize, fresh: Origin) -> (Proposal, Omitted) {
         let Some(guide) = self.guides.of(cell) else { return (fresh.into(), Omitted::new()) };
@@ -427,33 +551,22 @@ impl<D> Scheduler<'_, D> {
         self.reruns = self.store.tally().pending_reruns(today());
     }
 
-    fn record(
-        &mut self,
-        place: Place,
-        repeated: Result<Repeated, Failure>,
-        guided: Option<(Proposal, Option<Reached>)>,
-    ) {
-        let (run, limits) = (place.run, self.store.plan().limits);
-        let problem = storage_problem(repeated.as_ref().ok(), self.store.folder());
-        let (mut record, checks, finished) = match repeated {
-            Ok(repeated) => {
-                let Some(finished) = repeated.runs.into_iter().next() else { return };
-                let mut checks = observe::checks(&finished.result);
-                checks.extend(limits.names().map(str::to_owned));
-                let mut record = observe::record(place, &finished.result, limits);
-                record.cut_short = record.violated.iter().any(|check| check == UNEXPECTED_EXIT)
-                    && downtime::is_cut_short(&finished.run_dir);
-                let has_episodes =
-                    guided.as_ref().is_some_and(|it| !it.0.origin.episodes.is_empty());
-                let syscalls = finished.stats.map(|it| it.syscalls).filter(|it| *it > 0);
-                record.work = syscalls.filter(|_| !record.cut_short).map(|it| (it, has_episodes));
-                record.cost_ms = observe::cost_ms(&finished);
-                (record, checks, Some(finished))
-            }
-            Err(Failure::Usage(UsageError(reason)) | Failure::Panic(reason)) => {
-                (place.record(Overall::HarnessFailure, reason), Vec::new(), None)
-            }
-        };
+    fn record(&mut self, Ran { mut record, proposal, repeated, reached, .. }: Ran) {
+        let (run, limits) = (record.run, self.store.plan().limits);
+        let problem = storage_problem(repeated.as_ref(), self.store.folder());
+        if repeated.as_ref().is_some_and(|it| it.runs.is_empty()) {
+            return;
+        }
+
+        let finished = repeated.and_then(|it| it.runs.into_iter().next());
+        let checks = Vec::from_iter(finished.iter().flat_map(|it| {
+            observe::checks(&it.result).into_iter().chain(limits.names().map(str::to_owned))
+        }));
+        if let Some(mut experiment) = record.experiment.take() {
+            experiment.has_stayed =
+                experiments::is_unexplained(self.store.tally(), &record, &experiment.signature);
+            record.experiment = Some(experiment);
+        }
 
         // A run that was cancelled, or could not be recorded, is repeated when the soak resumes.
         let is_discarded = match record.verdict {
@@ -470,14 +583,10 @@ impl<D> Scheduler<'_, D> {
                     || record.faults.iter().flatten().all(|it| it.1.effective == 0)
                     || record.ok < plan.cells[record.cell].scenario.min_ok);
 
-            record.is_steered =
-                guided.as_ref().is_some_and(|it| it.0.origin != Origin::fresh(record.seed));
+            record.is_steered = proposal.origin != Origin::fresh(record.seed);
             if record.is_retry() {
-                record.origin =
-                    guided.map(|it| it.0.origin).filter(|it| *it != Origin::fresh(record.seed));
-            } else if let Some(((proposal, reached), guide)) =
-                guided.zip(self.guides.of(record.cell))
-            {
+                record.origin = record.is_steered.then_some(proposal.origin);
+            } else if let Some(guide) = self.guides.of(record.cell) {
                 record.new_states = guide.learn(&proposal, reached.as_ref());
                 // The episodes of a valid run are not worth their space in the log.
                 let is_cited = record.verdict != Overall::Valid && record.is_steered;
@@ -485,7 +594,7 @@ impl<D> Scheduler<'_, D> {
                     Some(proposal.origin).filter(|it| !it.branches.is_empty() || is_cited);
             }
 
-            let is_current = self.store.tally().versions.is_current(&record);
+            let is_current = self.store.tally().night.is_current(record.cell, &record.system);
             let kinds = self.store.tally().groups.len();
             let exercised = finished.as_ref().and_then(|it| observe::exercised(&it.result));
             let logged = exercised.map_or(Ok(()), |exercised| self.store.log_exercised(exercised));
@@ -496,7 +605,7 @@ impl<D> Scheduler<'_, D> {
                 _ => Ok(()),
             });
             let run_dir = finished.as_ref().map(|it| &it.run_dir);
-            match logged.and_then(|()| self.store.add_run(record, checks, run_dir)) {
+            match logged.and_then(|()| self.store.add_run(&mut record, checks, run_dir)) {
                 Ok(first) => self.failures.extend(first),
                 Err(error) => self.stop(exit_code::HARNESS_FAILURE, storage::explain(&error)),
             }
@@ -516,7 +625,9 @@ impl<D> Scheduler<'_, D> {
             }
         }
 
-        self.garbage.extend(finished.map(|it| it.run_dir.path().to_owned()));
+        if let Some(finished) = finished {
+            self.dispose(record, &finished.run_dir);
+        }
         if let Some(problem) = problem {
             self.stop(exit_code::HARNESS_FAILURE, problem);
         }

@@ -9,31 +9,35 @@ use results::coverage::{Coverage, Report};
 use results::{Settings, exit_code};
 use serde::Serialize;
 
+use super::acceptance::{self, KnownSummary};
 use super::causes::{self, CauseSummary};
 use super::contrast::Clue;
 use super::criteria::{Criteria, Outcome};
 use super::discovery::Discovery;
 use super::groups::{Group, GroupKey, RunSet};
-use super::known::PlannedBug;
-use super::known::{Day, Known};
-use super::log::Faults;
+use super::log::{Experiment, Faults, ShrinkResult};
 use super::observe::Thresholds;
 use super::plan::Plan;
 use super::plan::Shard;
 use super::tally::{Rates, Tally, add_faults};
 use crate::host::shell::quoted;
 use crate::judge::signature::Signature;
-use crate::search::failure_pattern::FailurePattern;
 use crate::search::guide::Search;
 use crate::search::guide::ledger::sequences::SequenceCoverage;
 use crate::search::issue;
-use crate::search::recurrence::Recurrence;
-use crate::search::statistics::wilson;
+use crate::search::known_file::Suggestion;
+use crate::triage::comparison::Objection;
+use crate::triage::known::PlannedBug;
+use crate::triage::known::{Day, Known};
+use crate::triage::memory::Memory;
+use crate::triage::pattern::FailurePattern;
+use crate::triage::recurrence::Recurrence;
+use crate::triage::statistics::wilson;
 use crate::words::shown;
 
 /// Version of the `summary.json` format.
 pub const SUMMARY_FORMAT: u32 = 1;
-/// The maximum length of the lists of patterns, undecided groups and accepted signatures.
+/// The maximum length of the lists of patterns and of undecided groups.
 const LISTED_MAX: usize = 50;
 
 /// The lifecycle state of a soak.
@@ -137,6 +141,8 @@ pub struct Summary {
     /// The requests that each kind of recovery has followed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sequences: Option<SequenceCoverage>,
+    /// What the next soak compares itself with.
+    pub memory: Memory,
 }
 
 /// An error that aborts a soak, or makes its result incomplete.
@@ -154,6 +160,9 @@ pub struct Example {
     pub seed: u64,
     pub cell: String,
     pub reason: String,
+    /// If it is an experiment, the seed and the scenario are those of the run that it repeats.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub experiment: Option<Experiment>,
     /// For a branch: the scenario file that reproduces it, relative to the soak's directory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scenario: Option<PathBuf>,
@@ -215,7 +224,21 @@ pub struct GroupSummary {
     /// The kept directory of a failed run, relative to the soak's directory.
     pub kept: Option<PathBuf>,
     /// The shrunk scenario, or why there is none.
-    pub shrunk: Option<super::log::ShrinkResult>,
+    pub shrunk: Option<ShrinkResult>,
+    /// The shrunk scenarios with other needs, which may be other bugs.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub splits: Vec<ShrinkResult>,
+    /// Why it counts, although it is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub objection: Option<Objection>,
+    /// Why the entries with its signature do not accept it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub remarks: Vec<String>,
+    /// The entries that would accept it, and the number of its findings that lack all their needs.
+    #[serde(skip)]
+    pub suggestions: Vec<Suggestion>,
+    #[serde(skip)]
+    pub unexplained: u64,
 }
 
 impl GroupSummary {
@@ -249,46 +272,6 @@ pub struct UndecidedSummary {
     pub count: u64,
     pub first: Example,
     pub kept: Option<PathBuf>,
-}
-
-#[derive(Clone, Debug, Serialize)]
-pub struct KnownSummary {
-    pub signature: Option<Signature>,
-    pub checks: Vec<String>,
-    pub reason: String,
-    /// Empty for a bug that the system file lists.
-    pub until: String,
-    pub count: u64,
-    /// The number of accepted runs, by signature.
-    pub accepted: BTreeMap<Signature, u64>,
-    /// Whether `until` has passed, so that its failures count again.
-    pub is_expired: bool,
-}
-
-impl KnownSummary {
-    /// Its name in reports.
-    pub fn title(&self) -> String {
-        self.signature.as_ref().map_or_else(|| self.checks.join(", "), Signature::to_string)
-    }
-
-    /// Whether it is a bug that the system file lists.
-    pub fn is_upstream(&self) -> bool {
-        self.until.is_empty()
-    }
-
-    /// A warning if the entry accepted several signatures, because they may be different bugs.
-    pub fn breadth_warning(&self) -> Option<String> {
-        let accepted = self.accepted.iter().take(LISTED_MAX);
-        let accepted = accepted.map(|(signature, runs)| format!("{signature} ({runs})"));
-        (self.accepted.len() > 1).then(|| {
-            format!(
-                "the known failure \"{}\" accepts {} signatures, which may be different bugs: {}",
-                self.reason,
-                self.accepted.len(),
-                accepted.collect::<Vec<_>>().join("; ")
-            )
-        })
-    }
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -342,13 +325,11 @@ impl Summary {
         let outcome = tally.outcome(today, criteria, is_complete);
 
         let names = Names(plan);
-        let mut groups: Vec<GroupSummary> =
-            tally.groups.iter().map(|(key, group)| names.group(key, group, tally, today)).collect();
-        let origins = causes::origins(tally);
-        for group in &mut groups {
-            group.follows =
-                group.signature.as_ref().and_then(|it| origins.get(it).copied()).cloned();
-        }
+        let (origins, comparison) = (causes::origins(tally, today), tally.night.compare());
+        let mut groups = Vec::from_iter(tally.groups.iter().map(|(key, group)| GroupSummary {
+            follows: origins.get(key).and_then(|it| it.signature.clone()),
+            ..names.group(key, group, tally, today)
+        }));
         groups.sort_by_key(|group| (group.counting == 0, u64::MAX - group.count));
 
         let mut undecided_groups: Vec<UndecidedSummary> = tally
@@ -363,20 +344,6 @@ impl Summary {
             .collect();
         undecided_groups.sort_by_key(|group| u64::MAX - group.count);
         undecided_groups.truncate(LISTED_MAX);
-
-        let known = |(entry, known): (usize, &super::known::KnownFailure)| KnownSummary {
-            checks: known.pattern.may_violate.clone(),
-            reason: known.reason.clone(),
-            signature: known.pattern.shown_by.first().cloned(),
-            until: known.until.map(|day| day.to_string()).unwrap_or_default(),
-            count: tally.accepted.get(&entry).map_or(0, |it| it.runs),
-            accepted: tally
-                .accepted
-                .get(&entry)
-                .map(|it| it.signatures.clone())
-                .unwrap_or_default(),
-            is_expired: tally.is_expired(entry, today),
-        };
 
         let systems = tally.systems.iter().map(|(system, counts)| {
             (system.clone(), SystemSummary { runs: counts.runs, violations: counts.failed })
@@ -394,7 +361,8 @@ impl Summary {
         let unchecked = tally.cells.iter().filter_map(|cell| cell.unchecked.clone());
 
         Summary {
-            causes: causes::all(tally, plan, &origins),
+            causes: causes::all(tally, &comparison, &origins, today),
+            memory: comparison.memory,
             caveats: tally.caveats.clone(),
             ok: tally.ok,
             ok_under_faults: tally.ok_under_faults,
@@ -427,7 +395,7 @@ impl Summary {
             harness_failure: tally.harness_failures.as_ref().map(|set| names.example(set)),
             groups,
             undecided_groups,
-            known_failures: tally.known().failure.iter().enumerate().map(known).collect(),
+            known_failures: KnownSummary::all(tally, today),
             cells_undecided: tally.cells_undecided(),
             cells: (0..plan.cells.len()).map(|cell| names.cell(cell, tally)).collect(),
             systems: systems.collect(),
@@ -466,7 +434,8 @@ impl Summary {
 
     /// The command that reproduces a run, given the soak's directory.
     pub fn command(&self, run: &Example, folder: &Path) -> Option<String> {
-        let cell = self.cells.iter().find(|cell| cell.name == run.cell)?;
+        let cell =
+            self.cells.iter().find(|cell| cell.name == run.cell && run.experiment.is_none())?;
         let scenario = shown(folder.join(run.scenario.as_ref().unwrap_or(&cell.scenario)));
         let seed = run.scenario.as_ref().map_or(format!(" --seed {}", run.seed), |_| String::new());
         Some(format!("whitewater run {}{seed}", quoted(&scenario)))
@@ -519,6 +488,7 @@ impl Names<'_> {
             seed: first.seed,
             cell: self.name(first.cell),
             reason: first.reason.clone(),
+            experiment: first.experiment.clone(),
             scenario: first.scenario(),
             seed_text: first.seed_text(),
             branch: origin.map(|it| it.of(&self.0.scenario(first.cell))),
@@ -542,22 +512,36 @@ impl Names<'_> {
 
         let entries = tally.known().failure.iter().enumerate();
         let known = entries.filter(|(entry, _)| group.known.contains(entry));
-        let (unaccepted, versions) = (tally.unaccepted(group, today), &tally.versions);
-        let is_candidate = |PlannedBug { bug, cells }: &&PlannedBug| {
+        let (unaccepted, night) = (tally.unaccepted(group, today), &tally.night);
+        let is_candidate = |planned @ PlannedBug { bug, cells, .. }: &&PlannedBug| {
             let shows = |it| FailurePattern::from(bug).matches_logged(it, &group.all.first.reason);
-            bug.candidate
+            !planned.is_accepted()
                 && key.signature.as_ref().is_some_and(shows)
                 && group.cells.keys().any(|it| cells.contains(&self.name(*it)))
         };
+        let candidates = Vec::from_iter(self.0.known_bugs.iter().filter(is_candidate));
+
+        // A higher rate needs a change to the existing entry, and no new one.
+        let objection = tally.objection(group);
+        let suggestions = match objection {
+            Some(Objection::Worse { .. }) => Vec::new(),
+            _ => acceptance::suggestions(key, group, tally, &candidates),
+        };
+        let unexplained = group
+            .steps
+            .iter()
+            .filter(|(steps, _)| !suggestions.iter().any(|it| steps.meet(&it.needs)));
+        let mut needs = BTreeSet::from_iter(group.shrink_result().map(|it| &it.steps));
+        let splits =
+            group.shrunk.values().filter(|it| it.shrunk.is_some() && needs.insert(&it.steps));
 
         GroupSummary {
-            candidates: self
-                .0
-                .known_bugs
-                .iter()
-                .filter(is_candidate)
-                .map(|it| it.bug.name())
-                .collect(),
+            splits: splits.cloned().collect(),
+            objection,
+            remarks: acceptance::remarks(key, group, tally),
+            unexplained: unexplained.map(|(_, count)| count).sum(),
+            suggestions,
+            candidates: candidates.iter().map(|it| it.bug.name()).collect(),
             signature: key.signature.clone(),
             signatures: group.signatures.clone(),
             title: key.title(),
@@ -566,9 +550,9 @@ impl Names<'_> {
             count: group.all.count,
             unsteered: (group.unsteered, tally.cells.iter().map(|it| it.unsteered.runs).sum()),
             counting: tally.counting(group, today),
-            recurrence: versions.recurrence(&unaccepted),
-            reruns_passed: unaccepted.iter().filter(|it| versions.has_passed(it)).count() as u64,
-            reruns_pending: unaccepted.iter().filter(|it| versions.needs_rerun(it)).count() as u64,
+            recurrence: night.after_reruns(&unaccepted),
+            reruns_passed: unaccepted.iter().filter(|it| night.has_passed(it)).count() as u64,
+            reruns_pending: unaccepted.iter().filter(|it| night.needs_rerun(it)).count() as u64,
             rate: group.all.count as f64 / runs.max(1) as f64,
             interval_95: wilson(counts(group.all.count), counts(runs)),
             first: self.example(&group.all),
@@ -581,13 +565,17 @@ impl Names<'_> {
             patterns,
             known: known.map(|(_, known)| known.reason.clone()).collect(),
             kept: group.kept.as_ref().map(|(_, path)| path.clone()),
-            shrunk: group.shrink_result.clone(),
+            shrunk: group.shrink_result().cloned(),
         }
     }
 
     fn cell(&self, cell: usize, tally: &Tally) -> CellSummary {
         let of = &tally.cells[cell];
-        let names = of.checks.iter().chain(of.violated.keys()).chain(of.undecided.keys());
+        let names = tally.night.setting.cells[cell]
+            .checks
+            .iter()
+            .chain(of.violated.keys())
+            .chain(of.undecided.keys());
         let mut names: Vec<&String> = names.collect();
         names.sort();
         names.dedup();
@@ -616,12 +604,12 @@ pub mod tests {
     use results::Overall;
 
     use super::super::criteria::tests::DEFAULTS;
-    use super::super::known::tests::known;
+    use super::super::log::Record;
     use super::super::log::tests::{failed, record};
-    use super::super::log::{Record, ShrinkResult};
     use super::super::plan::Shard;
     use super::super::plan::tests::plan;
     use super::*;
+    use crate::triage::known::tests::known;
 
     /// The summary of runs with these signatures. `crash: gap` is a known failure, whose entry also
     /// accepts a violation of the `replicas` check.
@@ -673,9 +661,7 @@ pub mod tests {
             shrunk: Some("failures/linearizable/shrunk.toml".into()),
             fault_events: 2,
             operations: 7,
-            episodes: 0,
-            needs: None,
-            problem: String::new(),
+            ..ShrinkResult::default()
         });
         Summary::new(&plan, &tally, State::Ended, 1_801_396_800_000, DEFAULTS)
     }

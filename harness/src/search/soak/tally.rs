@@ -11,19 +11,24 @@ use super::contrast::Contrast;
 use super::effort::Effort;
 use super::groups::{Accepted, FirstRun, Group, GroupKey, PATTERNS_MAX, RunSet, add_to};
 use super::ineffective::Ineffective;
-use super::known::{Acceptance, Day, Known};
-use super::log::{Earlier, FaultTally, Faults, Record, ShrinkResult};
+use super::log::{Experiment, FaultTally, Faults, Record, ShrinkResult};
 use super::observe::Thresholds;
 use super::pattern;
 use super::plan::Plan;
-use super::versions::{Failure, Versions};
 use crate::judge::Disruption;
 use crate::judge::keep_unchecked;
 use crate::judge::signature::Signature;
 use crate::nemesis;
 use crate::search::guide::Origin;
-use crate::search::recurrence::Presence;
-use crate::search::statistics::Counts;
+use crate::triage::comparison::Objection;
+use crate::triage::finding::Failure;
+use crate::triage::known::{Acceptance, Day, Known, Part};
+use crate::triage::memory::Memory;
+use crate::triage::night::{CellSetting, Night, Run, RunKind, Source};
+use crate::triage::recurrence::Presence;
+use crate::triage::reruns::Occurrence;
+use crate::triage::statistics::Counts;
+use crate::triage::trial::Observation;
 
 /// The failures and the runs of each version; empty unless the soak tested several.
 pub type Rates = BTreeMap<String, (u64, u64)>;
@@ -38,8 +43,6 @@ pub struct CellTally {
     pub effort: [Effort; 2],
     /// By frequent failure and by fault: the runs that omitted it.
     pub omitted: BTreeMap<(Signature, String), u64>,
-    /// Every check that appeared in its runs.
-    pub checks: BTreeSet<String>,
     /// By check: the runs that violated it, and how many of them are known failures.
     pub violated: BTreeMap<String, (u64, u64)>,
     /// By check: the runs in which it was undecided.
@@ -119,11 +122,9 @@ pub struct Tally {
     /// The functions reached. Summaries share the table, which is large.
     pub code_coverage: Arc<CodeCoverage>,
     pub contrast: Contrast,
-    /// `None` without an earlier soak.
-    pub earlier: Option<Earlier>,
-    /// The cell, origin and verdict of each retry of their failures, by run number.
-    pub retries: BTreeMap<u64, (usize, Origin, Overall)>,
-    pub versions: Versions,
+    pub night: Night,
+    /// The experiments that could show their failure, by run number.
+    pub experiments: BTreeMap<u64, Experiment>,
     /// The number of new states in each second of Unix time; `None` outside the guided search.
     pub discoveries: Option<BTreeMap<u64, u64>>,
     /// Runs that were branches.
@@ -135,13 +136,13 @@ pub struct Tally {
     pub cpu_ms: Option<u64>,
     /// The origins of failed branches by run number, which their reruns need.
     pub failed_branches: BTreeMap<u64, Origin>,
-    known: Known,
 }
 
 impl Tally {
     /// An empty tally for a plan, whose known bugs are added to `known`.
     pub fn of(plan: &Plan, known: Known) -> Tally {
         let mut tally = Tally::new(plan.cells.len(), known.with_bugs(&plan.known_bugs));
+        tally.night.setting = plan.setting();
         for (tally, cell) in tally.cells.iter_mut().zip(&plan.cells) {
             tally.wants_faults = nemesis::are_requested(&cell.scenario);
             tally.has_script = !cell.scenario.fault.is_empty();
@@ -151,6 +152,8 @@ impl Tally {
 
     /// An empty tally with this number of cells.
     pub fn new(cells: usize, known: Known) -> Tally {
+        let mut night = Night::default();
+        (night.known, night.setting.cells) = (known, vec![CellSetting::default(); cells]);
         Tally {
             counts: Counts::default(),
             cells: vec![CellTally::default(); cells],
@@ -164,14 +167,12 @@ impl Tally {
             harness_failures: None,
             systems: BTreeMap::new(),
             last_unix_ms: 0,
-            known,
             known_undecided: 0,
             exercised: None,
             code_coverage: Arc::default(),
             contrast: Contrast::default(),
-            earlier: None,
-            retries: BTreeMap::new(),
-            versions: Versions::default(),
+            night,
+            experiments: BTreeMap::new(),
             discoveries: None,
             branches: 0,
             vacuous_branches: 0,
@@ -186,7 +187,7 @@ impl Tally {
     }
 
     pub fn known(&self) -> &Known {
-        &self.known
+        &self.night.known
     }
 
     pub fn add(&mut self, record: &Record, cell_name: &str) {
@@ -231,14 +232,21 @@ impl Tally {
             }
         }
 
+        let source = match record.is_steered || record.origin.is_some() {
+            _ if !record.omitted.is_empty() => Source::Damped,
+            true => Source::Steered,
+            false => Source::Random,
+        };
+        let acceptance = record.acceptance(self.known(), cell_name);
+        self.observe(record, &acceptance, source, cell_name);
+
         match record.verdict {
-            Overall::Valid => self.versions.add(record),
+            Overall::Valid => {}
             Overall::Violation => {
-                let acceptance = self.known.accept(record, cell_name);
-                self.add_failure(record, &acceptance, false);
-                if !is_untested(record, &acceptance) {
-                    self.versions.add(record);
-                } else if let Some(cell) = self.cells.get_mut(record.cell) {
+                self.add_failure(record, &acceptance, cell_name, false);
+                if is_untested(record, &acceptance)
+                    && let Some(cell) = self.cells.get_mut(record.cell)
+                {
                     cell.untested += 1;
                 }
                 if acceptance.entry.is_some() && has_unexplained_undecided(record) {
@@ -262,29 +270,105 @@ impl Tally {
         }
     }
 
-    /// Adds a rerun of a failed seed. It does not count as a run of the plan.
+    /// Adds a rerun of a failed seed, a retry or an experiment. It does not count as a run of the plan.
     pub fn add_rerun(&mut self, record: &Record, cell_name: &str) {
-        let acceptance = self.known.accept(record, cell_name);
-        let is_known = acceptance.entry.is_some() && !record.cut_short;
-        // A retry must not help a soak to meet its criteria.
-        if !record.is_retry() || self.failed_in(record.run) {
-            self.versions.add_rerun(record, is_known);
-        }
-        self.add_cpu_time(record);
-        self.systems.entry(record.system.clone()).or_default().add(record.verdict);
-        self.last_unix_ms = self.last_unix_ms.max(record.ended_unix_ms);
-        self.add_failure(record, &acceptance, true);
+        let mut acceptance = record.acceptance(self.known(), cell_name);
+        let source = match &record.experiment {
+            Some(_) => Source::Experiment,
+            None if record.is_retry() && !self.failed_in(record.run) => Source::Retry,
+            None => Source::Rerun,
+        };
 
+        if let Some(experiment) = &record.experiment {
+            let is_open =
+                |check: &String| check == "completed" || experiment.signature.is_of(check);
+            let is_decided = record.ok > 0
+                && record.verdict != Overall::HarnessFailure
+                && !record.undecided.iter().any(is_open);
+            if is_decided || experiment.has_stayed {
+                self.experiments.insert(record.run, experiment.clone());
+            }
+            acceptance.parts.retain(|it| it.entry.is_none());
+        } else {
+            self.systems.entry(record.system.clone()).or_default().add(record.verdict);
+        }
+
+        self.observe(record, &acceptance, source, cell_name);
+        self.add_cpu_time(record);
+        self.last_unix_ms = self.last_unix_ms.max(record.ended_unix_ms);
+        self.add_failure(record, &acceptance, cell_name, true);
         if record.is_retry() {
-            let origin = record.origin.clone().unwrap_or(Origin::fresh(record.seed));
-            self.retries.insert(record.run, (record.cell, origin.clone(), record.verdict));
-            self.failed_branches.insert(record.run, origin);
+            self.failed_branches.insert(record.run, record.origin());
         }
     }
 
     /// Adds a second result of a run that is already counted. Only its new signatures are added.
     pub fn add_duplicate(&mut self, record: &Record, cell_name: &str) {
-        self.add_failure(record, &self.known.accept(record, cell_name), false);
+        self.add_failure(record, &record.acceptance(self.known(), cell_name), cell_name, false);
+    }
+
+    /// The number of a cell's next retry or experiment.
+    pub fn next_extra(&self, plan: &Plan, cell: usize) -> Option<u64> {
+        let free = self.failed_branches.keys().next_back().map_or(0, |it| it + 1);
+        let mut numbers = free.max(Record::FIRST_RETRY)..2 * Record::FIRST_RETRY;
+        numbers.find(|it| plan.cell_of(*it) == cell && plan.is_in_shard(*it))
+    }
+
+    /// The failure of a finding. An older record has only the names of its checks.
+    fn identify(&self, record: &Record, part: Part<'_>, cell_name: &str) -> Failure {
+        match part.cause {
+            Some(cause) => self.known().identify(cause, cell_name),
+            None => Failure {
+                signature: record.violated.join(", ").into(),
+                entries: Vec::from_iter(part.entry),
+            },
+        }
+    }
+
+    /// Passes a run on to triage.
+    fn observe(
+        &mut self,
+        record: &Record,
+        acceptance: &Acceptance<'_>,
+        source: Source,
+        cell_name: &str,
+    ) {
+        let failures =
+            Vec::from_iter(acceptance.parts.iter().map(|it| self.identify(record, *it, cell_name)));
+        let unnamed = failures.iter().zip(&acceptance.parts).filter(|(it, _)| !it.is_known());
+        let is_incomplete = record.cut_short || record.verdict == Overall::Unknown;
+        let faults = record.faults.as_ref().map(FaultTally::total).unwrap_or_default();
+        let observation = Observation {
+            failures: failures.iter().cloned().collect(),
+            tolerated: unnamed
+                .filter_map(|(it, part)| Some((it.signature.clone(), part.entry?)))
+                .collect(),
+            aliases: BTreeSet::new(),
+            is_rejected: acceptance.parts.iter().any(|it| it.entry.is_none()),
+            undecided: record
+                .undecided
+                .iter()
+                .cloned()
+                .chain(is_incomplete.then(|| "completed".to_owned()))
+                .collect(),
+            has_harness_failure: record.verdict == Overall::HarnessFailure,
+            lacks_effect: faults.injected > 0 && faults.effective == 0,
+        };
+
+        let is_decided = matches!(record.verdict, Overall::Valid | Overall::Violation)
+            && (source == Source::Rerun || !is_untested(record, acceptance));
+        let kind = RunKind {
+            cell: record.cell,
+            build: record.system.clone(),
+            source,
+            is_decided,
+            observation,
+        };
+        let findings = failures
+            .into_iter()
+            .zip(&acceptance.parts)
+            .filter_map(|(it, part)| Some((it, part.cause?)));
+        self.night.add(Run { number: record.run, origin: record.origin(), kind }, findings);
     }
 
     fn add_cpu_time(&mut self, record: &Record) {
@@ -294,24 +378,48 @@ impl Tally {
     }
 
     /// Adds a run to the group of each of its failures.
-    fn add_failure(&mut self, record: &Record, acceptance: &Acceptance<'_>, is_rerun: bool) {
+    fn add_failure(
+        &mut self,
+        record: &Record,
+        acceptance: &Acceptance<'_>,
+        cell_name: &str,
+        is_rerun: bool,
+    ) {
         let is_new = |check: &String| {
             let mut open = acceptance.parts.iter().filter(|part| part.entry.is_none());
             open.clone().count() == acceptance.parts.len() || open.any(|part| part.is_of(check))
         };
 
         let (run, cell) = (record.run, record.cell);
-        let mut added = Vec::new();
+        let mut by_group: BTreeMap<GroupKey, Vec<Part<'_>>> = BTreeMap::new();
         for &part in &acceptance.parts {
+            by_group.entry(GroupKey::of(record, part)).or_default().push(part);
+        }
+
+        let mut added = Vec::new();
+        for (key, parts) in by_group {
+            // The run is accepted until the first of its entries expires.
+            let expiry =
+                |it: &&Part<'_>| it.entry.map(|entry| self.known().failure[entry].expiry());
+            let part = *parts.iter().min_by_key(expiry).unwrap_or(&parts[0]);
+            let failure = self.identify(record, part, cell_name);
+
             // The group is described by its own finding, which may not be the run's first.
             let reason = part.cause.map_or(record.shown_reason(), |it| it.shown_reason()).clone();
             let record = &Record { reason, masked_reason: None, ..record.clone() };
-            let group = self.groups.entry(GroupKey::of(record, part));
-            let group = group.or_insert_with(|| Group::new(record));
+            let group = self.groups.entry(key).or_insert_with(|| Group::new(record));
+            for cause in parts.iter().filter_map(|it| it.cause) {
+                *group.steps.entry(cause.steps.clone()).or_default() += 1;
+            }
             if let Some(kept) = &record.kept
                 && group.kept.as_ref().is_none_or(|first| (run, kept) < (first.0, &first.1))
             {
                 group.kept = Some((run, kept.clone()));
+            }
+
+            // An experiment can start a group, but is no sample of its rate.
+            if record.experiment.is_some() && group.all.count > 0 {
+                continue;
             }
 
             let is_repeated = group.failures.contains_key(&run);
@@ -322,22 +430,25 @@ impl Tally {
                 continue;
             }
 
-            added.push(part);
+            added.extend(parts.iter().copied());
             group.all.add(record);
             for fault in record.omitted.values() {
                 *group.despite.entry(fault.clone()).or_default() += 1;
             }
             group.unsteered +=
                 u64::from(!record.is_steered && record.origin.is_none() && !is_rerun);
-            let version = record.system.clone();
-            group.failures.insert(run, Failure { run, cell, version, known: part.entry });
+            let (build, is_of_experiment) = (record.system.clone(), record.experiment.is_some());
+            group.failures.insert(
+                run,
+                Occurrence { run, cell, build, failure, entry: part.entry, is_of_experiment },
+            );
             add_to(&mut group.patterns, pattern::of(&record.reason), record);
             if group.patterns.len() > PATTERNS_MAX {
                 group.patterns.pop_last();
             }
 
             *group.cells.entry(cell).or_default() += 1;
-            group.known.extend(part.entry);
+            group.known.extend(parts.iter().filter_map(|it| it.entry));
             let has_same_status =
                 |check: &&String| part.is_of(check) || is_new(check) == part.entry.is_none();
             group.checks.extend(record.violated.iter().filter(has_same_status).cloned());
@@ -351,14 +462,7 @@ impl Tally {
         }
 
         self.failed_branches.extend(record.origin.clone().map(|it| (run, it)));
-        for entry in BTreeSet::from_iter(added.iter().filter_map(|part| part.entry)) {
-            let accepted = self.accepted.entry(entry).or_default();
-            accepted.runs += 1;
-            let own = added.iter().filter(|part| part.entry == Some(entry));
-            for signature in own.filter_map(|part| part.signature()) {
-                *accepted.signatures.entry(signature.clone()).or_default() += 1;
-            }
-        }
+        self.count_entries(record, &added, cell_name);
 
         if let Some(cell) = self.cells.get_mut(cell) {
             for check in &record.violated {
@@ -369,18 +473,33 @@ impl Tally {
         }
     }
 
+    /// Counts a run for every entry that matches one of these findings.
+    fn count_entries(&mut self, record: &Record, parts: &[Part<'_>], cell_name: &str) {
+        let mut matched: BTreeMap<usize, BTreeSet<&Signature>> = BTreeMap::new();
+        for &part in parts {
+            for entry in
+                self.identify(record, part, cell_name).entries.into_iter().chain(part.entry)
+            {
+                matched.entry(entry).or_default().extend(part.signature());
+            }
+        }
+
+        for (entry, signatures) in matched {
+            let accepted = self.accepted.entry(entry).or_default();
+            accepted.runs += 1;
+            signatures
+                .into_iter()
+                .for_each(|it| *accepted.signatures.entry(it.clone()).or_default() += 1);
+        }
+    }
+
     /// Adds `sometimes` assertions and log patterns.
     pub fn add_exercised(&mut self, exercised: Coverage) {
         self.exercised.get_or_insert_default().add(exercised);
     }
 
-    /// Adds failures of earlier soaks. Each keeps its latest sighting.
-    pub fn add_earlier(&mut self, mut failures: Earlier) {
-        let all = self.earlier.get_or_insert_default();
-        failures.retain(|signature, seen| {
-            all.get(signature).is_none_or(|it| it.began_unix_ms < seen.began_unix_ms)
-        });
-        all.extend(failures);
+    pub fn add_earlier(&mut self, memory: Memory) {
+        self.night.earlier.get_or_insert_default().absorb(memory);
     }
 
     pub fn rates(&self, group: &Group) -> Rates {
@@ -409,7 +528,7 @@ impl Tally {
     }
 
     pub fn add_checks(&mut self, cell: usize, checks: impl IntoIterator<Item = String>) {
-        if let Some(cell) = self.cells.get_mut(cell) {
+        if let Some(cell) = self.night.setting.cells.get_mut(cell) {
             cell.checks.extend(checks);
         }
     }
@@ -422,52 +541,52 @@ impl Tally {
         before != unchecked.as_ref().map(BTreeSet::len)
     }
 
-    /// Adds the result of shrinking a failure, whose run must have been added. A group keeps its
-    /// smallest result.
+    /// Adds the result of shrinking a failure, whose run must have been added.
     pub fn add_shrink_result(&mut self, shrink_result: ShrinkResult) {
         // Find the group by run number, not by key: the failure may have become a known failure
         // since it was shrunk.
-        let mut groups =
-            self.groups.iter_mut().filter(|(_, it)| it.failures.contains_key(&shrink_result.run));
+        let is_of_experiment = self.experiments.contains_key(&shrink_result.run);
+        let mut groups = self
+            .groups
+            .iter_mut()
+            .filter(|(_, it)| is_of_experiment || it.failures.contains_key(&shrink_result.run));
         let is_own = |key: &GroupKey| match &key.signature {
             Some(signature) => shrink_result.signature.as_ref() == Some(signature),
             None => key.violated == shrink_result.violated,
         };
         let Some((_, group)) = groups.find(|(key, _)| is_own(key)) else { return };
-        let size = |it: &ShrinkResult| {
-            (
-                it.shrunk.is_none(),
-                it.episodes,
-                it.fault_events + it.operations,
-                it.run,
-                it.shrunk.clone(),
-            )
-        };
-        if group.shrink_result.as_ref().is_none_or(|other| size(&shrink_result) < size(other)) {
-            group.shrink_result = Some(shrink_result);
+        if group
+            .shrunk
+            .get(&shrink_result.run)
+            .is_none_or(|other| shrink_result.size() < other.size())
+        {
+            group.shrunk.insert(shrink_result.run, shrink_result);
         }
     }
 
     /// Whether an entry of the known failures has expired.
     pub fn is_expired(&self, entry: usize, today: Day) -> bool {
-        self.known
-            .failure
-            .get(entry)
-            .and_then(|known| known.until)
-            .is_some_and(|until| until < today)
+        self.known().failure.get(entry).is_some_and(|it| it.is_expired(today))
     }
 
     /// Failures of a group that the known failures do not accept today.
-    pub fn unaccepted<'a>(&self, group: &'a Group, today: Day) -> Vec<&'a Failure> {
+    pub fn unaccepted<'a>(&self, group: &'a Group, today: Day) -> Vec<&'a Occurrence> {
         let is_unaccepted =
-            |it: &&Failure| it.known.is_none_or(|entry| self.is_expired(entry, today));
+            |it: &&Occurrence| it.entry.is_none_or(|entry| self.is_expired(entry, today));
         group.failures.values().filter(is_unaccepted).collect()
+    }
+
+    /// Why a group of known failures is not accepted as a whole, if it is not.
+    pub fn objection(&self, group: &Group) -> Option<Objection> {
+        let first = group.failures.values().next().filter(|it| it.entry.is_some())?;
+        self.night.objection(&first.failure.signature)
     }
 
     /// How many failures of a group are neither accepted nor fixed.
     pub fn counting(&self, group: &Group, today: Day) -> u64 {
         match self.presence(group, today) {
             Presence::Gone => 0,
+            _ if self.objection(group).is_some() => group.all.count,
             Presence::Present | Presence::Undecided => self.unaccepted(group, today).len() as u64,
         }
     }
@@ -475,9 +594,10 @@ impl Tally {
     /// Whether a group has failures that are not accepted, on the current version.
     pub fn presence(&self, group: &Group, today: Day) -> Presence {
         match &self.unaccepted(group, today)[..] {
+            _ if self.objection(group).is_some() => Presence::Present,
             [] => Presence::Gone,
             failures => {
-                self.versions.recurrence(failures).map_or(Presence::Present, |it| it.presence)
+                self.night.after_reruns(failures).map_or(Presence::Present, |it| it.presence)
             }
         }
     }
@@ -485,7 +605,7 @@ impl Tally {
     /// Failed runs that must be repeated on the current version.
     pub fn pending_reruns(&self, today: Day) -> BTreeSet<u64> {
         let failures = self.groups.values().flat_map(|group| self.unaccepted(group, today));
-        failures.filter(|it| self.versions.needs_rerun(it)).map(|it| it.run).collect()
+        failures.filter(|it| self.night.needs_rerun(it)).map(|it| it.run).collect()
     }
 
     /// The number of cells without a decided run.
@@ -528,196 +648,4 @@ fn has_unexplained_undecided(record: &Record) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::super::criteria::tests::DEFAULTS;
-    use super::super::criteria::{Criteria, Outcome};
-    use super::super::known::tests::known;
-    use super::super::log::tests::{failed, record};
-    use super::*;
-
-    const KNOWN: &str = "[[failure]]\nchecks = [\"a\"]\nreason = \"bug 7\"\nuntil = 2027-01-31\n";
-
-    fn tally(records: &[Record]) -> Tally {
-        let mut tally = Tally::new(3, known(KNOWN).unwrap());
-        records.iter().for_each(|record| tally.add(record, "default"));
-        tally
-    }
-
-    #[test]
-    fn the_outcome_follows_from_verdicts_and_known_failures() {
-        use Overall::{HarnessFailure, Unknown, Valid, Violation};
-        let (before, after) = (Day::of(1_801_396_800_000), Day::of(1_801_483_200_000));
-        let valid: Vec<Record> = (0..99).map(|run| record(run, Valid, &[])).collect();
-        let with = |more: &[Record]| tally(&[&valid[..], more].concat());
-        let outcome = |more: &[Record]| with(more).outcome(before, DEFAULTS, false);
-        assert_eq!(outcome(&[]), Outcome::Passed);
-        assert_eq!(outcome(&[record(99, Unknown, &[])]), Outcome::Passed, "1 of 100");
-        let two = [record(99, Unknown, &[]), record(100, Unknown, &[])];
-        assert_eq!(outcome(&two), Outcome::Undecided);
-        assert_eq!(outcome(&[record(99, HarnessFailure, &[])]), Outcome::HarnessFailed);
-        let known = record(99, Violation, &["a"]);
-        assert_eq!(outcome(std::slice::from_ref(&known)), Outcome::Passed);
-        assert_eq!(
-            with(std::slice::from_ref(&known)).outcome(after, DEFAULTS, false),
-            Outcome::Failed,
-            "for too long"
-        );
-        let new = record(100, Violation, &["a", "b"]);
-        assert_eq!(outcome(&[known, new]), Outcome::Failed);
-        assert_eq!(
-            tally(&[]).outcome(before, DEFAULTS, false),
-            Outcome::Undecided,
-            "nothing was run"
-        );
-        assert_eq!(
-            with(&[]).outcome(before, DEFAULTS, true),
-            Outcome::Undecided,
-            "two cells of three"
-        );
-    }
-
-    fn on(version: &str, run: u64, verdict: Overall, violated: &[&str]) -> Record {
-        Record { system: version.to_owned(), ..record(run, verdict, violated) }
-    }
-
-    fn outcome_on(tally: &mut Tally, version: &str) -> Outcome {
-        tally.versions.set_current(vec![version.to_owned()]);
-        tally.outcome(Day::of(0), DEFAULTS, false)
-    }
-
-    #[test]
-    fn a_failure_counts_until_its_seed_passes_on_the_current_version() {
-        use Overall::{HarnessFailure, Unknown, Valid, Violation};
-        for (verdict, violated, expected, pending) in [
-            (Valid, &[][..], Outcome::Passed, 0),
-            (Violation, &["a"], Outcome::Passed, 0),
-            (Violation, &["b"], Outcome::Failed, 0),
-            (Violation, &["c"], Outcome::Failed, 0),
-            (Unknown, &[], Outcome::Failed, 1),
-            (HarnessFailure, &[], Outcome::Failed, 1),
-        ] {
-            let mut tally = tally(&[on("old", 0, Violation, &["b"]), on("new", 1, Valid, &[])]);
-            (2..50).for_each(|run| tally.add(&on("new", run, Valid, &[]), "default"));
-            assert_eq!(outcome_on(&mut tally, "new"), Outcome::Failed);
-            tally.add_rerun(&on("new", 0, verdict, violated), "default");
-            assert_eq!(outcome_on(&mut tally, "new"), expected, "{verdict:?} {violated:?}");
-            assert_eq!(tally.pending_reruns(Day::of(0)).len(), pending);
-            assert_eq!(tally.counts.runs, 50);
-            assert_eq!(outcome_on(&mut tally, "old"), Outcome::Failed, "a revert");
-            assert_eq!(outcome_on(&mut tally, "newer"), Outcome::Failed);
-        }
-    }
-
-    #[test]
-    fn one_lucky_rerun_is_no_fix() {
-        use Overall::{Valid, Violation};
-        let mut tally = tally(&[on("old", 0, Violation, &["b"]), on("old", 1, Valid, &[])]);
-        tally.add_rerun(&on("new", 0, Valid, &[]), "default");
-        assert_eq!(outcome_on(&mut tally, "new"), Outcome::Undecided);
-        (2..82).for_each(|run| tally.add(&on("new", run, Valid, &[]), "default"));
-        assert_eq!(outcome_on(&mut tally, "new"), Outcome::Passed);
-    }
-
-    #[test]
-    fn runs_of_an_earlier_version_do_not_pass_the_current_one() {
-        let mut tally = tally(&[on("old", 0, Overall::Valid, &[])]);
-        assert_eq!(outcome_on(&mut tally, "new"), Outcome::Undecided);
-        tally.add(&on("new", 1, Overall::Valid, &[]), "default");
-        let with_min =
-            |runs_min| tally.outcome(Day::of(0), Criteria { runs_min, ..DEFAULTS }, false);
-        assert_eq!([1, 2].map(with_min), [Outcome::Passed, Outcome::Undecided]);
-    }
-
-    #[test]
-    fn a_known_failure_hides_no_undecided_check() {
-        for (check, expected) in
-            [("linearizable", Outcome::Undecided), ("vacuity", Outcome::Passed)]
-        {
-            let run = Record {
-                undecided: vec![check.to_owned()],
-                ..record(0, Overall::Violation, &["a"])
-            };
-            let runs = [run, record(1, Overall::Valid, &[])];
-            assert_eq!(tally(&runs).outcome(Day::of(0), DEFAULTS, false), expected);
-        }
-    }
-
-    #[test]
-    fn a_soak_is_undecided_if_known_failures_left_most_runs_untested() {
-        let known = |run| record(run, Overall::Violation, &["a"]);
-        let open = |run, check: &str| Record { undecided: vec![check.to_owned()], ..known(run) };
-        let cut = |run| Record { cut_short: true, ..known(run) };
-        let passes = |criteria: Criteria, runs: &[Record]| {
-            tally(runs).outcome(Day::of(0), criteria, false) == Outcome::Passed
-        };
-        for untested in [cut(0), open(0, "vacuity"), open(0, "completed")] {
-            assert!(passes(DEFAULTS, &[untested.clone(), known(1)]));
-            assert!(!passes(Criteria { runs_min: 2, ..DEFAULTS }, &[untested.clone(), known(1)]));
-            let most = [untested, known(1), cut(2)];
-            assert!(!passes(DEFAULTS, &most));
-            assert!(passes(Criteria { undecided_max: 1.0, ..DEFAULTS }, &most));
-        }
-        let cells = [known(0), Record { cell: 1, ..known(1) }, Record { cell: 2, ..cut(2) }];
-        assert_eq!(tally(&cells).outcome(Day::of(0), DEFAULTS, true), Outcome::Undecided);
-    }
-
-    #[test]
-    fn a_run_counts_for_each_of_its_signatures() {
-        let text = "[[failure]]\nsignature = 'crash: gap'\nreason = 'r'\nuntil = 2999-01-31\n\
-                    [[failure]]\nchecks = ['assertions']\nreason = 'r'\nuntil = 2999-01-31\n";
-        let mut tally = Tally::new(1, known(text).unwrap());
-        for (run, causes) in (0..).zip([
-            &["crash: nil"][..],
-            &["crash: nil", "replicas"],
-            &["crash: range"],
-            &["crash: gap"],
-            &["crash: gap", "replicas"],
-            &["assertions: one"],
-            &["assertions: other"],
-        ]) {
-            tally.add(&failed(run, causes), "default");
-        }
-        let new = tally.groups.iter().filter(|(key, _)| !key.is_known);
-        let new = Vec::from_iter(new.map(|(key, it)| (key.title(), it.all.count, it.checks.len())));
-        let expected = [("crash: nil", 2, 2), ("crash: range", 1, 1), ("replicas", 2, 2)];
-        assert_eq!(new, expected.map(|(title, runs, checks)| (title.to_owned(), runs, checks)));
-        let known = tally.groups.iter().find(|(key, _)| key.title() == "crash: gap").unwrap();
-        assert_eq!((known.0.is_known, known.1.all.count, known.1.checks.len()), (true, 2, 1));
-        assert_eq!(tally.runs_in(|key, _| !key.is_known), 4);
-        let accepted = tally.accepted.values().map(|it| (it.runs, it.signatures.len()));
-        assert_eq!(Vec::from_iter(accepted), [(2, 1), (2, 2)]);
-    }
-
-    proptest! {
-        #[test]
-        fn the_order_of_runs_makes_no_difference(
-            runs in proptest::collection::vec((0..4_u8, 0..3_usize, 0..3_u8, 0..3_u8), 0..40),
-            swaps in proptest::collection::vec((0..40_usize, 0..40_usize), 0..40),
-        ) {
-            let verdicts =
-                [Overall::Valid, Overall::Violation, Overall::Unknown, Overall::HarnessFailure];
-            let mut records: Vec<Record> = (0..).zip(&runs).map(|(run, (verdict, cell, checks, text))| {
-                let violated = [&["a"][..], &["b"], &["a", "b"]][usize::from(*checks)];
-                let verdict = verdicts[usize::from(*verdict)];
-                let is_failure = verdict == Overall::Violation;
-                Record {
-                    cell: *cell,
-                    system: format!("{}", checks % 2),
-                    reason: format!("reason {}", ["x", "y", "5"][usize::from(*text)]),
-                    kept: (text % 2 == 0).then(|| format!("{run}").into()),
-                    ..record(run, verdict, if is_failure { violated } else { &[] })
-                }
-            }).collect();
-            let one = tally(&records);
-            for (from, to) in swaps {
-                if !records.is_empty() {
-                    let count = records.len();
-                    records.swap(from % count, to % count);
-                }
-            }
-            prop_assert_eq!(tally(&records), one);
-        }
-    }
-}
+mod tests;

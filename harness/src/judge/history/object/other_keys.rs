@@ -33,6 +33,10 @@ struct Key {
 }
 
 impl Judged {
+    pub fn has_undecided_key(&self) -> bool {
+        self.other_keys.is_partial || matches!(self.verdict, None | Some(Verdict::Unknown(_)))
+    }
+
     /// After a violation, reads the history again and checks the other keys.
     pub fn check_other_keys(&mut self, request: &CheckRequest<'_>, watch: &Arc<Watch>) {
         if let Some(Verdict::Violation(first)) = &self.verdict
@@ -59,8 +63,7 @@ fn check(
     };
 
     let history = builder.finish();
-    let claim = request.claim.filter(|_| model != Model::Standard(ModelKind::CasRegister));
-    let claimed = claim.map(|claim| claim(&history)).unwrap_or_default();
+    let claimed = request.claim.map(|claim| claim(&history)).unwrap_or_default();
     let mut operations = history.operations().to_vec();
     drop(history);
     prepare(request, model, &mut operations, watch).ok()?;
@@ -114,5 +117,39 @@ fn check_key(
             Some(Verdict::Violation(first.unwrap_or(found)))
         }
         verdict => Some(verdict),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use results::evidence::Omitted;
+    use results::history::HistorySource;
+    use serde_json::json;
+
+    use crate::judge::signature::every_cause;
+    use crate::judge::{Options, history_file};
+
+    #[test]
+    fn stale_reads_on_any_number_of_keys_hide_no_garbage_on_another() {
+        for (stale, listed, omitted) in [(1, 2, None), (300, 202, Some(Omitted::Repeats))] {
+            let events = (0..=stale).flat_map(|key| {
+                let ops = [("write", 1), ("write", 2), ("read", if key < stale { 1 } else { 99 })];
+                ops.into_iter().flat_map(move |(f, value)| {
+                    let ends = [("invoke", (f == "write").then_some(value)), ("ok", Some(value))];
+                    ends.map(|(kind, value)| json!({ "process": 0, "type": kind, "f": f, "key": key, "value": value }))
+                })
+            });
+            let file = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(&file, String::from_iter(events.map(|it| it.to_string() + "\n")))
+                .unwrap();
+
+            let options = Options { every_key: true, ..Options::default() };
+            let verdict =
+                history_file(&HistorySource::path(file.path()), &Default::default(), options)
+                    .unwrap();
+            let all = every_cause(&verdict);
+            assert_eq!((all.len(), all[0].omitted()), (listed, omitted));
+            assert_eq!(all[listed - 1].signature.cause(), "unwritten-value");
+        }
     }
 }

@@ -2,7 +2,6 @@ use results::code_coverage::Function;
 use results::{Overall, RunDir};
 
 use super::super::criteria::tests::DEFAULTS;
-use super::super::known::Known;
 use super::super::log::tests::record;
 use super::super::merge::{find, merge};
 use super::super::plan::Shard;
@@ -10,6 +9,7 @@ use super::super::plan::tests::plan;
 use super::super::store::Store;
 use super::super::summary::State;
 use super::*;
+use crate::triage::known::Known;
 
 const NAMES: [&str; 3] = ["put", "get", "a|<b>,\n\u{1b}"];
 
@@ -29,7 +29,7 @@ fn take(store: &mut Store, number: u32, reached: &str) {
     let mut coverage = CodeCoverage::default();
     coverage.add_binary("db", NAMES.map(function).into());
     coverage.write(&run).unwrap();
-    store.add_run(record(number.into(), Overall::Valid, &[]), Vec::new(), Some(&run)).unwrap();
+    store.add_run(&mut record(number.into(), Overall::Valid, &[]), Vec::new(), Some(&run)).unwrap();
 }
 
 fn report(store: &Store, state: State) {

@@ -1,9 +1,9 @@
 use super::super::criteria::tests::DEFAULTS;
-use super::super::known::tests::known;
 use super::super::log::tests::{failed, record};
 use super::super::plan::Shard;
 use super::super::plan::tests::plan;
 use super::*;
+use crate::triage::known::tests::known;
 
 fn empty() -> Tally {
     Tally::new(1, Default::default())
@@ -25,7 +25,7 @@ fn the_first_run_of_each_kind_is_kept_within_the_quota() {
     let mut take = |number: u64, verdict, violated: &[&str]| {
         let run = run(&store, number as u32);
         let record = record(number, verdict, violated);
-        let first = store.add_run(record, vec!["a".to_owned()], Some(&run)).unwrap();
+        let first = store.add_run(&mut record.clone(), vec!["a".to_owned()], Some(&run)).unwrap();
         (first.first().map(|first| first.run), run.path().exists())
     };
     assert_eq!(take(0, Overall::Valid, &[]), (None, false));
@@ -52,7 +52,7 @@ fn a_run_with_another_message_is_kept_while_half_of_the_quota_is_free() {
     let kept = Vec::from_iter(reasons.map(|(number, reason)| {
         let (run, mut record) = (run(&store, number), failed(number.into(), &["stream: a"]));
         record.causes[0].reason = reason.to_owned();
-        store.add_run(record, Vec::new(), Some(&run)).unwrap();
+        store.add_run(&mut record.clone(), Vec::new(), Some(&run)).unwrap();
         !run.path().exists()
     }));
     assert_eq!(kept, [true, false, true, false]);
@@ -70,7 +70,7 @@ fn accepted_runs_are_not_kept_as_variants_of_a_new_failure() {
     let kept = Vec::from_iter((0..).zip(["new", "old", "old"]).map(|(number, reason)| {
         let (run, mut record) = (run(&store, number), failed(number.into(), &["stream: a"]));
         record.causes[0].reason = reason.to_owned();
-        store.add_run(record, Vec::new(), Some(&run)).unwrap();
+        store.add_run(&mut record.clone(), Vec::new(), Some(&run)).unwrap();
         !run.path().exists()
     }));
     assert_eq!(kept, [true, true, false]);
@@ -83,8 +83,8 @@ fn an_interrupted_soak_resumes_with_its_tally() {
     let mut store = Store::create(out.path(), 1, requested.clone(), empty()).unwrap();
     let resumed = || Store::interrupted(out.path(), &requested, &empty()).unwrap().pop();
     for number in [0, 1, 4] {
-        let failure = record(number, Overall::Violation, &["a"]);
-        store.add_run(failure, Vec::new(), Some(&run(&store, number as u32))).unwrap();
+        let mut failure = record(number, Overall::Violation, &["a"]);
+        store.add_run(&mut failure, Vec::new(), Some(&run(&store, number as u32))).unwrap();
     }
     run(&store, 5);
     assert!(resumed().is_none(), "it still goes on");
@@ -99,8 +99,8 @@ fn an_interrupted_soak_resumes_with_its_tally() {
     assert_eq!(store.tally(), &before);
     assert_eq!(fs::read_dir(folder.join("running")).unwrap().count(), 0);
     // This failure already has a kept run.
-    let again = record(2, Overall::Violation, &["a"]);
-    assert!(store.add_run(again, Vec::new(), Some(&run(&store, 2))).unwrap().is_empty());
+    let mut again = record(2, Overall::Violation, &["a"]);
+    assert!(store.add_run(&mut again, Vec::new(), Some(&run(&store, 2))).unwrap().is_empty());
     let summary = store.summary(State::Ended, 9, DEFAULTS);
     store.report(&summary).unwrap();
     drop(store);
@@ -113,8 +113,10 @@ fn each_signature_has_a_folder_also_after_an_interruption() {
     let requested = plan(1, Some(9), Shard::WHOLE);
     let take = |store: &mut Store, number: u64, signature| {
         let run = run(store, number as u32);
-        let first =
-            store.add_run(failed(number, &[signature]), Vec::new(), Some(&run)).unwrap().pop()?;
+        let first = store
+            .add_run(&mut failed(number, &[signature]), Vec::new(), Some(&run))
+            .unwrap()
+            .pop()?;
         Some(first.record.parent()?.file_name()?.to_str()?.to_owned())
     };
     let mut store = Store::create(out.path(), 1, requested.clone(), empty()).unwrap();
@@ -135,7 +137,8 @@ fn every_signature_of_a_run_gets_a_kept_run_whatever_the_quota() {
     let empty = || Tally::new(1, known(entry).unwrap());
     let take = |store: &mut Store, number: u64, signatures: &[&str]| {
         let run = run(store, number as u32);
-        let firsts = store.add_run(failed(number, signatures), Vec::new(), Some(&run)).unwrap();
+        let firsts =
+            store.add_run(&mut failed(number, signatures), Vec::new(), Some(&run)).unwrap();
         (firsts.len(), !run.path().exists())
     };
     let store = Store::create(out.path(), 1, requested.clone(), empty()).unwrap();
@@ -159,7 +162,7 @@ fn a_failed_write_of_the_contrast_is_an_error_and_the_soak_resumes() {
     let out = tempfile::tempdir().unwrap();
     let requested = plan(1, Some(9), Shard::WHOLE);
     let mut store = Store::create(out.path(), 1, requested.clone(), empty()).unwrap();
-    store.add_run(failed(0, &["crash: gap"]), Vec::new(), None).unwrap();
+    store.add_run(&mut failed(0, &["crash: gap"]), Vec::new(), None).unwrap();
 
     // Even root cannot rename a file over a directory.
     fs::create_dir(store.folder().join("contrast.json.zst")).unwrap();

@@ -1,4 +1,4 @@
-//! The one rule for "this failure is gone", which regression tests, resumed soaks and
+//! The one rule for "this failure is gone", which regression tests, soaks and
 //! `replay --variants` share.
 //!
 //! Any change to a binary moves the schedule, so a failing seed may pass although the bug remains.
@@ -8,6 +8,7 @@
 use serde::Serialize;
 
 use super::statistics::Rate;
+use super::trial::Sample;
 
 /// The p-value at which chance no longer explains the passes.
 const SIGNIFICANCE: f64 = 0.05;
@@ -40,24 +41,47 @@ pub struct Recurrence {
     pub needed: Option<u32>,
     /// Whether another failure may be this one under a new signature.
     pub has_lookalike: bool,
+    /// Whether the binary and the settings are those that failed.
+    pub is_same_build: bool,
 }
 
 impl Recurrence {
-    pub fn of(before: Option<Rate>, now: Rate) -> Recurrence {
-        let needed = needed(before);
+    /// `looks` counts the series of passes that have had the chance to end this failure, with this one.
+    pub fn of_sample(before: Option<Rate>, sample: Sample, looks: u32) -> Recurrence {
+        let (now, needed) = (sample.decided, needed_at(before, looks));
         let presence = match needed {
             _ if now.failed > 0 => Presence::Present,
             Some(needed) if now.runs >= needed => Presence::Gone,
             _ => Presence::Undecided,
         };
-        Recurrence { presence, before, now, needed, has_lookalike: false }
+
+        Recurrence { presence, before, now, needed, has_lookalike: false, is_same_build: false }
+            .despite_lookalikes(sample.lookalikes.saturating_add(sample.suspects))
+    }
+
+    /// On the binary and the settings that failed, passes only show that the failure is rare.
+    #[must_use]
+    pub fn on_the_same_build(self) -> Recurrence {
+        let presence = if self.now.failed > 0 { Presence::Present } else { Presence::Undecided };
+        Recurrence { presence, needed: None, is_same_build: true, ..self }
+    }
+
+    /// Whether more passes would show that the failure is gone.
+    pub fn lacks_passes(self) -> bool {
+        self.presence == Presence::Undecided && self.needed.is_some_and(|it| self.now.runs < it)
+    }
+
+    /// `0 of 20 excludes a rate above 14 %`: all that passes show without an earlier rate.
+    pub fn bound(self) -> String {
+        let (runs, rate) = (self.now.runs, 1.0 - SIGNIFICANCE.powf(1.0 / f64::from(self.now.runs)));
+        format!("0 of {runs} excludes a rate above {} %", (100.0 * rate).ceil())
     }
 
     /// Withholds [`Presence::Gone`] if the `runs` with a similar failure could account for the earlier
     /// rate. A reworded message gives the same bug another signature.
-    #[must_use]
-    pub fn despite_lookalikes(self, runs: u32) -> Recurrence {
-        let share = f64::from(runs * 2 * RARER) / f64::from(runs + self.now.runs);
+    fn despite_lookalikes(self, runs: u32) -> Recurrence {
+        let share =
+            f64::from(runs) * f64::from(2 * RARER) / (f64::from(runs) + f64::from(self.now.runs));
         match self.presence != Presence::Present && share > self.before.map_or(0.0, |it| it.share())
         {
             true => Recurrence { presence: Presence::Undecided, has_lookalike: true, ..self },
@@ -71,11 +95,17 @@ impl Recurrence {
 /// It rests on Fisher's exact test, one-sided, which allows for the size of the earlier sample: the
 /// p-value is the probability that all failures fall among the earlier runs, if the rate is the same.
 pub fn needed(before: Option<Rate>) -> Option<u32> {
+    needed_at(before, 1)
+}
+
+/// The k-th look divides the significance by k. Doubling the passes squares it, so the errors of all
+/// looks add up to less than twice that of the first.
+fn needed_at(before: Option<Rate>, looks: u32) -> Option<u32> {
     let Some(Rate { failed, runs }) = before else { return Some(NEEDED_WITHOUT_RATE) };
     let mut p_value = 1.0;
     let passes = (1..PASSES_MAX).take_while(|_| failed > 0).find(|passes| {
         p_value *= 1.0 - f64::from(failed) / (f64::from(runs) + f64::from(*passes));
-        p_value <= SIGNIFICANCE
+        p_value <= SIGNIFICANCE / f64::from(looks.max(1))
     })?;
     Some((passes * RARER).max(NEEDED_MIN))
 }
@@ -83,10 +113,18 @@ pub fn needed(before: Option<Rate>) -> Option<u32> {
 /// `it recurs in 0 of 40, and it failed 9 of 20 before`, and what is lacking for a decision.
 impl std::fmt::Display for Recurrence {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "it recurs in {} of {}", self.now.failed, self.now.runs)?;
+        let now = format!("it recurs in {} of {}", self.now.failed, self.now.runs);
         match self.before {
-            Some(Rate { failed, runs }) => write!(f, ", and it failed {failed} of {runs} before")?,
-            None => write!(f, ", and its earlier rate is unknown")?,
+            _ if self.is_same_build => {
+                return write!(f, "{now}, but the binary and the settings are those that failed");
+            }
+            Some(Rate { failed, runs }) => {
+                write!(f, "{now}, and it failed {failed} of {runs} before")?
+            }
+            None if self.now.failed > 0 || self.now.runs == 0 => {
+                write!(f, "{now}, and its earlier rate is unknown")?
+            }
+            None => write!(f, "{}, and its earlier rate is unknown", self.bound())?,
         }
 
         match (self.presence, self.needed) {
@@ -104,6 +142,17 @@ mod tests {
 
     use super::*;
 
+    fn of(before: Option<Rate>, decided: Rate) -> Recurrence {
+        Recurrence::of_sample(before, Sample { decided, ..Sample::default() }, 1)
+    }
+
+    #[test]
+    fn passes_without_an_earlier_rate_only_bound_it() {
+        let found = of(None, Rate { failed: 0, runs: 20 });
+        assert!(found.to_string().starts_with("0 of 20 excludes a rate above 14 %"), "{found}");
+        assert_eq!(found.on_the_same_build().presence, Presence::Undecided);
+    }
+
     #[test]
     fn the_rule_in_examples() {
         use Presence::{Gone, Present, Undecided};
@@ -117,15 +166,14 @@ mod tests {
             (None, (0, 19), Undecided),
             (None, (0, 20), Gone),
         ] {
-            let found = Recurrence::of(before.map(rate), rate(now));
+            let found = of(before.map(rate), rate(now));
             assert_eq!(found.presence, presence, "{found}");
         }
     }
 
     #[test]
     fn only_a_frequent_lookalike_withholds_the_answer() {
-        let gone =
-            Recurrence::of(Some(Rate { failed: 12, runs: 48 }), Rate { failed: 0, runs: 26 });
+        let gone = of(Some(Rate { failed: 12, runs: 48 }), Rate { failed: 0, runs: 26 });
         assert_eq!([0, 1].map(|it| gone.despite_lookalikes(it)), [gone; 2]);
         assert_eq!(gone.despite_lookalikes(9).presence, Presence::Undecided);
     }

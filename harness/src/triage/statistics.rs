@@ -1,7 +1,7 @@
 //! Run counts, failure rates and confidence intervals, shared by all searches.
 
 use results::Overall;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// Runs by verdict.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -36,7 +36,7 @@ impl Counts {
 }
 
 /// How many conclusive runs had a particular failure.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rate {
     pub failed: u32,
     pub runs: u32,
@@ -57,11 +57,19 @@ impl Rate {
     /// Merges two samples.
     #[must_use]
     pub fn and(self, other: Rate) -> Rate {
-        Rate { failed: self.failed + other.failed, runs: self.runs + other.runs }
+        Rate {
+            failed: self.failed.saturating_add(other.failed),
+            runs: self.runs.saturating_add(other.runs),
+        }
     }
 
     pub fn share(self) -> f64 {
         f64::from(self.failed) / f64::from(self.runs.max(1))
+    }
+
+    /// The p-value of this rate being so far above a `lower` one.
+    pub fn chance_above(self, lower: Rate) -> f64 {
+        fisher((self.failed, self.runs), (lower.failed, lower.runs))
     }
 
     /// The 95% confidence interval of the share.
@@ -88,6 +96,23 @@ impl std::fmt::Display for Rate {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} of {} runs ({})", self.failed, self.runs, self.interval_text())
     }
+}
+
+/// Fisher's exact test, one-sided: whether the first share is higher than chance explains.
+pub fn fisher((with, failing): (u32, u32), (also, others): (u32, u32)) -> f64 {
+    let ln_choose = |n: u32, k: u32| -> f64 {
+        (0..k.min(n - k)).map(|it| (f64::from(n - it) / f64::from(it + 1)).ln()).sum()
+    };
+    let observed = ln_choose(failing, with) + ln_choose(others, also)
+        - ln_choose(failing.saturating_add(others), with + also);
+
+    let (mut term, mut sum) = (observed.exp(), 0.0);
+    for more in 0..=also.min(failing - with) {
+        sum += term;
+        term *= f64::from(failing - with - more) * f64::from(also - more);
+        term /= f64::from(with + more + 1) * f64::from(others - also + more + 1);
+    }
+    sum
 }
 
 /// The 95% Wilson score interval of a proportion of `hits` in `times` trials: E. B. Wilson,

@@ -1,0 +1,184 @@
+//! What a summary says about known failures: the use of each entry, and the entries to add.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use super::groups::{Group, GroupKey};
+use super::log::ShrinkResult;
+use super::tally::Tally;
+use crate::judge::signature::Signature;
+use crate::search::known_file::Suggestion;
+use crate::triage::comparison::Objection;
+use crate::triage::known::{Day, KnownFailure, PlannedBug, Refusal};
+use crate::triage::needs::Steps;
+use crate::triage::statistics::Rate;
+use crate::words::plural;
+
+/// The most signatures that a warning lists.
+const LISTED_MAX: usize = 50;
+
+#[derive(Clone, Debug, Serialize)]
+pub struct KnownSummary {
+    pub signature: Option<Signature>,
+    pub checks: Vec<String>,
+    /// Empty for an entry that matches by symptom alone.
+    pub needs: Steps,
+    /// The experiments that removed one of those needs, and how many of them failed all the same.
+    pub experiments: Rate,
+    pub reason: String,
+    /// Empty for a bug that the system file lists.
+    pub until: String,
+    pub count: u64,
+    /// The number of accepted runs, by signature.
+    pub accepted: BTreeMap<Signature, u64>,
+    /// Whether `until` has passed, so that its failures count again.
+    pub is_expired: bool,
+}
+
+impl KnownSummary {
+    pub fn all(tally: &Tally, today: Day) -> Vec<KnownSummary> {
+        let summary = |(entry, known): (usize, &KnownFailure)| {
+            let accepted = tally.accepted.get(&entry).cloned().unwrap_or_default();
+            let experiments = tally.experiments.values().filter(|it| {
+                accepted.signatures.contains_key(&it.signature)
+                    && known.needs.iter().any(|need| it.without.has(need))
+            });
+            KnownSummary {
+                signature: known.pattern.shown_by.first().cloned(),
+                checks: known.pattern.may_violate.clone(),
+                needs: known.needs.clone(),
+                experiments: experiments.map(|it| it.has_stayed).collect(),
+                reason: known.reason.clone(),
+                until: known.until.map(|day| day.to_string()).unwrap_or_default(),
+                count: accepted.runs,
+                accepted: accepted.signatures,
+                is_expired: known.is_expired(today),
+            }
+        };
+        tally.known().failure.iter().enumerate().map(summary).collect()
+    }
+
+    /// What it requires besides the symptom, and how that was tested.
+    pub fn basis(&self) -> String {
+        match self.experiments {
+            _ if self.needs.is_empty() => "by symptom alone".to_owned(),
+            Rate { runs: 0, .. } => format!("after {}", self.needs),
+            Rate { failed, runs } => {
+                format!(
+                    "after {}; without that, it stayed in {failed} of {}",
+                    self.needs,
+                    plural(runs.into(), "experiment")
+                )
+            }
+        }
+    }
+
+    /// Its name in reports.
+    pub fn title(&self) -> String {
+        self.signature.as_ref().map_or_else(|| self.checks.join(", "), Signature::to_string)
+    }
+
+    /// Whether it is a bug that the system file lists.
+    pub fn is_upstream(&self) -> bool {
+        self.until.is_empty()
+    }
+
+    /// A warning if the entry accepted several signatures, because they may be different bugs.
+    pub fn breadth_warning(&self) -> Option<String> {
+        let accepted = self.accepted.iter().take(LISTED_MAX);
+        let accepted = accepted.map(|(signature, runs)| format!("{signature} ({runs})"));
+        (self.accepted.len() > 1).then(|| {
+            format!(
+                "the known failure \"{}\" accepts {} signatures, which may be different bugs: {}",
+                self.reason,
+                self.accepted.len(),
+                accepted.collect::<Vec<_>>().join("; ")
+            )
+        })
+    }
+}
+
+/// The entries that would accept a group: one for each shrunk scenario that explains some of its
+/// findings, or else that of a bug which it may be, or else one by symptom.
+pub fn suggestions(
+    key: &GroupKey,
+    group: &Group,
+    tally: &Tally,
+    candidates: &[&PlannedBug],
+) -> Vec<Suggestion> {
+    let Some(signature) = &key.signature else {
+        return vec![Suggestion {
+            may_violate: Vec::from_iter(group.checks.clone()),
+            ..Suggestion::default()
+        }];
+    };
+    if key.is_known {
+        return group
+            .known
+            .iter()
+            .map(|it| renewal(signature, &tally.known().failure[*it]))
+            .collect();
+    }
+
+    let names = Vec::from_iter(candidates.iter().map(|it| it.bug.name()));
+    let reason = (!names.is_empty()).then(|| format!("may be: {}", names.join("; ")));
+    let by_symptom = Suggestion { reason, ..Suggestion::by_symptom(signature) };
+
+    let applies = |it: &&ShrinkResult| it.shrunk.is_some() || !it.steps.is_empty();
+    let shrunk = group
+        .shrunk
+        .values()
+        .filter(applies)
+        .filter(|it| group.steps.keys().any(|steps| steps.meet(&it.steps)));
+    let mut all = Vec::from_iter(shrunk.map(|it| Suggestion {
+        needs: it.steps.clone(),
+        is_tentative: !it.is_minimal,
+        ..by_symptom.clone()
+    }));
+
+    if all.iter().all(|it| it.needs.is_empty()) {
+        let listed = candidates.iter().find(|it| !it.bug.candidate);
+        all = vec![listed.map_or(by_symptom, |it| Suggestion::from(&it.bug))];
+    }
+    all
+}
+
+fn renewal(signature: &Signature, entry: &KnownFailure) -> Suggestion {
+    let (needs, contains) = (entry.needs.clone(), entry.pattern.contains.clone());
+    Suggestion { needs, contains, ..Suggestion::by_symptom(signature) }
+}
+
+/// Sentences on why a group is not accepted, although entries have its signature.
+pub fn remarks(key: &GroupKey, group: &Group, tally: &Tally) -> Vec<String> {
+    let rejected = key.signature.iter().filter(|_| !key.is_known);
+    let refusals = rejected.flat_map(|it| tally.night.refusals(it)).map(|(entry, refusal)| {
+        let why = match refusal {
+            Refusal::Text => "its finding lacks the text of `contains`".to_owned(),
+            Refusal::Lacks(steps) => format!("it occurred without {steps}"),
+            Refusal::Unlisted => {
+                "its check reached a limit, and did not list every finding".to_owned()
+            }
+        };
+        format!("the entry \"{}\" does not accept it: {why}", entry.reason)
+    });
+    refusals.chain(tally.objection(group).map(objection)).collect()
+}
+
+fn objection(objection: Objection) -> String {
+    let Objection::Worse { usual, now, is_stated, unmasked } = objection else {
+        return "its entry names another source line, and this build fails on more lines than there are entries".to_owned();
+    };
+
+    let before = match is_stated {
+        true => format!("its entry's `rate = {}`", usual.share()),
+        false => format!("{} of {} in earlier soaks", usual.failed, usual.runs),
+    };
+    format!(
+        "it is known, but has become more frequent: {} of {}, against {before}. Another bug may look the \
+         same. To accept that, give its entry `rate = {}`",
+        now.failed,
+        plural(now.runs.into(), "random run"),
+        (unmasked.share() * 1e3).ceil() / 1e3
+    )
+}

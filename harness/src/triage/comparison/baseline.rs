@@ -1,0 +1,176 @@
+//! Withdraws the acceptance of a failure that the soak as a whole contradicts.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+
+use crate::judge::signature::Signature;
+use crate::triage::memory::Baseline;
+use crate::triage::night::{Night, Setting, Source};
+use crate::triage::statistics::Rate;
+use crate::triage::trial::Observation;
+
+/// The chance that any accepted failure of a soak is called worse, although its rate is the same.
+const SIGNIFICANCE: f64 = 0.005;
+/// Any rebuild changes rates a little, which a long soak would detect. The odds must grow by this
+/// factor.
+const ODDS_MIN: f64 = 2.0;
+/// A baseline holds about this many soaks.
+const SOAKS_MAX: u32 = 30;
+const SEARCHES_MAX: usize = 4;
+/// An entry's `rate` counts as if this many runs had measured it.
+const STATED_RUNS: u32 = 1_000;
+
+/// Why a failure is not accepted, although an entry matches each of its findings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(tag = "kind", rename_all = "kebab-case")]
+pub enum Objection {
+    Worse {
+        usual: Rate,
+        now: Rate,
+        /// Whether `usual` is the `rate` of an entry.
+        is_stated: bool,
+        /// The rate that an entry must state to accept it, even once no other failure hides it.
+        unmasked: Rate,
+    },
+    /// Its entry names another source line, which cannot have moved here.
+    OtherLine,
+}
+
+impl Setting {
+    /// See [`Baseline::search`].
+    pub fn search(&self) -> BTreeSet<String> {
+        self.cells.iter().flat_map(|it| &it.heuristics).chain(&self.alarms).cloned().collect()
+    }
+}
+
+fn has(run: &Observation, signature: &Signature) -> bool {
+    run.failures.iter().any(|it| it.signature == *signature)
+}
+
+impl Night {
+    pub fn objection(&self, signature: &Signature) -> Option<Objection> {
+        let is_other_line = signature.line().is_some() && self.is_other_line(signature);
+        is_other_line.then_some(Objection::OtherLine).or_else(|| self.rise(signature))
+    }
+
+    /// Whether some build has failed on too many lines, in this soak and in earlier ones.
+    fn is_other_line(&self, signature: &Signature) -> bool {
+        let kinds = self.kinds().map(|(it, _)| it).filter(|it| self.is_current(it.cell, &it.build));
+        let failing = kinds.clone().filter(|it| has(&it.observation, signature));
+        let tracks = self.tracks();
+
+        BTreeSet::from_iter(failing.map(|it| &it.build)).into_iter().any(|build| {
+            let own = kinds
+                .clone()
+                .filter(|it| it.build == *build)
+                .flat_map(|it| &it.observation.failures);
+            let earlier =
+                tracks.iter().filter(|(_, it)| it.seen.systems.contains(build)).map(|(it, _)| it);
+            self.known.is_other_line(signature, &own.chain(earlier).collect())
+        })
+    }
+
+    /// Tonight's rate is among all runs, and the usual one among those that could show the failure. It
+    /// is therefore no rise if a crash that hid the failure has been fixed.
+    fn rise(&self, signature: &Signature) -> Option<Objection> {
+        let now = self.random_rate(|run| Some(run.entries_for(signature).next().is_some()));
+
+        let entries = self.counts.keys().flat_map(|it| it.observation.entries_for(signature));
+        let stated = entries.filter_map(|it| self.known.failure[it].rate).reduce(f64::max);
+        let stated = stated.map(|it| Rate {
+            failed: (it * f64::from(STATED_RUNS)).round() as u32,
+            runs: STATED_RUNS,
+        });
+        let measured = self.usual(self.former_names()(signature));
+        let usual =
+            measured.into_iter().chain(stated).max_by(|a, b| a.share().total_cmp(&b.share()))?;
+
+        let tests = self.examples.len().max(self.known.failure.len());
+        let odds = |it: Rate| it.share() / (1.0 - it.share());
+        let is_clear = odds(now) > ODDS_MIN * odds(usual)
+            && now.chance_above(usual) <= SIGNIFICANCE / tests as f64;
+        let is_stated = stated == Some(usual);
+        is_clear.then(|| Objection::Worse {
+            usual,
+            now,
+            is_stated,
+            unmasked: self.unmasked(signature),
+        })
+    }
+
+    /// The rate of a signature, accepted or not, among the random runs in which nothing could hide it. If
+    /// it comes with such failures, its rate among all runs is higher, and counts instead.
+    fn unmasked(&self, signature: &Signature) -> Rate {
+        let among_all = self.random_rate(|run| Some(has(run, signature)));
+        let among_clear = self.random_rate(|run| {
+            let is_hidden = run
+                .failures
+                .iter()
+                .any(|it| it.signature != *signature && it.signature.may_hide(signature));
+            (!is_hidden && run.undecided.is_empty() && !run.has_harness_failure)
+                .then(|| has(run, signature))
+        });
+        if among_clear.share() > among_all.share() { among_clear } else { among_all }
+    }
+
+    /// A rate among those random runs of the current builds that `has_failed` decides.
+    fn random_rate(&self, has_failed: impl Fn(&Observation) -> Option<bool>) -> Rate {
+        let random = self
+            .counts
+            .iter()
+            .filter(|(it, _)| it.source == Source::Random && self.is_current(it.cell, &it.build));
+        let rates = random.filter_map(|(it, &runs)| {
+            Some(Rate { failed: runs * u32::from(has_failed(&it.observation)?), runs })
+        });
+        rates.fold(Rate::default(), Rate::and)
+    }
+
+    fn baseline(&self) -> Option<&Baseline> {
+        let search = self.setting.search();
+        self.earlier.as_ref()?.baselines.iter().find(|it| it.search == search)
+    }
+
+    fn usual(&self, signature: &Signature) -> Option<Rate> {
+        let Rate { failed, runs } =
+            self.baseline().map(|it| *it.rates.get(signature).unwrap_or(&it.unseen))?;
+        Some(Rate { failed: failed.min(runs), runs })
+    }
+
+    /// The baselines of the next soak, for these signatures.
+    pub(super) fn baselines(&self, signatures: &BTreeSet<&Signature>) -> Vec<Baseline> {
+        let formerly = self.former_names();
+        let rates = signatures.iter().map(|&it| (it.clone(), self.next_usual(it, formerly(it))));
+        let clean = self.random_rate(|run| (*run == Observation::default()).then_some(false));
+        let unseen = aged(self.baseline().map(|it| it.unseen).unwrap_or_default(), clean);
+
+        let search = self.setting.search();
+        let others =
+            self.earlier.iter().flat_map(|it| &it.baselines).filter(|it| it.search != search);
+        let own = Baseline { search: search.clone(), unseen, rates: rates.collect() };
+        [own].into_iter().chain(others.cloned()).take(SEARCHES_MAX).collect()
+    }
+
+    fn next_usual(&self, signature: &Signature, formerly: &Signature) -> Rate {
+        let usual = self.usual(formerly).unwrap_or_default();
+        let tonight = self.unmasked(signature);
+
+        // Whoever adds an entry accepts the rate of the red night that prompted it.
+        let is_rejected = self.kinds().any(|(it, _)| {
+            let mut own = it.observation.failures.iter().filter(|it| it.signature == *signature);
+            own.any(|it| !it.is_known()) && !it.observation.tolerated.contains_key(signature)
+        });
+        match self.rise(signature) {
+            Some(_) => usual,
+            None if is_rejected && tonight.share() > ODDS_MIN * usual.share() => tonight,
+            None => aged(usual, tonight),
+        }
+    }
+}
+
+/// Adds a soak to a baseline, whose older soaks fade.
+fn aged(usual: Rate, tonight: Rate) -> Rate {
+    let is_full = tonight.runs > 0 && usual.runs / SOAKS_MAX > tonight.runs.max(SOAKS_MAX);
+    let halved = Rate { failed: usual.failed.div_ceil(2), runs: usual.runs.div_ceil(2) };
+    tonight.and(if is_full { halved } else { usual })
+}
