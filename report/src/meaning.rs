@@ -212,9 +212,9 @@ const MEANINGS: &[Meaning] = &[
     Meaning {
         name: "log-alarms",
         question: "whether a node logged an alarm",
-        expected: "no log line matches the system file's `alarms`",
-        violated: "Log alarm: a node logged a line that matches the system file's `alarms`, \
-                   such as a panic.",
+        expected: "no log line reports a data race, or matches the system file's `alarms`",
+        violated: "Log alarm: a node logged a data race, or a line that matches the system file's \
+                   `alarms`, such as a panic.",
         remedy: Remedy::WholeRun,
     },
     Meaning {

@@ -83,10 +83,14 @@ impl Prepared {
         files.any(|bytes| memchr::memmem::find(&bytes, b"__tsan_init").is_some())
     }
 
-    /// Whether each of its programs and files is one of that build, under whatever name.
+    /// Whether each of its programs and files is that build's. One with a new name may be a copy of any.
     pub fn has_digests(&self, build: &BTreeMap<String, String>) -> bool {
         let own = self.build();
-        !own.is_empty() && own.values().all(|digest| build.values().any(|it| it == digest))
+        let is_unchanged = |(name, digest): (&String, &String)| match build.get(name) {
+            Some(recorded) => recorded == digest,
+            None => build.values().any(|it| it == digest),
+        };
+        !own.is_empty() && own.iter().all(is_unchanged)
     }
 
     /// A snapshot of the current inputs. The files are read again only after one of them has

@@ -37,6 +37,8 @@ pub struct Suggestion {
     pub needs: Steps,
     /// Whether shrinking ran out of time, so that fewer steps may do.
     pub is_tentative: bool,
+    /// Whether an existing entry with its signature has all its needs.
+    pub is_broader: bool,
     pub reason: Option<String>,
 }
 
@@ -51,6 +53,9 @@ impl Suggestion {
         if self.signature.as_ref().is_some_and(Signature::is_vague) {
             lines
                 .push("# The node logged no cause, so this may accept other exits too.".to_owned());
+        }
+        if self.is_broader {
+            lines.push("# This accepts more than your entry with the same signature.".to_owned());
         }
         lines.extend(self.signature.iter().map(|it| format!("signature = {}", toml(it))));
         if !self.contains.is_empty() {
@@ -79,7 +84,7 @@ impl From<&KnownBug> for Suggestion {
     fn from(bug: &KnownBug) -> Suggestion {
         let KnownBug { signature, may_violate, contains, needs, .. } = bug.clone();
         let (signature, reason) = (Some(signature.into()), Some(bug.name()));
-        Suggestion { signature, may_violate, contains, needs, is_tentative: false, reason }
+        Suggestion { signature, may_violate, contains, needs, reason, ..Suggestion::default() }
     }
 }
 

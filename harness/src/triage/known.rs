@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use jiff::civil;
 use results::evidence::Omitted;
+use results::timeline::Op;
 use serde::{Deserialize, Serialize};
 
 use super::finding::{Cause, Failure};
@@ -193,6 +194,11 @@ impl KnownFailure {
         }
         if rate.is_some_and(|it| !(0.0..=1.0).contains(&it)) {
             return Some("has a `rate` that is no share from 0 to 1".to_owned());
+        }
+        if let Some(read) = needs.operations.iter().find(|it| Op::READS.contains(&it.as_str())) {
+            return Some(format!(
+                "needs `{read}`, but only operations that change something count"
+            ));
         }
 
         let fault = needs.faults.iter().find(|it| !needs::is_fault(it))?.escape_debug();

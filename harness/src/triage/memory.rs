@@ -97,6 +97,9 @@ pub struct Baseline {
     /// The rate of every other signature.
     pub unseen: Rate,
     pub rates: BTreeMap<Signature, Rate>,
+    /// The rates that were called worse, until a soak shows a lower one. Their usual rates stay fixed.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub risen: BTreeMap<Signature, Rate>,
 }
 
 impl Memory {

@@ -176,7 +176,7 @@ fn a_shrunk_scenario_expects_its_own_panic() {
     assert!(scene.whitewater(&run).expect(VIOLATION).words().contains("signature crash: gap at #"));
     scene.whitewater("shrink out/latest --budget 20s --out saved/s.toml").expect(VALID);
     scene.whitewater("run --corpus saved").expect(VALID);
-    let other = scene.whitewater("run --corpus saved --env WHY=nil").expect(UNKNOWN);
+    let other = scene.whitewater("run --corpus saved --env WHY=nil").expect(VIOLATION);
     assert!(other.words().contains("it violates crash: nil at #"), "{other}");
 }
 

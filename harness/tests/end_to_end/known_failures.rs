@@ -41,6 +41,7 @@ fn a_bug_that_needs_a_restart_does_not_hide_one_that_needs_none() {
     build(&scene, "-DFIXED -DRESTART -DUNPROVOKED");
     soak("--known known.toml --shrink 0s", VIOLATION);
     assert!(page(&scene).contains("it occurred without any restart"), "{}", page(&scene));
+    assert!(page(&scene).contains("# This accepts more") && !page(&scene).contains("still occur?"));
 
     // Every run has a restart, so only an experiment tells the two bugs apart.
     let hidden = &soak("restart.toml --known known.toml --shrink 1s", VIOLATION)["groups"][0];
@@ -62,6 +63,7 @@ fn an_accepted_failure_that_hits_every_run_fails_the_night_and_its_merge() {
 
     build(&scene, "-DFIXED");
     scene.whitewater(&soak).expect(VALID);
+    assert!(page(&scene).contains("no earlier soak has these settings"));
     build(&scene, "-DFIXED -DTWO");
     scene.whitewater(&soak).expect(VIOLATION);
     for text in ["(**no longer accepted**)", "| 6 of 6 | worse |", "rate = 1", "by symptom alone"] {
@@ -72,6 +74,10 @@ fn an_accepted_failure_that_hits_every_run_fails_the_night_and_its_merge() {
     scene.whitewater(merge).expect(VIOLATION);
     scene.file("known.toml", format!("{entry}rate = 1"));
     scene.whitewater(merge).expect(VALID);
+
+    build(&scene, "-DFIXED");
+    scene.whitewater(&soak.replace("--runs 6", "--runs 10")).expect(VALID);
+    assert!(page(&scene).contains("it is gone, so remove the entry"), "{}", page(&scene));
 }
 
 #[test]

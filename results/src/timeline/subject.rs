@@ -12,8 +12,6 @@ use crate::evidence::Evidence;
 use crate::time_scan::{self, ALWAYS};
 use crate::{Check, RunDir};
 
-/// Operations that observe an object without changing it.
-const READS: [&str; 5] = ["get", "range", "read", "scan", "watch"];
 /// The latest steps of each kind that [`Subject::lead_up`] keeps, and its limit for all kinds.
 const STEPS_PER_KIND: usize = 2;
 const STEPS_MAX: usize = 20;
@@ -31,6 +29,9 @@ pub struct Op {
 }
 
 impl Op {
+    /// The operations that observe an object without changing it.
+    pub const READS: &[&str] = &["get", "range", "read", "scan", "watch"];
+
     /// The operations of a run, in the order of their completions. Unreadable lines are skipped.
     pub fn all(run: &RunDir) -> impl Iterator<Item = Op> {
         let mut lines = (1..).zip(time_scan::scan(&run.history(), ALWAYS, |_, _| Some(0)));
@@ -56,7 +57,7 @@ impl Op {
 
     /// Whether it only observes its object.
     pub fn is_read(&self) -> bool {
-        READS.contains(&text(&self.invoked, "f"))
+        Op::READS.contains(&text(&self.invoked, "f"))
     }
 
     /// Its result, or why it has none.

@@ -12,7 +12,7 @@ use super::super::output::{self, BOLD, GREEN, RED, YELLOW};
 use super::super::text::{self, Page, plain, shortened};
 use super::super::verdict_text::{TEXT_AT, disruption, exercised, plural, shown};
 use crate::host::shell::quoted;
-use crate::search::soak::acceptance::KnownSummary;
+use crate::search::soak::acceptance::{Disuse, KnownSummary};
 use crate::search::soak::junit::{errors, is_flaky};
 use crate::search::soak::markdown::{
     faults, frequency, headline, other_needs, shrink_command, size, unchecked, versions,
@@ -107,8 +107,10 @@ fn describe(
         line += &format!(", {begun} of {} combinations", plan.cells.len());
     }
     for (key, group) in &tally.groups {
+        let title = key.title();
+        let known = if key.is_known { " known" } else { "" };
         line +=
-            &format!("; {}: {}", shortened(&plain(&key.title()), TITLE_COLUMNS), group.all.count);
+            &format!("; {}: {}{known}", shortened(&plain(&title), TITLE_COLUMNS), group.all.count);
     }
     if tally.counts.undecided > 0 {
         line += &format!("; {} undecided", tally.counts.undecided);
@@ -216,9 +218,12 @@ fn known(page: &mut Page, known: &KnownSummary) {
     let (title, KnownSummary { reason, until, count, .. }) = (known.title(), known);
     let mut note = |style, text: String| page.item(0, (style, "known"), TEXT_AT, &text);
     let (runs, basis) = (plural(*count, "run"), known.basis());
-    match count {
-        0 if known.is_upstream() => {}
-        0 => note(YELLOW, format!("{title} did not occur ({reason}): is it fixed?")),
+    match known.disuse {
+        Some(Disuse::Gone) => note(YELLOW, format!("{title} is gone: remove its entry ({reason})")),
+        Some(Disuse::NotSeen) => {
+            note(YELLOW, format!("{title} did not occur ({reason}): is it fixed?"))
+        }
+        _ if *count == 0 => {}
         _ if known.is_expired => {
             note(RED, format!("{title} was accepted until {until} only ({reason})"))
         }

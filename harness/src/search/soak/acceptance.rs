@@ -9,7 +9,7 @@ use super::log::ShrinkResult;
 use super::tally::Tally;
 use crate::judge::signature::Signature;
 use crate::search::known_file::Suggestion;
-use crate::triage::comparison::Objection;
+use crate::triage::comparison::{Absence, Objection, Status};
 use crate::triage::known::{Day, KnownFailure, PlannedBug, Refusal};
 use crate::triage::needs::Steps;
 use crate::triage::statistics::Rate;
@@ -34,17 +34,46 @@ pub struct KnownSummary {
     pub accepted: BTreeMap<Signature, u64>,
     /// Whether `until` has passed, so that its failures count again.
     pub is_expired: bool,
+    /// Why it accepted no run, if it is one of the user's.
+    #[serde(skip)]
+    pub disuse: Option<Disuse>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Disuse {
+    /// Its signature occurred, but the rest of it did not match.
+    Rejected,
+    NotSeen,
+    Gone,
+}
+
+impl Disuse {
+    fn of(entry: usize, tally: &Tally, absent: &[Absence]) -> Disuse {
+        let signatures = tally.groups.keys().flat_map(|it| &it.signature);
+        let refusals = signatures.flat_map(|it| tally.night.refusals(it));
+        if refusals.map(|(it, _)| it).any(|it| *it == tally.known().failure[entry]) {
+            return Disuse::Rejected;
+        }
+
+        let own = absent.iter().filter(|it| it.failure.entries.contains(&entry));
+        match own.map(Absence::status).min() {
+            Some(Status::Gone) => Disuse::Gone,
+            _ => Disuse::NotSeen,
+        }
+    }
 }
 
 impl KnownSummary {
-    pub fn all(tally: &Tally, today: Day) -> Vec<KnownSummary> {
+    pub fn all(tally: &Tally, absent: &[Absence], today: Day) -> Vec<KnownSummary> {
         let summary = |(entry, known): (usize, &KnownFailure)| {
             let accepted = tally.accepted.get(&entry).cloned().unwrap_or_default();
             let experiments = tally.experiments.values().filter(|it| {
                 accepted.signatures.contains_key(&it.signature)
                     && known.needs.iter().any(|need| it.without.has(need))
             });
+            let is_unused = accepted.runs == 0 && known.until.is_some();
             KnownSummary {
+                disuse: is_unused.then(|| Disuse::of(entry, tally, absent)),
                 signature: known.pattern.shown_by.first().cloned(),
                 checks: known.pattern.may_violate.clone(),
                 needs: known.needs.clone(),
@@ -66,7 +95,7 @@ impl KnownSummary {
             Rate { runs: 0, .. } => format!("after {}", self.needs),
             Rate { failed, runs } => {
                 format!(
-                    "after {}; without that, it stayed in {failed} of {}",
+                    "after {}; it recurred in {failed} of {} that removed a need",
                     self.needs,
                     plural(runs.into(), "experiment")
                 )
@@ -140,6 +169,11 @@ pub fn suggestions(
     if all.iter().all(|it| it.needs.is_empty()) {
         let listed = candidates.iter().find(|it| !it.bug.candidate);
         all = vec![listed.map_or(by_symptom, |it| Suggestion::from(&it.bug))];
+    }
+
+    for it in &mut all {
+        it.is_broader =
+            tally.night.refusals(signature).any(|(entry, _)| entry.needs.meet(&it.needs));
     }
     all
 }

@@ -12,6 +12,8 @@ use crate::triage::memory::Memory;
 
 const SOAKS_MAX: usize = 30;
 
+pub const NO_BASELINE: &str = "no earlier soak has these settings, so a known failure that has become more frequent goes unnoticed";
+
 #[derive(Deserialize)]
 struct Summary {
     memory: Option<Memory>,

@@ -9,7 +9,7 @@ use std::time::Duration;
 use results::Span;
 use results::code_coverage::{Binary, Report, Totals};
 
-use super::acceptance::KnownSummary;
+use super::acceptance::{Disuse, KnownSummary};
 use super::causes::CauseSummary;
 use super::features::Kind;
 use super::junit::is_flaky;
@@ -74,9 +74,10 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
     if !summary.known_failures.is_empty() {
         out += "\n## Known failures\n\n| failure | runs | until | reason | matches |\n|---|---|---|---|---|\n";
         for known in &summary.known_failures {
-            let runs = match known.count {
-                0 if !known.is_upstream() => "none: does it still occur?".to_owned(),
-                count => count.to_string(),
+            let runs = match known.disuse {
+                Some(Disuse::NotSeen) => "none: does it still occur?".to_owned(),
+                Some(Disuse::Gone) => "none: it is gone, so remove the entry".to_owned(),
+                Some(Disuse::Rejected) | None => known.count.to_string(),
             };
             let until = match known.is_expired {
                 true => " (past)",

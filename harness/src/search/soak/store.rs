@@ -494,6 +494,11 @@ impl Store {
     pub fn log_earlier(&mut self, folders: &[PathBuf]) -> Result<(), Error> {
         let mut caveats = Vec::new();
         let memory = super::earlier::read(folders, &self.plan, &mut caveats);
+        let needs_baseline =
+            self.tally.known().failure.iter().any(|it| it.until.is_some() && it.rate.is_none());
+        if memory.is_none() && needs_baseline {
+            caveats.push(super::earlier::NO_BASELINE.to_owned());
+        }
         caveats.iter().try_for_each(|it| self.log_caveat(it))?;
         let Some(mut memory) = memory else { return Ok(()) };
         self.tally.add_earlier(memory.clone());

@@ -395,7 +395,7 @@ impl Summary {
             harness_failure: tally.harness_failures.as_ref().map(|set| names.example(set)),
             groups,
             undecided_groups,
-            known_failures: KnownSummary::all(tally, today),
+            known_failures: KnownSummary::all(tally, &comparison.absent, today),
             cells_undecided: tally.cells_undecided(),
             cells: (0..plan.cells.len()).map(|cell| names.cell(cell, tally)).collect(),
             systems: systems.collect(),

@@ -15,6 +15,8 @@ const SIGNIFICANCE: f64 = 0.005;
 /// Any rebuild changes rates a little, which a long soak would detect. The odds must grow by this
 /// factor.
 const ODDS_MIN: f64 = 2.0;
+/// A rise has ended once a soak's rate is lower at this significance.
+const DECLINE: f64 = 0.05;
 /// A baseline holds about this many soaks.
 const SOAKS_MAX: u32 = 30;
 const SEARCHES_MAX: usize = 4;
@@ -88,15 +90,29 @@ impl Night {
 
         let tests = self.examples.len().max(self.known.failure.len());
         let odds = |it: Rate| it.share() / (1.0 - it.share());
-        let is_clear = odds(now) > ODDS_MIN * odds(usual)
-            && now.chance_above(usual) <= SIGNIFICANCE / tests as f64;
         let is_stated = stated == Some(usual);
+        let persists = !is_stated && self.earlier_rise(signature).is_some();
+        let is_significant = persists || now.chance_above(usual) <= SIGNIFICANCE / tests as f64;
+        let is_clear = is_significant && odds(now) > ODDS_MIN * odds(usual);
         is_clear.then(|| Objection::Worse {
             usual,
             now,
             is_stated,
             unmasked: self.unmasked(signature),
         })
+    }
+
+    /// The rate at which an earlier soak called it worse, unless this one shows a decline. A soak that
+    /// is too short to prove the rise again must not make it the usual rate.
+    fn earlier_rise(&self, signature: &Signature) -> Option<Rate> {
+        let risen = *self.baseline()?.risen.get(self.former_names()(signature))?;
+        let tonight = self.unmasked(signature);
+        (tonight.runs == 0 || risen.chance_above(tonight) > DECLINE).then_some(risen)
+    }
+
+    fn next_risen(&self, signature: &Signature) -> Option<Rate> {
+        self.earlier_rise(signature)
+            .or_else(|| self.rise(signature).map(|_| self.unmasked(signature)))
     }
 
     /// The rate of a signature, accepted or not, among the random runs in which nothing could hide it. If
@@ -141,13 +157,19 @@ impl Night {
     pub(super) fn baselines(&self, signatures: &BTreeSet<&Signature>) -> Vec<Baseline> {
         let formerly = self.former_names();
         let rates = signatures.iter().map(|&it| (it.clone(), self.next_usual(it, formerly(it))));
+        let risen = signatures.iter().filter_map(|&it| Some((it.clone(), self.next_risen(it)?)));
         let clean = self.random_rate(|run| (*run == Observation::default()).then_some(false));
         let unseen = aged(self.baseline().map(|it| it.unseen).unwrap_or_default(), clean);
 
         let search = self.setting.search();
         let others =
             self.earlier.iter().flat_map(|it| &it.baselines).filter(|it| it.search != search);
-        let own = Baseline { search: search.clone(), unseen, rates: rates.collect() };
+        let own = Baseline {
+            search: search.clone(),
+            unseen,
+            rates: rates.collect(),
+            risen: risen.collect(),
+        };
         [own].into_iter().chain(others.cloned()).take(SEARCHES_MAX).collect()
     }
 
@@ -163,6 +185,7 @@ impl Night {
         match self.rise(signature) {
             Some(_) => usual,
             None if is_rejected && tonight.share() > ODDS_MIN * usual.share() => tonight,
+            None if self.earlier_rise(signature).is_some() => usual,
             None => aged(usual, tonight),
         }
     }

@@ -116,6 +116,19 @@ fn an_accepted_failure_is_worse_until_its_rate_returns_or_is_stated() {
 }
 
 #[test]
+fn neither_short_soaks_nor_a_withdrawn_rate_make_a_rise_usual() {
+    let mut night = first(STALE, 3, 16).next(&[ACCEPTED]).with(STALE, 12, 12);
+    for _ in 0..9 {
+        night = night.next(&[&format!("{ACCEPTED}\nrate = 1")]).with(STALE, 12, 12);
+        night = night.next(&[ACCEPTED]).with(STALE, 3, 3);
+        assert_eq!(night.statuses(), [Status::Worse]);
+    }
+
+    let fixed = night.next(&[ACCEPTED]).with(STALE, 2, 12);
+    assert_eq!(fixed.next(&[ACCEPTED]).with(STALE, 3, 3).statuses(), [Status::Recurring]);
+}
+
+#[test]
 fn an_accepted_failure_that_no_earlier_soak_had_can_be_worse() {
     assert_eq!(first("", 0, 40).next(&[ACCEPTED]).with(STALE, 10, 20).statuses(), [Status::Worse]);
 }

@@ -154,9 +154,9 @@ impl Judged {
                 check.add_evidence(|it| it.anomaly = Some(name.to_owned()));
                 check.with_headline(&headline)
             };
-            first = named(found);
 
             let others = &self.other_keys;
+            first = named(found);
             first.add_evidence(|it| it.omitted = others.is_partial.then_some(Omitted::Findings));
             anomaly::add(&mut first, others.violations.iter().map(named));
         }
@@ -359,7 +359,7 @@ fn judge_normalised(
 fn prepare(
     request: &CheckRequest<'_>,
     model: Model,
-    operations: &mut Vec<Operation>,
+    operations: &mut [Operation],
     watch: &Arc<Watch>,
 ) -> Result<Option<(u64, Value)>, JudgeError> {
     if let Some(within) = request.reads_within {
