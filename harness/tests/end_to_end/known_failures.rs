@@ -134,3 +134,18 @@ fn another_binary_may_have_a_listed_bug_and_a_copy_of_the_faulty_one_fixes_nothi
     let varied = scene.whitewater("replay found/latest --variants 1 --binary ./copy --format json");
     assert_eq!(varied.json()["recurrence"]["is_same_build"], true);
 }
+
+#[test]
+#[ignore = "second tier"]
+fn a_trusted_pack_supplies_the_earlier_rate() {
+    let Some(scene) = server() else { return };
+    // The fixed server will equal the client, which does not make it the build that failed.
+    build(&scene, "-DFIXED; cp shards client");
+    build(&scene, "-DFIXED -DTWO");
+    scene.whitewater(&format!("run {TEST} --out found")).expect(VIOLATION);
+    scene.whitewater("export found/latest --format pack --out bug.pack").expect(VALID);
+
+    build(&scene, "-DFIXED");
+    let done = scene.whitewater("replay bug.pack --variants 8 --binary ./shards --trust-embedded");
+    assert!(done.expect(VALID).words().contains("it failed 8 of 8 before"));
+}
