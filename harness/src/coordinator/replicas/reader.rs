@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use protocol::NodeId;
 use protocol::any::{AnyReply, AnyRequest};
+use protocol::message::Reply;
 use serde_json::Value as Json;
 
 use crate::coordinator::event::{Action, ClientIndex, Nanos, nanos};
@@ -27,6 +28,9 @@ pub type Answer = Result<Option<Replica>, String>;
 pub fn answer(reply: &AnyReply) -> Answer {
     let body = match reply {
         AnyReply::Other(body) => body,
+        AnyReply::Known(Reply::Error { code, text, .. }) => {
+            return Err(format!("{text} (error {code})"));
+        }
         AnyReply::Known(reply) => return Err(format!("{reply:?}")),
     };
     let field = |name: &str| body.get(name).cloned().unwrap_or_default();

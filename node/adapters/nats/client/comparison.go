@@ -20,22 +20,21 @@ type localRead struct {
 
 type part struct{ Stream, Consumer string }
 
-// localRead tells a server's refusal or silence, which is a finding if it lasts, from this program's own errors.
-func (c *connection) localRead(ctx context.Context, request localRead) (Fields, error) {
-	fields, err := c.localPart(ctx, request)
-
+// outage marks the servers' refusal or silence, which is a finding if it lasts. Other errors leave the run undecided.
+// It must not get the errors of direct gets, which a healthy replica may never serve.
+func outage(err error) error {
 	var refusal *jetstream.APIError
 	isSilent := errors.Is(err, nats.ErrNoResponders) || errors.Is(err, context.DeadlineExceeded)
-	if isSilent || errors.Is(err, errNoLeader) || errors.As(err, &refusal) {
-		return nil, Refuse(Unavailable, "%v", err)
+	if isSilent || err == errNoLeader || err == errNoReplica || errors.As(err, &refusal) {
+		return Refuse(Unavailable, "%v", err)
 	}
-	return fields, err
+	return err
 }
 
-func (c *connection) localPart(ctx context.Context, request localRead) (Fields, error) {
+func (c *connection) localRead(ctx context.Context, request localRead) (Fields, error) {
 	var key part
 	if json.Unmarshal(request.Key, &key) != nil {
-		return c.localSet(ctx, request.Key)
+		return c.localSet(ctx, request)
 	}
 	s := lookUp(key.Stream)
 	if s == nil {
@@ -50,7 +49,7 @@ func (c *connection) localPart(ctx context.Context, request localRead) (Fields, 
 		subject, read = "CONSUMER.INFO."+s.text+"."+o.text, o.localState
 	}
 	if g, err := c.group(ctx, subject); err != nil {
-		return nil, err
+		return nil, outage(err)
 	} else if !slices.Contains(g.peers(), c.node) {
 		return Fields{"replica": false}, nil
 	} else if request.Versioned {

@@ -115,23 +115,29 @@ func (g group) peers() []string {
 	return peers
 }
 
+// readReplica reads the node's copy of the stream or mirror `name`.
+func (c *connection) readReplica(ctx context.Context, s *stream, name string, wanted selection, isFinal bool) ([]message, error) {
+	messages, err := c.readDirect(ctx, s, wanted)
+	// Some replicas never begin to serve direct gets. That is not a violation, since other replicas
+	// normally answer instead. If such a node has a mirror of the stream, the mirror is the only
+	// responder.
+	if isFinal && (errors.Is(err, nats.ErrNoResponders) || errors.Is(err, errUnserved)) {
+		if g, _ := c.group(ctx, "STREAM.INFO."+name); g.Cluster.Leader == c.node {
+			return c.readAtLeader(ctx, s, wanted)
+		} else if c.unserved.Add(1)%15 == 0 {
+			c.stepDown("STREAM.LEADER.STEPDOWN."+name, c.node)
+		}
+	}
+	return messages, err
+}
+
 // contents returns a replica's messages. `isExact` is false if the replica changed during the read.
 func (c *connection) contents(ctx context.Context, s *stream, before *replica, isFinal bool) (_ []message, isExact bool, _ error) {
 	all := selection{From: new(uint64), Limit: math.MaxInt, only: before}
 	if before.Name != s.text {
 		all.Via = "mirror"
 	}
-	messages, err := c.readDirect(ctx, s, all)
-	// Some replicas never begin to serve direct gets. That is not a violation, since other replicas
-	// normally answer instead. If such a node has a mirror of the stream, the mirror is the only
-	// responder.
-	if isFinal && (errors.Is(err, nats.ErrNoResponders) || errors.Is(err, errUnserved)) {
-		if g, _ := c.group(ctx, "STREAM.INFO."+before.Name); g.Cluster.Leader == c.node {
-			messages, err = c.readAtLeader(ctx, s, all)
-		} else if c.unserved.Add(1)%15 == 0 {
-			c.stepDown("STREAM.LEADER.STEPDOWN."+before.Name, c.node)
-		}
-	}
+	messages, err := c.readReplica(ctx, s, before.Name, all, isFinal)
 	if err != nil {
 		return nil, false, err
 	}

@@ -97,15 +97,22 @@ func (c *connection) readSet(ctx context.Context, request setRequest) (Fields, e
 }
 
 // localSet returns a set's messages, if the node is a replica of all its streams.
-func (c *connection) localSet(ctx context.Context, key json.RawMessage) (Fields, error) {
+func (c *connection) localSet(ctx context.Context, request localRead) (Fields, error) {
 	all, messages := currentSetStreams(), []message{}
 	for _, s := range all {
 		if g, err := c.group(ctx, "STREAM.INFO."+s.text); err != nil {
-			return nil, err
+			return nil, outage(err)
 		} else if !slices.Contains(g.peers(), c.node) {
 			return Fields{"replica": false}, nil
 		}
-		found, err := c.readDirect(ctx, s, selection{Subject: token(key) + ".>", From: new(uint64), Limit: math.MaxInt})
+		if _, err := replicaAt(c.node, s, s.text, false); err == errNoReplica {
+			return nil, outage(err)
+		}
+	}
+
+	for _, s := range all {
+		elements := selection{Subject: token(request.Key) + ".>", From: new(uint64), Limit: math.MaxInt}
+		found, err := c.readReplica(ctx, s, s.text, elements, !request.Versioned)
 		if err != nil {
 			return nil, err
 		}
