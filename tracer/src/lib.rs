@@ -46,6 +46,7 @@
 //! }
 //! ```
 
+mod changes;
 #[doc(hidden)]
 pub mod computer;
 mod disk_fault;

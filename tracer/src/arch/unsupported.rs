@@ -29,6 +29,21 @@ impl Journal {
     }
 }
 
+/// There is no instruction decoder, so binaries cannot be compared.
+pub mod symbols {
+    use std::path::Path;
+
+    pub use crate::changes::{Changed, Changes, Incomparable};
+
+    /// Refuses to compare two builds.
+    ///
+    /// # Errors
+    /// Always [`Incomparable::Architecture`].
+    pub fn changes(_base: &Path, _candidate: &Path) -> Result<Changes, Incomparable> {
+        Err(Incomparable::Architecture)
+    }
+}
+
 /// Clock faults in real time: every operation fails.
 pub mod real_time {
     use std::io;

@@ -7,6 +7,7 @@ mod pclntab;
 #[cfg(test)]
 mod tests;
 
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -47,6 +48,28 @@ pub(super) fn read(
         reader.read_function(func);
     }
     Ok((reader.found, runtime))
+}
+
+/// The addresses of a program's functions and types.
+pub(super) struct Layout {
+    /// The name and the addresses of each function.
+    pub(super) functions: Vec<(Arc<str>, Range<u64>)>,
+    /// The base of the offsets in type descriptors.
+    pub(super) types: u64,
+}
+
+pub(super) fn layout(elf: &Elf<'_>) -> Result<Layout, NoSites> {
+    let header = pclntab::find(elf).ok_or(NoSites::GoVersion)?;
+    let table = Table::parse(elf, header).ok_or(NoSites::GoLayout)?;
+
+    let project = Project::new("");
+    let describe = |func: &Func<'_>| {
+        let name = Symbol::new(table.name(func.name)?, &project).function;
+        let start = table.text_address.checked_add(func.entry.into())?;
+        Some((name, start..start.checked_add(func.size.into())?))
+    };
+    let functions = table.funcs.iter().filter_map(describe).collect();
+    Ok(Layout { functions, types: table.types_address })
 }
 
 struct Reader<'a, 'file> {

@@ -1,7 +1,9 @@
 //! Finds sites, the points in unmodified x86-64 binaries at which a thread can be stalled.
 //!
 //! Go binaries are read through their pclntab, and others through ELF symbols and DWARF.
+//! [`changes()`] compares the functions of two builds.
 
+mod changes;
 mod code;
 pub(crate) mod frames;
 mod go;
@@ -16,6 +18,9 @@ use std::sync::Arc;
 use object::elf::Rela64;
 use object::read::elf::{ElfFile64, SectionHeader as _};
 use object::{Architecture, LittleEndian, Object, ReadCache};
+
+pub use self::changes::changes;
+pub use crate::changes::{Changed, Changes, Incomparable};
 
 /// Selects the code that has sites.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -150,6 +155,10 @@ pub enum NoSites {
 
 /// Sections are read on demand.
 type Elf<'a> = ElfFile64<'a, LittleEndian, &'a ReadCache<&'a File>>;
+
+fn is_go(elf: &Elf<'_>) -> bool {
+    [".go.buildinfo", ".gopclntab"].iter().any(|it| elf.section_by_name(it).is_some())
+}
 
 /// The dynamic relocations.
 fn relocations<'a>(elf: &Elf<'a>) -> impl Iterator<Item = &'a Rela64<LittleEndian>> {
@@ -288,9 +297,7 @@ impl Image {
         let filter = Filter::new(scope);
         // A Go binary must never reach the native reader, which would treat Go's runtime as product
         // code and goroutines as threads.
-        let is_go =
-            [".go.buildinfo", ".gopclntab"].iter().any(|it| elf.section_by_name(it).is_some());
-        let (candidates, go) = if is_go {
+        let (candidates, go) = if is_go(&elf) {
             go::read(&elf, &filter)?
         } else {
             (native::read(&elf, path, &filter)?, None)

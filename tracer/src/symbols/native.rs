@@ -15,9 +15,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use object::{Object as _, ReadCache};
+use rustc_hash::FxHashMap;
 
 use self::dwarf::{Frame, Source};
+pub(super) use self::names::Name;
 use self::origin::Product;
+pub(super) use self::origin::refusal;
+pub(super) use self::text::{ENDBR64, strings_of};
 use self::text::{Function, Text};
 use super::{Candidate, Elf, Filter, Kind, NoSites, Point, has_suffix};
 
@@ -92,6 +96,14 @@ pub(super) fn place(
         line: 0,
     });
     is_own.then(|| (name.text.to_string(), None))
+}
+
+/// The site names of the functions at these sorted addresses.
+pub(super) fn site_names(elf: &Elf<'_>, starts: &[u64]) -> Option<FxHashMap<u64, Arc<str>>> {
+    let text = Text::read(elf, None)?;
+    let source = Source::read(elf, &text, starts, &|_| false)?;
+    let functions = starts.iter().filter_map(|it| text.function_at(*it));
+    Some(functions.map(|it| (it.start, source.declaration(it).function())).collect())
 }
 
 /// The separate debug file, where GDB looks for it. The caller compares the build IDs.

@@ -84,7 +84,7 @@ pub(crate) fn memory_operand(code: &[u8], r: &Registers) -> Option<u64> {
 }
 
 /// The offsets of the opcode and of the ModRM byte, if any, and the length.
-fn layout(code: &[u8]) -> Option<(usize, Option<usize>, usize)> {
+pub(crate) fn layout(code: &[u8]) -> Option<(usize, Option<usize>, usize)> {
     let start = code.iter().take(LENGTH_MAX).position(|it| ONE_BYTE[usize::from(*it)] != b'p')?;
     let byte = |offset: usize| code.get(start + offset).copied();
     let opcode = byte(0)?;

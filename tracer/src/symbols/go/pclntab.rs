@@ -18,6 +18,9 @@ const GO_1_20: u8 = 0xf1;
 /// The index of `gofunc` among the words of the module data, from Go 1.20 to 1.26.
 const GOFUNC_WORD: usize = 40;
 
+/// The index of `types`, from Go 1.20.
+const TYPES_WORD: usize = 37;
+
 const FUNC_FLAG_ASM: u8 = 4;
 pub(super) const PCDATA_UNSAFE_POINT: usize = 0;
 pub(super) const PCDATA_INL_TREE_INDEX: usize = 2;
@@ -115,7 +118,7 @@ pub(super) struct Func<'a> {
     /// Its offset from the start of the text.
     pub(super) entry: u32,
     /// The size of the code, including padding.
-    size: u32,
+    pub(super) size: u32,
     pub(super) name: u32,
     pub(super) id: u8,
     pub(super) is_assembly: bool,
@@ -156,6 +159,9 @@ pub(super) struct Table<'a> {
     gofunc: &'a [u8],
     /// The file offset and size of the text.
     text: (u64, u64),
+    pub(super) text_address: u64,
+    /// The base of the offsets in type descriptors.
+    pub(super) types_address: u64,
     /// In order of address, without overlap.
     pub(super) funcs: Vec<Func<'a>>,
 }
@@ -204,6 +210,8 @@ impl<'a> Table<'a> {
             values: part(7)?,
             gofunc: elf.data().read_bytes_at(offset, size).ok()?,
             text: locate(elf, text)?,
+            text_address: text,
+            types_address: word(&module, if is_go_1_18 { TYPES_WORD - 2 } else { TYPES_WORD })?,
             funcs: (0..word(data, 1)? as usize).map(func).collect::<Option<_>>()?,
         };
 

@@ -10,11 +10,11 @@ pub(super) const NAME_BYTES_MAX: usize = 4_096;
 
 /// A function's name, and the properties derived from it.
 #[derive(Debug, Default)]
-pub(super) struct Name {
+pub(in crate::symbols) struct Name {
     /// The name without hash, parameters and generic arguments. Empty if unknown.
-    pub(super) text: Arc<str>,
+    pub(in crate::symbols) text: Arc<str>,
     /// The Rust crate; empty for other languages.
-    pub(super) package: Box<str>,
+    pub(in crate::symbols) package: Box<str>,
     /// A `.cold` or `.part` piece, or a thunk, which is not an entry of the function.
     pub(super) is_piece: bool,
     /// The kind of site at calls of this function, if it is a synchronisation primitive.
@@ -31,7 +31,7 @@ impl fmt::Write for Bounded {
 }
 
 impl Name {
-    pub(super) fn new(symbol: &[u8]) -> Name {
+    pub(in crate::symbols) fn new(symbol: &[u8]) -> Name {
         let symbol = str::from_utf8(symbol).unwrap_or_default();
         // Rust's legacy symbols contain dots, and end with `17h`, 16 digits and `E`.
         let hash = symbol.rfind("17h").map(|it| it + 19);

@@ -33,7 +33,7 @@ fn is_listed(list: &str, name: &str) -> bool {
 }
 
 /// Returns the reason to reject a file, if its path shows that it is not part of the product.
-pub(super) fn refusal(path: &Path, file_name: &str) -> Option<NoSites> {
+pub(in crate::symbols) fn refusal(path: &Path, file_name: &str) -> Option<NoSites> {
     let stem = file_name.split('.').next().unwrap_or_default();
     let is_named = |list| {
         let unversioned = stem.trim_end_matches(|it: char| it.is_ascii_digit() || it == '-');

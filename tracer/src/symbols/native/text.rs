@@ -15,7 +15,7 @@ use crate::symbols::{Elf, Kind, relocations};
 const SEGMENTS_MAX: usize = 4;
 /// The maximum size of an instance of `core::mem::drop`, which only calls a destructor.
 const DROP_BYTES_MAX: u64 = 64;
-const ENDBR64: &[u8] = &[0xf3, 0x0f, 0x1e, 0xfa];
+pub(in crate::symbols) const ENDBR64: &[u8] = &[0xf3, 0x0f, 0x1e, 0xfa];
 
 type Symbols<'a> = SymbolTable<'a, FileHeader64<LE>, &'a ReadCache<&'a File>>;
 
@@ -68,7 +68,10 @@ impl Instruction<'_> {
 }
 
 /// The string table is read whole, because the cache would make one syscall per name.
-fn strings_of<'a>(elf: &Elf<'a>, table: &Symbols<'a>) -> impl Fn(u32) -> &'a [u8] + use<'a> {
+pub(in crate::symbols) fn strings_of<'a>(
+    elf: &Elf<'a>,
+    table: &Symbols<'a>,
+) -> impl Fn(u32) -> &'a [u8] + use<'a> {
     let strings = elf.section_by_index(table.string_section()).and_then(|it| it.data());
     let strings = strings.unwrap_or_default();
     move |offset| {
