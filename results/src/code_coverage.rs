@@ -185,6 +185,14 @@ impl CodeCoverage {
         })
     }
 
+    /// The name of each function of each build, and the number of runs that reached it.
+    pub fn runs_by_function(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.builds.iter().flat_map(|(build, hits)| {
+            let functions = build.files.iter().flat_map(|file| &file.functions);
+            functions.map(|(_, name, _)| name.as_str()).zip(hits.reached.iter().copied())
+        })
+    }
+
     /// Adds the coverage of other runs. Commutative and associative.
     pub fn merge(&mut self, other: CodeCoverage) {
         self.combine(other, u64::saturating_add);

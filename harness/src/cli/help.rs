@@ -151,6 +151,10 @@ pub fn soak() -> String {
                     "each combination in turn",
                 ),
                 (
+                    "whitewater soak --for 10m --system etcd --binary ./new --base ./old",
+                    "fail only for what a change introduced",
+                ),
+                (
                     "whitewater soak --runs 1000 --known known-failures.toml",
                     "accept known failures",
                 ),
@@ -312,9 +316,13 @@ pub fn shrink() -> String {
             ("whitewater shrink results/runs/latest --budget 10m", "with more time"),
         ],
         &[
-            ("0", "a failing scenario was written"),
+            ("0", "a failing scenario was written; with --base, the failure is in the base"),
+            ("1", "with --base: the change introduced the failure"),
             ("2", "usage error, or the run has no violation"),
-            ("3", "the failure was not reproduced; nothing was written"),
+            (
+                "3",
+                "the failure was not reproduced, and nothing was written; with --base, undecided",
+            ),
             ("4", "harness failure: whitewater itself failed"),
         ],
     )

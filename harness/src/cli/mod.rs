@@ -1,5 +1,6 @@
 //! The command line: argument parsing and output, with one module per command.
 
+mod change_text;
 mod check;
 mod conform;
 mod debug;

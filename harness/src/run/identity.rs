@@ -75,6 +75,25 @@ impl Prepared {
         self.snapshot().inputs.build(&self.program_digests(), version)
     }
 
+    /// The file or directory that `--binary` names, or would replace.
+    pub(crate) fn product(&self) -> Option<PathBuf> {
+        let own = || system::fill(&self.built.system.product()?, &self.built.places).ok();
+        let name = self.scenario.binary.clone().or_else(own)?;
+        std::path::absolute(self.program(&name)).ok().filter(|it| it.exists())
+    }
+
+    /// The path of a placeholder such as `system_dir`.
+    pub(crate) fn place(&self, name: &str) -> Option<PathBuf> {
+        self.built.places.paths().remove(name)
+    }
+
+    /// Whether two system files in different directories build their product to one path.
+    pub(crate) fn shares_output_with(&self, other: &Prepared) -> bool {
+        !self.built.system.build.is_empty()
+            && self.place("system_dir") != other.place("system_dir")
+            && self.product().is_some_and(|it| other.product() == Some(it))
+    }
+
     /// Whether one of its programs has ThreadSanitizer's runtime, which Go's race detector uses too.
     pub fn detects_races(&self) -> bool {
         let own = std::env::current_exe().ok();

@@ -9,7 +9,7 @@ use crate::driver::Surroundings;
 use crate::host::environment::{BASIC, basic};
 use crate::host::machine;
 use crate::manifest::Host;
-use crate::system::{Portable, Relocation, cache};
+use crate::system::{Portable, Relocation, cache, rebased};
 
 /// The key in [`Host::paths`] of the directory that moves with the system file.
 const CHECKOUT: &str = "checkout";
@@ -103,6 +103,27 @@ impl Prepared {
         self.restored =
             (host != current).then(|| Surroundings { host: Some(host.into()), relocation });
         names
+    }
+
+    /// Gives this build the host, the alarms and the limits of another. `moved` has paths of this one,
+    /// each with the other's path at which programs see it.
+    #[must_use]
+    pub(crate) fn in_place_of(
+        mut self,
+        other: &Prepared,
+        mut moved: Vec<(PathBuf, PathBuf)>,
+    ) -> Prepared {
+        self.built.system.alarms.clone_from(&other.built.system.alarms);
+        (self.quirks, self.syscalls_max) = (other.quirks, other.syscalls_max);
+
+        let Surroundings { host, relocation } = other.surroundings();
+        let fixed = host.iter().flat_map(|it| &it.mounts).map(|(own, seen)| (own, seen));
+        for (_, seen) in &mut moved {
+            *seen = rebased(&relocation.seen(&seen), fixed.clone());
+        }
+        moved.extend(relocation.moved);
+        self.restored = Some(Surroundings { host, relocation: Relocation { moved, ..relocation } });
+        self
     }
 
     /// The directories of `PATH` that hold one of the system's programs.

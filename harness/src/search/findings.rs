@@ -97,6 +97,21 @@ pub fn observe(
 
 /// For each violated check: the faults up to its evidence, and the operations on its keys.
 pub fn steps_before(run: &RunDir, checks: &[&Check]) -> Vec<Steps> {
+    circumstances(run, checks).into_iter().map(|it| it.steps).collect()
+}
+
+/// What a run's records say about one of its findings.
+pub struct Circumstances {
+    steps: Steps,
+    /// See [`key_of`].
+    pub keys: BTreeSet<Option<String>>,
+    /// The requests of the cited operations that change something.
+    pub writes: BTreeSet<String>,
+    /// When its evidence was complete.
+    pub time: Option<u64>,
+}
+
+pub fn circumstances(run: &RunDir, checks: &[&Check]) -> Vec<Circumstances> {
     if checks.is_empty() {
         return Vec::new();
     }
@@ -106,18 +121,20 @@ pub fn steps_before(run: &RunDir, checks: &[&Check]) -> Vec<Steps> {
     let mut faults = read_fault_log(&run.faults()).map(|it| it.records).unwrap_or_default();
     faults.retain(|it| it.op == FaultOp::Inject);
 
-    let steps = |(check, evidence): (&&Check, &Evidence)| {
+    let of_check = |(check, evidence): (&&Check, &Evidence)| {
         let cited = Vec::from_iter(cited_lines(evidence).filter_map(|it| history.cited.get(&it)));
         let end = |op: &&Op| op.completed["time"].as_u64().unwrap_or(op.time());
         let first_record = evidence.records().first().and_then(|it| it.time);
         let time = cited.iter().map(end).max().or(first_record).or_else(|| evidence.last_time(run));
-        let time = time.unwrap_or(u64::MAX);
+        let until = time.unwrap_or(u64::MAX);
 
-        let faults = faults.iter().filter(|it| it.time <= time).map(|it| Need::Fault(&it.fault));
+        let faults = faults.iter().filter(|it| it.time <= until).map(|it| Need::Fault(&it.fault));
         let keys = history.keys_of(check, &cited);
-        faults.chain(history.kinds(&keys, time).map(Need::Operation)).collect()
+        let steps = faults.chain(history.kinds(&keys, until).map(Need::Operation)).collect();
+        let writes = cited.iter().filter(|it| !it.is_read()).map(|it| it.request()).collect();
+        Circumstances { steps, keys, writes, time }
     };
-    checks.iter().zip(&evidence).map(steps).collect()
+    checks.iter().zip(&evidence).map(of_check).collect()
 }
 
 fn cited_lines(evidence: &Evidence) -> impl Iterator<Item = u64> {
@@ -125,7 +142,7 @@ fn cited_lines(evidence: &Evidence) -> impl Iterator<Item = u64> {
 }
 
 /// The JSON text of an operation's key. An operation without one concerns every key.
-fn key_of(op: &Op) -> Option<String> {
+pub fn key_of(op: &Op) -> Option<String> {
     op.invoked.get("key").filter(|it| !it.is_null()).map(ToString::to_string)
 }
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use results::{CheckVerdict, RunVerdict, Settings, Span};
+use results::{CheckVerdict, RunDir, RunVerdict, Settings, Span};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
@@ -39,6 +39,16 @@ pub struct Launcher<'a> {
     pub question: Option<Question<'a>>,
     /// See [`crate::coordinator::FaultPlan::optional_sites`].
     pub optional_sites: bool,
+    /// Decides for [`Launcher::violates`], in place of the signature.
+    pub filter: Option<&'a dyn Filter>,
+}
+
+/// Narrows a search to some of the findings with its signature.
+pub trait Filter: Sync {
+    /// The finding of a run that the search is about.
+    fn find(&self, run: &RunDir, verdict: &RunVerdict) -> Option<results::Check>;
+    /// Whether a complete run counts as failed. The filter must delete the run.
+    fn accepts(&self, launcher: &Launcher<'_>, finished: Finished) -> bool;
 }
 
 /// Shows no progress.
@@ -61,6 +71,7 @@ impl<'a> Launcher<'a> {
             signatures: None,
             question: None,
             optional_sites: false,
+            filter: None,
         }
     }
 
@@ -108,6 +119,11 @@ impl<'a> Launcher<'a> {
     /// Whether one run of the scenario has the failure; `None` if the run was inconclusive. The run
     /// is not kept.
     pub fn violates(&self, scenario: &Settings, question: Question<'_>) -> Option<bool> {
+        if let Some(filter) = self.filter {
+            let is_accepted = filter.accepts(self, self.run(scenario)?);
+            return (is_accepted || !(self.should_stop)()).then_some(is_accepted);
+        }
+
         let finished = Launcher { question: Some(question), ..*self }.run(scenario)?;
         let _ = std::fs::remove_dir_all(finished.run_dir.path());
         match &finished.result {

@@ -5,6 +5,7 @@
 
 pub(crate) mod campaign;
 mod capacity;
+pub(crate) mod change;
 mod early_stop;
 pub(crate) mod executor;
 pub(crate) mod explain;

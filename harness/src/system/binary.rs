@@ -60,9 +60,14 @@ impl System {
         Ok(())
     }
 
-    /// Replaces the product in all commands with [`OWN_BINARY`]. The product is the key `binary`,
-    /// else `builds`, else the program of `command`.
-    fn mark_binary(&mut self) -> Result<(), String> {
+    /// The part of the commands that `--binary` would replace.
+    pub fn product(&self) -> Option<String> {
+        (!self.has_images()).then(|| self.clone().mark_binary().ok())?
+    }
+
+    /// Replaces the product in all commands with [`OWN_BINARY`], and returns it. The product is the key
+    /// `binary`, else `builds`, else the program of `command`.
+    fn mark_binary(&mut self) -> Result<String, String> {
         let mut product = if self.binary.is_empty() { &self.builds } else { &self.binary }.clone();
         if !self.mark_product(&product) {
             product.clone_from(&self.node_commands()[0][0]);
@@ -83,7 +88,7 @@ impl System {
             }
         }
         self.requires.retain(|name, _| !Path::new(name).starts_with(&product));
-        Ok(())
+        Ok(product)
     }
 
     /// Replaces `product` in all commands. Returns whether the nodes' launch settings contained it.

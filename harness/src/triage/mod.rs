@@ -8,9 +8,11 @@
 //! | Is a run a recurrence, a pass or no evidence? | `trial` |
 //! | Is the failure gone? | `recurrence`, and `reruns` within one soak |
 //! | Is it new, recurring or worse? | `comparison`, of a `night` with the `memory` of earlier ones |
+//! | Did a change introduce it? | `pair` for one seed on both builds, and `attribution` for many |
 //!
 //! Soaks, merges, regression tests and `replay --variants` supply the runs, and render the answers.
 
+pub mod attribution;
 pub mod comparison;
 pub mod experiment;
 pub mod finding;
@@ -19,6 +21,7 @@ pub mod memory;
 pub mod needs;
 pub mod night;
 pub mod origin;
+pub mod pair;
 pub mod pattern;
 pub mod recurrence;
 pub mod reruns;

@@ -14,6 +14,7 @@ mod bad_input;
 mod branching;
 mod bug_reports;
 mod byzantine;
+mod changes;
 mod checking;
 #[cfg(target_arch = "x86_64")]
 mod clocks;

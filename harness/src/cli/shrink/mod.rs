@@ -2,6 +2,7 @@
 
 mod conclude;
 mod display;
+mod settle;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
@@ -36,6 +37,9 @@ pub struct Arguments {
     /// signature of the seeded bug's check, else of the first finding].
     #[arg(long)]
     check: Option<Signature>,
+    /// Keep a step only while this build lacks the finding, and decide whether the change introduced it.
+    #[arg(long, value_name = "OLD", conflicts_with_all = ["trust_embedded", "seed", "mark"])]
+    base: Option<String>,
     /// Seeds to search if there is no failing lockstep run yet.
     #[arg(long, default_value = "1..2001")]
     seed: Seeds,
@@ -107,7 +111,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let stop = listen(&runtime);
     let (storage_problem, signatures) = (OnceLock::new(), Mutex::default());
     let earlier = keep_earlier(&out)?;
-    let found = minimize(&Job {
+    let job = Job {
         frontend: &Terminal,
         display: |check, began, budget| {
             let display = display::Display::new(check, began, budget);
@@ -128,8 +132,20 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         began: Instant::now(),
         budget: arguments.budget.map(|budget| budget.0),
         is_interrupted: &|| stop.load(Ordering::Relaxed) || storage_problem.get().is_some(),
-    });
+    };
 
+    if let Some(base) = &arguments.base {
+        let conclusion = settle::settle(&job, base);
+        earlier.iter().for_each(|it| {
+            output::print_note(&format!("the earlier file is kept as {}", shown(it)))
+        });
+        if let Some(problem) = storage_problem.get() {
+            anyhow::bail!("{problem}");
+        }
+        return Ok(settle::print(&conclusion?, base, arguments.format));
+    }
+
+    let found = minimize(&job);
     let is_confirmed = found.as_ref().is_ok_and(|it| it.confirmation.violated.is_some());
     match earlier {
         Some(copy)

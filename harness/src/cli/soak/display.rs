@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use indicatif::{ProgressBar, ProgressDrawTarget};
 use results::Span;
 
-use super::super::Format;
 use super::super::output::{self, BOLD, GREEN, RED, YELLOW};
 use super::super::text::{self, Page, plain, shortened};
 use super::super::verdict_text::{TEXT_AT, disruption, exercised, plural, shown};
+use super::super::{Format, change_text};
 use crate::host::shell::quoted;
 use crate::search::soak::acceptance::{Disuse, KnownSummary};
 use crate::search::soak::junit::{errors, is_flaky};
@@ -106,6 +106,9 @@ fn describe(
         let begun = tally.cells.iter().filter(|cell| cell.counts.runs > 0).count();
         line += &format!(", {begun} of {} combinations", plan.cells.len());
     }
+    if let Some(open @ 1..) = tally.suspicions.as_ref().map(|it| it.open().count()) {
+        line += &format!(", {}", plural(open as u64, "open suspicion"));
+    }
     for (key, group) in &tally.groups {
         let title = key.title();
         let known = if key.is_known { " known" } else { "" };
@@ -124,7 +127,7 @@ pub fn print(summary: &Summary, folder: &Path, format: Format) {
         Format::Json => output::print_json(summary),
         Format::Text => output::print(result(summary, folder)),
     }
-    annotate(summary);
+    annotate(summary, folder);
 }
 
 /// The outcome, followed by the failures, the totals and the path of the report.
@@ -144,6 +147,7 @@ fn result(summary: &Summary, folder: &Path) -> Page {
         page.item(0, (RED, "harness"), TEXT_AT, &text);
     }
 
+    summary.change.iter().for_each(|it| change_text::summary(&mut page, it, folder));
     let counting: Vec<&GroupSummary> =
         summary.groups.iter().filter(|group| group.counting > 0).collect();
     for group in counting.iter().take(LISTED_MAX) {
@@ -293,10 +297,14 @@ fn failure(page: &mut Page, summary: &Summary, group: &GroupSummary, folder: &Pa
 }
 
 /// Emits annotations when running on GitHub Actions.
-fn annotate(summary: &Summary) {
+fn annotate(summary: &Summary, folder: &Path) {
     if output::is_on_github() {
         let counting = summary.groups.iter().filter(|group| group.counting > 0);
         counting.for_each(|group| output::print_command(&annotation(group)));
+        for report in summary.change.iter().flat_map(|it| it.reports(folder)).take(LISTED_MAX) {
+            let title = format!("{} ({})", report.title(), report.conclusion.attribution);
+            output::print_command(&command("error", &title, &report.text()));
+        }
         for (_, why) in errors(summary) {
             output::print_command(&command("error", summary.outcome, &why));
         }

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use results::scenario::Mode;
 use results::{PartialSettings, Span, units};
 
 use super::scenario_flags::ScenarioFlags;
@@ -18,7 +19,7 @@ use crate::run::{Prepared, resolve, resolve_for_search};
 use crate::search::frontend::usage;
 use crate::search::guide::{self, Search};
 use crate::search::soak::criteria::Criteria;
-use crate::search::soak::lifecycle::{Soak, alarms, known_bugs, own_checks, systems};
+use crate::search::soak::lifecycle::{Soak, alarms, bases, known_bugs, own_checks, systems};
 use crate::search::soak::observe::Thresholds;
 use crate::search::soak::plan::{self, PLAN_FORMAT, Plan, Shard, Variation};
 use crate::search::soak::reports;
@@ -80,6 +81,10 @@ pub struct Arguments {
     #[arg(hide_short_help = true)]
     shrink: Option<Duration>,
 
+    /// Fail only for what this build lacks: a binary, a release such as `etcd@3.6.1`, or a system file.
+    #[arg(long, value_name = "OLD", help_heading = "Verdict")]
+    #[arg(conflicts_with_all = ["max_outage", "max_latency", "min_throughput"])]
+    base: Option<String>,
     /// Maximum time without a successful operation after a fault.
     #[arg(long, value_name = "TIME", help_heading = "Verdict", hide_short_help = true)]
     max_outage: Option<Span>,
@@ -206,10 +211,13 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
         None => PartialSettings::default(),
     };
     let first_seed = arguments.seed.or(file.seed);
-    let scenario = update!(PartialSettings {
+    let mut scenario = update!(PartialSettings {
         seed: None,
         ..crate::run::overlaid(file, arguments.flags.scenario())
     });
+    if arguments.base.is_some() {
+        scenario.mode.get_or_insert(Mode::Lockstep);
+    }
 
     let limits = Thresholds {
         outage_max: arguments.max_outage,
@@ -229,6 +237,9 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
 
     // Build before the soak's clock starts.
     let prepared = systems(&cells, &Terminal)?;
+    let built = arguments.base.as_ref().map(|name| bases(name, &prepared, &Terminal));
+    let (bases, base) = built.transpose()?.unzip();
+
     let varied = arguments.vary.iter().map(|it| it.key.as_str());
     let given = Vec::from_iter(scenario.keys().into_iter().chain(varied));
     let searches = searches(arguments, &prepared, limits)?;
@@ -248,7 +259,9 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
         episodes: cells_of(Search::Episodes),
         sequences: cells_of(Search::Sequences),
         profiles: profiles.enumerate().filter(|it| !it.1.is_empty() && !has_thresholds).collect(),
-        known_bugs: known_bugs(&cells, &prepared),
+        // The base shows which bugs are open, and an entry could hide a regression.
+        known_bugs: if base.is_some() { Vec::new() } else { known_bugs(&cells, &prepared) },
+        base,
         alarms: alarms(&prepared),
         is_search_given: arguments.search.is_some(),
         may_draw_stalls: true,
@@ -260,6 +273,7 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
     Ok(Soak {
         requested,
         prepared,
+        bases: bases.unwrap_or_default(),
         known,
         criteria: arguments.criteria.criteria(),
         out: arguments.out.clone(),

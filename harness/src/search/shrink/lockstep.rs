@@ -3,6 +3,7 @@
 //! The passes stop at a local minimum. Until the result is small, they are restarted from other
 //! failing runs ([`seed_search`]), and the best scenario of all restarts is kept.
 
+use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -178,6 +179,14 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
     }))
 }
 
+/// Spends the whole budget on the passes, for a job whose filter retains the result. Returns whether
+/// they finished.
+pub fn reduce_only(job: &Job<'_>) -> bool {
+    let budget = Some(job.budget() * RESERVE_DIVISOR / (RESERVE_DIVISOR - 1));
+    let job = &Job { budget, ..*job };
+    start(job).ok().flatten().is_some_and(|start| minimise(job, &Clock::of(job), start).is_minimal)
+}
+
 fn robust_until(elapsed: Duration, budget: Duration) -> Duration {
     elapsed + budget.saturating_sub(elapsed).mul_f64(ROBUST_SHARE)
 }
@@ -281,7 +290,9 @@ fn minimise(job: &Job<'_>, clock: &Clock<'_>, start: Start) -> Reduced {
     begin_phase(if is_traced { clock.limit } else { clock.limit / FIRST_REDUCTION_DIVISOR });
     smallest = reduce(&shrinker, smallest);
 
-    for round in 0..RESTARTS_MAX {
+    // Another run has other findings than the one that a filter follows.
+    let restarts = if job.launcher.filter.is_some() { 0 } else { RESTARTS_MAX };
+    for round in 0..restarts {
         if best.is_small(if is_traced { TRACED_OPERATIONS } else { SMALL_OPERATIONS })
             || clock.is_over()
         {
@@ -483,7 +494,10 @@ fn start_from_run(
     };
 
     let verdict = RunVerdict::read(&run.verdict()).map_err(text)?;
-    let violated = check.find(&verdict);
+    let violated = match job.launcher.filter {
+        Some(filter) => filter.find(run, &verdict).map(Cow::Owned),
+        None => check.find(&verdict),
+    };
     let violated = violated.as_deref();
     // Truncating after the finding shortens every later run.
     let found_at = violated.and_then(|found| finding_time(run, manifest, found));

@@ -36,6 +36,8 @@ mod shrinker;
 mod tests;
 
 use job::{Job, NotReproduced};
+pub use lockstep::reduce_only;
+pub use robust::stretched;
 pub use shrinker::Progress;
 
 /// Shrinks the job's target and writes the resulting scenario.

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use results::Settings;
 use results::evidence::Evidence;
 use results::script::{Expectation, FailureEvidence};
 use results::timeline::{self, Detail, Op};
+use results::{RunDir, RunVerdict, Settings};
 
 use super::job::Job;
 use crate::judge::signature::Signature;
@@ -146,7 +146,7 @@ impl Shrunk {
     }
 
     /// Writes the final scenario file, and its bug report.
-    pub(super) fn save(self, job: &Job<'_>) -> anyhow::Result<Shrunk> {
+    pub fn save(self, job: &Job<'_>) -> anyhow::Result<Shrunk> {
         let mut comments = vec![
             format!("Violates {}; {}.", self.check, self.reduction()),
             format!("It {}.", self.how_often()),
@@ -220,33 +220,8 @@ pub fn confirm_once(
     {
         confirmation.rate.add(fails);
         if let Some(violation) = check.find(verdict).as_deref() {
-            confirmation.violated = Some(violation.clone());
-            confirmation.before = steps_before(&finished.run_dir, &[violation]).remove(0);
-            confirmation.issue = Issue::of(&finished.run_dir, verdict, violation).ok();
-
-            let line = |it: timeline::Step| Step { time: Some(it.time), text: it.text };
-            let untimed = |text| Step { time: None, text };
-            let (shown, _) = results::trace_file::shown_group(&finished.run_dir, [violation]);
-            confirmation.steps = timeline::of_run(&shown, detail).into_iter().map(line).collect();
-            if detail == Detail::Outline && (1..=OPERATIONS_SHOWN).contains(&scenario.op.len()) {
-                let mut ops = Vec::from_iter(Op::all(&shown));
-                ops.sort_by_key(|it| it.line);
-                let ops = ops.iter().take(scenario.op.len()).map(|it| Step {
-                    time: Some(it.time()),
-                    text: format!("{} -> {}", it.request(), truncate(&it.outcome(), 200)),
-                });
-                confirmation.steps.extend(ops);
-                confirmation.steps.sort_by_key(|it| it.time);
-            }
-
-            confirmation.steps.push(untimed(format!("{}: {}", violation.name, violation.reason)));
-            if detail == Detail::Outline {
-                // An outline timeline omits the counterexample, so append it.
-                let Evidence { operations, events, .. } = Evidence::of(violation);
-                confirmation
-                    .steps
-                    .extend(operations.iter().chain(&events).map(|it| untimed(format!("  {it}"))));
-            }
+            confirmation =
+                Confirmation::of(&finished.run_dir, verdict, violation, scenario, detail);
         }
     }
 
@@ -256,6 +231,46 @@ pub fn confirm_once(
 }
 
 impl Confirmation {
+    /// One run of the scenario, which has this violation.
+    pub fn of(
+        run: &RunDir,
+        verdict: &RunVerdict,
+        violation: &results::Check,
+        scenario: &Settings,
+        detail: Detail,
+    ) -> Confirmation {
+        let mut confirmation = Confirmation::default();
+        confirmation.rate.add(true);
+        confirmation.violated = Some(violation.clone());
+        confirmation.before = steps_before(run, &[violation]).remove(0);
+        confirmation.issue = Issue::of(run, verdict, violation).ok();
+
+        let line = |it: timeline::Step| Step { time: Some(it.time), text: it.text };
+        let untimed = |text| Step { time: None, text };
+        let (shown, _) = results::trace_file::shown_group(run, [violation]);
+        confirmation.steps = timeline::of_run(&shown, detail).into_iter().map(line).collect();
+        if detail == Detail::Outline && (1..=OPERATIONS_SHOWN).contains(&scenario.op.len()) {
+            let mut ops = Vec::from_iter(Op::all(&shown));
+            ops.sort_by_key(|it| it.line);
+            let ops = ops.iter().take(scenario.op.len()).map(|it| Step {
+                time: Some(it.time()),
+                text: format!("{} -> {}", it.request(), truncate(&it.outcome(), 200)),
+            });
+            confirmation.steps.extend(ops);
+            confirmation.steps.sort_by_key(|it| it.time);
+        }
+
+        confirmation.steps.push(untimed(format!("{}: {}", violation.name, violation.reason)));
+        if detail == Detail::Outline {
+            // An outline timeline omits the counterexample, so append it.
+            let Evidence { operations, events, .. } = Evidence::of(violation);
+            confirmation
+                .steps
+                .extend(operations.iter().chain(&events).map(|it| untimed(format!("  {it}"))));
+        }
+        confirmation
+    }
+
     /// Merges two sets of runs.
     #[must_use]
     pub fn and(self, other: Confirmation) -> Confirmation {

@@ -68,15 +68,21 @@ fn candidates(smallest: &Settings, larger: &[Settings], casting: &Casting) -> Ve
 }
 
 /// Doubles all times, so that a fault outlasts even a slow election.
-fn with_longer_faults(mut scenario: Settings) -> Settings {
-    if !scenario.fault.is_empty() {
-        let faults = scenario
-            .fault
-            .iter_mut()
-            .flat_map(|it| it.lasts.iter_mut().chain(&mut it.patience).chain([&mut it.at]));
-        let ops = scenario.op.iter_mut().map(|it| &mut it.at);
-        faults.chain(ops).chain([&mut scenario.time_limit]).for_each(|time| time.0 *= 2);
-    }
+fn with_longer_faults(scenario: Settings) -> Settings {
+    if scenario.fault.is_empty() { scenario } else { stretched(scenario, 2.0) }
+}
+
+/// Multiplies the times of a script, and its length.
+pub fn stretched(mut scenario: Settings, factor: f64) -> Settings {
+    let faults = scenario
+        .fault
+        .iter_mut()
+        .flat_map(|it| it.lasts.iter_mut().chain(&mut it.patience).chain([&mut it.at]));
+    let ops = scenario.op.iter_mut().map(|it| &mut it.at);
+    faults
+        .chain(ops)
+        .chain([&mut scenario.time_limit])
+        .for_each(|time| time.0 = time.0.mul_f64(factor));
     scenario
 }
 

@@ -100,8 +100,9 @@ impl Criteria {
 
         let untested = tally.untested_runs();
         if untested as f64 > self.undecided_max.max(UNTESTED_MAX) * runs as f64 {
+            let failures = if tally.suspicions.is_some() { "failures" } else { "known failures" };
             return Some(format!(
-                "known failures left nearly nothing tested in {untested} of {runs} runs: fix them, \
+                "{failures} left nearly nothing tested in {untested} of {runs} runs: fix them, \
                  or avoid the faults and operations that trigger them"
             ));
         }

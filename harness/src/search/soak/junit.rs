@@ -2,13 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
+use std::path::Path;
 
 use super::log::FaultTally;
 use super::summary::{CellSummary, CheckSummary, GroupSummary, State, Summary};
 use crate::search::junit::{Status, Suite, document};
 
-pub fn xml(summary: &Summary) -> String {
+/// `folder` is the soak's directory, as it should appear in commands.
+pub fn xml(summary: &Summary, folder: &Path) -> String {
     let mut suites = Vec::from_iter(summary.cells.iter().map(|cell| suite(summary, cell)));
+    suites.extend(summary.change.iter().map(|it| it.junit(folder)));
     let errors =
         errors(summary).into_iter().map(|(name, why)| (name.to_owned(), Status::Error(why)));
     let stopped = summary.stopped_early.clone();
@@ -91,6 +94,10 @@ fn status(summary: &Summary, cell: &CellSummary, check: &CheckSummary) -> Status
                 check.violations
             ))
         }
+        None if check.violations > 0 && summary.change.is_some() => Status::Skipped(format!(
+            "violated in {} runs: see the suite `change`",
+            check.violations
+        )),
         None if check.violations > 0 => Status::Skipped(format!(
             "known failure in {} runs that have a new one too",
             check.violations
@@ -130,7 +137,7 @@ mod tests {
 
     #[test]
     fn each_check_of_each_cell_is_a_case() {
-        let text = xml(&summary());
+        let text = xml(&summary(), "".as_ref());
         assert!(
             text.contains("<testsuites name=\"whitewater\" tests=\"5\" failures=\"1\""),
             "{text}"
@@ -144,7 +151,7 @@ mod tests {
     #[test]
     fn each_signature_is_in_the_case_of_its_own_check() {
         let new = ["log-matching: different-entries", "stream: a", "stream: b"];
-        let text = xml(&summary_of(&[&new, &["crash: gap", "replicas: leases"]]));
+        let text = xml(&summary_of(&[&new, &["crash: gap", "replicas: leases"]]), "".as_ref());
         let case = |name| text.split("<testcase ").find(|it| it.starts_with(name)).unwrap();
         let stream = case("name=\"stream\"");
         assert_eq!(new.map(|it| stream.contains(it)), [false, true, true], "{text}");
@@ -155,6 +162,6 @@ mod tests {
     fn text_of_nodes_stays_text() {
         let mut summary = summary();
         summary.problem = Some("</failure> \"&\u{1b}[1m".to_owned());
-        assert!(xml(&summary).contains("&lt;/failure&gt; &quot;&amp;\\u{1b}[1m"));
+        assert!(xml(&summary, "".as_ref()).contains("&lt;/failure&gt; &quot;&amp;\\u{1b}[1m"));
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Error};
@@ -10,11 +11,12 @@ use tokio::runtime::Handle;
 
 use super::criteria::Criteria;
 use super::guides::Guides;
+use super::jobs::Setup;
 use super::markdown;
-use super::plan::{Cell, Plan};
+use super::plan::{Cell, Plan, PlannedBase};
 use super::shrinker::Shrinker;
 use super::store::{Interrupted, Progress, Store};
-use super::strategy::{self, Setup};
+use super::strategy;
 use super::summary::{Problem, State, Summary};
 use super::tally::Tally;
 use crate::driver::storage;
@@ -22,6 +24,8 @@ use crate::host::machine;
 use crate::judge::signature::RACE;
 use crate::programs::OwnWorkload;
 use crate::run::Prepared;
+use crate::search::change::base::Base;
+use crate::search::change::functions::Functions;
 use crate::search::frontend::Frontend;
 use crate::search::interrupts::Interrupts;
 use crate::triage::known::{Known, PlannedBug};
@@ -32,6 +36,8 @@ pub struct Soak {
     pub requested: Plan,
     /// The built system of each cell.
     pub prepared: Vec<Prepared>,
+    /// The base of each cell; empty without `--base`.
+    pub bases: Vec<Arc<Base>>,
     pub known: Known,
     pub criteria: Criteria,
     pub out: PathBuf,
@@ -86,6 +92,36 @@ pub fn systems(cells: &[Cell], frontend: &dyn Frontend) -> Result<Vec<Prepared>,
     Ok(prepared)
 }
 
+/// Builds the base of each cell, and compares the binaries.
+pub fn bases(
+    name: &str,
+    prepared: &[Prepared],
+    frontend: &dyn Frontend,
+) -> Result<(Vec<Arc<Base>>, PlannedBase), String> {
+    let mut planned = PlannedBase {
+        name: name.to_owned(),
+        versions: Vec::new(),
+        functions: Functions::default(),
+    };
+    let mut bases: Vec<Arc<Base>> = Vec::new();
+    for candidate in prepared {
+        let is_same = |it: &Prepared| {
+            (it.system_name(), it.backend()) == (candidate.system_name(), candidate.backend())
+                && it.has_overrides_of(candidate.scenario())
+        };
+        if let Some(same) = prepared[..bases.len()].iter().position(is_same) {
+            bases.push(Arc::clone(&bases[same]));
+            continue;
+        }
+
+        let base = Base::prepare(name, candidate, frontend).map_err(|it| it.to_string())?;
+        planned.versions.extend([candidate, &base.prepared].map(Prepared::system_version));
+        planned.functions.add(&base.prepared, candidate);
+        bases.push(base.into());
+    }
+    Ok((bases, planned))
+}
+
 /// What the runs look for in the logs: the systems' alarms, and races if a build can report them.
 pub fn alarms(prepared: &[Prepared]) -> BTreeSet<String> {
     let builds =
@@ -129,6 +165,7 @@ impl Soak {
         let Soak {
             requested,
             prepared,
+            bases,
             known,
             criteria,
             out,
@@ -204,6 +241,7 @@ impl Soak {
         });
         let setup = Setup {
             prepared: &prepared,
+            bases: &bases,
             runtime,
             interrupts: &interrupts,
             criteria,
@@ -212,6 +250,7 @@ impl Soak {
             jobs: jobs.map(|jobs| jobs as usize),
             shrinker: Shrinker::new(shrink),
             frontend,
+            storage_problem: OnceLock::new(),
         };
 
         let (folder, display) =

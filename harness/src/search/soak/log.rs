@@ -13,12 +13,14 @@ use results::{Error, Overall};
 use serde::{Deserialize, Serialize};
 
 use crate::judge::signature::Signature;
+use crate::search::change::inquiry::Conclusion;
 use crate::search::guide::Origin;
 use crate::triage::finding::Cause;
 use crate::triage::known::{Acceptance, Known};
 use crate::triage::memory::{Memory, Sighting};
 use crate::triage::needs::Steps;
 use crate::triage::night::Night;
+use crate::triage::pair::Symptom;
 
 /// Version of the `runs.jsonl` format; field `v` of every line.
 pub const RUNS_FORMAT: u32 = 1;
@@ -44,6 +46,8 @@ pub enum Line {
     /// The result of shrinking the first failure of a group.
     #[serde(rename = "followed")]
     ShrinkResult(ShrinkResult),
+    /// The result of an inquiry into a finding that the base lacked.
+    Inquiry(Inquiry),
     /// A `sometimes` assertion or a log pattern. Logged when first seen, and when first exercised.
     #[serde(rename = "coverage")]
     Exercised(Coverage),
@@ -100,6 +104,9 @@ pub struct Record {
     /// The other findings with those signatures, such as on other keys.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub further: Vec<Cause>,
+    /// If it was repeated on the base: the findings that the base lacked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub suspects: Option<Vec<Symptom>>,
     /// If it is an experiment, `seed` and `origin` are those of the run that it repeats.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub experiment: Option<Experiment>,
@@ -184,6 +191,15 @@ pub struct Experiment {
     pub without: Steps,
     /// Whether the failure occurred, and nothing else explained it.
     pub has_stayed: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Inquiry {
+    /// The run that raised the suspicion.
+    pub run: u64,
+    /// As in a [`Record`].
+    pub cpu_ms: u64,
+    pub conclusion: Conclusion,
 }
 
 pub type Omitted = BTreeMap<Signature, String>;
@@ -410,6 +426,7 @@ pub mod tests {
             violated: violated.iter().map(|name| (*name).to_owned()).collect(),
             causes: Vec::new(),
             further: Vec::new(),
+            suspects: None,
             experiment: None,
             undecided: Vec::new(),
             cut_short: false,

@@ -1,13 +1,11 @@
 //! `summary.md`: the report of a soak.
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::Path;
 use std::time::Duration;
 
 use results::Span;
-use results::code_coverage::{Binary, Report, Totals};
 
 use super::acceptance::{Disuse, KnownSummary};
 use super::causes::CauseSummary;
@@ -29,12 +27,12 @@ const CELLS_MAX: usize = 100;
 /// The maximum number of messages listed for one signature, and their maximum length.
 const PATTERNS_MAX: usize = 8;
 const REASON_CHARS: usize = 300;
-/// The maximum number of packages, and of files, listed per binary.
-const COVERAGE_ROWS_MAX: usize = 20;
 
 /// Renders the report. `folder` is the soak's directory, as it should appear in commands.
 pub fn page(summary: &Summary, folder: &Path) -> String {
-    let mut out = format!("# whitewater soak: {}\n\n{}\n", title(summary), headline(summary));
+    let mut out = format!("# whitewater soak: {}\n\n", title(summary));
+    out.extend(summary.change.iter().map(|it| format!("**{}**\n\n", escaped(&it.verdict))));
+    let _ = writeln!(out, "{}", headline(summary));
     let groups = |wanted: fn(&GroupSummary) -> bool| {
         summary.groups.iter().filter(|group| wanted(group)).collect::<Vec<_>>()
     };
@@ -47,6 +45,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
         let _ = write!(out, "\nUndecided: {}\n", escaped(why));
     }
 
+    out.extend(summary.change.iter().map(|it| it.markdown(folder)));
     out += &causes_table(&summary.causes, summary.runs);
     let follows = |it: &GroupSummary, cause: &GroupSummary| {
         it.follows.is_some() && it.follows == cause.signature && it.is_known == cause.is_known
@@ -119,6 +118,8 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
         );
     }
 
+    // A pull request shows only what concerns its change.
+    out.extend(summary.change.as_ref().map(|_| "\n<details><summary>What was tested</summary>\n"));
     if !summary.undecided_groups.is_empty() {
         out +=
             "\n## Undecided runs\n\n| checks | runs | first seed | reason |\n|---|---|---|---|\n";
@@ -209,8 +210,9 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
     }
 
     if let Some(report) = &summary.code_coverage {
-        out += &code_coverage(report, summary.state);
+        out += &super::coverage_markdown::section(report, summary.state);
     }
+    out.extend(summary.change.as_ref().map(|_| "\n</details>\n"));
     out
 }
 
@@ -275,49 +277,6 @@ fn tested(summary: &Summary) -> String {
     out
 }
 
-/// The code coverage section: the functions reached, and the largest unreached parts.
-fn code_coverage(report: &Report, state: State) -> String {
-    let mut out = "\n## Code coverage\n\n".to_owned();
-    for line in report.binaries.iter().map(Binary::headline).chain(report.remarks()) {
-        let _ = writeln!(out, "- {}", escaped(&line));
-    }
-    if state != State::Running && !report.binaries.is_empty() {
-        let _ = writeln!(out, "\n`{}` lists the functions.", report::code_coverage::FILE_NAME);
-    }
-    for binary in &report.binaries {
-        let _ = writeln!(out, "\n### {}", escaped(&binary.name));
-        if !binary.never_reached.is_empty() {
-            out +=
-                "\n| largest parts never reached | kind | functions | bytes |\n|---|---|---|---|\n";
-        }
-        for part in &binary.never_reached {
-            let name = escaped(&part.name);
-            let _ =
-                writeln!(out, "| {name} | {} | {} | {} |", part.kind, part.functions, part.bytes);
-        }
-        let packages = binary.packages.iter();
-        out += &coverage_table("package", packages.clone().map(|it| (it.title(), it.totals)));
-        let files = packages.flat_map(|package| &package.files);
-        out += &coverage_table("file", files.map(|it| (it.title(), it.totals)));
-    }
-    out
-}
-
-/// The packages or files with the most unreached code.
-fn coverage_table<'a>(unit: &str, rows: impl Iterator<Item = (&'a str, Totals)>) -> String {
-    let mut rows = Vec::from_iter(rows);
-    rows.sort_by_key(|(_, totals)| Reverse(totals.unreached_bytes));
-    let mut out = format!("\n| {unit} | reached | bytes never reached |\n|---|---|---|\n");
-    for (name, totals) in rows.iter().take(COVERAGE_ROWS_MAX) {
-        let (name, bytes) = (escaped(name), totals.unreached_bytes);
-        let _ = writeln!(out, "| {name} | {} | {bytes} |", totals.text());
-    }
-    if rows.len() > COVERAGE_ROWS_MAX {
-        let _ = writeln!(out, "\n{} more in `summary.json`.", rows.len() - COVERAGE_ROWS_MAX);
-    }
-    out
-}
-
 /// The numbers of injected and effective faults.
 pub fn faults(summary: &Summary) -> String {
     match summary.faults.as_ref().map(FaultTally::total) {
@@ -363,6 +322,9 @@ pub fn headline(summary: &Summary) -> String {
     let new = summary.groups.iter().filter(|group| group.counting > 0).count();
     let known = summary.known_runs;
     let _ = match (new, known) {
+        (0, _) if summary.change.is_some() && summary.violations > known => {
+            write!(text, ", {} with a failure", summary.violations)
+        }
         (0, 0) => write!(text, ", no failure"),
         (0, known) => write!(text, ", no failure but known ones in {}", runs(known)),
         (1, _) => write!(text, ", 1 kind of failure"),

@@ -88,7 +88,7 @@ pub fn merge(folders: &[PathBuf], known: Known) -> Result<Merged, String> {
     if let Some((other, _)) = plans.iter().find(|(_, other)| !plan.is_same_plan(other)) {
         return Err(format!(
             "{} and {} are not shards of one plan: scenario, run length, --vary, --seed, --runs, \
-             --search, thresholds and the number of shards must be the same",
+             --search, --base, thresholds and the number of shards must be the same",
             results::shown(first),
             results::shown(other)
         ));
@@ -176,12 +176,15 @@ fn add_up(
     mut tally: Tally,
 ) -> Result<Tally, String> {
     let (mut reruns, mut duplicates) = (BTreeMap::new(), BTreeMap::new());
-    let mut shrink_result = Vec::new();
+    let (mut shrink_result, mut inquiries) = (Vec::new(), Vec::new());
     for folder in folders {
         read(&log(folder), |line| match line {
             Line::Run(mut record) => {
                 let rank = rank(&record, plan, tally.known());
                 record.kept = record.kept.map(|kept| folder.join(kept));
+                if let Some(all) = tally.suspicions.as_mut().filter(|_| record.suspects.is_some()) {
+                    all.shards.insert(record.run, folder.to_path_buf());
+                }
                 if worst.get(&record.run) == Some(&rank) {
                     worst.remove(&record.run);
                     let name = plan.cells.get(record.cell).map_or("", |cell| &cell.name);
@@ -201,6 +204,10 @@ fn add_up(
                 one.shrunk = one.shrunk.map(|shrunk| folder.join(shrunk));
                 shrink_result.push(one);
             }
+            Line::Inquiry(mut inquiry) => {
+                inquiry.conclusion.scenario = inquiry.conclusion.scenario.map(|it| folder.join(it));
+                inquiries.push(inquiry);
+            }
             Line::Exercised(exercised) => tally.add_exercised(exercised),
             Line::Memory(memory) => tally.add_earlier(memory),
             Line::Earlier { failures } => tally.add_earlier(super::compat::memory_of(failures)),
@@ -215,6 +222,7 @@ fn add_up(
         tally.add_rerun(record, &plan.cells[record.cell].name);
     }
     shrink_result.into_iter().for_each(|shrink_result| tally.add_shrink_result(shrink_result));
+    inquiries.into_iter().for_each(|it| tally.add_inquiry(it));
     Ok(tally)
 }
 

@@ -11,13 +11,17 @@
 //! The summary's `causes` rest on the `contrast` between the `features` of failing and other runs,
 //! and on `earlier` soaks. `retries` look for their failures again, and `experiments` test what the
 //! accepted ones need.
+//!
+//! With `--base`, `inquiries` settle the `suspicions`, and [`change`] reports them.
 
 pub mod acceptance;
 mod causes;
 mod cell;
+pub mod change;
 mod code_coverage;
 mod compat;
 mod contrast;
+mod coverage_markdown;
 pub mod criteria;
 mod damping;
 pub mod discovery;
@@ -30,6 +34,8 @@ mod folders;
 mod groups;
 pub mod guides;
 mod ineffective;
+mod inquiries;
+mod jobs;
 pub mod junit;
 pub mod lifecycle;
 pub mod log;
@@ -44,4 +50,5 @@ mod shrinker;
 pub mod store;
 mod strategy;
 pub mod summary;
+mod suspicions;
 pub mod tally;

@@ -125,6 +125,7 @@ impl Place {
             violated: Vec::new(),
             causes: Vec::new(),
             further: Vec::new(),
+            suspects: None,
             experiment,
             undecided: Vec::new(),
             cut_short: false,

@@ -18,6 +18,7 @@ use super::cell::Given;
 use super::log::Record;
 use super::observe::Thresholds;
 use crate::nemesis::heuristics::{Heuristic, OFF};
+use crate::search::change::functions::Functions;
 use crate::search::guide::{self, Search};
 use crate::triage::known::PlannedBug;
 use crate::triage::night::{CellSetting, Setting};
@@ -72,6 +73,9 @@ pub struct Plan {
     /// The alarms of the system files. A failure is not gone if only its alarm is.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub alarms: BTreeSet<String>,
+    /// The build on which failed runs are repeated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub base: Option<PlannedBase>,
     /// False in a soak from before stalls existed, whose failed seeds must keep their schedules.
     #[serde(default)]
     pub may_draw_stalls: bool,
@@ -79,6 +83,15 @@ pub struct Plan {
     #[serde(skip)]
     pub is_search_given: bool,
     pub began_unix_ms: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PlannedBase {
+    /// `--base`.
+    pub name: String,
+    /// The versions of each candidate and its base. The results hold only for those.
+    pub versions: Vec<String>,
+    pub functions: Functions,
 }
 
 /// One of several disjoint parts of a plan, such as `2/5`.
@@ -257,6 +270,7 @@ impl Plan {
             heuristics_off: Vec::new(),
             known_bugs: Vec::new(),
             alarms: BTreeSet::new(),
+            base: None,
             is_search_given: false,
             may_draw_stalls: true,
             began_unix_ms,
@@ -344,6 +358,7 @@ impl Plan {
         (self.first_seed, self.runs, self.shard.of)
             == (other.first_seed, other.runs, other.shard.of)
             && self.limits == other.limits
+            && self.base.as_ref().map(|it| &it.name) == other.base.as_ref().map(|it| &it.name)
             && (&self.cells, &self.profiles) == (&other.cells, &other.profiles)
             && self.searches().eq(other.searches())
             && (self.guided.is_empty() || self.heuristics_off == other.heuristics_off)
@@ -363,7 +378,7 @@ impl Plan {
         is_same_seed
             && (self.runs, self.length, self.shard)
                 == (requested.runs, requested.length, requested.shard)
-            && self.limits == requested.limits
+            && (self.limits, &self.base) == (requested.limits, &requested.base)
             && self.cells.iter().map(subject).eq(requested.cells.iter().map(subject))
     }
 

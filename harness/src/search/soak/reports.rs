@@ -56,7 +56,7 @@ pub fn write_reports(folder: &Path, summary: &Summary) -> Result<(), Error> {
     let here = std::env::current_dir().unwrap_or_default();
     let shown = folder.strip_prefix(&here).unwrap_or(folder);
     write_atomically(&folder.join("summary.md"), markdown::page(summary, shown).as_bytes())?;
-    write_atomically(&folder.join("junit.xml"), junit::xml(summary).as_bytes())?;
+    write_atomically(&folder.join("junit.xml"), junit::xml(summary, shown).as_bytes())?;
     // Written last, because its `state` marks the soak as reported.
     write_atomically(&folder.join("summary.json"), summary.to_json().as_bytes())
 }

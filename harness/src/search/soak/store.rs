@@ -30,7 +30,7 @@ use super::criteria::Criteria;
 use super::features::Features;
 use super::folders::{KnownStatus, folder_of};
 use super::groups::{Group, GroupKey};
-use super::log::{Line, Record, RunLog, ShrinkResult, read};
+use super::log::{Inquiry, Line, Record, RunLog, ShrinkResult, read};
 use super::pattern;
 use super::plan::Plan;
 use super::reports::{Reported, io, write_reports, write_scenarios};
@@ -236,6 +236,7 @@ impl Store {
             Line::Checks { cell, checks } => tally.add_checks(cell, checks),
             Line::Unchecked { cell, properties } => _ = tally.add_unchecked(cell, properties),
             Line::ShrinkResult(shrink_result) => tally.add_shrink_result(shrink_result),
+            Line::Inquiry(inquiry) => tally.add_inquiry(inquiry),
             Line::Exercised(exercised) => tally.add_exercised(exercised),
             Line::Memory(memory) => tally.add_earlier(memory),
             Line::Earlier { failures } => tally.add_earlier(super::compat::memory_of(failures)),
@@ -462,7 +463,7 @@ impl Store {
         }
     }
 
-    fn log_caveat(&mut self, text: &str) -> Result<(), Error> {
+    pub fn log_caveat(&mut self, text: &str) -> Result<(), Error> {
         if self.tally.caveats.len() < CAVEATS_MAX && self.tally.caveats.insert(text.to_owned()) {
             self.log.add(&Line::Caveat { text: text.to_owned() })?;
         }
@@ -516,6 +517,16 @@ impl Store {
     pub fn add_shrink_result(&mut self, shrink_result: ShrinkResult) -> Result<(), Error> {
         self.log.add(&Line::ShrinkResult(shrink_result.clone()))?;
         self.tally.add_shrink_result(shrink_result);
+        Ok(())
+    }
+
+    /// Logs the result of an inquiry.
+    ///
+    /// # Errors
+    /// The log cannot be written.
+    pub fn add_inquiry(&mut self, inquiry: Inquiry) -> Result<(), Error> {
+        self.log.add(&Line::Inquiry(inquiry.clone()))?;
+        self.tally.add_inquiry(inquiry);
         Ok(())
     }
 

@@ -1,42 +1,32 @@
 //! The strategy of a soak: schedules runs, records them, and shrinks each new kind of failure.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use results::{Overall, Settings, exit_code};
-use tokio::runtime::Handle;
+use results::{Overall, RunDir, exit_code};
 
-use super::criteria::Criteria;
 use super::damping;
-use super::downtime;
 use super::experiments::{self, Experiments, Planned};
-use super::features::Features;
 use super::guides::Guides;
-use super::log::{Omitted, Record, ShrinkResult};
+use super::inquiries::{self, Inquiries};
+use super::jobs::{Change, Job, Output, Ran, RunJob, Setup};
+use super::log::{Inquiry, Omitted, Record};
 use super::observe::{self, Place, Thresholds};
-use super::plan::Plan;
 use super::retries::Retries;
-use super::shrinker::Shrinker;
 use super::store::{self, FirstFailure, Store};
 use super::summary::{Problem, State, Summary};
 use super::tally::Tally;
 use crate::driver::storage;
 use crate::host::cpu_meter::CpuMeter;
 use crate::host::machine;
-use crate::judge::{self, UNEXPECTED_EXIT};
-use crate::run::{
-    FileStamps, Finished, Prepared, Repeated, RunResult, UsageError, storage_problem,
-};
+use crate::judge;
+use crate::run::{FileStamps, RunResult, storage_problem};
 use crate::search::capacity::{Gauge, Machine};
+use crate::search::change::pairs::Compared;
 use crate::search::executor::{self, Strategy};
-use crate::search::frontend::Frontend;
-use crate::search::frontend::usage;
-use crate::search::guide::signals::Reached;
-use crate::search::guide::{self, Origin, Proposal, Search};
-use crate::search::interrupts::Interrupts;
+use crate::search::guide::{Origin, Proposal, Search};
 use crate::search::known_file::today;
-use crate::search::launcher::{Failure, Unwatched, caught};
 
 /// How often the reports are written.
 const REPORT_EVERY: Duration = Duration::from_secs(10);
@@ -51,136 +41,6 @@ const NEVER_SERVED_MAX: u64 = 3;
 const UNDECIDED_MAX: u64 = 50;
 /// The soak aborts after this many harness failures, if they are at least half of its runs.
 const HARNESS_FAILURES_MAX: u64 = 50;
-
-/// The fixed inputs of the scheduler.
-pub struct Setup<'a> {
-    /// The built system of each cell.
-    pub prepared: &'a [Prepared],
-    pub runtime: &'a Handle,
-    pub interrupts: &'a Interrupts,
-    pub criteria: Criteria,
-    /// The unreported failure of an earlier soak, which fails this one.
-    pub inherited: Option<Problem>,
-    pub deadline: Option<Instant>,
-    /// `--jobs`.
-    pub jobs: Option<usize>,
-    pub shrinker: Shrinker,
-    pub frontend: &'a dyn Frontend,
-}
-
-impl Setup<'_> {
-    /// The time for shrinking, testing or retrying one failure of a cell.
-    fn budget(&self, cell: usize) -> Duration {
-        self.shrinker.budget(self.prepared[cell].backend().is_deterministic())
-    }
-
-    /// Whether all runs are cancelled.
-    fn is_over(&self) -> bool {
-        self.interrupts.was_signalled() || !self.interrupts.is_wanted(0)
-    }
-}
-
-/// How a run differs from its cell's scenario.
-enum Change {
-    None,
-    Steered(Box<Settings>),
-    /// An experiment on the run in this directory.
-    Repeats(PathBuf),
-}
-
-struct RunJob {
-    place: Place,
-    proposal: Proposal,
-    change: Change,
-    syscalls_max: Option<u64>,
-    /// Directories of earlier runs. The job deletes them, to keep that I/O off the scheduler's thread.
-    garbage: Vec<PathBuf>,
-}
-
-enum Job {
-    Run(Box<RunJob>),
-    /// A failure to shrink, the number of its run's signatures that were shrunk before, and whether
-    /// its backend is deterministic.
-    Shrink(FirstFailure, usize, bool),
-}
-
-/// A run that has ended.
-struct Ran {
-    record: Record,
-    proposal: Proposal,
-    /// `None` if it could not start.
-    repeated: Option<Repeated>,
-    reached: Option<Reached>,
-    features: Option<Features>,
-    took: Duration,
-}
-
-enum Output {
-    Run(Box<Ran>),
-    Shrink(Option<Box<ShrinkResult>>),
-}
-
-impl RunJob {
-    /// Makes the run below `running`, and reads its results.
-    fn run(self, setup: &Setup<'_>, plan: &Plan, running: &Path) -> Ran {
-        let RunJob { mut place, proposal, change, syscalls_max, garbage } = self;
-        garbage.into_iter().for_each(|it| _ = std::fs::remove_dir_all(it));
-
-        let began = Instant::now();
-        let (mut reached, mut features) = (None, None);
-        let repeated = caught(|| {
-            let scenario = match (change, &place.experiment) {
-                (Change::Steered(scenario), _) => Some(*scenario),
-                (Change::Repeats(folder), Some(it)) => {
-                    Some(experiments::scenario(&folder, &it.without).map_err(usage)?)
-                }
-                _ => None,
-            };
-            let cell = &setup.prepared[place.cell];
-            let own = scenario.map(|it| cell.for_search(it)).transpose()?;
-            let mut own = own.map(|it| it.stopping_after(syscalls_max));
-            own.iter_mut().for_each(|it| it.hooks.optional_sites |= place.experiment.is_some());
-
-            let (prepared, mut watcher) = (own.as_ref().unwrap_or(cell), Unwatched);
-            let interrupts = || setup.interrupts.receiver(place.run);
-            let run = prepared.repeat(proposal.origin.seed, 1, running, interrupts, &mut watcher);
-            let repeated = setup.runtime.block_on(run)?;
-
-            if let Some(run) = repeated.runs.first().filter(|_| place.run < Record::FIRST_RETRY) {
-                reached = own.and_then(|own| guide::reached(run, &own));
-                if let RunResult::Judged(verdict) = &run.result
-                    && matches!(verdict.verdict, Overall::Valid | Overall::Violation)
-                {
-                    features = Features::read(&run.run_dir, verdict, &plan.cells[place.cell].name);
-                }
-            }
-            Ok(repeated)
-        });
-
-        place.ended_unix_ms = machine::unix_ns() / 1_000_000;
-        let record = match repeated.as_ref().map(|it| it.runs.first()) {
-            Ok(Some(finished)) => record_of(finished, place, &proposal.origin, plan.limits),
-            Ok(None) => place.record(Overall::Unknown, String::new()),
-            Err(Failure::Usage(UsageError(reason)) | Failure::Panic(reason)) => {
-                place.record(Overall::HarnessFailure, reason.clone())
-            }
-        };
-        Ran { record, proposal, repeated: repeated.ok(), reached, features, took: began.elapsed() }
-    }
-}
-
-fn record_of(finished: &Finished, place: Place, origin: &Origin, limits: Thresholds) -> Record {
-    // An experiment has another workload than the one for which the thresholds were chosen.
-    let limits = if place.experiment.is_some() { Thresholds::default() } else { limits };
-    let mut record = observe::record_in(Some(&finished.run_dir), place, &finished.result, limits);
-    record.cut_short = record.violated.iter().any(|check| check == UNEXPECTED_EXIT)
-        && downtime::is_cut_short(&finished.run_dir);
-
-    let syscalls = finished.stats.map(|it| it.syscalls).filter(|it| *it > 0 && !record.cut_short);
-    record.work = syscalls.map(|it| (it, !origin.episodes.is_empty()));
-    record.cost_ms = observe::cost_ms(finished);
-    record
-}
 
 /// A soak in progress.
 struct Scheduler<'a, D> {
@@ -198,6 +58,7 @@ struct Scheduler<'a, D> {
     reruns: BTreeSet<u64>,
     retries: Retries,
     experiments: Experiments,
+    inquiries: Inquiries,
     /// The retry or the experiment in progress. Its result decides on the next.
     extra: Option<u64>,
     /// Runs that an interruption left unfinished.
@@ -234,6 +95,7 @@ pub fn run(
     let mut scheduler = Scheduler {
         setup,
         failures: store.unshrunk_failures(today()).into(),
+        inquiries: Inquiries::resume(store.tally().suspicions.as_ref()),
         store,
         display,
         guides,
@@ -265,16 +127,7 @@ pub fn run(
     scheduler.gauge = workers.is_none().then(Gauge::start);
 
     // The scheduler applies its own limit, which varies.
-    executor::execute(&mut scheduler, usize::MAX, |job| match job {
-        Job::Run(job) => Output::Run(Box::new(job.run(setup, &plan, &running))),
-        Job::Shrink(failure, earlier, is_deterministic) => {
-            let result =
-                setup
-                    .shrinker
-                    .shrink(&failure, earlier, &folder, is_deterministic, || setup.is_over());
-            Output::Shrink(result.map(Box::new))
-        }
-    });
+    executor::execute(&mut scheduler, usize::MAX, |job| job.run(setup, &plan, &folder, &running));
 
     let _ = std::fs::remove_dir_all(running);
     scheduler.save();
@@ -298,7 +151,7 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
             // thresholds.
             let named = failure.signature.as_ref().map(|it| vec![it.check().to_owned()]);
             let is_threshold = Thresholds::are_all(named.as_ref().unwrap_or(&failure.violated));
-            if self.setup.shrinker.is_enabled() && !is_threshold {
+            if self.setup.shrinker.is_enabled() && !is_threshold && plan.base.is_none() {
                 self.is_shrinking = true;
                 let backend = self.setup.prepared[plan.cell_of(failure.run)].backend();
                 let earlier = self.store.shrunk_signatures(failure.run);
@@ -306,8 +159,18 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
             }
         }
 
-        if self.running >= self.workers.saturating_sub(usize::from(self.is_shrinking)).max(1) {
-            return None;
+        let workers = self.workers.saturating_sub(usize::from(self.is_shrinking)).max(1);
+        let free =
+            workers.checked_sub(self.running + self.inquiries.busy()).filter(|it| *it > 0)?;
+        let left = self.setup.left().zip(plan.length);
+        if let Some(suspicions) = &self.store.tally().suspicions {
+            let inquiry = self.inquiries.next(suspicions, free);
+            let is_reserved = left.is_some_and(|(left, length)| {
+                left < inquiries::reserve(length.0, self.setup.budget(0))
+            });
+            if inquiry.is_some() || is_reserved {
+                return inquiry.map(Job::Inquiry);
+            }
         }
 
         let is_last =
@@ -318,10 +181,10 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
 
         // Retries come late, because most earlier failures recur without them.
         let plan = self.store.plan();
-        let left = self.setup.deadline.map(|it| it.saturating_duration_since(Instant::now()));
-        let is_late = left.zip(plan.length).is_some_and(|(left, length)| left < length.0 / 4)
+        let is_late = left.is_some_and(|(left, length)| left < length.0 / 4)
             && self.setup.criteria.unmet(self.store.tally(), false).is_none();
-        let retry = ((is_late || is_last) && !self.is_shrinking && self.extra.is_none())
+        let may_retry = !self.is_shrinking && self.extra.is_none() && plan.base.is_none();
+        let retry = ((is_late || is_last) && may_retry)
             .then(|| self.retries.next(self.store.tally(), plan, |cell| self.setup.budget(cell)));
         let (retry, origin) = retry.flatten().unzip();
         self.extra = self.extra.or(retry);
@@ -355,7 +218,22 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
     }
 
     fn observe(&mut self, output: Output) {
+        self.check_builds();
         match output {
+            Output::Inquiry(suspicion, result) => {
+                self.inquiries.end(&suspicion);
+                // An inquiry that a signal or a problem ended is repeated when the soak resumes.
+                let was_stopped = self.problem.is_some() || self.setup.interrupts.was_signalled();
+                let (run, cpu_ms) = (suspicion.run, self.take_cpu_ms());
+                let logged = result.and_then(|conclusion| match was_stopped {
+                    true => Ok(()),
+                    false => Ok(self.store.add_inquiry(Inquiry { run, cpu_ms, conclusion })?),
+                });
+                match logged {
+                    Ok(()) => self.report(),
+                    Err(error) => self.stop(exit_code::HARNESS_FAILURE, error.to_string()),
+                }
+            }
             Output::Run(mut ran) => {
                 self.running -= 1;
                 self.extra.take_if(|it| *it == ran.record.run);
@@ -418,6 +296,22 @@ impl<D> Scheduler<'_, D> {
         }
     }
 
+    /// Aborts a soak with `--base` if its comparisons can no longer be trusted.
+    fn check_builds(&mut self) {
+        let mut builds = self.setup.bases.iter().zip(self.setup.prepared);
+        if let Some(problem) = self.setup.storage_problem.get() {
+            self.stop(exit_code::HARNESS_FAILURE, problem.clone());
+        } else if builds.any(|(base, candidate)| base.was_either_replaced(candidate)) {
+            self.stop(exit_code::UNKNOWN, "a build was replaced during the soak".to_owned());
+        }
+    }
+
+    /// The CPU time since the previous call.
+    fn take_cpu_ms(&mut self) -> u64 {
+        let cpu_ms = self.cpu.elapsed().as_millis() as u64;
+        cpu_ms - std::mem::replace(&mut self.cpu_recorded, cpu_ms)
+    }
+
     fn syscalls_max(&self, cell: usize, origin: &Origin) -> Option<u64> {
         let effort =
             &self.store.tally().cells[cell].effort[usize::from(!origin.episodes.is_empty())];
@@ -452,8 +346,19 @@ impl<D> Scheduler<'_, D> {
         Some(self.start(place, origin.into(), Change::Repeats(folder), syscalls_max))
     }
 
-    /// Holds a failed run for experiments, or else has its directory deleted.
-    fn dispose(&mut self, record: Record, run: &results::RunDir) {
+    /// Holds a failed run for inquiries or experiments, or else has its directory deleted.
+    fn dispose(&mut self, record: Record, run: &RunDir, compared: Option<Compared>) {
+        let kept = record.kept.as_ref().map(|it| self.store.folder().join(it));
+        if let Some((mut compared, suspicions)) =
+            compared.zip(self.store.tally().suspicions.as_ref())
+        {
+            match kept.and_then(|it| RunDir::open(&it).ok()) {
+                Some(kept) => compared.run = kept,
+                None => compared.is_temporary = true,
+            }
+            return self.inquiries.offer(record.run, compared, suspicions);
+        }
+
         if record.causes.is_empty()
             || record.experiment.is_some()
             || !self.setup.shrinker.is_enabled()
@@ -463,7 +368,6 @@ impl<D> Scheduler<'_, D> {
 
         // The nodes' files are most of a run, and no experiment reads them.
         self.garbage.push(run.nodes_dir());
-        let kept = record.kept.as_ref().map(|it| self.store.folder().join(it));
         self.garbage.extend(self.experiments.offer(record, kept.unwrap_or(run.path().to_owned())));
     }
 
@@ -551,7 +455,7 @@ impl<D> Scheduler<'_, D> {
         self.reruns = self.store.tally().pending_reruns(today());
     }
 
-    fn record(&mut self, Ran { mut record, proposal, repeated, reached, .. }: Ran) {
+    fn record(&mut self, Ran { mut record, proposal, repeated, reached, compared, .. }: Ran) {
         let (run, limits) = (record.run, self.store.plan().limits);
         let problem = storage_problem(repeated.as_ref(), self.store.folder());
         if repeated.as_ref().is_some_and(|it| it.runs.is_empty()) {
@@ -575,8 +479,7 @@ impl<D> Scheduler<'_, D> {
         };
 
         if !is_discarded {
-            let cpu_ms = self.cpu.elapsed().as_millis() as u64;
-            record.cpu_ms = Some(cpu_ms - std::mem::replace(&mut self.cpu_recorded, cpu_ms));
+            record.cpu_ms = Some(self.take_cpu_ms());
             let plan = self.store.plan();
             record.is_starved = plan.draws_pace(record.cell)
                 && (record.ok_under_faults == Some(0)
@@ -604,6 +507,11 @@ impl<D> Scheduler<'_, D> {
                 }
                 _ => Ok(()),
             });
+            let logged = logged.and_then(|()| {
+                let caveat = self.setup.bases.get(record.cell).and_then(|it| it.caveat());
+                caveat.into_iter().try_for_each(|it| self.store.log_caveat(it))?;
+                compared.iter().try_for_each(|it| inquiries::save(self.store.folder(), run, it))
+            });
             let run_dir = finished.as_ref().map(|it| &it.run_dir);
             match logged.and_then(|()| self.store.add_run(&mut record, checks, run_dir)) {
                 Ok(first) => self.failures.extend(first),
@@ -626,7 +534,7 @@ impl<D> Scheduler<'_, D> {
         }
 
         if let Some(finished) = finished {
-            self.dispose(record, &finished.run_dir);
+            self.dispose(record, &finished.run_dir, compared);
         }
         if let Some(problem) = problem {
             self.stop(exit_code::HARNESS_FAILURE, problem);

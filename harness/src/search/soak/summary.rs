@@ -11,6 +11,7 @@ use serde::Serialize;
 
 use super::acceptance::{self, KnownSummary};
 use super::causes::{self, CauseSummary};
+use super::change::ChangeSummary;
 use super::contrast::Clue;
 use super::criteria::{Criteria, Outcome};
 use super::discovery::Discovery;
@@ -87,7 +88,7 @@ pub struct Summary {
     pub fixed_runs: u64,
     /// The maximum fraction of undecided runs.
     pub undecided_max: f64,
-    /// Why the outcome is `undecided`, unless the reason is in `problem`.
+    /// Why the outcome is `undecided`, unless the reason is in `problem` or `change`.
     pub undecided_reason: Option<String>,
     /// Why the soak stopped before completing its plan.
     pub stopped_early: Option<String>,
@@ -110,6 +111,9 @@ pub struct Summary {
     pub unchecked_properties: BTreeSet<String>,
     /// The distinct caveats of the runs, up to a limit.
     pub caveats: BTreeSet<String>,
+    /// With `--base`: the failures that no entry matches. They are then not in `causes` and `groups`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub change: Option<ChangeSummary>,
     /// The failures that follow no other, and those of earlier soaks.
     pub causes: Vec<CauseSummary>,
     /// Failures by signature: new ones first, then the most frequent. A run may be in several.
@@ -326,7 +330,8 @@ impl Summary {
 
         let names = Names(plan);
         let (origins, comparison) = (causes::origins(tally, today), tally.night.compare());
-        let mut groups = Vec::from_iter(tally.groups.iter().map(|(key, group)| GroupSummary {
+        let groups = tally.groups.iter().filter(|(_, it)| tally.attribution(it).is_none());
+        let mut groups = Vec::from_iter(groups.map(|(key, group)| GroupSummary {
             follows: origins.get(key).and_then(|it| it.signature.clone()),
             ..names.group(key, group, tally, today)
         }));
@@ -359,9 +364,12 @@ impl Summary {
             ))
         });
         let unchecked = tally.cells.iter().filter_map(|cell| cell.unchecked.clone());
+        let mut causes = causes::all(tally, &comparison, &origins, today);
+        causes.retain(|it| it.is_known || plan.base.is_none());
 
         Summary {
-            causes: causes::all(tally, &comparison, &origins, today),
+            change: ChangeSummary::new(plan, tally, outcome),
+            causes,
             memory: comparison.memory,
             caveats: tally.caveats.clone(),
             ok: tally.ok,
@@ -383,7 +391,9 @@ impl Summary {
             ineffective_runs: criteria.ineffective_runs(tally),
             known_runs: tally.runs_in(|key, it| key.is_known && tally.counting(it, today) == 0),
             untested_runs: tally.untested_runs(),
-            fixed_runs: tally.runs_in(|key, it| !key.is_known && tally.counting(it, today) == 0),
+            fixed_runs: tally.runs_in(|key, it| {
+                plan.base.is_none() && !key.is_known && tally.counting(it, today) == 0
+            }),
             cpu_ms: tally.cpu_ms,
             undecided_max: criteria.undecided_max,
             undecided_reason: unproven
@@ -428,6 +438,7 @@ impl Summary {
             exit_code,
             undecided_reason: self.undecided_reason.filter(|_| exit_code == exit_code::UNKNOWN),
             problem: Some(problem.text.clone()),
+            change: self.change.map(|it| it.with_outcome(Outcome::of(exit_code))),
             ..self
         }
     }

@@ -11,15 +11,17 @@ use super::contrast::Contrast;
 use super::effort::Effort;
 use super::groups::{Accepted, FirstRun, Group, GroupKey, PATTERNS_MAX, RunSet, add_to};
 use super::ineffective::Ineffective;
-use super::log::{Experiment, FaultTally, Faults, Record, ShrinkResult};
+use super::log::{Experiment, FaultTally, Faults, Inquiry, Record, ShrinkResult};
 use super::observe::Thresholds;
 use super::pattern;
 use super::plan::Plan;
+use super::suspicions::Suspicions;
 use crate::judge::Disruption;
 use crate::judge::keep_unchecked;
 use crate::judge::signature::Signature;
 use crate::nemesis;
 use crate::search::guide::Origin;
+use crate::triage::attribution::Attribution;
 use crate::triage::comparison::Objection;
 use crate::triage::finding::Failure;
 use crate::triage::known::{Acceptance, Day, Known, Part};
@@ -123,6 +125,8 @@ pub struct Tally {
     pub code_coverage: Arc<CodeCoverage>,
     pub contrast: Contrast,
     pub night: Night,
+    /// `None` without `--base`.
+    pub suspicions: Option<Suspicions>,
     /// The experiments that could show their failure, by run number.
     pub experiments: BTreeMap<u64, Experiment>,
     /// The number of new states in each second of Unix time; `None` outside the guided search.
@@ -143,6 +147,7 @@ impl Tally {
     pub fn of(plan: &Plan, known: Known) -> Tally {
         let mut tally = Tally::new(plan.cells.len(), known.with_bugs(&plan.known_bugs));
         tally.night.setting = plan.setting();
+        tally.suspicions = plan.base.as_ref().map(|_| Suspicions::default());
         for (tally, cell) in tally.cells.iter_mut().zip(&plan.cells) {
             tally.wants_faults = nemesis::are_requested(&cell.scenario);
             tally.has_script = !cell.scenario.fault.is_empty();
@@ -172,6 +177,7 @@ impl Tally {
             code_coverage: Arc::default(),
             contrast: Contrast::default(),
             night,
+            suspicions: None,
             experiments: BTreeMap::new(),
             discoveries: None,
             branches: 0,
@@ -194,7 +200,7 @@ impl Tally {
         self.counts.add(record.verdict);
         self.branches +=
             u64::from(record.origin.as_ref().is_some_and(|it| !it.branches.is_empty()));
-        self.add_cpu_time(record);
+        self.add_cpu_time(record.cpu_ms);
         self.ok = self.ok.saturating_add(record.ok);
         if let Some(ok) = record.ok_under_faults {
             self.ok_under_faults = Some(self.ok_under_faults.unwrap_or(0).saturating_add(ok));
@@ -294,7 +300,7 @@ impl Tally {
         }
 
         self.observe(record, &acceptance, source, cell_name);
-        self.add_cpu_time(record);
+        self.add_cpu_time(record.cpu_ms);
         self.last_unix_ms = self.last_unix_ms.max(record.ended_unix_ms);
         self.add_failure(record, &acceptance, cell_name, true);
         if record.is_retry() {
@@ -371,8 +377,8 @@ impl Tally {
         self.night.add(Run { number: record.run, origin: record.origin(), kind }, findings);
     }
 
-    fn add_cpu_time(&mut self, record: &Record) {
-        if let Some(cpu_ms) = record.cpu_ms {
+    fn add_cpu_time(&mut self, cpu_ms: Option<u64>) {
+        if let Some(cpu_ms) = cpu_ms {
             self.cpu_ms = Some(self.cpu_ms.unwrap_or(0).saturating_add(cpu_ms));
         }
     }
@@ -394,6 +400,11 @@ impl Tally {
         let mut by_group: BTreeMap<GroupKey, Vec<Part<'_>>> = BTreeMap::new();
         for &part in &acceptance.parts {
             by_group.entry(GroupKey::of(record, part)).or_default().push(part);
+        }
+
+        if let Some(suspicions) = &mut self.suspicions {
+            let rejected = by_group.keys().filter(|it| !it.is_known).flat_map(|it| &it.signature);
+            rejected.for_each(|it| suspicions.raise(run, it, record.suspects.as_deref()));
         }
 
         let mut added = Vec::new();
@@ -564,6 +575,20 @@ impl Tally {
         }
     }
 
+    pub fn add_inquiry(&mut self, Inquiry { run, cpu_ms, conclusion }: Inquiry) {
+        self.add_cpu_time(Some(cpu_ms));
+        if let Some(suspicions) = &mut self.suspicions {
+            suspicions.conclude(run, conclusion);
+        }
+    }
+
+    /// Whether the change introduced a group's failures; `None` without `--base`, or if they are known.
+    pub fn attribution(&self, group: &Group) -> Option<Attribution> {
+        let first = group.failures.values().next().filter(|it| it.entry.is_none())?;
+        let signature = group.signatures.get(&first.failure.signature)?;
+        Some(self.suspicions.as_ref()?.attribution(signature))
+    }
+
     /// Whether an entry of the known failures has expired.
     pub fn is_expired(&self, entry: usize, today: Day) -> bool {
         self.known().failure.get(entry).is_some_and(|it| it.is_expired(today))
@@ -593,6 +618,13 @@ impl Tally {
 
     /// Whether a group has failures that are not accepted, on the current version.
     pub fn presence(&self, group: &Group, today: Day) -> Presence {
+        match self.attribution(group) {
+            Some(Attribution::Introduced) => return Presence::Present,
+            Some(Attribution::Undecided) => return Presence::Undecided,
+            Some(Attribution::InBase) => return Presence::Gone,
+            None => {}
+        }
+
         match &self.unaccepted(group, today)[..] {
             _ if self.objection(group).is_some() => Presence::Present,
             [] => Presence::Gone,
@@ -628,10 +660,13 @@ impl Tally {
     }
 }
 
-/// Whether all failures of a run are known, and it was vacuous, incomplete or cut short by a crash.
+/// Whether the soak may pass despite the failures of a run, which was vacuous, incomplete or cut
+/// short by a crash. A bug of the base may also leave any other check undecided.
 fn is_untested(record: &Record, acceptance: &Acceptance<'_>) -> bool {
-    acceptance.entry.is_some()
-        && (record.cut_short || record.undecided.iter().any(|it| is_about_extent(it)))
+    match acceptance.entry {
+        Some(_) => record.cut_short || record.undecided.iter().any(|it| is_about_extent(it)),
+        None => record.suspects.is_some() && (record.cut_short || !record.undecided.is_empty()),
+    }
 }
 
 /// Whether a check is about how much a run tested, rather than about the system's correctness.

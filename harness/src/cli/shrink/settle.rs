@@ -1,0 +1,72 @@
+//! `whitewater shrink --base`: decides whether a change introduced the target's failure.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use results::exit_code;
+
+use super::super::verdict_text::TEXT_AT;
+use super::super::{Format, change_text, output};
+use crate::search::change::base::Base;
+use crate::search::change::inquiry::{Conclusion, Inquiry};
+use crate::search::change::pairs::Builds;
+use crate::search::change::report::Report;
+use crate::search::launcher::Launcher;
+use crate::search::shrink::job::{Job, NotReproduced};
+use crate::triage::attribution::Attribution;
+use crate::triage::pair::Symptom;
+
+/// Settles the target's suspicions, up to the first that is not in the base, and returns that one.
+pub fn settle(job: &Job<'_>, base: &str) -> anyhow::Result<Conclusion> {
+    let base = Base::prepare(base, job.prepared, job.frontend)?;
+    let candidate =
+        Launcher { should_stop: job.is_interrupted, optional_sites: true, ..job.launcher };
+    let builds = Builds { candidate, base: &base };
+    let check = job.check();
+    let is_wanted = |it: &Symptom| check.as_ref().is_none_or(|check| check.matches(&it.signature));
+
+    job.frontend.step("running it on both builds");
+    let compared = builds.run(&job.target.scenario).map(Arc::new);
+    base.caveat().into_iter().for_each(|it| job.frontend.note(it));
+    let mut all = compared.iter().flat_map(|it| &it.pair.candidate.findings).map(|it| &it.symptom);
+    let Some((symptom, compared)) = all.find(|it| is_wanted(it)).zip(compared.as_ref()) else {
+        let why = "its seed does not fail here: find one that does with `shrink` alone, and settle its result";
+        return Err(NotReproduced(why.to_owned()).into());
+    };
+
+    let mut conclusion = Conclusion::equal(symptom);
+    for (ordinal, symptom) in (1..).zip(compared.pair.suspects().iter().filter(|it| is_wanted(it)))
+    {
+        job.frontend
+            .step("shrinking it while the base lacks the finding, and then measuring both rates");
+        let budget = job.budget().saturating_sub(job.began.elapsed());
+        let (shrinking, workers) = (budget / 2, job.workers());
+        conclusion = Inquiry { builds, symptom, ordinal, shrinking, budget, workers, out: job.out }
+            .settle(compared)?;
+        if conclusion.attribution != Attribution::InBase {
+            break;
+        }
+    }
+    Ok(conclusion)
+}
+
+/// Prints the result and returns the exit code.
+pub fn print(conclusion: &Conclusion, base: &str, format: Format) -> u8 {
+    match format {
+        Format::Json => output::print_json(conclusion),
+        Format::Text => {
+            let mut page = output::results_page();
+            change_text::report(&mut page, &Report { conclusion, base, folder: Path::new("") });
+            if conclusion.attribution == Attribution::InBase && conclusion.rates.base.runs == 0 {
+                page.paragraph(TEXT_AT, "The base has equal findings.");
+            }
+            output::print(page);
+        }
+    }
+
+    match conclusion.attribution {
+        Attribution::InBase => exit_code::VALID,
+        Attribution::Undecided => exit_code::UNKNOWN,
+        Attribution::Introduced => exit_code::VIOLATION,
+    }
+}

@@ -1,0 +1,94 @@
+//! A run's history without its times, which every change moves.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use results::RunDir;
+use results::timeline::Op;
+
+use crate::manifest::Start;
+use crate::search::findings::key_of;
+use crate::words::truncate;
+
+const SHOWN_CHARS: usize = 200;
+/// The characters of a long operation that are shown before the difference.
+const LEAD_CHARS: usize = 60;
+
+struct Entry {
+    line: u64,
+    /// The time of its completion, or `u64::MAX`.
+    end: u64,
+    key: Option<String>,
+    /// The request and its outcome.
+    text: String,
+}
+
+#[derive(Default)]
+pub struct History {
+    /// In the order of the invocations.
+    entries: Vec<Entry>,
+    by_key: BTreeMap<Option<String>, blake3::Hasher>,
+}
+
+impl History {
+    pub fn read(run: &RunDir) -> History {
+        let mut entries = Vec::from_iter(Op::all(run).map(|op| Entry {
+            line: op.line,
+            end: op.completed["time"].as_u64().unwrap_or(u64::MAX),
+            key: key_of(&op),
+            text: format!("{} -> {}", op.request(), op.outcome()),
+        }));
+        entries.sort_by_key(|it| it.line);
+
+        let mut by_key: BTreeMap<_, blake3::Hasher> = BTreeMap::new();
+        for entry in &entries {
+            by_key.entry(entry.key.clone()).or_default().update(entry.text.as_bytes());
+        }
+        History { entries, by_key }
+    }
+
+    /// Hashes all operations on these keys. An operation without a key concerns every key.
+    pub fn hash_keys(&self, keys: &BTreeSet<Option<String>>, hasher: &mut blake3::Hasher) {
+        let is_whole = keys.is_empty() || keys.contains(&None);
+        for (key, own) in &self.by_key {
+            if is_whole || key.is_none() || keys.contains(key) {
+                hasher.update(own.finalize().as_bytes());
+            }
+        }
+    }
+
+    /// Hashes the operations that completed before a time.
+    pub fn hash_until(&self, time: u64, hasher: &mut blake3::Hasher) {
+        for entry in self.entries.iter().filter(|it| it.end < time) {
+            hasher.update(entry.text.as_bytes());
+        }
+    }
+
+    /// The first operation whose request or outcome differs on the base.
+    pub fn first_difference(&self, base: &History) -> Option<Difference> {
+        let pairs = self.entries.iter().zip(&base.entries);
+        let at = pairs.take_while(|(own, its)| own.text == its.text).count();
+        self.entries.get(at).or(base.entries.get(at))?;
+
+        let text =
+            |it: &History| Start::masked(it.entries.get(at).map_or("no operation", |it| &it.text));
+        let (candidate, base) = (text(self), text(base));
+        let common =
+            candidate.chars().zip(base.chars()).take_while(|(own, its)| own == its).count();
+        let excerpt = |text: &str| match common > 2 * LEAD_CHARS {
+            true => {
+                let rest = String::from_iter(text.chars().skip(common - LEAD_CHARS));
+                truncate(text, LEAD_CHARS) + &truncate(&rest, SHOWN_CHARS - LEAD_CHARS)
+            }
+            false => truncate(text, SHOWN_CHARS),
+        };
+        Some(Difference { operation: at + 1, candidate: excerpt(&candidate), base: excerpt(&base) })
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct Difference {
+    /// Its position among the invocations, from 1.
+    pub operation: usize,
+    pub candidate: String,
+    pub base: String,
+}

@@ -1,0 +1,15 @@
+//! Tests a change: tells the failures that a candidate introduced from those of its base.
+//!
+//! 1. [`base`] builds the base, and shows it the candidate's paths and environment.
+//! 2. [`pairs`] repeats a failed run on it. A finding without an equal there is a suspicion.
+//! 3. [`inquiry`] shrinks a suspicion while the base lacks it, and runs the result on both builds.
+//!    [`crate::triage::attribution`] decides.
+//!
+//! [`functions`] says whether the runs reached the changed code.
+
+pub mod base;
+pub mod functions;
+mod history;
+pub mod inquiry;
+pub mod pairs;
+pub mod report;

@@ -1,0 +1,205 @@
+//! Decides whether a change introduced a failure, from runs of one scenario on both builds.
+//!
+//! The rule is a sequential probability ratio test (Wald, "Sequential Tests of Statistical
+//! Hypotheses", 1945) on the build of each failed run. If the rates are equal, half of the failures
+//! are the candidate's; under the alternative, nine of ten are. Its error bounds hold however often
+//! the result is inspected.
+
+use serde::{Deserialize, Serialize};
+
+use super::statistics::Rate;
+
+/// The factors by which successive trials stretch the scenario's times. Shrinking against a base
+/// finds the timing at which a changed timeout matters, and another pace lets the base fail too.
+pub const PACES: [f64; 8] = [1.0, 1.05, 0.9, 1.5, 0.67, 1.2, 3.0, 0.33];
+
+/// The candidate's share of the failures under the alternative.
+const SHARE: f64 = 0.9;
+/// The likelihood ratio that blames the candidate. The n-th suspicion of a soak needs n² times as
+/// much, which bounds the chance of any false accusation by π² / 6 / 150 = 1.1 %.
+const TO_BLAME: f64 = 150.0;
+/// The inverse ratio that shows similar rates.
+const TO_EXCUSE: f64 = 20.0;
+/// The factor by which both rise while more runs are cheap.
+const MARGIN: f64 = 300.0;
+/// Rates are not similar if the candidate's is twice the base's, or significantly above this multiple.
+const NEGLIGIBLE_RISE: f64 = 1.25;
+const SIGNIFICANCE: f64 = 0.05;
+
+/// Ordered by severity.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Attribution {
+    InBase,
+    #[default]
+    Undecided,
+    Introduced,
+}
+
+impl std::fmt::Display for Attribution {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Attribution::InBase => "already in the base",
+            Attribution::Undecided => "undecided",
+            Attribution::Introduced => "introduced",
+        })
+    }
+}
+
+/// The failure rates of the two builds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rates {
+    pub candidate: Rate,
+    pub base: Rate,
+}
+
+/// The trials of one scenario. Each runs a fresh seed on both builds.
+#[derive(Clone, Debug, Default)]
+pub struct Trials {
+    /// The trials in which both runs were conclusive, by pace.
+    by_pace: [Rates; PACES.len()],
+    /// The runs whose counterpart was not. Their failures count only against a decision.
+    unpaired: Rates,
+}
+
+/// How much evidence a decision needs.
+#[derive(Clone, Copy, Debug)]
+pub struct Standard {
+    /// The number of this suspicion within its soak, from 1.
+    pub ordinal: u32,
+    /// Whether more trials cost little.
+    pub is_cheap: bool,
+    /// Whether a failure of the base in this scenario stands for the suspected finding. In a large
+    /// scenario, a frequent open bug with the same signature makes any two rates similar.
+    pub is_specific: bool,
+}
+
+/// Why trials decide nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Open {
+    #[error("too few runs have failed to compare the rates")]
+    FewFailures,
+    #[error("the candidate fails more often, but not enough to rule out an open bug")]
+    SlightRise,
+    #[error("the difference depends on the timing of the steps, as after a changed timeout")]
+    Timing,
+    #[error("both builds fail at similar rates, but the base never had this very finding")]
+    Unspecific,
+}
+
+/// The logarithm of the likelihood ratio, given the failures of each build.
+fn evidence(candidate: u32, base: u32) -> f64 {
+    f64::from(candidate) * (2.0 * SHARE).ln() + f64::from(base) * (2.0 * (1.0 - SHARE)).ln()
+}
+
+impl Trials {
+    /// Adds whether each run of the trial with this number failed; `None` if it was inconclusive.
+    pub fn add(&mut self, number: usize, candidate: Option<bool>, base: Option<bool>) {
+        let rates = match candidate.and(base) {
+            Some(_) => &mut self.by_pace[number % PACES.len()],
+            None => &mut self.unpaired,
+        };
+        candidate.into_iter().for_each(|it| rates.candidate.add(it));
+        base.into_iter().for_each(|it| rates.base.add(it));
+    }
+
+    pub fn rates(&self) -> Rates {
+        self.by_pace.iter().fold(Rates::default(), |sum, it| Rates {
+            candidate: sum.candidate.and(it.candidate),
+            base: sum.base.and(it.base),
+        })
+    }
+
+    /// [`Attribution::Introduced`] or [`Attribution::InBase`].
+    pub fn decide(&self, standard: Standard) -> Result<Attribution, Open> {
+        let Rates { candidate, base } = self.rates();
+        let margin = if standard.is_cheap { MARGIN } else { 1.0 };
+
+        let to_blame = TO_BLAME * margin * f64::from(standard.ordinal).powi(2);
+        if evidence(candidate.failed, base.failed + self.unpaired.base.failed) >= to_blame.ln() {
+            let is_matched = |it: &Rates| it.base.share() * NEGLIGIBLE_RISE >= candidate.share();
+            let is_narrow = self.by_pace.iter().filter(|it| it.candidate.failed > 0).count() < 2;
+            return match is_narrow || self.by_pace.iter().any(is_matched) {
+                true => Err(Open::Timing),
+                false => Ok(Attribution::Introduced),
+            };
+        }
+
+        let failed = candidate.failed + self.unpaired.candidate.failed;
+        let has_risen = candidate.share() > NEGLIGIBLE_RISE * base.share()
+            && candidate.chance_above(base) < SIGNIFICANCE;
+        let is_similar =
+            evidence(failed, base.failed) <= -(TO_EXCUSE * margin).ln() && failed < 2 * base.failed;
+        match is_similar {
+            _ if has_risen && base.failed > 0 => Err(Open::SlightRise),
+            true if standard.is_specific => Ok(Attribution::InBase),
+            true => Err(Open::Unspecific),
+            false => Err(Open::FewFailures),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use workloads::random::Stream;
+
+    use super::Attribution::{InBase, Introduced};
+    use super::*;
+
+    const FIRST: Standard = Standard { ordinal: 1, is_cheap: false, is_specific: true };
+
+    /// The first decision within 100 trials and their number, given the results at each pace.
+    fn decision(
+        standard: Standard,
+        mut trial: impl FnMut(f64) -> [Option<bool>; 2],
+    ) -> Result<(Attribution, usize), Open> {
+        let mut trials = Trials::default();
+        let decided = (0..100).find_map(|number| {
+            let [candidate, base] = trial(PACES[number % PACES.len()]);
+            trials.add(number, candidate, base);
+            Some((trials.decide(standard).ok()?, number + 1))
+        });
+        decided.ok_or_else(|| trials.decide(standard).unwrap_err())
+    }
+
+    #[test]
+    fn a_decision_needs_failures_and_conclusive_runs_of_the_other_build() {
+        let (fails, passes) = (Some(true), Some(false));
+        for (standard, results, expected) in [
+            (FIRST, [fails, passes], Ok((Introduced, 9))),
+            (Standard { ordinal: 10, ..FIRST }, [fails, passes], Ok((Introduced, 17))),
+            (FIRST, [fails, fails], Ok((InBase, 3))),
+            (Standard { is_cheap: true, ..FIRST }, [fails, fails], Ok((InBase, 9))),
+            (Standard { is_specific: false, ..FIRST }, [fails, fails], Err(Open::Unspecific)),
+            (FIRST, [passes, passes], Err(Open::FewFailures)),
+            (FIRST, [fails, None], Err(Open::FewFailures)),
+            (FIRST, [None, fails], Err(Open::FewFailures)),
+        ] {
+            assert_eq!(decision(standard, |_| results), expected, "{results:?}");
+        }
+    }
+
+    #[test]
+    fn a_timeout_that_moved_is_not_blamed() {
+        assert_eq!(decision(FIRST, |pace| [pace > 0.8, pace > 2.0].map(Some)), Err(Open::Timing));
+        assert_eq!(decision(FIRST, |pace| [pace > 2.0, false].map(Some)), Err(Open::Timing));
+    }
+
+    #[test]
+    fn wrong_decisions_stay_within_their_bounds() {
+        let mut draw = Stream::new(1, "attribution").at(0);
+        let mut per_mille = |rates: [f64; 2], wanted| {
+            let all =
+                (0..1_000).map(|_| decision(FIRST, |_| rates.map(|it| Some(draw.chance(it)))));
+            all.flatten().filter(|(found, _)| *found == wanted).count()
+        };
+
+        for rate in [0.1, 0.3, 0.9] {
+            assert!(per_mille([rate, rate], Introduced) <= 7, "{rate}");
+            assert!(per_mille([rate, rate], InBase) >= 850, "{rate}");
+            assert!(per_mille([rate, rate / 9.0], InBase) <= 50, "{rate}");
+            assert_eq!(per_mille([rate, 0.0], InBase), 0, "{rate}");
+        }
+        assert_eq!(per_mille([0.3, 0.0], Introduced), 1_000);
+    }
+}

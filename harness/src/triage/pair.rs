@@ -1,0 +1,258 @@
+//! Compares the findings of one scenario and seed on two builds: a candidate and its base.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use crate::judge::signature::Signature;
+
+/// The findings of one run that have a signature and a key in common.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Symptom {
+    pub signature: Signature,
+    /// The JSON text of the key, if they concern exactly one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+}
+
+impl Symptom {
+    /// Whether both have the same signature, apart from its source line.
+    fn is_kind_of(&self, other: &Symptom) -> bool {
+        self.signature == other.signature
+            || self.signature.in_any_build() == other.signature.in_any_build()
+    }
+
+    /// Whether a run with this symptom may be unable to show the other, or shows it reworded.
+    fn may_replace(&self, other: &Symptom) -> bool {
+        let is_elsewhere = self.signature.check() == other.signature.check()
+            && self.key.as_ref().zip(other.key.as_ref()).is_some_and(|(own, its)| own != its);
+        let (own, its) = (&self.signature, &other.signature);
+        !is_elsewhere && (own.may_hide(its) || own.resembles(its))
+    }
+}
+
+/// One finding.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Instance {
+    pub symptom: Symptom,
+    /// The requests of the writes that it cites. They identify it in every script of its run.
+    pub writes: BTreeSet<String>,
+    /// A digest of its details and of the history around it, without times.
+    pub context: [u8; 32],
+}
+
+impl Instance {
+    /// Whether the other is the same finding, perhaps under another schedule.
+    fn recurs_as(&self, other: &Instance) -> bool {
+        (&self.symptom.key, &self.writes) == (&other.symptom.key, &other.writes)
+            && self.symptom.is_kind_of(&other.symptom)
+    }
+
+    fn equals(&self, other: &Instance) -> bool {
+        self.context == other.context && self.recurs_as(other)
+    }
+}
+
+/// The run of one build.
+#[derive(Clone, Debug, Default)]
+pub struct Side {
+    pub findings: Vec<Instance>,
+    /// The checks that are valid or violated.
+    pub decided: BTreeSet<String>,
+    /// The number of successful operations.
+    pub ok: u64,
+    /// The number of scripted triggers that the build cannot fire, such as a missing site.
+    pub unsupported_triggers: usize,
+    pub detects_races: bool,
+    /// Why the run did not start, or did not end.
+    pub problem: Option<String>,
+}
+
+impl Side {
+    fn count(&self, symptom: &Symptom) -> usize {
+        self.findings.iter().filter(|it| it.symptom.is_kind_of(symptom)).count()
+    }
+
+    pub fn has(&self, finding: &Instance) -> bool {
+        self.findings.iter().any(|it| finding.recurs_as(it))
+    }
+
+    /// Whether the run has at least `count` findings with the symptom's signature.
+    ///
+    /// # Errors
+    /// It has fewer, but it had less of a chance than the `other` run.
+    pub fn fails(&self, symptom: &Symptom, count: usize, other: &Side) -> Result<bool, String> {
+        if self.count(symptom) >= count {
+            return Ok(true);
+        }
+
+        let signature = &symptom.signature;
+        let is_checked = match signature.is_race() {
+            true => self.detects_races,
+            false => self.decided.contains(signature.check()),
+        };
+        // A failure that both runs have did not keep the other one from showing the symptom.
+        let mut own = self.findings.iter().map(|it| &it.symptom).filter(|it| other.count(it) == 0);
+
+        if let Some(problem) = &self.problem {
+            Err(problem.clone())
+        } else if let Some(hiding) =
+            own.find(|it| !it.is_kind_of(symptom) && it.may_replace(symptom))
+        {
+            Err(format!("it fails with `{}`", hiding.signature.masked()))
+        } else if !is_checked {
+            Err(format!("it was not checked for `{}`", signature.masked()))
+        } else if self.unsupported_triggers > other.unsupported_triggers {
+            Err("it lacks the site or the trigger of a scripted fault".to_owned())
+        } else if self.ok * 2 < other.ok {
+            Err(format!("only {} of its operations succeeded, against {}", self.ok, other.ok))
+        } else {
+            Ok(false)
+        }
+    }
+}
+
+/// How clearly the base lacks a symptom of the candidate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Gap {
+    /// The base's run shows nothing about it.
+    Unclear,
+    /// The base has as many findings with that signature, but other ones.
+    Different,
+    Fewer,
+    Absent,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Pair {
+    pub candidate: Side,
+    pub base: Side,
+}
+
+impl Pair {
+    /// The candidate's findings that have no equal on the base. Each of the base's excuses only one.
+    fn unmatched(&self) -> impl Iterator<Item = &Instance> {
+        let mut free = Vec::from_iter(&self.base.findings);
+        self.candidate.findings.iter().filter(move |own| {
+            let equal = free.iter().position(|it| own.equals(it));
+            equal.map(|at| free.swap_remove(at)).is_none()
+        })
+    }
+
+    /// The symptoms of those findings, the clearest differences first.
+    pub fn suspects(&self) -> Vec<Symptom> {
+        let mut seen = BTreeSet::new();
+        let all = self.unmatched().map(|it| &it.symptom).filter(|it| seen.insert(*it));
+        let mut all = Vec::from_iter(all.cloned());
+        all.sort_by_cached_key(|it| self.base.count(it) > 0);
+        all
+    }
+
+    /// The first finding with this symptom that the base lacks.
+    pub fn suspect(&self, symptom: &Symptom) -> Option<&Instance> {
+        self.unmatched().find(|it| it.symptom == *symptom)
+    }
+
+    /// `None` without such a finding.
+    pub fn gap(&self, symptom: &Symptom) -> Option<Gap> {
+        self.suspect(symptom)?;
+        Some(match self.base.fails(symptom, self.candidate.count(symptom), &self.candidate) {
+            Err(_) => Gap::Unclear,
+            Ok(true) => Gap::Different,
+            Ok(false) if self.base.count(symptom) > 0 => Gap::Fewer,
+            Ok(false) => Gap::Absent,
+        })
+    }
+
+    /// Whether a `later` run of the base has what this pair's base lacked.
+    pub fn is_closed_by(&self, symptom: &Symptom, later: &Side) -> bool {
+        self.suspect(symptom).is_some_and(|finding| match self.base.has(finding) {
+            true => Pair { candidate: self.candidate.clone(), base: later.clone() }
+                .gap(symptom)
+                .is_none(),
+            false => later.has(finding),
+        })
+    }
+
+    /// The number of findings with which a run of this scenario counts as failed. An open bug that
+    /// fires in every run must not count.
+    pub fn threshold(&self, symptom: &Symptom) -> usize {
+        if self.gap(symptom) == Some(Gap::Fewer) { self.base.count(symptom) + 1 } else { 1 }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each finding is `SIGNATURE/KEY/CONTEXT`.
+    fn side(findings: &[&str]) -> Side {
+        let instance = |text: &&str| {
+            let [signature, key, context] = Vec::from_iter(text.split('/'))[..] else { panic!() };
+            let key = Some(key.to_owned()).filter(|it| !it.is_empty());
+            Instance {
+                symptom: Symptom { signature: signature.into(), key },
+                context: blake3::hash(context.as_bytes()).into(),
+                ..Instance::default()
+            }
+        };
+        Side {
+            findings: findings.iter().map(instance).collect(),
+            decided: ["stream", "log-alarms", "unexpected-exit"].map(str::to_owned).into(),
+            ok: 100,
+            ..Side::default()
+        }
+    }
+
+    fn gap(candidate: &[&str], base: Side) -> Option<Gap> {
+        let pair = Pair { candidate: side(candidate), base };
+        pair.gap(pair.suspects().first()?)
+    }
+
+    const LOSS: &str = "stream: lost/s1/5";
+
+    #[test]
+    fn only_an_equal_finding_of_the_base_excuses_one_of_the_candidate() {
+        use Gap::*;
+        let alarm = "log-alarms: bad page in index//";
+        for (candidate, base, expected) in [
+            (&[LOSS][..], &[LOSS][..], None),
+            (&[LOSS], &[], Some(Absent)),
+            (&[LOSS], &["stream: lost/s1/7"], Some(Different)),
+            (&[LOSS], &["stream: lost/s2/5"], Some(Different)),
+            (&[LOSS, "stream: lost/s2/5"], &[LOSS], Some(Fewer)),
+            (&[alarm, alarm], &[alarm], Some(Fewer)),
+            (&["crash: in f [line 7]//"], &["crash: in f [line 9]//"], None),
+            (&[LOSS], &["stream: stuck/s2/"], Some(Absent)),
+            (&[LOSS], &["stream: stuck/s1/"], Some(Unclear)),
+            (&[LOSS], &["crash: nil//"], Some(Unclear)),
+            (&[LOSS, "crash: nil//"], &["crash: nil//"], Some(Absent)),
+            (&[alarm], &["log-alarms: torn page in index//"], Some(Unclear)),
+            (&["log-alarms: data race between f and g//"], &[], Some(Unclear)),
+        ] {
+            assert_eq!(gap(candidate, side(base)), expected, "{candidate:?} {base:?}");
+        }
+    }
+
+    #[test]
+    fn more_of_the_open_bug_does_not_explain_a_finding_behind_it() {
+        let open = ["stream: lost/s1/7"];
+        let pair = Pair { candidate: side(&[LOSS]), base: side(&open) };
+        assert_eq!(
+            [open, [LOSS]].map(|it| pair.is_closed_by(&pair.suspects()[0], &side(&it))),
+            [false, true]
+        );
+    }
+
+    #[test]
+    fn a_base_that_tested_less_shows_nothing() {
+        for base in [
+            Side { ok: 10, ..side(&[]) },
+            Side { decided: BTreeSet::new(), ..side(&[]) },
+            Side { unsupported_triggers: 1, ..side(&[]) },
+            Side { problem: Some("it did not start".into()), ..side(&[]) },
+        ] {
+            assert_eq!(gap(&[LOSS], base), Some(Gap::Unclear));
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! `soak --base` fails only for what a change introduced. These tests are skipped without the tracer.
+
+use results::exit_code::{UNKNOWN, USAGE, VALID, VIOLATION};
+use serde_json::{Value as Json, json};
+
+use crate::fixes::{TEST, server, shell};
+use crate::own_networks::allows_with;
+use crate::scene::Scene;
+
+const SYSTEM: &str = r#"
+name = "cache"
+command = ["{system_dir}/old"]
+ports = { client = 7000 }
+timing = { election_timeout_ms_min = 100, election_timeout_ms_max = 200 }
+defaults = { nodes = 1, workload = "read-write", clients = 1, min_ok = 1, faults = [] }
+model = { family = "none", durable = true, retry_safe = false, peer_delivery = "fifo" }
+client.command.write.run = ["{system_dir}/client", "{node}", "{key}", "{value}"]
+client.command.read.run = ["{system_dir}/client", "{node}", "{key}"]
+"#;
+
+/// Both bugs cause a stale read of the same key and value.
+const SCENARIO: &str = r#"
+system = "system.toml"
+time_limit = "300ms"
+fault = [{ kind = "kill-one", at = "100ms", for = "50ms" }]
+op = [
+  { client = 0, at = "10ms", f = "write", key = "k0", value = 1 },
+  { client = 0, at = "30ms", f = "write", key = "k0", value = 2 },
+  { client = 0, at = "50ms", f = "read", key = "k0" },
+]
+"#;
+
+/// A scene with the builds `old` and `new`.
+fn store() -> Option<Scene> {
+    let scene =
+        Some(Scene::new("changes")).filter(|it| allows_with(it, "traced-programs", Some("cc")))?;
+    scene.file("cache.c", include_str!("../fixtures/cache.c"));
+    scene.file("system.toml", SYSTEM);
+    scene.file("test.toml", SCENARIO);
+    shell(&scene, "cc -o old cache.c; cp old client; cc -o new cache.c -DREGRESSION");
+    Some(scene)
+}
+
+fn soak(scene: &Scene, flags: &str, code: u8) -> Json {
+    let line = format!("soak --seed 1 --out pr --pack none --format json {flags}");
+    scene.whitewater(&line).expect(code).json()
+}
+
+fn report(scene: &Scene, name: &str) -> String {
+    std::fs::read_to_string(scene.path(&format!("pr/latest/{name}"))).unwrap()
+}
+
+#[test]
+fn a_regression_is_told_from_an_open_bug_with_its_signature() {
+    let Some(scene) = store() else { return };
+    let same = &soak(&scene, "test.toml --runs 1 --binary client --base old", VALID)["change"];
+    assert_eq!(same["failures"][0]["equal_runs"], 1);
+    assert_eq!(same["functions"], json!([]));
+
+    let change = &soak(&scene, "test.toml --runs 1 --binary new --base old", VIOLATION)["change"];
+    assert_eq!(change["failures"][0]["signature"], same["failures"][0]["signature"]);
+    assert_eq!(
+        change["functions"],
+        json!([{ "name": "never_called", "runs": 0 }, { "name": "apply", "runs": 1 }])
+    );
+    for text in [
+        "The change introduced 1 failure",
+        "the base in 0 of",
+        "write k0 2",
+        "read k0 -",
+        "never_called",
+    ] {
+        for page in ["summary.md", "junit.xml"].map(|it| report(&scene, it)) {
+            assert!(page.contains(text), "{text}: {page}");
+        }
+    }
+
+    let scenario = change["failures"][0]["suspicions"][0]["scenario"].as_str().unwrap();
+    scene.whitewater(&format!("run pr/latest/{scenario}")).expect(VIOLATION);
+    scene.whitewater(&format!("run pr/latest/{scenario} --binary old")).expect(VALID);
+    scene.whitewater("soak merge pr/latest --out merged").expect(VIOLATION);
+}
+
+#[test]
+#[ignore = "second tier"]
+fn an_open_suspicion_is_settled_by_its_command_or_by_a_resumed_soak() {
+    let Some(scene) = store() else { return };
+    let flags = "test.toml --runs 1 --binary new --base old";
+    soak(&scene, &format!("{flags} --shrink 0s"), UNKNOWN);
+    let page = report(&scene, "summary.md");
+    let command = page.split('`').find(|it| it.starts_with("whitewater shrink")).unwrap();
+    assert!(shell(&scene, &format!("{command} || echo exit $?")).ends_with("exit 1\n"));
+
+    // This is what a kill during the inquiry leaves.
+    shell(&scene, "cd pr/latest; rm summary.json; sed -i /inquiry/d runs.jsonl");
+    scene.whitewater("soak merge pr/latest --out merged").expect(UNKNOWN);
+    soak(&scene, flags, VIOLATION);
+    assert_eq!(shell(&scene, "ls -d pr/2*").lines().count(), 1);
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_base_that_shows_nothing_excuses_nothing() {
+    let Some(scene) = store() else { return };
+    shell(&scene, "cc -o early cache.c -DEARLY");
+    for base in ["early", "/bin/false"] {
+        soak(
+            &scene,
+            &format!("test.toml --runs 1 --start-limit 1s --binary new --base {base}"),
+            UNKNOWN,
+        );
+        assert!(report(&scene, "summary.md").contains("the base shows nothing"));
+    }
+
+    for (flags, words) in
+        [("--base gone", "--base"), ("--base old --mode tcp", "needs --mode lockstep")]
+    {
+        let done = scene.whitewater(&format!("soak test.toml --runs 1 {flags}")).expect(USAGE);
+        assert!(done.words().contains(words), "{done}");
+    }
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_rebuild_that_moves_the_schedule_is_not_blamed() {
+    let Some(scene) = server() else { return };
+    shell(&scene, "cc -o shards shards.c; cc -o new shards.c -DBANNER");
+    let summary = soak(&scene, &format!("{TEST} --runs 4 --binary new --base shards"), VALID);
+    let rates = &summary["change"]["failures"][0]["suspicions"][0]["rates"];
+    assert!(rates["base"]["failed"].as_u64() > Some(0), "{summary}");
+}
+
+#[test]
+#[ignore = "second tier"]
+fn the_base_sees_the_candidates_path_but_never_runs_its_files() {
+    let Some(scene) = server() else { return };
+    let wrapper = "#!/bin/sh\necho \"CORRUPT $(basename \"$(dirname \"$0\")\")\" >&2\nexec \"$(dirname \"$0\")/real\"\n";
+    scene.file("wrapper", wrapper);
+    shell(
+        &scene,
+        "mkdir old new; chmod +x wrapper; cp wrapper old/other
+         for it in old new; do cp wrapper $it/shards; cp system.toml $it; done
+         cc -o old/real shards.c -DFIXED; cp old/real new",
+    );
+
+    // The alarm names the directory, so equal findings show that both builds saw one path.
+    let test = "--system new/system.toml --commands ./ask --runs 1 --shrink 0s --base";
+    for base in ["old/shards", "old/system.toml"] {
+        assert_eq!(
+            soak(&scene, &format!("{test} {base}"), VALID)["change"]["failures"][0]["equal_runs"],
+            1
+        );
+    }
+
+    // Mounted alone, this wrapper would start the candidate's server.
+    shell(&scene, "cc -o new/real shards.c -DFIXED -DTWO; sed -i /CORRUPT/d new/shards old/other");
+    let summary = soak(&scene, &format!("{test} old/other"), VIOLATION);
+    assert!(summary["caveats"].to_string().contains("it ran at its own"), "{summary}");
+    assert!(summary["change"]["incomparable"].is_string());
+}
