@@ -4,6 +4,10 @@
 //! Hypotheses", 1945) on the build of each failed run. If the rates are equal, half of the failures
 //! are the candidate's; under the alternative, nine of ten are. Its error bounds hold however often
 //! the result is inspected.
+//!
+//! That test ignores passes, so a second one is quicker if the candidate fails nearly every run. It
+//! compares two fixed rates with their mean, which is valid for every common rate (Turner, Ly and
+//! Grünwald, "Generic E-Variables for Exact Sequential k-Sample Tests that allow for Optional Stopping").
 
 use serde::{Deserialize, Serialize};
 
@@ -11,20 +15,26 @@ use super::statistics::Rate;
 
 /// The factors by which successive trials stretch the scenario's times. Shrinking against a base
 /// finds the timing at which a changed timeout matters, and another pace lets the base fail too.
-pub const PACES: [f64; 8] = [1.0, 1.05, 0.9, 1.5, 0.67, 1.2, 3.0, 0.33];
+/// The extremes precede the earliest accusation.
+pub const PACES: [f64; 8] = [1.0, 1.05, 0.9, 3.0, 0.33, 1.5, 0.67, 1.2];
 
 /// The candidate's share of the failures under the alternative.
 const SHARE: f64 = 0.9;
-/// The likelihood ratio that blames the candidate. The n-th suspicion of a soak needs n² times as
-/// much, which bounds the chance of any false accusation by π² / 6 / 150 = 1.1 %.
-const TO_BLAME: f64 = 150.0;
+/// The rates of the candidate and of the base under the alternative of the second test.
+const BLATANT: [f64; 2] = [0.85, 0.02];
+/// The likelihood ratios with which each test blames the candidate. The n-th suspicion of a soak needs
+/// n² times as much, which bounds any false accusation by π² / 6 × (1/190 + 1/400) = 1.3 %.
+const TO_BLAME: f64 = 190.0;
+const TO_BLAME_BLATANT: f64 = 400.0;
 /// The inverse ratio that shows similar rates.
 const TO_EXCUSE: f64 = 20.0;
-/// The factor by which both rise while more runs are cheap.
+/// The factor by which they rise while more runs are cheap.
 const MARGIN: f64 = 300.0;
 /// Rates are not similar if the candidate's is twice the base's, or significantly above this multiple.
 const NEGLIGIBLE_RISE: f64 = 1.25;
 const SIGNIFICANCE: f64 = 0.05;
+/// A base that fails this often can pass a seed only by luck.
+const CERTAIN: f64 = 0.85;
 
 /// Ordered by severity.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -60,6 +70,10 @@ pub struct Trials {
     by_pace: [Rates; PACES.len()],
     /// The runs whose counterpart was not. Their failures count only against a decision.
     unpaired: Rates,
+    /// The trials in which both builds failed.
+    both: u32,
+    /// Whether only the candidate failed under the scenario's own seed.
+    was_one_sided: bool,
 }
 
 /// How much evidence a decision needs.
@@ -83,7 +97,9 @@ pub enum Open {
     SlightRise,
     #[error("the difference depends on the timing of the steps, as after a changed timeout")]
     Timing,
-    #[error("both builds fail at similar rates, but the base never had this very finding")]
+    #[error(
+        "both builds fail at similar rates, but the base rarely or never has this very finding"
+    )]
     Unspecific,
 }
 
@@ -92,7 +108,21 @@ fn evidence(candidate: u32, base: u32) -> f64 {
     f64::from(candidate) * (2.0 * SHARE).ln() + f64::from(base) * (2.0 * (1.0 - SHARE)).ln()
 }
 
+/// The same for the second test.
+fn blatant_evidence(candidate: Rate, base: Rate) -> f64 {
+    let mean = f64::midpoint(BLATANT[0], BLATANT[1]);
+    let of = |Rate { failed, runs }, rate: f64| {
+        f64::from(failed) * (rate / mean).ln()
+            + f64::from(runs - failed) * ((1.0 - rate) / (1.0 - mean)).ln()
+    };
+    of(candidate, BLATANT[0]) + of(base, BLATANT[1])
+}
+
 impl Trials {
+    pub fn after(was_one_sided: bool) -> Trials {
+        Trials { was_one_sided, ..Trials::default() }
+    }
+
     /// Adds whether each run of the trial with this number failed; `None` if it was inconclusive.
     pub fn add(&mut self, number: usize, candidate: Option<bool>, base: Option<bool>) {
         let rates = match candidate.and(base) {
@@ -101,6 +131,7 @@ impl Trials {
         };
         candidate.into_iter().for_each(|it| rates.candidate.add(it));
         base.into_iter().for_each(|it| rates.base.add(it));
+        self.both += u32::from(candidate.zip(base) == Some((true, true)));
     }
 
     pub fn rates(&self) -> Rates {
@@ -110,13 +141,30 @@ impl Trials {
         })
     }
 
+    pub fn leans_to_blame(&self) -> bool {
+        let Rates { candidate, base } = self.rates();
+        evidence(candidate.failed, base.failed) > 0.0
+    }
+
+    /// Whether the builds disagree in both directions, as they do after a change that only moves the
+    /// schedule. A second bug beside a frequent one hardly raises the rate, but never spares the candidate.
+    fn is_symmetric(&self) -> bool {
+        let Rates { candidate, base } = self.rates();
+        let own_seed = u32::from(self.was_one_sided && base.share() < CERTAIN);
+        own_seed + candidate.failed - self.both <= 2 * (base.failed - self.both)
+    }
+
     /// [`Attribution::Introduced`] or [`Attribution::InBase`].
     pub fn decide(&self, standard: Standard) -> Result<Attribution, Open> {
         let Rates { candidate, base } = self.rates();
         let margin = if standard.is_cheap { MARGIN } else { 1.0 };
 
-        let to_blame = TO_BLAME * margin * f64::from(standard.ordinal).powi(2);
-        if evidence(candidate.failed, base.failed + self.unpaired.base.failed) >= to_blame.ln() {
+        let factor = margin * f64::from(standard.ordinal).powi(2);
+        let unpaired = self.unpaired.base.failed;
+        let against = base.and(Rate { failed: unpaired, runs: unpaired });
+        let is_significant = evidence(candidate.failed, against.failed) >= (TO_BLAME * factor).ln()
+            || blatant_evidence(candidate, against) >= (TO_BLAME_BLATANT * factor).ln();
+        if is_significant {
             let is_matched = |it: &Rates| it.base.share() * NEGLIGIBLE_RISE >= candidate.share();
             let is_narrow = self.by_pace.iter().filter(|it| it.candidate.failed > 0).count() < 2;
             return match is_narrow || self.by_pace.iter().any(is_matched) {
@@ -128,10 +176,11 @@ impl Trials {
         let failed = candidate.failed + self.unpaired.candidate.failed;
         let has_risen = candidate.share() > NEGLIGIBLE_RISE * base.share()
             && candidate.chance_above(base) < SIGNIFICANCE;
-        let is_similar =
-            evidence(failed, base.failed) <= -(TO_EXCUSE * margin).ln() && failed < 2 * base.failed;
+        let is_similar = evidence(failed, base.failed) <= -(TO_EXCUSE * margin).ln()
+            && (1..2 * base.failed).contains(&failed);
         match is_similar {
             _ if has_risen && base.failed > 0 => Err(Open::SlightRise),
+            true if !self.is_symmetric() => Err(Open::SlightRise),
             true if standard.is_specific => Ok(Attribution::InBase),
             true => Err(Open::Unspecific),
             false => Err(Open::FewFailures),
@@ -166,8 +215,8 @@ mod tests {
     fn a_decision_needs_failures_and_conclusive_runs_of_the_other_build() {
         let (fails, passes) = (Some(true), Some(false));
         for (standard, results, expected) in [
-            (FIRST, [fails, passes], Ok((Introduced, 9))),
-            (Standard { ordinal: 10, ..FIRST }, [fails, passes], Ok((Introduced, 17))),
+            (FIRST, [fails, passes], Ok((Introduced, 5))),
+            (Standard { ordinal: 10, ..FIRST }, [fails, passes], Ok((Introduced, 9))),
             (FIRST, [fails, fails], Ok((InBase, 3))),
             (Standard { is_cheap: true, ..FIRST }, [fails, fails], Ok((InBase, 9))),
             (Standard { is_specific: false, ..FIRST }, [fails, fails], Err(Open::Unspecific)),
@@ -176,6 +225,16 @@ mod tests {
             (FIRST, [None, fails], Err(Open::FewFailures)),
         ] {
             assert_eq!(decision(standard, |_| results), expected, "{results:?}");
+        }
+    }
+
+    #[test]
+    fn a_second_bug_beside_a_frequent_one_is_not_excused() {
+        let mut trials = Trials::after(true);
+        for number in 0..40 {
+            let has_open_bug = number % 2 == 1;
+            trials.add(number, Some(has_open_bug || number == 20), Some(has_open_bug));
+            assert!(trials.decide(FIRST).is_err(), "{number}");
         }
     }
 
@@ -194,7 +253,7 @@ mod tests {
             all.flatten().filter(|(found, _)| *found == wanted).count()
         };
 
-        for rate in [0.1, 0.3, 0.9] {
+        for rate in [0.1, 0.45, 0.9] {
             assert!(per_mille([rate, rate], Introduced) <= 7, "{rate}");
             assert!(per_mille([rate, rate], InBase) >= 850, "{rate}");
             assert!(per_mille([rate, rate / 9.0], InBase) <= 50, "{rate}");

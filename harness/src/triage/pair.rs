@@ -69,6 +69,7 @@ pub struct Side {
 }
 
 impl Side {
+    /// The number of findings with the symptom's signature, on any key.
     fn count(&self, symptom: &Symptom) -> usize {
         self.findings.iter().filter(|it| it.symptom.is_kind_of(symptom)).count()
     }
@@ -104,7 +105,7 @@ impl Side {
             Err(format!("it was not checked for `{}`", signature.masked()))
         } else if self.unsupported_triggers > other.unsupported_triggers {
             Err("it lacks the site or the trigger of a scripted fault".to_owned())
-        } else if self.ok * 2 < other.ok {
+        } else if self.ok * 4 < other.ok {
             Err(format!("only {} of its operations succeeded, against {}", self.ok, other.ok))
         } else {
             Ok(false)
@@ -121,6 +122,15 @@ pub enum Gap {
     Different,
     Fewer,
     Absent,
+}
+
+/// What shrinking does with a smaller scenario.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    Keep,
+    Reject,
+    /// Both builds have the finding that the base lacked.
+    Shared,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -164,9 +174,31 @@ impl Pair {
         })
     }
 
-    /// Whether a `later` run of the base has what this pair's base lacked.
+    /// Judges the step from `smallest` to `next`, in shrinking this pair's `finding`. It may widen the
+    /// gap but never narrow it, or the scenario could slide into an open bug with the same signature.
+    pub fn step(&self, finding: &Instance, smallest: &Pair, next: &Pair) -> Step {
+        let gap = next.gap(&finding.symptom);
+        let is_as_wide = gap >= smallest.gap(&finding.symptom).max(Some(Gap::Different));
+
+        // While both builds fail as often, only the finding itself tells two bugs apart.
+        let is_followed = gap < Some(Gap::Fewer) && !self.base.has(finding);
+        if is_followed && !next.candidate.has(finding) {
+            Step::Reject
+        } else if is_followed && next.base.has(finding) {
+            Step::Shared
+        } else if is_as_wide {
+            Step::Keep
+        } else {
+            Step::Reject
+        }
+    }
+
+    /// Whether a `later` run has what this pair's base lacked.
     pub fn is_closed_by(&self, symptom: &Symptom, later: &Side) -> bool {
         self.suspect(symptom).is_some_and(|finding| match self.base.has(finding) {
+            true if self.gap(symptom) == Some(Gap::Fewer) => {
+                later.count(symptom) >= self.threshold(symptom)
+            }
             true => Pair { candidate: self.candidate.clone(), base: later.clone() }
                 .gap(symptom)
                 .is_none(),
@@ -231,6 +263,27 @@ mod tests {
             (&["log-alarms: data race between f and g//"], &[], Some(Unclear)),
         ] {
             assert_eq!(gap(candidate, side(base)), expected, "{candidate:?} {base:?}");
+        }
+    }
+
+    #[test]
+    fn a_step_never_narrows_the_gap() {
+        let pair = |base: &[&str]| Pair { candidate: side(&[LOSS]), base: side(base) };
+        let elsewhere = &["stream: lost/s2/5"][..];
+        for (before, after, expected) in [
+            (elsewhere, &[][..], Step::Keep),
+            (elsewhere, elsewhere, Step::Keep),
+            (&[], elsewhere, Step::Reject),
+            (&["crash: nil//"], &["crash: nil//"], Step::Reject),
+            (&["stream: lost/s1/7"], &[LOSS], Step::Reject),
+            (&[], &[LOSS], Step::Shared),
+        ] {
+            let first = pair(before);
+            assert_eq!(
+                first.step(&first.candidate.findings[0], &first, &pair(after)),
+                expected,
+                "{before:?} {after:?}"
+            );
         }
     }
 

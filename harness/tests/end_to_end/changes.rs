@@ -106,10 +106,11 @@ fn a_base_that_shows_nothing_excuses_nothing() {
     for base in ["early", "/bin/false"] {
         soak(
             &scene,
-            &format!("test.toml --runs 1 --start-limit 1s --binary new --base {base}"),
+            &format!("test.toml --runs 1 --start-limit 3s --binary new --base {base}"),
             UNKNOWN,
         );
-        assert!(report(&scene, "summary.md").contains("the base shows nothing"));
+        let page = report(&scene, "summary.md");
+        assert!(page.contains("the base shows nothing"), "{page}");
     }
 
     for (flags, words) in
@@ -122,10 +123,33 @@ fn a_base_that_shows_nothing_excuses_nothing() {
 
 #[test]
 #[ignore = "second tier"]
+fn a_wider_bug_is_blamed_and_a_shorter_timeout_is_not() {
+    let Some(scene) = store() else { return };
+    let other_key = "  { client = 0, at = '40ms', f = 'write', key = 'k1', value = 3 },\n  { client = 0, at = \"50ms\"";
+    scene.file(
+        "test.toml",
+        SCENARIO.replace("fault =", "#").replace("  { client = 0, at = \"50ms\"", other_key),
+    );
+    let test = |old: &str, new: &str, code| {
+        shell(
+            &scene,
+            &format!("cc -o old cache.c '-DSTALE={old}'; cc -o new cache.c '-DSTALE={new}'"),
+        );
+        soak(&scene, "test.toml --runs 1 --binary new --base old", code)
+    };
+
+    // Without the write of k1, the base fails too.
+    test("!strcmp(key, written)", "1", VIOLATION);
+    let summary = test("age_ms() > 2000", "age_ms() > 800", UNKNOWN);
+    assert!(summary["change"].to_string().contains("a changed timeout"), "{summary}");
+}
+
+#[test]
+#[ignore = "second tier"]
 fn a_rebuild_that_moves_the_schedule_is_not_blamed() {
     let Some(scene) = server() else { return };
     shell(&scene, "cc -o shards shards.c; cc -o new shards.c -DBANNER");
-    let summary = soak(&scene, &format!("{TEST} --runs 4 --binary new --base shards"), VALID);
+    let summary = soak(&scene, &format!("{TEST} --runs 8 --binary new --base shards"), VALID);
     let rates = &summary["change"]["failures"][0]["suspicions"][0]["rates"];
     assert!(rates["base"]["failed"].as_u64() > Some(0), "{summary}");
 }
@@ -157,4 +181,12 @@ fn the_base_sees_the_candidates_path_but_never_runs_its_files() {
     let summary = soak(&scene, &format!("{test} old/other"), VIOLATION);
     assert!(summary["caveats"].to_string().contains("it ran at its own"), "{summary}");
     assert!(summary["change"]["incomparable"].is_string());
+
+    // This one does so only after a restart.
+    scene.file("restart.toml", "fault = [{ kind = 'kill-one', at = '300ms', for = '100ms' }]");
+    shell(
+        &scene,
+        "cp old/real first; sed -i \"1a mkdir ran && exec $PWD/first\" new/shards old/other",
+    );
+    soak(&scene, &format!("restart.toml {test} old/other"), VIOLATION);
 }

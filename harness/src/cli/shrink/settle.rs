@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use results::exit_code;
 
@@ -41,8 +42,17 @@ pub fn settle(job: &Job<'_>, base: &str) -> anyhow::Result<Conclusion> {
             .step("shrinking it while the base lacks the finding, and then measuring both rates");
         let budget = job.budget().saturating_sub(job.began.elapsed());
         let (shrinking, workers) = (budget / 2, job.workers());
-        conclusion = Inquiry { builds, symptom, ordinal, shrinking, budget, workers, out: job.out }
-            .settle(compared)?;
+        conclusion = Inquiry {
+            builds,
+            symptom,
+            ordinal,
+            shrinking,
+            budget,
+            overtime: Duration::ZERO,
+            workers,
+            out: job.out,
+        }
+        .settle(compared)?;
         if conclusion.attribution != Attribution::InBase {
             break;
         }

@@ -106,7 +106,8 @@ fn describe(
         let begun = tally.cells.iter().filter(|cell| cell.counts.runs > 0).count();
         line += &format!(", {begun} of {} combinations", plan.cells.len());
     }
-    if let Some(open @ 1..) = tally.suspicions.as_ref().map(|it| it.open().count()) {
+    let cases = tally.suspicions.iter().flat_map(|it| it.cases());
+    if let open @ 1.. = cases.map(|it| it.open.len()).sum::<usize>() {
         line += &format!(", {}", plural(open as u64, "open suspicion"));
     }
     for (key, group) in &tally.groups {

@@ -2,11 +2,11 @@
 //!
 //! A program copies its path and environment to its heap, so they move its schedule. But a base at
 //! the candidate's path may load the candidate's libraries, and would then share its regressions.
-//! A placement is therefore used only if a short run opens the same files with it as without it.
+//! A placement is therefore used only while its runs open no other files than the base does at home.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use results::{Settings, Span};
@@ -32,6 +32,8 @@ pub struct Base {
     stamps: [FileStamps; 2],
     /// Chosen before the first run; `None` inside if no placement works.
     placement: OnceLock<Option<Placement>>,
+    /// The digests of the files that the base has opened at its own path.
+    own_files: Mutex<BTreeSet<String>>,
 }
 
 impl Base {
@@ -52,6 +54,13 @@ impl Base {
             }
         })?;
 
+        if (prepared.system_name(), prepared.product())
+            == (candidate.system_name(), candidate.product())
+        {
+            frontend
+                .note("--base names the build under test, so no failure can count as introduced");
+        }
+
         let is_shared = |option: &_| prepared.nodes_options().iter().any(|it| it == *option);
         let differing = candidate.nodes_options().iter().filter(|it| !is_shared(it));
         let drawn = differing.filter(|(name, _)| !prepared.scenario().options.contains_key(*name));
@@ -60,6 +69,7 @@ impl Base {
             detects_races: prepared.detects_races(),
             stamps: [candidate, &prepared].map(Prepared::system_stamps),
             placement: OnceLock::new(),
+            own_files: Mutex::default(),
             prepared,
         })
     }
@@ -75,7 +85,27 @@ impl Base {
         scenario.options.retain(|name, _| !self.own_options.contains(name));
 
         let placement = self.placement.get_or_init(|| self.place(launcher, &scenario));
-        self.run_at(placement.clone().unwrap_or_default(), launcher, &scenario)
+        let Some(placement) = placement.clone().filter(|it| !it.is_empty()) else {
+            return self.run_at(Placement::new(), launcher, &scenario);
+        };
+
+        let placed = self.run_at(placement, launcher, &scenario)?;
+        let opened = opened_files(&placed).unwrap_or_default();
+        if opened.is_subset(&self.own_files()) {
+            return Ok(placed);
+        }
+
+        // Some files, such as plugins, are opened only after a fault.
+        let at_home = self.run_at(Placement::new(), launcher, &scenario)?;
+        self.own_files().extend(opened_files(&at_home).unwrap_or_default());
+        let (used, unused) =
+            if opened.is_subset(&self.own_files()) { (placed, at_home) } else { (at_home, placed) };
+        let _ = std::fs::remove_dir_all(unused.run_dir.path());
+        Ok(used)
+    }
+
+    fn own_files(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.own_files.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub fn was_either_replaced(&self, candidate: &Prepared) -> bool {
@@ -113,8 +143,15 @@ impl Base {
             time_limit: PROBE_LENGTH,
             ..scenario.clone().unbranched()
         });
-        let opened = |placement| opened_files(self.run_at(placement, launcher, &probe).ok()?);
+        let opened = |placement| {
+            let finished = self.run_at(placement, launcher, &probe).ok()?;
+            let files = opened_files(&finished);
+            let _ = std::fs::remove_dir_all(finished.run_dir.path());
+            files
+        };
+
         let own = opened(Placement::new())?;
+        self.own_files().clone_from(&own);
         placements.into_iter().find(|it| opened(it.clone()).as_ref() == Some(&own))
     }
 }
@@ -175,11 +212,9 @@ fn trees_of((mut own, mut seen): (PathBuf, PathBuf)) -> (PathBuf, PathBuf) {
     (own, seen)
 }
 
-/// Deletes a run, and returns the digests of the files that it opened; `None` if it did not start.
-fn opened_files(Finished { run_dir, result, .. }: Finished) -> Option<BTreeSet<String>> {
+/// The digests of the files that a run opened; `None` if it did not start.
+fn opened_files(Finished { run_dir, result, .. }: &Finished) -> Option<BTreeSet<String>> {
     let listing = Listing::read(&run_dir.path().join(Listing::RECORDED));
-    let _ = std::fs::remove_dir_all(run_dir.path());
-
     let identity = |(path, entry): (PathBuf, Entry)| match entry {
         Entry::Omitted(_) => results::manifest::file_digest(&path).ok(),
         entry => entry.digest().map(str::to_owned),

@@ -67,9 +67,9 @@ impl Functions {
         match &self.problem {
             Some(why) => format!("the changed functions are unknown: {why}"),
             None if reach.is_empty() && self.has_other_data => {
-                "the binaries differ, but in no function".to_owned()
+                "the two executables differ, but in no function".to_owned()
             }
-            None if reach.is_empty() => "the binaries have the same code".to_owned(),
+            None if reach.is_empty() => "the two executables have the same code".to_owned(),
             None if unwatched == reach.len() => format!("coverage does not watch the {all}"),
             None if unwatched > 0 => {
                 format!("runs reached {reached} of {all}, and coverage does not watch {unwatched}")

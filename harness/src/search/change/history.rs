@@ -20,6 +20,8 @@ struct Entry {
     key: Option<String>,
     /// The request and its outcome.
     text: String,
+    /// False for a read without a result.
+    is_relevant: bool,
 }
 
 #[derive(Default)]
@@ -35,13 +37,17 @@ impl History {
             line: op.line,
             end: op.completed["time"].as_u64().unwrap_or(u64::MAX),
             key: key_of(&op),
+            is_relevant: !op.is_read() || op.completed["type"] == "ok",
             text: format!("{} -> {}", op.request(), op.outcome()),
         }));
         entries.sort_by_key(|it| it.line);
 
-        let mut by_key: BTreeMap<_, blake3::Hasher> = BTreeMap::new();
-        for entry in &entries {
-            by_key.entry(entry.key.clone()).or_default().update(entry.text.as_bytes());
+        // The number of polls and of failed reads depends on the timing alone.
+        let (mut by_key, mut latest) = (BTreeMap::<_, blake3::Hasher>::new(), BTreeMap::new());
+        for Entry { key, text, .. } in entries.iter().filter(|it| it.is_relevant) {
+            if latest.insert(key, text) != Some(text) {
+                by_key.entry(key.clone()).or_default().update(text.as_bytes());
+            }
         }
         History { entries, by_key }
     }

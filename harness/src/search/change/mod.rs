@@ -2,7 +2,7 @@
 //!
 //! 1. [`base`] builds the base, and shows it the candidate's paths and environment.
 //! 2. [`pairs`] repeats a failed run on it. A finding without an equal there is a suspicion.
-//! 3. [`inquiry`] shrinks a suspicion while the base lacks it, and runs the result on both builds.
+//! 3. [`inquiry`] shrinks a suspicion with a `ratchet`, and runs a `series` of the result on both builds.
 //!    [`crate::triage::attribution`] decides.
 //!
 //! [`functions`] says whether the runs reached the changed code.
@@ -12,4 +12,6 @@ pub mod functions;
 mod history;
 pub mod inquiry;
 pub mod pairs;
+mod ratchet;
 pub mod report;
+mod series;

@@ -30,6 +30,14 @@ pub struct Compared {
     pub is_temporary: bool,
 }
 
+impl Compared {
+    /// Whether equal findings in runs of this scenario point to one bug. A generated workload makes
+    /// other requests under each schedule, so only a message does.
+    pub fn identifies(&self, Symptom { signature, .. }: &Symptom) -> bool {
+        !self.scenario.op.is_empty() || signature.is_message() && !signature.is_vague()
+    }
+}
+
 impl Drop for Compared {
     fn drop(&mut self) {
         if self.is_temporary {

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::criteria::Outcome;
 use super::plan::Plan;
-use super::suspicions::{Suspicion, Suspicions};
+use super::suspicions::{LISTED_MAX, Suspicions, scenario_of};
 use super::tally::Tally;
 use crate::judge::signature::Signature;
 use crate::search::change::functions::Reach;
@@ -40,6 +40,8 @@ pub struct ChangeSummary {
     /// The clause of `verdict` about the functions.
     #[serde(skip)]
     worth: String,
+    #[serde(skip)]
+    runs: u64,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -55,29 +57,28 @@ pub struct ChangeFailure {
 
 impl ChangeFailure {
     fn new(signature: &Signature, runs: u64, all: &Suspicions) -> ChangeFailure {
-        let conclusion = |(suspicion, found): (&Suspicion, Option<&Conclusion>)| {
-            let open = || Conclusion::undecided(&suspicion.symptom, "it was not examined");
-            let mut own = found.cloned().unwrap_or_else(open);
-            if own.attribution == Attribution::Undecided {
-                let shard = all.shards.get(&suspicion.run).cloned().unwrap_or_default();
-                own.scenario.get_or_insert_with(|| shard.join(suspicion.scenario()));
-            }
-            own
-        };
-        let mut suspicions = Vec::from_iter(all.of(signature).map(conclusion));
+        let case = all.of(signature);
+        let open = case.open.iter().take(LISTED_MAX).map(|it| {
+            let shard = all.shards.get(&it.run).cloned().unwrap_or_default();
+            let scenario = Some(shard.join(scenario_of(it.run)));
+            Conclusion { scenario, ..Conclusion::undecided(&it.symptom, "it was not examined") }
+        });
+        let mut suspicions = Vec::from_iter(case.concluded.values().cloned().chain(open));
         suspicions.sort_by_key(|it| Reverse((it.attribution, it.rates.candidate.failed)));
 
-        let suspected = BTreeSet::from_iter(all.of(signature).map(|(it, _)| it.run)).len() as u64;
+        let suspected =
+            BTreeSet::from_iter(case.open.iter().chain(case.concluded.keys()).map(|it| it.run))
+                .len() as u64;
         ChangeFailure {
             signature: signature.clone(),
-            attribution: all.attribution(signature),
+            attribution: case.attribution(),
             runs,
             equal_runs: runs.saturating_sub(suspected),
             suspicions,
         }
     }
 
-    /// `5 runs: 3 with equal findings on the base, 2 findings at similar rates`.
+    /// `5 runs: 2 findings unsettled; equal findings on the base in 3`.
     pub fn evidence(&self) -> String {
         let findings = |wanted, words| {
             let count = self.suspicions.iter().filter(|it| it.attribution == wanted).count();
@@ -112,6 +113,7 @@ impl ChangeSummary {
         let summary = ChangeSummary {
             base: base.name.clone(),
             verdict: String::new(),
+            runs: tally.counts.runs,
             failures,
             worth: base.functions.headline(&functions),
             incomparable: base.functions.problem.clone(),
@@ -125,7 +127,7 @@ impl ChangeSummary {
         let result = match (self.count(Attribution::Introduced), self.count(Attribution::Undecided))
         {
             (0, 0) if outcome == Outcome::Passed => {
-                "No run failed because of the change".to_owned()
+                format!("The change introduced no failure in {}", plural(self.runs, "run"))
             }
             (0, 0) => "The soak neither blames nor clears the change".to_owned(),
             (0, open) => format!("The change may have introduced {}", plural(open, "failure")),
@@ -191,7 +193,7 @@ impl ChangeSummary {
         out
     }
 
-    /// A test case for each signature, and one for the changed functions.
+    /// A test case for each signature, and one for the verdict, which passes if the changed functions ran.
     pub fn junit(&self, folder: &Path) -> Suite {
         let case = |failure: &ChangeFailure| {
             let own = self
@@ -214,13 +216,13 @@ impl ChangeSummary {
 
         let is_measured =
             !self.functions.is_empty() && self.functions.iter().all(|it| it.runs.is_some());
+        let is_clear = self.reports(folder).next().is_none();
         let reach = match self.unreached() {
             Some(names) => Status::Skipped(format!("never reached: {names}")),
-            None if is_measured => Status::Passed,
+            None if is_measured && is_clear => Status::Passed,
             None => Status::Skipped(self.worth.clone()),
         };
-        let cases =
-            self.failures.iter().map(case).chain([("the changed functions ran".to_owned(), reach)]);
+        let cases = self.failures.iter().map(case).chain([(self.verdict.clone(), reach)]);
         Suite { name: "change".to_owned(), properties: Vec::new(), cases: cases.collect() }
     }
 }

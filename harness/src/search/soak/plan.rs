@@ -358,7 +358,8 @@ impl Plan {
         (self.first_seed, self.runs, self.shard.of)
             == (other.first_seed, other.runs, other.shard.of)
             && self.limits == other.limits
-            && self.base.as_ref().map(|it| &it.name) == other.base.as_ref().map(|it| &it.name)
+            && self.base.as_ref().map(|it| &it.versions)
+                == other.base.as_ref().map(|it| &it.versions)
             && (&self.cells, &self.profiles) == (&other.cells, &other.profiles)
             && self.searches().eq(other.searches())
             && (self.guided.is_empty() || self.heuristics_off == other.heuristics_off)

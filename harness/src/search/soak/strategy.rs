@@ -162,19 +162,18 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
         let workers = self.workers.saturating_sub(usize::from(self.is_shrinking)).max(1);
         let free =
             workers.checked_sub(self.running + self.inquiries.busy()).filter(|it| *it > 0)?;
+        let has_runs = !self.missing.is_empty() || plan.next_from(self.next).is_some();
         let left = self.setup.left().zip(plan.length);
         if let Some(suspicions) = &self.store.tally().suspicions {
-            let inquiry = self.inquiries.next(suspicions, free);
-            let is_reserved = left.is_some_and(|(left, length)| {
-                left < inquiries::reserve(length.0, self.setup.budget(0))
-            });
+            let reserve = |length| inquiries::reserve(suspicions, length, self.setup.budget(0));
+            let is_reserved = left.is_some_and(|(left, length)| left < reserve(length.0));
+            let inquiry = self.inquiries.next(suspicions, free, has_runs && !is_reserved);
             if inquiry.is_some() || is_reserved {
                 return inquiry.map(Job::Inquiry);
             }
         }
 
-        let is_last =
-            self.running == 0 && self.missing.is_empty() && plan.next_from(self.next).is_none();
+        let is_last = self.running == 0 && !has_runs;
         if let Some(job) = self.experiment(is_last) {
             return Some(job);
         }
@@ -221,7 +220,7 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
         self.check_builds();
         match output {
             Output::Inquiry(suspicion, result) => {
-                self.inquiries.end(&suspicion);
+                self.inquiries.end(&suspicion, result.as_ref().as_ref().ok());
                 // An inquiry that a signal or a problem ended is repeated when the soak resumes.
                 let was_stopped = self.problem.is_some() || self.setup.interrupts.was_signalled();
                 let (run, cpu_ms) = (suspicion.run, self.take_cpu_ms());
@@ -510,7 +509,9 @@ impl<D> Scheduler<'_, D> {
             let logged = logged.and_then(|()| {
                 let caveat = self.setup.bases.get(record.cell).and_then(|it| it.caveat());
                 caveat.into_iter().try_for_each(|it| self.store.log_caveat(it))?;
-                compared.iter().try_for_each(|it| inquiries::save(self.store.folder(), run, it))
+                let mut suspected = compared.iter().zip(&self.store.tally().suspicions);
+                suspected
+                    .try_for_each(|(it, all)| inquiries::save(self.store.folder(), run, it, all))
             });
             let run_dir = finished.as_ref().map(|it| &it.run_dir);
             match logged.and_then(|()| self.store.add_run(&mut record, checks, run_dir)) {

@@ -1,6 +1,6 @@
 //! The tally of a soak with `--base`: the findings that the base lacked, and what became of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use crate::judge::signature::Signature;
@@ -8,8 +8,13 @@ use crate::search::change::inquiry::Conclusion;
 use crate::triage::attribution::Attribution;
 use crate::triage::pair::Symptom;
 
-/// The directory of their scenarios, within the soak's.
-pub const FOLDER: &str = "suspicions";
+/// The most open suspicions of a signature that get a scenario file, and that reports list.
+pub const LISTED_MAX: usize = 100;
+
+/// The scenario of a run with suspicions, relative to the soak's directory.
+pub fn scenario_of(run: u64) -> PathBuf {
+    format!("suspicions/{run}.toml").into()
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Suspicion {
@@ -17,17 +22,30 @@ pub struct Suspicion {
     pub symptom: Symptom,
 }
 
-impl Suspicion {
-    /// The scenario of its run, relative to the soak's directory.
-    pub fn scenario(&self) -> PathBuf {
-        format!("{FOLDER}/{}.toml", self.run).into()
+/// The suspicions of one signature.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Case {
+    pub open: BTreeSet<Suspicion>,
+    pub concluded: BTreeMap<Suspicion, Conclusion>,
+}
+
+impl Case {
+    /// The number of conclusions with this result.
+    pub fn count(&self, wanted: Attribution) -> usize {
+        self.concluded.values().filter(|it| it.attribution == wanted).count()
+    }
+
+    /// The worst result. Without a suspicion, the base had all the findings.
+    pub fn attribution(&self) -> Attribution {
+        let open = self.open.first().map(|_| Attribution::Undecided);
+        let all = self.concluded.values().map(|it| it.attribution).chain(open);
+        all.max().unwrap_or(Attribution::InBase)
     }
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Suspicions {
-    /// `None` until an inquiry has ended.
-    all: BTreeMap<Suspicion, Option<Conclusion>>,
+    cases: BTreeMap<Signature, Case>,
     /// In a merge: the directory of each run's shard.
     pub shards: BTreeMap<u64, PathBuf>,
 }
@@ -37,40 +55,30 @@ impl Suspicions {
     pub fn raise(&mut self, run: u64, signature: &Signature, suspects: Option<&[Symptom]>) {
         let whole = [Symptom { signature: signature.clone(), key: None }];
         for symptom in suspects.unwrap_or(&whole).iter().filter(|it| it.signature == *signature) {
-            self.all.entry(Suspicion { run, symptom: symptom.clone() }).or_default();
+            let case = self.cases.entry(signature.clone()).or_default();
+            case.open.insert(Suspicion { run, symptom: symptom.clone() });
         }
     }
 
     /// Of several conclusions, an introduced failure counts first, and an undecided one last.
     pub fn conclude(&mut self, run: u64, conclusion: Conclusion) {
+        let Some(case) = self.cases.get_mut(&conclusion.symptom.signature) else { return };
+        let suspicion = Suspicion { run, symptom: conclusion.symptom.clone() };
+
         let rank = |it: &Conclusion| (it.attribution != Attribution::Undecided, it.attribution);
-        if let Some(own) = self.all.get_mut(&Suspicion { run, symptom: conclusion.symptom.clone() })
-            && own.as_ref().is_none_or(|it| rank(it) < rank(&conclusion))
-        {
-            *own = Some(conclusion);
+        let supersedes =
+            case.concluded.get(&suspicion).is_some_and(|it| rank(it) < rank(&conclusion));
+        if case.open.remove(&suspicion) || supersedes {
+            case.concluded.insert(suspicion, conclusion);
         }
     }
 
-    pub fn of(
-        &self,
-        signature: &Signature,
-    ) -> impl Iterator<Item = (&Suspicion, Option<&Conclusion>)> {
-        let own = self.all.iter().filter(move |(it, _)| it.symptom.signature == *signature);
-        own.map(|(suspicion, conclusion)| (suspicion, conclusion.as_ref()))
+    pub fn of(&self, signature: &Signature) -> &Case {
+        static NONE: Case = Case { open: BTreeSet::new(), concluded: BTreeMap::new() };
+        self.cases.get(signature).unwrap_or(&NONE)
     }
 
-    /// The worst result for a signature. Without a suspicion, the base had all its findings.
-    pub fn attribution(&self, signature: &Signature) -> Attribution {
-        let all = self.of(signature).map(|(_, it)| it.map(|it| it.attribution).unwrap_or_default());
-        all.max().unwrap_or(Attribution::InBase)
-    }
-
-    /// The suspicions without a conclusion.
-    pub fn open(&self) -> impl Iterator<Item = &Suspicion> {
-        self.all.iter().filter(|(_, it)| it.is_none()).map(|(suspicion, _)| suspicion)
-    }
-
-    pub fn concluded(&self) -> usize {
-        self.all.values().flatten().count()
+    pub fn cases(&self) -> impl Iterator<Item = &Case> {
+        self.cases.values()
     }
 }

@@ -586,7 +586,7 @@ impl Tally {
     pub fn attribution(&self, group: &Group) -> Option<Attribution> {
         let first = group.failures.values().next().filter(|it| it.entry.is_none())?;
         let signature = group.signatures.get(&first.failure.signature)?;
-        Some(self.suspicions.as_ref()?.attribution(signature))
+        Some(self.suspicions.as_ref()?.of(signature).attribution())
     }
 
     /// Whether an entry of the known failures has expired.
