@@ -1,33 +1,45 @@
-# A check of pull requests on GitHub Actions: the stored regressions, then fresh seeds.
-# Set the repository variable WHITEWATER_URL to the URL of a release archive.
+# A check of pull requests on GitHub Actions: the stored regressions, then a soak that fails only for what
+# the change introduced.
 name: whitewater
 on: pull_request
 permissions:
   contents: read
+env:
+  # The URL of a release archive of whitewater. It stands here because pull requests from forks get no `vars`.
+  WHITEWATER_URL: ""
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 20
+    timeout-minutes: 40
     steps:
       - uses: actions/checkout@v4
+        with:
+          # A pull request is checked out as a merge commit, whose first parent is the base.
+          fetch-depth: 2
       - name: Install whitewater
-        env:
-          WHITEWATER_URL: ${{ vars.WHITEWATER_URL }}
         run: |
           cd "$(mktemp -d)"
-          curl -fsSL -O "${WHITEWATER_URL:?set this repository variable}" -O "$WHITEWATER_URL.sha256"
+          curl -fsSL -O "${WHITEWATER_URL:?set it in this workflow file}" -O "$WHITEWATER_URL.sha256"
           sha256sum --check ./*.sha256
           tar -xzf ./*.tar.gz --strip-components 1
           pwd >> "$GITHUB_PATH"
       - name: Allow user namespaces, which Ubuntu 24.04 restricts
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+      - name: Build the change and its base
+        # Replace `make` and `bin/server` with your own. Both builds need the same compiler and flags.
+        run: |
+          git worktree add --detach ../base HEAD^1
+          make
+          make -C ../base
       - name: Run the stored regressions
         if: hashFiles('regressions/*.toml') != ''
         # On a changed build, a test needs other seeds. If the time runs out, it is undecided.
-        run: whitewater run --regressions regressions --for 5m --system ./system.toml
-      - name: Search with fresh seeds
-        # Shrinking can take minutes, so do that on the uploaded run.
-        run: exec whitewater soak --for 4m --shrink 0s --system ./system.toml --mode lockstep
+        run: whitewater run --regressions regressions --for 5m --system ./system.toml --binary bin/server
+      - name: Compare the change with its base
+        run: exec whitewater soak --for 10m --system ./system.toml --binary bin/server --base ../base/bin/server
+      - name: Show the summary
+        if: ${{ !cancelled() }}
+        run: test ! -f results/soaks/latest/summary.md || cat results/soaks/latest/summary.md >> "$GITHUB_STEP_SUMMARY"
       - name: Archive the results
         # upload-artifact rejects a file name with a colon, which a node may create.
         if: failure()

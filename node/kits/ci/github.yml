@@ -1,28 +1,44 @@
-# Checks the contract and runs seeded fault schedules on every change.
-# Set the repository variable WHITEWATER_URL to the URL of a release archive of whitewater.
+# Checks the contract and runs seeded fault schedules on every change. A pull request fails only for what it introduced.
 name: whitewater
-on: [push, pull_request]
+on:
+  pull_request:
+  push:
+    branches: [main, master]
 permissions:
   contents: read
+env:
+  # The URL of a release archive of whitewater. It stands here because pull requests from forks get no `vars`.
+  WHITEWATER_URL: ""
 jobs:
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@v4
+        with:
+          # A pull request is checked out as a merge commit, whose first parent is the base.
+          fetch-depth: 2
       - name: Install whitewater
-        env:
-          WHITEWATER_URL: ${{ vars.WHITEWATER_URL }}
         run: |
           cd "$(mktemp -d)"
-          curl -fsSL -O "${WHITEWATER_URL:?set this repository variable}" -O "$WHITEWATER_URL.sha256"
+          curl -fsSL -O "${WHITEWATER_URL:?set it in this workflow file}" -O "$WHITEWATER_URL.sha256"
           sha256sum --check ./*.sha256
           tar -xzf ./*.tar.gz --strip-components 1
           pwd >> "$GITHUB_PATH"
       - name: Allow user namespaces, which Ubuntu 24.04 restricts
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: whitewater conform system.toml
-      - run: whitewater run --system system.toml --mode lockstep --seed 1..101 --until violation
+      - if: github.event_name == 'pull_request'
+        run: git worktree add --detach ../base HEAD^1
+      - name: Search with fresh seeds
+        run: |
+          if [ -f ../base/system.toml ]; then
+            exec whitewater soak --for 5m --system system.toml --base ../base/system.toml
+          fi
+          whitewater run --system system.toml --mode lockstep --seed 1..101 --until violation
+      - name: Show the summary
+        if: ${{ !cancelled() }}
+        run: test ! -f results/soaks/latest/summary.md || cat results/soaks/latest/summary.md >> "$GITHUB_STEP_SUMMARY"
       - name: Archive the results
         # upload-artifact rejects a file name with a colon, which a node may create.
         if: failure()

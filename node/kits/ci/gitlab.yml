@@ -1,25 +1,42 @@
-# Checks the contract and runs seeded fault schedules on every change.
-# Set the CI/CD variable WHITEWATER_URL to the URL of a release archive of whitewater.
+# Checks the contract and runs seeded fault schedules on every change. A merge request fails only for what it introduced.
 whitewater:
   # Any image that has curl and can build your node.
   image: rust:1.95
   timeout: 45m
+  rules:
+    - if: $CI_PIPELINE_SOURCE == "merge_request_event" || $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
+  variables:
+    # The URL of a release archive of whitewater. It stands here because a fork lacks the project's variables.
+    WHITEWATER_URL: ""
+    # The merge base may be any number of commits back.
+    GIT_DEPTH: "0"
   script:
     - if [ -f go.mod ] || [ -f client/go.mod ]; then apt-get update && apt-get install -y golang-go; fi
     - if [ -f Main.java ]; then apt-get update && apt-get install -y default-jdk-headless; fi
     - |
       (
         cd "$(mktemp -d)"
-        curl -fsSL -O "${WHITEWATER_URL:?set this variable}" -O "$WHITEWATER_URL.sha256"
+        curl -fsSL -O "${WHITEWATER_URL:?set it in .gitlab-ci.yml}" -O "$WHITEWATER_URL.sha256"
         sha256sum --check ./*.sha256
         tar -xzf ./*.tar.gz --strip-components 1
         install whitewater /usr/local/bin/
       )
     - whitewater conform system.toml
-    - whitewater run --system system.toml --mode lockstep --seed 1..101 --until violation
+    - |
+      base=$(mktemp -d)
+      # A merged results pipeline tests the merge with the target branch, and the others test the source branch.
+      commit=${CI_MERGE_REQUEST_TARGET_BRANCH_SHA:-${CI_MERGE_REQUEST_DIFF_BASE_SHA:-}}
+      if [ -n "$commit" ]; then git worktree add --detach "$base" "$commit"; fi
+      if [ -f "$base/system.toml" ]; then
+        whitewater soak --for 5m --system system.toml --base "$base/system.toml"
+      else
+        whitewater run --system system.toml --mode lockstep --seed 1..101 --until violation
+      fi
   after_script:
     - mkdir -p results && tar -czf results.tar.gz results
   artifacts:
     when: on_failure
     paths:
       - results.tar.gz
+    reports:
+      junit: results/soaks/2*/junit.xml

@@ -1,0 +1,47 @@
+#!/usr/bin/env python3
+"""Tests prepared changes against their bases, on one core each, and prints a row for each.
+
+    bench/changes.py WHITEWATER DIR CASE...
+
+A case is a directory with the builds `new` and `old`, and a file `args` with other flags, such as `--system nats`.
+A second invocation reuses the finished soaks in DIR.
+"""
+
+import argparse
+import json
+import shlex
+import subprocess
+from pathlib import Path
+
+
+def row(arguments: argparse.Namespace, case: Path) -> str:
+    out = arguments.dir / case.name
+    path = out / "latest/summary.json"
+    if not path.exists() or json.loads(path.read_text())["state"] != "ended":
+        builds = [*shlex.split((case / "args").read_text()), "--binary", case / "new", "--base", case / "old"]
+        fixed = ["--for", arguments.length, "--jobs", "1", "--pack", "none", "--fresh", "--out", out]
+        subprocess.run([arguments.whitewater, "soak", *builds, *fixed], stdout=subprocess.DEVNULL, check=False)
+
+    summary = json.loads(path.read_text())
+    if "change" not in summary:
+        raise SystemExit(f"{case}: {summary['problem']}")
+
+    failures = "; ".join(f"{it['signature']} ({it['attribution']})" for it in summary["change"]["failures"])
+    effort = f"{summary['runs']} runs, {summary['violations']} failed, {(summary['cpu_ms'] or 0) // 1000} CPU s"
+    return f"| {case.name} | {summary['exit_code']} | {effort} | {summary['change']['verdict']} | {failures} |"
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("whitewater")
+    parser.add_argument("dir", type=Path)
+    parser.add_argument("cases", type=Path, nargs="+")
+    parser.add_argument("--for", dest="length", default="10m")
+
+    arguments = parser.parse_args()
+    for case in arguments.cases:
+        print(row(arguments, case), flush=True)
+
+
+if __name__ == "__main__":
+    main()
