@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 /// The differences between two builds of a program.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Changes {
     /// The candidate's changed and new functions, sorted by name, without duplicates.
     pub functions: Vec<Changed>,
@@ -15,6 +16,7 @@ pub struct Changes {
 
 /// A function of the candidate that has no equivalent in the base.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Changed {
     /// Its name, as in sites and code coverage.
     pub name: String,

@@ -19,8 +19,9 @@ use std::path::Path;
 use object::{Architecture, Object as _, ObjectSection as _, ReadCache};
 use rustc_hash::{FxHashMap, FxHashSet};
 
+use self::body::Language;
 use self::equivalence::Equivalence;
-use self::program::{Function, Language, Program};
+use self::program::{Function, Program};
 use super::{Changed, Changes, Elf, Incomparable, NoSites, is_go, native};
 
 /// Bounds the search among functions of the same name and shape, which would be quadratic.

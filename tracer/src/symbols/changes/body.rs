@@ -2,8 +2,9 @@
 
 use std::hash::{DefaultHasher, Hasher as _};
 use std::ops::Range;
+use std::sync::Arc;
 
-use super::program::{Language, Program};
+use super::memory::Memory;
 use crate::arch::decode::layout;
 use crate::symbols::code::{Instruction, Op};
 
@@ -13,6 +14,17 @@ const ARGUMENT_REGISTERS: [u8; 6] = [7, 6, 2, 1, 8, 9];
 const ABSOLUTE_ADDRESSES: Range<i64> = 0x20_0000..0x8000_0000;
 const TLS_OFFSETS: Range<i64> = -0x10_0000..0;
 const PREFIX_FS: u8 = 0x64;
+
+/// The name of the function that starts at an address.
+type NameAt<'a> = &'a dyn Fn(u64) -> Option<&'a Arc<str>>;
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Language {
+    /// Also C++ and assembly.
+    C,
+    Go,
+    Rust,
+}
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Access {
@@ -39,14 +51,20 @@ pub(super) struct Body {
 }
 
 impl Body {
-    pub(super) fn read(program: &Program<'_>, range: Range<u64>, language: Language) -> Body {
+    pub(super) fn read<'a>(
+        memory: &'a Memory<'a>,
+        name_at: NameAt<'a>,
+        range: Range<u64>,
+        language: Language,
+    ) -> Body {
         let size = (range.end - range.start).min(u32::MAX.into());
-        let code = decode(program.memory.bytes(range.start, size));
+        let code = decode(memory.bytes(range.start, size));
         let is_native = language != Language::Go;
         let reader = Reader {
-            program,
+            memory,
+            name_at,
             start: range.start,
-            has_absolute_addresses: is_native && program.memory.is_fixed,
+            has_absolute_addresses: is_native && memory.is_fixed,
             has_tls: is_native && code.iter().any(|it| it.prefixes().contains(&PREFIX_FS)),
         };
 
@@ -89,7 +107,7 @@ impl Body {
         shape.extend(instruction.bytes);
         for (offset, mut reference) in reader.operands(instruction) {
             shape[start + offset..][..4].fill(0);
-            if let Some(target) = reader.program.memory.binding(reference.target) {
+            if let Some(target) = reader.memory.binding(reference.target) {
                 reference = Reference { target, access: Access::Address };
             }
             self.references.push(reference);
@@ -115,7 +133,8 @@ fn decode(function: &[u8]) -> Vec<Instruction<'_>> {
 }
 
 struct Reader<'a> {
-    program: &'a Program<'a>,
+    memory: &'a Memory<'a>,
+    name_at: NameAt<'a>,
     start: u64,
     has_absolute_addresses: bool,
     has_tls: bool,
@@ -127,7 +146,7 @@ impl Reader<'_> {
             return None;
         };
         let target = self.start.wrapping_add_signed(to);
-        Some(self.program.memory.binding(target).unwrap_or(target))
+        Some(self.memory.binding(target).unwrap_or(target))
     }
 
     /// The 32-bit fields that may depend on the layout, by offset in the instruction.
@@ -170,7 +189,7 @@ impl Reader<'_> {
     /// The offset of the instruction that passes `__LINE__`: the constant argument after `__FILE__`
     /// or, if the path was loaded in an earlier block, the third argument of an assertion helper.
     fn line_argument(&self, block: &[Instruction<'_>]) -> Option<u32> {
-        let memory = &self.program.memory;
+        let memory = self.memory;
         let argument = |register| ARGUMENT_REGISTERS.iter().position(|it| *it == register);
         let after_path = || {
             let is_path = |it| self.operands(it).any(|(_, it)| memory.is_source_path(it.target));
@@ -180,7 +199,7 @@ impl Reader<'_> {
         };
         let of_assertion = || {
             let callee = self.branch_target(block.last()?)?;
-            let local = self.program.aliases(callee).first().map(|it| &it.name);
+            let local = (self.name_at)(callee);
             let name = local.or_else(|| Some(&memory.variable(callee)?.name))?;
             (name.ends_with("assert_fail") || name.ends_with("Assert")).then_some(2)
         };

@@ -3,8 +3,8 @@
 use object::SectionKind;
 use rustc_hash::FxHashMap;
 
-use super::body::{Access, Reference};
-use super::program::{Function, Language, Program};
+use super::body::{Access, Language, Reference};
+use super::program::{Function, Program};
 
 /// The number of pointers that are followed through anonymous data.
 const DEPTH_MAX: u8 = 3;

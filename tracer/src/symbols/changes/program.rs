@@ -9,7 +9,7 @@ use object::elf::{PT_TLS, STT_FUNC, STT_OBJECT, STT_TLS};
 use object::read::elf::{ProgramHeader as _, Sym as _};
 use rustc_hash::{FxBuildHasher, FxHashSet};
 
-use super::body::{Access, Body, Reference};
+use super::body::{Access, Body, Language, Reference};
 use super::memory::{Memory, Pointer, Variable};
 use crate::symbols::native::{Name, strings_of};
 use crate::symbols::{Elf, NoSites, go, is_go};
@@ -18,14 +18,6 @@ use crate::symbols::{Elf, NoSites, go, is_go};
 const SERIAL_PREFIXES: [&str; 7] = [".func", ".gowrap", ".deferwrap", "-range", ".", "#", "$_"];
 /// Prefixes of data symbols that compilers generate. They are unstable, or span many objects.
 const GENERATED: [&str; 5] = [".L", "anon.", "go:", "type:", "$"];
-
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Language {
-    /// Also C++ and assembly.
-    C,
-    Go,
-    Rust,
-}
 
 /// A function symbol. Aliases share a body.
 pub(super) struct Function {
@@ -106,7 +98,9 @@ impl<'a> Program<'a> {
             program.functions.chunk_by(|a, b| a.range.start == b.range.start).peekable();
         while let Some([Function { range, language, .. }, ..]) = starts.next() {
             let end = starts.peek().map_or(range.end, |next| range.end.min(next[0].range.start));
-            program.bodies.push(Body::read(&program, range.start..end, *language));
+            let name_at = |address| program.aliases(address).first().map(|it| &it.name);
+            let body = Body::read(&program.memory, &name_at, range.start..end, *language);
+            program.bodies.push(body);
         }
 
         program.find_boundaries();
