@@ -139,7 +139,13 @@ pub fn with_faults(run: &RunDir, manifest: &Manifest) -> Result<Settings, Error>
             (fault.patience, fault.roles) = (None, Roles::default());
         }
     }
+
+    // Episodes end the workload themselves, long before their time limit.
+    let healed = manifest.times.healed_at.filter(|_| !manifest.scenario.episodes().is_empty());
+    let length =
+        healed.map(|it| Span(Duration::from_millis(it.saturating_sub(ready_ns) / 1_000_000 + 1)));
     Ok(update!(Settings {
+        time_limit: length.unwrap_or(manifest.scenario.time_limit),
         seed: Some(manifest.seed),
         faults: vec!["none".into()],
         fault,
