@@ -102,7 +102,7 @@ pub fn steps_before(run: &RunDir, checks: &[&Check]) -> Vec<Steps> {
 
 /// What a run's records say about one of its findings.
 pub struct Circumstances {
-    steps: Steps,
+    pub steps: Steps,
     /// See [`key_of`].
     pub keys: BTreeSet<Option<String>>,
     /// The requests of the cited operations that change something.

@@ -39,6 +39,16 @@ pub struct Instance {
     pub writes: BTreeSet<String>,
     /// A digest of its details and of the history around it, without times.
     pub context: [u8; 32],
+    /// For a finding without keys and operations, such as a crash. Its details vary with the schedule.
+    pub onset: Option<Onset>,
+}
+
+/// What preceded a finding.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Onset {
+    /// The kinds of fault.
+    pub faults: BTreeSet<String>,
+    pub operations: usize,
 }
 
 impl Instance {
@@ -46,6 +56,14 @@ impl Instance {
     fn recurs_as(&self, other: &Instance) -> bool {
         (&self.symptom.key, &self.writes) == (&other.symptom.key, &other.writes)
             && self.symptom.is_kind_of(&other.symptom)
+    }
+
+    /// Whether the other recurs without further kinds of fault, and not much later.
+    fn recurs_as_early(&self, other: &Instance) -> bool {
+        let Some((own, its)) = self.onset.as_ref().zip(other.onset.as_ref()) else { return false };
+        self.recurs_as(other)
+            && its.faults.is_subset(&own.faults)
+            && its.operations <= 2 * own.operations
     }
 
     fn equals(&self, other: &Instance) -> bool {
@@ -158,14 +176,18 @@ impl Pair {
         all
     }
 
-    /// The first finding with this symptom that the base lacks.
+    /// The first finding with this symptom that the base lacks. If the base lacks its signature
+    /// altogether, one on another key will do: a generated workload draws other keys in each run.
     pub fn suspect(&self, symptom: &Symptom) -> Option<&Instance> {
-        self.unmatched().find(|it| it.symptom == *symptom)
+        let is_absent = self.base.count(symptom) == 0;
+        let elsewhere =
+            || self.unmatched().find(|it| is_absent && it.symptom.signature == symptom.signature);
+        self.unmatched().find(|it| it.symptom == *symptom).or_else(elsewhere)
     }
 
     /// `None` without such a finding.
     pub fn gap(&self, symptom: &Symptom) -> Option<Gap> {
-        self.suspect(symptom)?;
+        let symptom = &self.suspect(symptom)?.symptom;
         Some(match self.base.fails(symptom, self.candidate.count(symptom), &self.candidate) {
             Err(_) => Gap::Unclear,
             Ok(true) => Gap::Different,
@@ -198,6 +220,9 @@ impl Pair {
         self.suspect(symptom).is_some_and(|finding| match self.base.has(finding) {
             true if self.gap(symptom) == Some(Gap::Fewer) => {
                 later.count(symptom) >= self.threshold(symptom)
+            }
+            true if finding.onset.is_some() => {
+                later.findings.iter().any(|it| finding.recurs_as_early(it))
             }
             true => Pair { candidate: self.candidate.clone(), base: later.clone() }
                 .gap(symptom)
@@ -285,6 +310,29 @@ mod tests {
                 "{before:?} {after:?}"
             );
         }
+    }
+
+    #[test]
+    fn a_finding_may_move_to_another_key_only_if_the_base_has_none() {
+        let symptom = &side(&["stream: lost/s0/"]).findings[0].symptom;
+        let gap = |base| Pair { candidate: side(&[LOSS]), base: side(base) }.gap(symptom);
+        assert_eq!([gap(&[]), gap(&["stream: lost/s2/"])], [Some(Gap::Absent), None]);
+    }
+
+    #[test]
+    fn a_crash_is_not_explained_by_one_that_takes_more_to_provoke() {
+        let crash = |faults: &str, operations| {
+            let mut run = side(&[&format!("crash: nil//{operations}")]);
+            run.findings[0].onset =
+                Some(Onset { faults: faults.split(' ').map(str::to_owned).collect(), operations });
+            run
+        };
+        let pair = Pair { candidate: crash("stall", 10), base: crash("stall", 50) };
+        let later = [crash("stall", 12), crash("stall", 50), crash("stall kill-one", 10)];
+        assert_eq!(
+            later.map(|it| pair.is_closed_by(&pair.suspects()[0], &it)),
+            [true, false, false]
+        );
     }
 
     #[test]

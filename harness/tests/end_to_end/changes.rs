@@ -113,9 +113,11 @@ fn a_base_that_shows_nothing_excuses_nothing() {
         assert!(page.contains("the base shows nothing"), "{page}");
     }
 
-    for (flags, words) in
-        [("--base gone", "--base"), ("--base old --mode tcp", "needs --mode lockstep")]
-    {
+    for (flags, words) in [
+        ("--base gone", "a built binary"),
+        ("--base old", "the build under test"),
+        ("--base old --mode tcp", "needs --mode lockstep"),
+    ] {
         let done = scene.whitewater(&format!("soak test.toml --runs 1 {flags}")).expect(USAGE);
         assert!(done.words().contains(words), "{done}");
     }

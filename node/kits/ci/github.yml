@@ -1,4 +1,4 @@
-# Checks the contract and runs seeded fault schedules on every change. A pull request fails only for what it introduced.
+# A pull request fails only for what it introduced. The main branch must meet the contract, and pass seeded fault schedules.
 name: whitewater
 on:
   pull_request:
@@ -27,14 +27,14 @@ jobs:
           pwd >> "$GITHUB_PATH"
       - name: Allow user namespaces, which Ubuntu 24.04 restricts
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-      - run: whitewater conform system.toml
       - if: github.event_name == 'pull_request'
         run: git worktree add --detach ../base HEAD^1
-      - name: Search with fresh seeds
+      - name: Test the change, or without a base the whole node
         run: |
           if [ -f ../base/system.toml ]; then
             exec whitewater soak --for 5m --system system.toml --base ../base/system.toml
           fi
+          whitewater conform system.toml
           whitewater run --system system.toml --mode lockstep --seed 1..101 --until violation
       - name: Show the summary
         if: ${{ !cancelled() }}

@@ -1,4 +1,4 @@
-# Checks the contract and runs seeded fault schedules on every change. A merge request fails only for what it introduced.
+# A merge request fails only for what it introduced. The main branch must meet the contract, and pass seeded fault schedules.
 whitewater:
   # Any image that has curl and can build your node.
   image: rust:1.95
@@ -21,7 +21,6 @@ whitewater:
         tar -xzf ./*.tar.gz --strip-components 1
         install whitewater /usr/local/bin/
       )
-    - whitewater conform system.toml
     - |
       base=$(mktemp -d)
       # A merged results pipeline tests the merge with the target branch, and the others test the source branch.
@@ -30,6 +29,7 @@ whitewater:
       if [ -f "$base/system.toml" ]; then
         whitewater soak --for 5m --system system.toml --base "$base/system.toml"
       else
+        whitewater conform system.toml
         whitewater run --system system.toml --mode lockstep --seed 1..101 --until violation
       fi
   after_script:

@@ -37,7 +37,7 @@ pub struct Arguments {
     /// signature of the seeded bug's check, else of the first finding].
     #[arg(long)]
     check: Option<Signature>,
-    /// Keep a step only while this build lacks the finding, and decide whether the change introduced it.
+    /// Decide whether the failure is new since OLD: a binary, a release or a system file.
     #[arg(long, value_name = "OLD", conflicts_with_all = ["trust_embedded", "seed", "mark"])]
     base: Option<String>,
     /// Seeds to search if there is no failing lockstep run yet.

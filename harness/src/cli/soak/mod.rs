@@ -81,7 +81,7 @@ pub struct Arguments {
     #[arg(hide_short_help = true)]
     shrink: Option<Duration>,
 
-    /// Fail only for what this build lacks: a binary, a release such as `etcd@3.6.1`, or a system file.
+    /// Fail only for failures that are new since OLD: a binary, a release such as `etcd@3.6.1`, or a system file.
     #[arg(long, value_name = "OLD", help_heading = "Verdict")]
     #[arg(conflicts_with_all = ["max_outage", "max_latency", "min_throughput"])]
     base: Option<String>,

@@ -18,6 +18,8 @@ use crate::search::launcher::Launcher;
 use crate::system::{built_in_names, is_compose, split_version};
 
 const PROBE_LENGTH: Span = Span(Duration::from_millis(500));
+const SAME_BUILD: &str = "--base names the build under test, so no failure can count as introduced";
+const FORMS: &str = "expected a built binary, a system file, or a release such as etcd@3.6.1";
 const OWN_PATH: &str = "the base does not work at the candidate's path, so it ran at its own, which may move its schedule";
 
 /// Paths of the base, and where its programs see them.
@@ -47,18 +49,23 @@ impl Base {
             return Err(usage("--base needs --mode lockstep"));
         }
 
+        frontend.step(&format!("preparing the base {name}"));
         let prepared = build(name, candidate, frontend).map_err(|UsageError(why)| {
             match why.strip_prefix("--binary ") {
-                Some(rest) => usage(format!("--base {rest}")),
+                Some(rest) => usage(format!("--base {rest}; {FORMS}")),
                 None => usage(format!("--base {name}: {why}")),
             }
         })?;
 
-        if (prepared.system_name(), prepared.product())
-            == (candidate.system_name(), candidate.product())
-        {
-            frontend
-                .note("--base names the build under test, so no failure can count as introduced");
+        let [own, its] =
+            [&prepared, candidate].map(|it| (split_version(it.system_name()).0, it.product()));
+        let is_same = own == its && prepared.place("cache_dir") == candidate.place("cache_dir");
+        match candidate.binary() {
+            None if is_same => {
+                return Err(usage(format!("{SAME_BUILD}: name the change's build with --binary")));
+            }
+            Some(_) if is_same => frontend.note(SAME_BUILD),
+            _ => {}
         }
 
         let is_shared = |option: &_| prepared.nodes_options().iter().any(|it| it == *option);
@@ -150,7 +157,7 @@ impl Base {
             files
         };
 
-        let own = opened(Placement::new())?;
+        let Some(own) = opened(Placement::new()) else { return Some(Placement::new()) };
         self.own_files().clone_from(&own);
         placements.into_iter().find(|it| opened(it.clone()).as_ref() == Some(&own))
     }

@@ -62,11 +62,9 @@ impl History {
         }
     }
 
-    /// Hashes the operations that completed before a time.
-    pub fn hash_until(&self, time: u64, hasher: &mut blake3::Hasher) {
-        for entry in self.entries.iter().filter(|it| it.end < time) {
-            hasher.update(entry.text.as_bytes());
-        }
+    /// The operations that completed before a time.
+    pub fn until(&self, time: u64) -> impl Iterator<Item = &str> {
+        self.entries.iter().filter(move |it| it.end < time).map(|it| &*it.text)
     }
 
     /// The first operation whose request or outcome differs on the base.

@@ -16,6 +16,7 @@ use crate::manifest::Start;
 use crate::search::frontend::Silent;
 use crate::search::issue;
 use crate::search::launcher::Launcher;
+use crate::search::shrink::explicit;
 use crate::search::shrink::job::{Job, Target};
 use crate::search::shrink::outcome::{Confirmation, Shrunk, size};
 use crate::triage::attribution::{Attribution, Rates, Standard};
@@ -153,7 +154,8 @@ impl Inquiry<'_> {
         }
 
         // A removed step may have exposed an open bug, so the whole run must agree with the excuse.
-        let whole = Series { compared: original, scenario: &job.target.scripted(), ..series };
+        let script = explicit::of_run(&original.run, &original.manifest)?;
+        let whole = Series { compared: original, scenario: &script, ..series };
         match whole.shows_rise(unspecific) {
             true => self.conclude(job, original, &whole.measure(unspecific, false), false),
             false => self.conclude(job, compared, &measured, is_minimal),

@@ -12,7 +12,7 @@ use crate::manifest::{Manifest, Start};
 use crate::run::{Finished, RunResult};
 use crate::search::findings::{Circumstances, circumstances};
 use crate::search::launcher::Launcher;
-use crate::triage::pair::{Instance, Pair, Side, Symptom};
+use crate::triage::pair::{Instance, Onset, Pair, Side, Symptom};
 use crate::words::truncate;
 
 const PROBLEM_CHARS: usize = 500;
@@ -99,10 +99,10 @@ impl Builds<'_> {
     }
 }
 
-/// The first finding of a run with this symptom.
+/// The first finding of a run with this symptom, or else with its signature.
 pub fn find(run: &RunDir, verdict: &RunVerdict, wanted: &Symptom) -> Option<Check> {
-    let (finding, _) =
-        findings(run, verdict).find(|(it, around)| symptom(it, around) == *wanted)?;
+    let all = findings(run, verdict).filter(|(it, _)| it.signature == wanted.signature);
+    let (finding, _) = all.min_by_key(|(it, around)| symptom(it, around) != *wanted)?;
     Some(finding.check.into_owned())
 }
 
@@ -124,6 +124,10 @@ fn side(run: &RunDir, verdict: &RunVerdict, history: &History) -> Side {
     let instance = |(finding, around): (Finding<'_>, Circumstances)| Instance {
         symptom: symptom(&finding, &around),
         context: context(&finding, &around, history),
+        onset: around.keys.is_empty().then(|| Onset {
+            faults: around.steps.faults.iter().cloned().collect(),
+            operations: history.until(around.time.unwrap_or(u64::MAX)).count(),
+        }),
         writes: around.writes,
     };
     let is_decided =
@@ -163,7 +167,9 @@ fn context(finding: &Finding<'_>, around: &Circumstances, history: &History) -> 
     let has_unlisted = finding.omitted().is_some_and(|it| it == Omitted::Findings || !is_message);
     match around.time {
         _ if has_unlisted => history.hash_keys(&BTreeSet::new(), &mut hasher),
-        Some(time) if evidence.lines.is_empty() => history.hash_until(time, &mut hasher),
+        Some(time) if evidence.lines.is_empty() => {
+            history.until(time).for_each(|it| _ = hasher.update(it.as_bytes()))
+        }
         None if is_message => {}
         _ => history.hash_keys(&around.keys, &mut hasher),
     }

@@ -46,7 +46,7 @@ pub fn reduce(
         // If no script reproduces the finding, the time is better spent on trials of the run itself.
         let state = ratchet.state();
         let is_stuck =
-            Arc::ptr_eq(&state.smallest, original) && job.began.elapsed() >= job.budget() / 2;
+            Arc::ptr_eq(&state.smallest, original) && job.began.elapsed() >= job.budget() * 2 / 3;
         is_stuck || state.shared.is_some() || (job.is_interrupted)()
     };
     let launcher = Launcher { filter: Some(&ratchet), ..job.launcher };
@@ -78,7 +78,13 @@ impl Filter for Ratchet<'_> {
         };
 
         let (mut state, symptom) = (self.state(), &self.finding.symptom);
-        let step = self.original.pair.step(self.finding, &state.smallest.pair, &next.pair);
+        let keys =
+            [&*state.smallest, &next].map(|it| it.pair.suspect(symptom).map(|it| &it.symptom.key));
+        let step = match self.original.pair.step(self.finding, &state.smallest.pair, &next.pair) {
+            // In a script, a finding on another key has other steps.
+            Step::Keep if !next.scenario.op.is_empty() && keys[0] != keys[1] => Step::Reject,
+            step => step,
+        };
         tracing::debug!(%symptom.signature, ?step, size = size(&next.scenario));
 
         // Without cited writes, a finding is recognised only until shrinking has changed its run.

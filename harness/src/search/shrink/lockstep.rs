@@ -512,7 +512,8 @@ fn start_from_run(
         .map_or(Ok(Vec::new()), |it| explicit::cuts(run, manifest, it))
         .map_err(text)?;
     if has_episodes {
-        cuts.retain(|it| it.fault.is_empty());
+        // A comparison of builds needs a script, because episodes make other requests under each seed.
+        cuts.retain(|it| it.fault.is_empty() || job.launcher.filter.is_some());
         candidates.splice(..0, cuts);
     } else {
         candidates = cuts;

@@ -61,7 +61,13 @@ impl ChangeFailure {
         let open = case.open.iter().take(LISTED_MAX).map(|it| {
             let shard = all.shards.get(&it.run).cloned().unwrap_or_default();
             let scenario = Some(shard.join(scenario_of(it.run)));
-            Conclusion { scenario, ..Conclusion::undecided(&it.symptom, "it was not examined") }
+            Conclusion {
+                scenario,
+                ..Conclusion::undecided(
+                    &it.symptom,
+                    "its trials did not start, or were interrupted",
+                )
+            }
         });
         let mut suspicions = Vec::from_iter(case.concluded.values().cloned().chain(open));
         suspicions.sort_by_key(|it| Reverse((it.attribution, it.rates.candidate.failed)));
@@ -78,7 +84,7 @@ impl ChangeFailure {
         }
     }
 
-    /// `5 runs: 2 findings unsettled; equal findings on the base in 3`.
+    /// `5 runs: 2 findings undecided; equal findings on the base in 3`.
     pub fn evidence(&self) -> String {
         let findings = |wanted, words| {
             let count = self.suspicions.iter().filter(|it| it.attribution == wanted).count();
@@ -86,7 +92,8 @@ impl ChangeFailure {
         };
         let parts = [
             findings(Attribution::Introduced, "introduced"),
-            findings(Attribution::Undecided, "unsettled"),
+            findings(Attribution::Undecided, "undecided")
+                .filter(|_| self.attribution == Attribution::Undecided),
             findings(Attribution::InBase, "at a similar rate on the base"),
             (self.equal_runs > 0)
                 .then(|| format!("equal findings on the base in {}", self.equal_runs)),
@@ -162,7 +169,7 @@ impl ChangeSummary {
 
     /// `folder` is the soak's directory, as it should appear in commands.
     pub fn markdown(&self, folder: &Path) -> String {
-        let mut out = String::new();
+        let mut out = format!("\nThe base is {}.\n", code(&self.base));
         if !self.failures.is_empty() {
             out += "\n| failure | result | evidence |\n|---|---|---|\n";
         }
