@@ -11,6 +11,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::pair::{Pair, Symptom};
 use super::statistics::Rate;
 
 /// The factors by which successive trials stretch the scenario's times. Shrinking against a base
@@ -132,6 +133,12 @@ impl Trials {
         candidate.into_iter().for_each(|it| rates.candidate.add(it));
         base.into_iter().for_each(|it| rates.base.add(it));
         self.both += u32::from(candidate.zip(base) == Some((true, true)));
+    }
+
+    /// Adds whether each run of a trial has the very finding that the base lacked in the `first` pair.
+    pub fn add_finding(&mut self, number: usize, first: &Pair, symptom: &Symptom, trial: &Pair) {
+        let has = |side| Some(first.is_closed_by(symptom, side));
+        self.add(number, has(&trial.candidate), has(&trial.base));
     }
 
     pub fn rates(&self) -> Rates {

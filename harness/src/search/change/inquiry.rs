@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use results::timeline::Detail;
+use results::timeline::{Detail, Subject};
 use serde::{Deserialize, Serialize};
 
 use super::history::Difference;
@@ -19,7 +19,7 @@ use crate::search::launcher::Launcher;
 use crate::search::shrink::explicit;
 use crate::search::shrink::job::{Job, Target};
 use crate::search::shrink::outcome::{Confirmation, Shrunk, size};
-use crate::triage::attribution::{Attribution, Rates, Standard};
+use crate::triage::attribution::{Attribution, Rates, Standard, Trials};
 use crate::triage::pair::{Gap, Instance, Symptom};
 use crate::words::truncate;
 
@@ -96,6 +96,10 @@ impl Inquiry<'_> {
             });
         };
 
+        if let Some(rates) = self.similar_in_earlier_trials(original) {
+            return Ok(Conclusion { rates, ..Conclusion::equal(symptom) });
+        }
+
         let target = Target {
             scenario: original.scenario.clone(),
             run: Some((original.run.clone(), original.manifest.clone(), original.verdict.clone())),
@@ -124,6 +128,17 @@ impl Inquiry<'_> {
             is_interrupted: &is_over,
         };
         self.examine(&job, original, finding)
+    }
+
+    /// One bug often has several symptoms, and the trials that excused the first may show the others.
+    fn similar_in_earlier_trials(&self, original: &Compared) -> Option<Rates> {
+        let mut trials = Trials::after(true);
+        for (number, trial) in original.trials.get()?.iter().enumerate() {
+            trials.add_finding(number, &original.pair, self.symptom, trial);
+        }
+
+        let standard = Standard { ordinal: self.ordinal, is_cheap: false, is_specific: true };
+        (trials.decide(standard) == Ok(Attribution::InBase)).then(|| trials.rates())
     }
 
     fn examine(
@@ -205,7 +220,9 @@ impl Inquiry<'_> {
             trials: issue::trials::Trials { other_seeds, real_time: None },
             original: job.target.scripted(),
         };
-        let all = shrunk.save(job)?.confirmation.steps;
+        let mut all = shrunk.save(job)?.confirmation.steps;
+        let found_at = Subject::of(&shown.run, &violation).time;
+        all.retain(|it| it.time <= Some(found_at));
 
         let text = |text: &str| truncate(&Start::masked(text), STEP_CHARS);
         let earlier = all.len().saturating_sub(STEPS_MAX);

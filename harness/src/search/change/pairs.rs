@@ -1,6 +1,7 @@
 //! Repeats a run of the candidate on the base, and reads both for [`crate::triage::pair`].
 
 use std::collections::BTreeSet;
+use std::sync::OnceLock;
 
 use results::evidence::{Evidence, Omitted};
 use results::{Check, CheckVerdict, RunDir, RunVerdict, Settings};
@@ -26,6 +27,8 @@ pub struct Compared {
     pub verdict: RunVerdict,
     pub pair: Pair,
     pub difference: Option<Difference>,
+    /// The trials of its whole script, which serve each of its suspicions.
+    pub trials: OnceLock<Vec<Pair>>,
     /// Whether dropping it deletes the run.
     pub is_temporary: bool,
 }
@@ -95,7 +98,16 @@ impl Builds<'_> {
         let pair =
             Pair { candidate, base: Side { detects_races: self.base.detects_races, ..base } };
         let (run, verdict) = (run.clone(), RunVerdict::clone(verdict));
-        Some(Compared { scenario, run, manifest, verdict, pair, difference, is_temporary: false })
+        Some(Compared {
+            scenario,
+            run,
+            manifest,
+            verdict,
+            pair,
+            difference,
+            trials: OnceLock::new(),
+            is_temporary: false,
+        })
     }
 }
 

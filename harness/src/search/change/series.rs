@@ -10,7 +10,7 @@ use crate::search::executor;
 use crate::search::roles::Casting;
 use crate::search::shrink::stretched;
 use crate::triage::attribution::{Attribution, Open, PACES, Rates, Standard, Trials};
-use crate::triage::pair::{Gap, Instance, Pair, Side};
+use crate::triage::pair::{Gap, Instance, Pair};
 
 /// Trials count as cheap until they have taken this long.
 const CHEAP: Duration = Duration::from_secs(10);
@@ -18,7 +18,7 @@ const TRIALS_MAX: usize = 2_000;
 /// The limit for a scenario that fails often enough, but whose rates decide nothing.
 const AMBIGUOUS_MAX: usize = 16 * PACES.len();
 /// The trials of [`Series::shows_rise`], and their number while they are cheap.
-const SCREENING: std::ops::Range<usize> = 2..PACES.len();
+const SCREENING: std::ops::Range<usize> = 3..PACES.len();
 /// The runs in which the base must show the finding that it lacked. One may be a coincidence.
 const CLOSING_MIN: u32 = 2;
 /// Bounds the part of a run outside its script that a slower pace stretches too.
@@ -67,8 +67,7 @@ impl Series<'_> {
                 trials.add(number, own.ok(), its.clone().ok());
                 doubts.extend(its.err());
 
-                let [own, its] = [candidate, base].map(|it| Some(first.is_closed_by(symptom, it)));
-                exact.add(number, own, its);
+                exact.add_finding(number, first, symptom, &compared.pair);
                 let is_closed = may_close && exact.rates().base.failed >= CLOSING_MIN;
                 standard.is_specific = (was_specific || is_closed) && !exact.leans_to_blame();
 
@@ -104,12 +103,11 @@ impl Series<'_> {
     /// Whether the finding itself keeps recurring on the candidate alone, or no time is left to tell.
     pub fn shows_rise(&self, standard: Standard) -> bool {
         let (began, symptom, first) = (Instant::now(), &self.finding.symptom, &self.compared.pair);
-        let has = |side: &Side| first.is_closed_by(symptom, side);
-
-        let mut trials = Trials::default();
+        let (mut trials, mut pairs) = (Trials::default(), Vec::new());
         self.each(|number, compared| {
-            if let Some(Pair { candidate, base }) = compared.as_ref().map(|it| &it.pair) {
-                trials.add(number, Some(has(candidate)), Some(has(base)));
+            if let Some(compared) = compared {
+                trials.add_finding(number, first, symptom, &compared.pair);
+                pairs.push(compared.pair.clone());
             }
             match trials.leans_to_blame() {
                 true => {
@@ -121,6 +119,8 @@ impl Series<'_> {
                 }
             }
         });
+
+        self.compared.trials.get_or_init(|| pairs);
         trials.leans_to_blame() || trials.rates().candidate.runs == 0
     }
 

@@ -176,7 +176,7 @@ impl Shrunk {
 #[derive(Debug)]
 pub struct Step {
     /// In nanoseconds; `None` for the finding and its counterexample.
-    time: Option<u64>,
+    pub time: Option<u64>,
     pub text: String,
 }
 
