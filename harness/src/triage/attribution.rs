@@ -96,6 +96,8 @@ pub enum Open {
     FewFailures,
     #[error("the candidate fails more often, but not enough to rule out an open bug")]
     SlightRise,
+    #[error("the rates are similar, but where the builds disagree, it is the candidate that fails")]
+    OneSided,
     #[error("the difference depends on the timing of the steps, as after a changed timeout")]
     Timing,
     #[error(
@@ -187,7 +189,7 @@ impl Trials {
             && (1..2 * base.failed).contains(&failed);
         match is_similar {
             _ if has_risen && base.failed > 0 => Err(Open::SlightRise),
-            true if !self.is_symmetric() => Err(Open::SlightRise),
+            true if !self.is_symmetric() => Err(Open::OneSided),
             true if standard.is_specific => Ok(Attribution::InBase),
             true => Err(Open::Unspecific),
             false => Err(Open::FewFailures),

@@ -154,6 +154,13 @@ fn a_rebuild_that_moves_the_schedule_is_not_blamed() {
     let summary = soak(&scene, &format!("{TEST} --runs 8 --binary new --base shards"), VALID);
     let rates = &summary["change"]["failures"][0]["suspicions"][0]["rates"];
     assert!(rates["base"]["failed"].as_u64() > Some(0), "{summary}");
+
+    // On another machine, a suspicion's seed may pass. Seed 1 stands for it.
+    shell(&scene, "(echo seed = 1; cat pr/latest/cells/0.toml) > moved.toml");
+    let done = scene.whitewater("shrink moved.toml --base /bin/false").expect(UNKNOWN);
+    for words in ["its seed does not fail here", "the base shows nothing"] {
+        assert!(done.words().contains(words), "{done}");
+    }
 }
 
 #[test]

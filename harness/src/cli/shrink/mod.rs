@@ -38,7 +38,7 @@ pub struct Arguments {
     #[arg(long)]
     check: Option<Signature>,
     /// Decide whether the failure is new since OLD: a binary, a release or a system file.
-    #[arg(long, value_name = "OLD", conflicts_with_all = ["trust_embedded", "seed", "mark"])]
+    #[arg(long, value_name = "OLD", conflicts_with_all = ["trust_embedded", "mark"])]
     base: Option<String>,
     /// Seeds to search if there is no failing lockstep run yet.
     #[arg(long, default_value = "1..2001")]

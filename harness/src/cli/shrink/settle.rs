@@ -4,13 +4,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use results::exit_code;
+use results::{Settings, exit_code};
 
 use super::super::verdict_text::TEXT_AT;
 use super::super::{Format, change_text, output};
 use crate::search::change::base::Base;
 use crate::search::change::inquiry::{Conclusion, Inquiry};
-use crate::search::change::pairs::Builds;
+use crate::search::change::pairs::{Builds, Compared};
 use crate::search::change::report::Report;
 use crate::search::launcher::Launcher;
 use crate::search::shrink::job::{Job, NotReproduced};
@@ -27,15 +27,29 @@ pub fn settle(job: &Job<'_>, base: &str) -> anyhow::Result<Conclusion> {
     let is_wanted = |it: &Symptom| check.as_ref().is_none_or(|check| check.matches(&it.signature));
 
     job.frontend.step("running it on both builds");
-    let compared = builds.run(&job.target.scenario).map(Arc::new);
-    base.caveat().into_iter().for_each(|it| job.frontend.note(it));
-    let mut all = compared.iter().flat_map(|it| &it.pair.candidate.findings).map(|it| &it.symptom);
-    let Some((symptom, compared)) = all.find(|it| is_wanted(it)).zip(compared.as_ref()) else {
-        let why = "its seed does not fail here: find one that does with `shrink` alone, and settle its result";
-        return Err(NotReproduced(why.to_owned()).into());
+    let scenario = &job.target.scenario;
+    let wanted_in = |run: &Compared| {
+        run.pair.candidate.findings.iter().map(|it| it.symptom.clone()).find(is_wanted)
     };
+    let own = builds.run(scenario).filter(|it| wanted_in(it).is_some());
+    let may_excuse = own.is_some() || !scenario.op.is_empty();
+    base.caveat().into_iter().for_each(|it| job.frontend.note(it));
 
-    let mut conclusion = Conclusion::equal(symptom);
+    // Another path or environment moves the schedule. Equal findings under another seed settle nothing.
+    let other = || {
+        job.frontend
+            .step("its seed does not fail here: looking for one under which the builds differ");
+        let seeds = job.seeds.clone().take_while(|_| !job.is_over(job.budget() / 2));
+        let scenarios =
+            seeds.map(|it| update!(Settings { seed: Some(it), ..scenario.clone().unbranched() }));
+        scenarios
+            .filter_map(|it| builds.run(&it))
+            .find(|it| it.pair.suspects().iter().any(is_wanted))
+    };
+    let missing = || NotReproduced("no seed gave a finding that the base lacks".to_owned());
+    let compared = &Arc::new(own.or_else(other).ok_or_else(missing)?);
+
+    let mut conclusion = Conclusion::equal(&wanted_in(compared).ok_or_else(missing)?);
     for (ordinal, symptom) in (1..).zip(compared.pair.suspects().iter().filter(|it| is_wanted(it)))
     {
         job.frontend
@@ -54,8 +68,14 @@ pub fn settle(job: &Job<'_>, base: &str) -> anyhow::Result<Conclusion> {
         }
         .settle(compared)?;
         if conclusion.attribution != Attribution::InBase {
-            break;
+            return Ok(conclusion);
         }
+    }
+
+    if !may_excuse {
+        conclusion.attribution = Attribution::Undecided;
+        conclusion.doubt =
+            Some("the base has the failure of another seed, which may be another bug".to_owned());
     }
     Ok(conclusion)
 }

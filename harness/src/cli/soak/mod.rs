@@ -100,6 +100,7 @@ pub struct Arguments {
 
     /// Parent directory for the soak directory.
     #[arg(long, value_name = "DIR", default_value = DEFAULT_OUT, help_heading = "Output")]
+    #[arg(hide_short_help = true)]
     out: PathBuf,
     /// Disk quota for retained run directories; the first run of a signature may exceed it.
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = units::parse_size,

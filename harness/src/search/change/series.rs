@@ -82,7 +82,8 @@ impl Series<'_> {
                 Err(_) if is_late() && !trials.leans_to_blame() => false,
                 Err(Open::Unspecific) if !may_close => false,
                 Err(Open::FewFailures) => trials.rates().base.runs > 0 || number + 1 < PACES.len(),
-                Err(Open::Timing | Open::Unspecific) => number < AMBIGUOUS_MAX / 2,
+                Err(Open::Unspecific) => number < AMBIGUOUS_MAX / 4,
+                Err(Open::Timing) => number < AMBIGUOUS_MAX / 2,
                 Err(_) => number < AMBIGUOUS_MAX,
             }
         });
