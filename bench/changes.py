@@ -18,7 +18,7 @@ def row(arguments: argparse.Namespace, case: Path) -> str:
     out = arguments.dir / case.name
     path = out / "latest/summary.json"
     if not path.exists() or json.loads(path.read_text())["state"] != "ended":
-        builds = [*shlex.split((case / "args").read_text()), "--binary", case / "new", "--base", case / "old"]
+        builds = [*shlex.split((case / "args").read_text()), "--binary", f"{case}/new", "--base", f"{case}/old"]
         fixed = ["--for", arguments.length, "--jobs", "1", "--pack", "none", "--fresh", "--out", out]
         subprocess.run([arguments.whitewater, "soak", *builds, *fixed], stdout=subprocess.DEVNULL, check=False)
 
