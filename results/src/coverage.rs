@@ -44,6 +44,9 @@ pub struct Coverage {
     pub always: BTreeMap<String, bool>,
     /// Whether each log pattern ever matched.
     pub patterns: BTreeMap<String, bool>,
+    /// Whether each command template, and each action with a command, ever succeeded.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub templates: BTreeMap<String, bool>,
 }
 
 /// A [`Coverage`] with lists of everything that was not exercised.
@@ -64,6 +67,9 @@ pub struct Report {
     pub always_never: Vec<String>,
     /// Log patterns that never matched.
     pub patterns_never: Vec<String>,
+    /// Templates and actions that never succeeded.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub templates_never: Vec<String>,
 }
 
 impl Coverage {
@@ -79,6 +85,7 @@ impl Coverage {
             (&mut self.sometimes, other.sometimes),
             (&mut self.always, other.always),
             (&mut self.patterns, other.patterns),
+            (&mut self.templates, other.templates),
         ] {
             for (name, happened) in other {
                 *own.entry(name).or_default() |= happened;
@@ -102,10 +109,14 @@ impl Coverage {
         let always = self.always.into_iter().filter(|(name, it)| known.always.get(name) < Some(it));
         let patterns =
             self.patterns.into_iter().filter(|(name, it)| known.patterns.get(name) < Some(it));
+        let templates =
+            self.templates.into_iter().filter(|(name, it)| known.templates.get(name) < Some(it));
+
         sometimes
             .map(|it| Coverage { sometimes: [it].into(), ..Coverage::default() })
             .chain(always.map(|it| Coverage { always: [it].into(), ..Coverage::default() }))
             .chain(patterns.map(|it| Coverage { patterns: [it].into(), ..Coverage::default() }))
+            .chain(templates.map(|it| Coverage { templates: [it].into(), ..Coverage::default() }))
             .collect()
     }
 
@@ -139,6 +150,7 @@ impl Coverage {
             sometimes_never: missed(&self.sometimes),
             always_never: missed(&self.always),
             patterns_never: missed(&self.patterns),
+            templates_never: missed(&self.templates),
         }
     }
 }
@@ -158,7 +170,7 @@ impl Report {
         parts.collect::<Vec<_>>().join("; ").replace('_', " ")
     }
 
-    /// A line for each assertion and pattern that never occurred, unescaped.
+    /// A line for each assertion, pattern and template that never occurred, unescaped.
     pub fn omissions(&self) -> impl Iterator<Item = String> {
         let sometimes =
             self.sometimes_never.iter().map(|it| format!("never happened: sometimes \"{it}\""));
@@ -166,6 +178,7 @@ impl Report {
         sometimes
             .chain(always)
             .chain(self.patterns_never.iter().map(|it| format!("never matched: {it}")))
+            .chain(self.templates_never.iter().map(|it| format!("never succeeded: {it}")))
     }
 }
 

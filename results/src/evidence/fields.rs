@@ -79,6 +79,8 @@ lenient! {
         pub exhausted: Option<Budget>,
         /// The offending nodes, if `places` does not name them.
         pub nodes: Vec<NodeId>,
+        /// When the harness first saw the anomaly, if no operation or event shows it.
+        pub seen_ns: Option<u64>,
 
         /// The operations of the counterexample, as sentences.
         pub operations: Vec<String>,

@@ -24,6 +24,7 @@ impl Evidence {
         let mut times = line_times(run, &self.lines.iter().flatten().copied().collect());
         times.extend(event_times(&self.traces_in(run), &self.places).into_values());
         times.extend(self.records().iter().filter_map(|record| record.time));
+        times.extend(self.seen_ns);
         times
     }
 
