@@ -15,6 +15,7 @@ pub mod cli;
 mod conform;
 pub mod coordinator;
 pub mod debug;
+mod difference;
 pub mod driver;
 #[cfg(target_arch = "x86_64")]
 mod exec;

@@ -8,6 +8,7 @@ mod host;
 mod quirks;
 mod service;
 mod start;
+mod states;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
@@ -27,6 +28,9 @@ pub use service::{
     Service, Unhealthy,
 };
 pub use start::{SECRET_BYTES_MIN, Start, suggests_secret};
+pub use states::{
+    ActionResults, DifferingField, Divergence, FinalState, StateResults, Unrestored, record_attempt,
+};
 
 /// The error in the history for a command that was killed so that an `eventually_` command
 /// could run, or because it is an entrypoint.
@@ -145,6 +149,12 @@ pub struct Internal {
     /// Present if the workload consists of test commands.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commands: Option<CommandResults>,
+    /// Present if the workload is `api`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub states: Option<Box<StateResults>>,
+    /// Present if the system file has the commands of actions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub actions: Option<ActionResults>,
     #[serde(default, skip_serializing_if = "HistoryModel::is_inferred")]
     pub history_model: HistoryModel,
     /// Whether the run ended because the client program exited, or could not be started.

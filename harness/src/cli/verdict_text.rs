@@ -19,7 +19,8 @@ use crate::host::cpu_meter::CPU_STAT;
 use crate::host::shell::quoted;
 use crate::judge::signature::{Finding, findings};
 use crate::judge::{
-    Disruption, EXCEPTIONS, KNOWN_BUGS, LEAD_UP, OK_UNDER_FAULTS, unchecked_in, unchecked_text,
+    Disruption, EXCEPTIONS, EXCLUSIONS, KNOWN_BUGS, LEAD_UP, OK_UNDER_FAULTS, unchecked_in,
+    unchecked_text,
 };
 use crate::words::successes;
 pub use crate::words::{plural, shown};
@@ -51,6 +52,7 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
         Overall::Valid => valid(page, verdict),
         Overall::Violation => {
             violations(page, verdict, verbose);
+            exclusions(page, verdict);
             listed(
                 page,
                 verdict,
@@ -143,6 +145,7 @@ pub fn exercised(page: &mut Page, report: &Report, lists: bool) {
         (report.sometimes_never.len(), "assertion of kind `sometimes`", "happened"),
         (report.always_never.len(), "assertion of kind `always`", "evaluated"),
         (report.patterns_never.len(), "pattern", "matched"),
+        (report.templates_never.len(), "template", "succeeded"),
     ] {
         if missed > 0 {
             let missed = plural(missed as u64, one);
@@ -260,6 +263,9 @@ fn violations(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
         others.iter().for_each(|it| finding(page, &it.check, verbose));
         return;
     }
+
+    let shown = Evidence::of(&first.check).events;
+    let others = Vec::from_iter(others.iter().filter(|it| !shown.contains(&it.check.reason)));
     if !others.is_empty() {
         page.line("Also violated (--verbose shows how):");
         for Finding { check, .. } in others {
@@ -292,6 +298,16 @@ fn finding(page: &mut Page, check: &Check, verbose: bool) {
         page.gap();
     }
     evidence(page, check, verbose);
+}
+
+/// The lines are not wrapped, so that they can be pasted.
+fn exclusions(page: &mut Page, verdict: &RunVerdict) {
+    let Some(lines) = verdict.stats.get(EXCLUSIONS).and_then(Json::as_array) else { return };
+    page.line(format!(
+        "{BOLD}If a path may differ by design,{BOLD:#} add it to `[api]` or to its group:"
+    ));
+    lines.iter().for_each(|line| page.line(format!("  {}", plain(&text_of(line)))));
+    page.gap();
 }
 
 /// The writes that power loss discarded before the first violation.

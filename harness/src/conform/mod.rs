@@ -39,8 +39,10 @@ pub fn check(request: &Request, rule: Option<&str>) -> anyhow::Result<Vec<Row>> 
     let default = system.defaults.as_ref().and_then(|it| it.workload.as_deref());
     let has_commands =
         workload.or(default).map_or(system.defaults_to_commands(), TestCommands::is_workload);
+    let has_templates =
+        system.api.is_some() && workload.or(default).is_none_or(crate::system::api::is_workload);
     // whitewater itself is the client program of commands, so they have no contract to check.
-    let has_contract = !has_commands && system.command_lines().is_none();
+    let has_contract = !has_commands && system.command_lines().is_none() && !has_templates;
     if !has_contract && let Some(rule) = rule {
         return Err(usage(format!("rule `{rule}` does not apply to commands: omit --rule")).into());
     }

@@ -54,6 +54,8 @@ pub struct Clients {
     mode: Mode,
     /// Whether operations begin only through [`Clients::direct`], until the last heal.
     pub is_directed: bool,
+    /// Whether an operator's action keeps all operations from beginning.
+    pub is_stopped: bool,
     totals: Totals,
     source: OpSource,
     answers: AnswerTally,
@@ -107,6 +109,7 @@ impl Clients {
             interval,
             mode: Mode::Idle,
             is_directed: false,
+            is_stopped: false,
             totals: Totals::default(),
             source,
             answers: AnswerTally::default(),
@@ -357,7 +360,7 @@ impl Clients {
 
     pub fn next_wakeup(&self) -> Option<Nanos> {
         let begins = |client: &Client| match self.mode {
-            Mode::Working => !self.is_directed,
+            Mode::Working => !self.is_directed && !self.is_stopped,
             Mode::Finishing => !client.is_done,
             Mode::Idle | Mode::Draining => false,
         };
@@ -385,7 +388,7 @@ impl Clients {
     ) {
         let client = &mut self.clients[at];
         let Some(current) = &mut client.current else {
-            if now < client.due && !client.rushes || self.is_directed {
+            if now < client.due && !client.rushes || self.is_directed || self.is_stopped {
                 return;
             }
             if let Some((next, is_final)) = self.next(at, now, workload) {

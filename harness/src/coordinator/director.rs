@@ -357,7 +357,7 @@ impl Director {
                 self.next_load = now;
             }
             Stage::Settling { owed, is_over } => {
-                let is_comparing = cluster.versioned.as_ref().is_some_and(|it| it.is_requested);
+                let is_comparing = cluster.is_comparing();
                 let enough = if is_due { owed.min(1) } else { owed };
                 let is_served = self.streak >= enough || self.log.menu.operations.is_empty();
                 if !is_served || !cluster.is_healthy() || is_comparing && !is_due {
@@ -456,7 +456,9 @@ impl Director {
         if cluster.now < self.next_load {
             return;
         }
-        if cluster.pending() < 2 {
+        if let Some(rounds) = cluster.rounds.as_mut().filter(|_| is_wanted) {
+            rounds.request(cluster.now, "", matches!(self.stage, Stage::Settling { .. }));
+        } else if cluster.pending() < 2 {
             cluster.send_next(None, false);
         }
         let slow = nanos(self.scales.election / 5).max(self.interval);

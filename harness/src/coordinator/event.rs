@@ -356,6 +356,8 @@ pub struct Complete {
 /// A fact for the manifest.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Note {
+    States(Box<crate::manifest::StateResults>),
+    Actions(crate::manifest::ActionResults),
     /// The system does not support this optional operation type.
     Untested(&'static str),
     /// A scripted trigger that the run depends on never fired. Holds the message for the user.

@@ -200,6 +200,14 @@ impl Coordinator {
             return self.nodes.retire(&node, out);
         }
 
+        if let (ExitStatus::Code { code }, None) = (status, &excuse)
+            && !is_memory_fault
+            && (code == 0 || crash_log::identify(&log_tail).is_none())
+            && self.faults.operator.actions.expects_exit(now, &node, code)
+        {
+            return self.nodes.retire(&node, out);
+        }
+
         let lost_data = &mut self.faults.restarts.lost_data;
         if excuse.is_none()
             && (self.exits.transient.excuses(&node, incarnation, status, &log_tail)

@@ -28,7 +28,7 @@ use workloads::random::Stream;
 use super::event::{Action, Armed, ClockSetting, Nanos, client_name, nanos};
 use super::limits;
 use super::nodes::{Node, Nodes, Process};
-use super::operator::Operator;
+use super::operator::{Actions, Operator};
 use super::pending_fault::{FaultQueue, PendingFault};
 use super::plan::{ClientPlan, FaultPlan, Schedule};
 use super::restarts::Restarts;
@@ -66,6 +66,8 @@ pub struct Faults {
     active: BTreeMap<FaultId, ActiveFault>,
     /// The end of the quiet period that tests have asked for.
     quiet_until: Nanos,
+    /// Whether a difference of states is being confirmed.
+    is_suspended: bool,
     /// The fault phase is over.
     is_closed: bool,
     /// Recently healed faults, whose evidence may still arrive.
@@ -150,7 +152,8 @@ impl Faults {
 
         Faults {
             operator: Operator::new(clients.count, members.to_vec(), timing)
-                .with_membership(plan.membership.clone()),
+                .with_membership(plan.membership.clone())
+                .with_actions(Actions::new(plan.actions.clone())),
             restarts: update!(Restarts { hook: plan.upgrade_hook.clone(), ..Restarts::default() }),
             choices: Stream::new(seed, CHOICES),
             rushes: Stream::new(seed, RUSHES),
@@ -164,6 +167,7 @@ impl Faults {
             clients: (0..clients.count).map(client_name).collect(),
             active: BTreeMap::new(),
             quiet_until: 0,
+            is_suspended: false,
             is_closed: false,
             healed: VecDeque::new(),
             effective: BTreeSet::new(),
@@ -246,6 +250,10 @@ impl Faults {
 
     /// Heals expired faults, and injects due ones.
     pub fn advance(&mut self, now: Nanos, nodes: &mut Nodes, out: &mut Vec<Action>) {
+        for id in Vec::from_iter(self.operator.actions.given_up.keys().copied()) {
+            self.end(now, Some(id));
+        }
+
         let over: Vec<FaultId> =
             self.active.iter().filter(|(_, f)| now >= f.until).map(|(id, _)| *id).collect();
         let ends_stage = over.iter().any(|id| self.active[id].stage_end.is_some());

@@ -13,6 +13,7 @@ mod client;
 mod clients;
 mod command_service;
 mod commands;
+mod continuity;
 mod director;
 pub mod event;
 mod exits;
@@ -36,6 +37,7 @@ mod recovery;
 mod rejoin;
 mod replicas;
 mod restarts;
+mod rounds;
 mod selection;
 mod startup;
 mod successes;
@@ -63,6 +65,7 @@ use crate::nemesis::moments::Seen;
 use crate::system::model;
 use aim::Aim;
 use clients::Clients;
+use continuity::Continuity;
 use director::{Cluster, Director};
 use event::{Action, Armed, Ending, Event, Invoke, Nanos, Note, Traffic, nanos};
 use exits::Exits;
@@ -72,9 +75,12 @@ use host_load::HostLoad;
 pub use limits::{ORDERLY_STOP, OVERDUE_MAX};
 use nodes::Nodes;
 use phases::Phase;
-pub use plan::{ClientPlan, ExitPlan, FaultPlan, Plan, RecoveryPlan, Schedule};
+pub use plan::{
+    ActionPlan, ClientPlan, ExitPlan, FaultPlan, Plan, RecoveryPlan, RoundsPlan, Schedule,
+};
 pub(crate) use positions::position_in;
 use replicas::Replicas;
+use rounds::Rounds;
 pub use selection::Selection;
 use startup::Startup;
 pub use support::REJECTIONS;
@@ -97,6 +103,7 @@ pub struct Coordinator {
     workload: Generators,
     clients: Clients,
     commands: Option<commands::Scheduler>,
+    rounds: Option<Rounds>,
     aim: Option<Aim>,
     /// Detects an unsupported workload. `None` after an unexpected exit, so that a configuration
     /// error cannot mask that finding.
@@ -111,6 +118,7 @@ pub struct Coordinator {
     host_load: HostLoad,
     /// Present if nodes support `local-read`.
     replicas: Option<Replicas>,
+    continuity: Continuity,
 }
 
 /// The nodes' breaches of the node contract.
@@ -167,6 +175,8 @@ impl Coordinator {
             },
             breaches: Breaches::default(),
             commands: commands::Scheduler::new(&plan),
+            rounds: Rounds::new(&plan),
+            continuity: Continuity::new(&plan),
             aim: aims.then(|| Aim::new(seed, &plan.faults.moments)),
             support: Some(support),
             director: Director::new(&plan),
@@ -200,6 +210,7 @@ impl Coordinator {
         self.clients.reseed(branch.seed);
         self.workload.reseed(branch.seed);
         self.commands.iter_mut().for_each(|it| it.reseed(branch.seed));
+        self.rounds.iter_mut().for_each(|it| it.reseed(branch.seed));
         self.heal_at = branch.heal_at.map_or(self.heal_at, |at| nanos(at.0));
         let now = match &mut self.phase {
             // The schedule's clock is at 0 until the workload begins.
@@ -351,10 +362,10 @@ impl Coordinator {
         act: impl FnOnce(&mut Director, &mut Cluster<'_>) -> T,
     ) -> Option<T> {
         let Coordinator { director, faults, nodes, clients, workload, .. } = self;
-        let commands = self.commands.as_mut();
+        let (commands, rounds) = (self.commands.as_mut(), self.rounds.as_mut());
         let versioned = self.replicas.as_mut().and_then(|it| it.versioned.as_mut());
         let mut cluster =
-            Cluster { now, faults, nodes, clients, workload, commands, versioned, out };
+            Cluster { now, faults, nodes, clients, workload, commands, rounds, versioned, out };
         director.as_mut().map(|it| act(it, &mut cluster))
     }
 
@@ -399,9 +410,15 @@ impl Coordinator {
 
             Event::Answered { client, msg_id, reply } if Replicas::is_own(msg_id) => {
                 self.replicas.iter_mut().for_each(|it| it.ended(now, client, msg_id, Ok(&reply)));
+                self.rounds
+                    .iter_mut()
+                    .for_each(|it| it.scanner.ended(now, client, msg_id, Ok(&reply)));
             }
             Event::AttemptEnded { client, msg_id, why, .. } if Replicas::is_own(msg_id) => {
                 self.replicas.iter_mut().for_each(|it| it.ended(now, client, msg_id, Err(&why)));
+                self.rounds
+                    .iter_mut()
+                    .for_each(|it| it.scanner.ended(now, client, msg_id, Err(&why)));
             }
 
             Event::Answered { client, msg_id, reply }

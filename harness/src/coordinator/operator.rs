@@ -10,6 +10,8 @@
 //! request has been indeterminate, the desired membership is requested again periodically, even
 //! after a node has confirmed it.
 
+mod actions;
+
 use std::collections::BTreeMap;
 
 use protocol::NodeId;
@@ -28,7 +30,10 @@ use super::nodes::ms;
 use super::rejoin::Rejoin;
 use crate::nemesis::Members;
 use crate::net::FaultId;
+use crate::programs::runner;
 use crate::system::Membership;
+pub use actions::Actions;
+use actions::StepResult;
 
 /// Executes the administrative requests of faults.
 pub struct Operator {
@@ -58,6 +63,7 @@ pub struct Operator {
     /// Set if membership changes affect processes.
     pub rejoin: Option<Rejoin>,
     pub lie_requests: LieRequests,
+    pub actions: Actions,
     /// The last fault that requested each node's removal. The node's replacement is recorded as
     /// evidence for that fault.
     removed_by: BTreeMap<NodeId, FaultId>,
@@ -102,6 +108,8 @@ struct InFlight {
 enum Purpose {
     Transfer(FaultId),
     Act(FaultId),
+    /// A step of one of the [`Actions`].
+    Step(FaultId),
     Lie,
     /// A membership change for a fault; with `None`, the restoration of the full membership.
     Members(Option<FaultId>, Members),
@@ -133,6 +141,7 @@ impl Operator {
             refusal: None,
             rejoin: None,
             lie_requests: LieRequests::default(),
+            actions: Actions::default(),
             removed_by: BTreeMap::new(),
         }
     }
@@ -140,6 +149,10 @@ impl Operator {
     /// Sets the rules of the system file's `[membership]` table.
     pub fn with_membership(self, rules: Option<Membership>) -> Self {
         Operator { rejoin: rules.map(Rejoin::new), ..self }
+    }
+
+    pub fn with_actions(self, actions: Actions) -> Self {
+        Operator { actions, ..self }
     }
 
     /// Its client index.
@@ -154,7 +167,10 @@ impl Operator {
 
     /// Requests an action of one node for a fault.
     pub fn act(&mut self, fault: FaultId, request: &'static str, fields: Json, node: NodeId) {
-        self.enqueue(fault, Goal::Act { request, fields, node, is_done: false });
+        match self.actions.plan(request) {
+            Some(_) => self.actions.begin(fault, request, node),
+            None => self.enqueue(fault, Goal::Act { request, fields, node, is_done: false }),
+        }
     }
 
     /// Requests a sequence of memberships for a fault.
@@ -183,6 +199,7 @@ impl Operator {
     /// Whether a fault has a request that was not granted yet.
     pub fn is_pending(&self, fault: FaultId) -> bool {
         self.requests.iter().any(|admin| admin.fault == fault && !admin.is_effective)
+            || self.actions.is_pending(fault)
     }
 
     fn enqueue(&mut self, fault: FaultId, goal: Goal) {
@@ -192,7 +209,9 @@ impl Operator {
     /// Cancels the request of a healed fault. If it had no effect, returns the last known reason.
     pub fn cancel(&mut self, fault: FaultId) -> Option<String> {
         self.lie_requests.end(fault);
-        let at = self.requests.iter().position(|admin| admin.fault == fault)?;
+        let Some(at) = self.requests.iter().position(|admin| admin.fault == fault) else {
+            return self.actions.heal(fault);
+        };
         let admin = self.requests.remove(at);
         let why = || self.refusal.clone().unwrap_or_else(|| "nobody was asked in time".to_owned());
         (!admin.is_effective).then(why)
@@ -295,7 +314,15 @@ impl Operator {
 
     pub fn next_wakeup(&self) -> Option<Nanos> {
         let restart = self.rejoin.as_ref().and_then(Rejoin::next_wakeup);
-        restart.into_iter().chain(self.request_wakeup()).min()
+        let step = self
+            .actions
+            .next_step_at()
+            .filter(|_| self.in_flight.is_none())
+            .map(|at| at.max(self.due));
+        [restart, step, self.actions.next_start_at(), self.request_wakeup()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     fn request_wakeup(&self) -> Option<Nanos> {
@@ -327,7 +354,7 @@ impl Operator {
             }
             return;
         }
-        if now < self.due {
+        if now < self.due || self.send_step(now, out).is_some() {
             return;
         }
 
@@ -374,12 +401,44 @@ impl Operator {
         out.push(Action::Attempt { client, node, msg_id, request });
     }
 
+    fn send_step(&mut self, now: Nanos, out: &mut Vec<Action>) -> Option<()> {
+        let (fault, node, step) = self.actions.send(now)?;
+        // The runner ends the command at its own timeout, so that it cannot overlap the next step.
+        let timeout = self.actions.plan(&step.action)?.action.timeout();
+        let (msg_id, client) = (self.next_msg_id, self.client);
+        self.next_msg_id += 1;
+
+        self.in_flight = Some(InFlight {
+            msg_id,
+            node: self.nodes.iter().position(|it| *it == node).unwrap_or(0),
+            purpose: Purpose::Step(fault),
+            until: now.saturating_add(nanos(timeout)).saturating_add(self.timeout),
+            is_abandoned: false,
+        });
+        out.push(Action::Attempt {
+            client,
+            node,
+            msg_id,
+            request: runner::Request::ActionStep(step).into(),
+        });
+        Some(())
+    }
+
     /// Handles a reply that the node contract defines.
     pub fn answered(&mut self, now: Nanos, msg_id: u64, reply: &Reply) -> Option<Evidence> {
         let in_flight = self.end_request(now, msg_id)?;
         let node = self.nodes[in_flight.node].clone();
 
         match (in_flight.purpose, reply) {
+            (Purpose::Step(fault), Reply::Error { code, text, .. }) => {
+                let result = if error_code::is_definite(*code) {
+                    StepResult::Refused
+                } else {
+                    StepResult::Failed
+                };
+                self.actions.ended(now, fault, result(text.clone()))
+            }
+
             (Purpose::Transfer(fault), Reply::TransferLeaderOk {}) => {
                 let admin = self.requests.iter_mut().find(|admin| admin.fault == fault)?;
                 let Goal::Transfer { to, is_done } = &mut admin.goal else { return None };
@@ -474,6 +533,10 @@ impl Operator {
     /// Handles the confirmation of an action.
     fn acted(&mut self, now: Nanos, msg_id: u64) -> Option<Evidence> {
         let in_flight = self.end_request(now, msg_id)?;
+        if let Purpose::Step(fault) = in_flight.purpose {
+            return self.actions.ended(now, fault, StepResult::Ok);
+        }
+
         let Purpose::Act(fault) = in_flight.purpose else { return None };
         let admin = self.requests.iter_mut().find(|admin| admin.fault == fault)?;
         let Goal::Act { request, ref mut is_done, .. } = admin.goal else { return None };
@@ -493,7 +556,9 @@ impl Operator {
     pub fn attempt_ended(&mut self, now: Nanos, msg_id: u64, sent: bool, why: &str) {
         let Some(in_flight) = self.end_request(now, msg_id) else { return };
         self.refusal = Some(format!("no answer of {}: {why}", self.nodes[in_flight.node]));
-        if sent {
+        if let Purpose::Step(fault) = in_flight.purpose {
+            self.actions.ended(now, fault, StepResult::Failed(why.to_owned()));
+        } else if sent {
             self.mark_indeterminate(&in_flight.purpose);
         }
     }
@@ -519,7 +584,7 @@ impl Operator {
         let is_full = self.members.as_ref().is_some_and(|(members, _)| {
             members.learners.is_empty() && members.voters == self.nodes
         });
-        (!is_full).then(|| {
+        (!is_full || self.actions.owes_undo()).then(|| {
             format!(
                 "the full membership could not be restored: {}",
                 self.refusal.as_deref().unwrap_or("no node has answered yet")

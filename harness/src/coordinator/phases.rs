@@ -15,6 +15,7 @@ use super::limits;
 use super::nodes::Process;
 use super::recovery::RecoveryWait;
 use super::replicas::Replicas;
+use super::rounds::{Context, Goal, Rounds};
 use super::support::Support;
 use crate::host::guardian::NodeSignal;
 use crate::manifest::LivenessFailure::{Membership, UnresponsiveNode};
@@ -22,7 +23,7 @@ use crate::manifest::LivenessFailure::{Membership, UnresponsiveNode};
 pub(super) enum Phase {
     /// Nodes start and elect a leader.
     Starting { until: Nanos },
-    /// Test commands prepare the system.
+    /// Test commands or rounds prepare the system.
     Preparing,
     /// Workload and faults.
     Running { until: Nanos },
@@ -30,6 +31,8 @@ pub(super) enum Phase {
     Closing,
     /// All faults are healed, and their nodes restart or resume.
     Healing { until: Nanos },
+    /// The operator's actions are undone, and the last round ends.
+    Restoring { until: Nanos },
     /// The workload continues until the cluster makes progress.
     Recovering(RecoveryWait),
     /// Pending operations complete.
@@ -53,7 +56,7 @@ impl Phase {
             Phase::Starting { .. } => "starting",
             Phase::Preparing => "preparing",
             Phase::Running { .. } | Phase::Closing => "running",
-            Phase::Healing { .. } => "healing",
+            Phase::Healing { .. } | Phase::Restoring { .. } => "healing",
             Phase::Recovering(_) => "recovering",
             Phase::Draining => "draining",
             Phase::Settling { .. } => "settling",
@@ -81,13 +84,15 @@ impl Coordinator {
             Phase::Starting { until }
             | Phase::Running { until }
             | Phase::Healing { until }
+            | Phase::Restoring { until }
             | Phase::Settling { until }
             | Phase::Stopping { until, .. } => Some(*until),
             // After the deadline no operation is invoked, and pending ones have their own timeouts.
             Phase::FinalReads { until, .. } => Some(*until).filter(|until| *until > now),
             Phase::Recovering(wait) => Some(wait.until(now)),
             Phase::Comparing => self.replicas.as_ref().and_then(Replicas::next_wakeup),
-            Phase::Preparing | Phase::Closing | Phase::Draining | Phase::Finished => None,
+            Phase::Preparing => self.rounds.as_ref().map(|_| self.startup.until),
+            Phase::Closing | Phase::Draining | Phase::Finished => None,
         };
 
         let faults = match self.phase {
@@ -109,14 +114,22 @@ impl Coordinator {
         let versioned = replicas.and_then(|it| it.versioned.as_ref()?.next_wakeup());
         let director = self.director.as_ref().filter(|_| faults_may_act);
         let episode = director.and_then(|it| it.next_wakeup(now));
+        let rounds = self.rounds.as_ref().and_then(|it| it.next_wakeup(now));
 
-        [phase, faults, operator, clients, arming, versioned, episode].into_iter().flatten().min()
+        [phase, faults, operator, clients, arming, versioned, episode, rounds]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     fn is_operator_active(&self) -> bool {
         matches!(
             self.phase,
-            Phase::Running { .. } | Phase::Closing | Phase::Healing { .. } | Phase::Recovering(_)
+            Phase::Running { .. }
+                | Phase::Closing
+                | Phase::Healing { .. }
+                | Phase::Restoring { .. }
+                | Phase::Recovering(_)
         )
     }
 
@@ -128,11 +141,49 @@ impl Coordinator {
                 && self.faults.operator.next_wakeup().is_none();
             let keys = || [self.workload.replica_keys(), extra_keys.clone()].concat();
             versioned.advance(now, is_quiet, keys, out);
+            versioned.observe(self.continuity.epoch.breaks);
         }
+    }
+
+    /// Shows the comparisons of states the actions from `followed` on.
+    fn follow(&mut self, now: Nanos, out: &[Action], followed: &mut usize) {
+        let new = &out[std::mem::replace(followed, out.len())..];
+        self.continuity.follow(new);
+        self.rounds.iter_mut().for_each(|it| it.follow(now, new));
+    }
+
+    fn advance_rounds(&mut self, now: Nanos, out: &mut Vec<Action>) {
+        let Coordinator { rounds: Some(rounds), faults, nodes, clients, workload, .. } = self
+        else {
+            return;
+        };
+        let (epoch, had_diverged) = (self.continuity.epoch, rounds.has_diverged());
+        let is_healed = faults.is_healed()
+            && faults.operator.actions.is_idle()
+            && faults.operator.membership_problem().is_none();
+        rounds.advance(&mut Context { now, is_healed, epoch, nodes, clients, workload, out });
+        faults.suspend(now, rounds.needs_calm(now));
+
+        // Later differences would only be consequences of this one.
+        if rounds.has_diverged() && !had_diverged {
+            out.push(Action::Note(Note::States(rounds.results().into())));
+            if let Phase::Running { until } = &mut self.phase {
+                *until = now;
+            }
+        }
+    }
+
+    fn pursue(&mut self, now: Nanos, goal: Option<Goal>) {
+        self.rounds.iter_mut().for_each(|it| it.pursue(now, goal));
+    }
+
+    fn are_rounds_done(&self) -> bool {
+        self.rounds.as_ref().is_none_or(|it| it.goal.is_none())
     }
 
     /// Handles everything that is due, and takes all enabled phase transitions.
     pub(super) fn advance(&mut self, now: Nanos, out: &mut Vec<Action>) {
+        let mut followed = 0;
         loop {
             if let Phase::Running { until } = &mut self.phase
                 && let saved @ 1.. = self.faults.fast_forward(now)
@@ -145,6 +196,7 @@ impl Coordinator {
             }
 
             if matches!(self.phase, Phase::Running { until } if now < until)
+                && !self.rounds.as_ref().is_some_and(Rounds::is_suspicious)
                 && self.direct(now, out, Director::advance) == Some(false)
             {
                 self.phase = Phase::Running { until: now };
@@ -180,6 +232,10 @@ impl Coordinator {
                 if let Some(rejoin) = &mut self.faults.operator.rejoin {
                     rejoin.advance(now, &mut self.nodes, out);
                 }
+                let actions = &mut self.faults.operator.actions;
+                actions.advance(now, &mut self.nodes, self.clients.pending() == 0, out);
+                self.clients.is_stopped = actions.stops_clients();
+
                 self.faults.operator.advance(now, self.nodes.leader(), out);
                 if self.faults.operator.is_stuck(now) {
                     let why = "the end of an abandoned operator request was never reported";
@@ -200,6 +256,9 @@ impl Coordinator {
                 }
 
                 self.clients.advance(now, &mut self.workload, out);
+                self.follow(now, out, &mut followed);
+                self.advance_rounds(now, out);
+                self.follow(now, out, &mut followed);
                 self.compare_versions(now, out);
                 self.commands.iter_mut().for_each(|it| it.advance(now, out));
 
@@ -230,10 +289,19 @@ impl Coordinator {
         let are_commands_idle = self.commands.as_ref().is_none_or(|it| it.is_idle(now));
         match self.phase {
             Phase::Starting { until } => self.await_cluster(now, until, out),
+            Phase::Preparing if !self.are_rounds_done() => {
+                let why = self.rounds.as_ref().filter(|_| now >= self.startup.until)?.problem();
+                let why = format!(
+                    "the cluster was not ready for commands within {:?}: {why}",
+                    self.startup.limit
+                );
+                Some(self.begin_stop(now, Ending::NeverServed(why), out))
+            }
             Phase::Preparing => are_commands_idle.then(|| self.begin_workload(now, out)),
             Phase::Running { until } => (now >= until).then(|| self.close_faults(now, out)),
             Phase::Closing => self.faults.is_healed().then(|| self.begin_healing(now, out)),
             Phase::Healing { until } => self.await_nodes(now, until, out),
+            Phase::Restoring { until } => self.await_restoration(now, until, out),
             Phase::Recovering(_) => self.await_progress(now, out),
             Phase::Draining => (self.clients.is_idle() && are_commands_idle).then(|| {
                 let time = self.recovery.confirmation.map(|it| it.time()).unwrap_or_default();
@@ -241,6 +309,9 @@ impl Coordinator {
             }),
             Phase::Settling { until } => (now >= until).then(|| self.begin_final_reads(now)),
             Phase::FinalReads { .. } => self.await_final_reads(now, out),
+            Phase::Comparing if self.rounds.is_some() => {
+                self.are_rounds_done().then(|| self.begin_stop(now, Ending::Completed, out))
+            }
             Phase::Comparing => {
                 out.push(Action::Note(Note::Replicas(self.replicas.as_ref()?.result()?)));
                 Some(self.begin_stop(now, Ending::Completed, out))
@@ -261,6 +332,10 @@ impl Coordinator {
                 commands.prepare(now, self.nodes.have_status());
                 Phase::Preparing
             }
+            None if self.rounds.is_some() => {
+                self.pursue(now, Some(Goal::Prepare));
+                Phase::Preparing
+            }
             None => self.begin_workload(now, out),
         })
     }
@@ -271,7 +346,7 @@ impl Coordinator {
         // node is catching up. The fallbacks below are for systems without `status`.
         let has_status = self.commands.is_none() && self.nodes.have_status();
         self.recovery.may_extend &= !has_status;
-        if !has_status && !self.quirks.no_service_evidence {
+        if !has_status && self.rounds.is_none() && !self.quirks.no_service_evidence {
             self.clients.watch_nodes();
         }
 
@@ -283,7 +358,8 @@ impl Coordinator {
             Some(commands) => commands.drive(now, is_directed),
             None => self.clients.begin(now),
         }
-        self.clients.is_directed = is_directed;
+        self.clients.is_directed = is_directed || self.rounds.is_some();
+        self.pursue(now, Some(Goal::Work));
         self.direct(now, out, Director::begin);
 
         let length = nanos(self.faults.plan.pace.length);
@@ -307,13 +383,31 @@ impl Coordinator {
     fn await_nodes(&mut self, now: Nanos, until: Nanos, out: &mut Vec<Action>) -> Option<Phase> {
         let unsettled = self.nodes.unsettled();
         if unsettled.is_empty() {
-            return Some(Phase::Recovering(self.begin_recovery(now, out)));
+            self.pursue(now, Some(Goal::Close));
+            let until = now.saturating_add(nanos(self.recovery.limit.max(limits::SETTLE_TIMEOUT)));
+            return self.await_restoration(now, until, out).or(Some(Phase::Restoring { until }));
         }
 
         (now >= until).then(|| {
             let (limit, nodes) = (limits::SETTLE_TIMEOUT.as_secs(), unsettled.join(", "));
             let why = format!("the cluster could not be healed within {limit} s: {nodes}");
             self.begin_stop(now, Ending::HarnessFailed(why), out)
+        })
+    }
+
+    fn await_restoration(
+        &mut self,
+        now: Nanos,
+        until: Nanos,
+        out: &mut Vec<Action>,
+    ) -> Option<Phase> {
+        let is_restored = self.faults.operator.actions.is_idle()
+            && self.are_rounds_done()
+            && self.nodes.unsettled().is_empty();
+        (is_restored || now >= until).then(|| {
+            out.extend(self.faults.operator.actions.close().map(Note::Actions).map(Action::Note));
+            self.pursue(now, None);
+            Phase::Recovering(self.begin_recovery(now, out))
         })
     }
 
@@ -351,7 +445,8 @@ impl Coordinator {
             None => (
                 self.faults.operator.membership_problem().map(|why| (Membership, why)),
                 self.clients.is_a_bound_node_missing(),
-                self.clients.await_service(now, &self.workload),
+                // Only fences follow the last heal.
+                self.rounds.is_none() && self.clients.await_service(now, &self.workload),
             ),
         };
         let absences = self.nodes.absences();
@@ -404,6 +499,11 @@ impl Coordinator {
             Some(replicas) => {
                 replicas.exclude(|node| self.nodes.has_failed(node));
                 replicas.begin(now, self.workload.replica_keys());
+                Phase::Comparing
+            }
+            None if self.rounds.is_some() => {
+                self.clients.cancel_queued();
+                self.pursue(now, Some(Goal::Conclude));
                 Phase::Comparing
             }
             None => self.begin_stop(now, Ending::Completed, out),
@@ -470,6 +570,10 @@ impl Coordinator {
             out.push(Action::Note(Note::Obstacle(self.why_not_serving())));
         }
         out.extend(self.clients.unclear.take().map(Action::Note));
+        out.extend(self.faults.operator.actions.close().map(Note::Actions).map(Action::Note));
+        out.extend(
+            self.rounds.take().map(|mut it| Action::Note(Note::States(it.results().into()))),
+        );
 
         let orderly = ending == Ending::Completed;
         self.commands.iter().for_each(|it| it.note_results(out));

@@ -1,6 +1,7 @@
 //! The policy of a run. `run::plan` decides it once, and each part goes whole to its owner.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use checker::families::{Confirmation, Family, Progress};
@@ -20,7 +21,8 @@ use crate::nemesis::heuristics::Heuristics;
 use crate::nemesis::moments::Moment;
 use crate::nemesis::schedule::Pace;
 use crate::nemesis::{FaultKind, stage};
-use crate::system::{Byzantine, Membership, System};
+use crate::system::api::Api;
+use crate::system::{Action, Byzantine, Membership, System};
 
 /// The parameters of a run.
 pub struct Plan {
@@ -48,11 +50,37 @@ pub struct Plan {
     pub workload: Generators,
     /// Test commands, which replace the operations of `workload`.
     pub commands: Option<super::Selection>,
+    pub rounds: Option<RoundsPlan>,
     pub faults: FaultPlan,
     pub clients: ClientPlan,
     pub recovery: RecoveryPlan,
     pub exits: ExitPlan,
     pub quirks: Quirks,
+}
+
+/// The workload `api`.
+#[derive(Clone)]
+pub struct RoundsPlan {
+    /// The groups of this run.
+    pub api: Arc<Api>,
+    /// The mean time between two commands.
+    pub interval: Duration,
+    /// The mean time in which a fault comes and goes; `None` without faults.
+    pub fault_period: Option<Duration>,
+    /// Whether a script has the commands, and whether episodes ask for them.
+    pub is_scripted: bool,
+    pub is_directed: bool,
+    pub is_durable: bool,
+    pub recovery_limit: Duration,
+}
+
+/// An action whose commands are in the system file.
+#[derive(Clone)]
+pub struct ActionPlan {
+    pub action: Action,
+    /// The nodes to which it applies, and those that `{peer}` may stand for.
+    pub nodes: Vec<NodeId>,
+    pub peers: Vec<NodeId>,
 }
 
 /// Which faults are injected, and when.
@@ -84,6 +112,7 @@ pub struct FaultPlan {
     pub test_hosts: Vec<NodeId>,
     /// How membership changes affect processes.
     pub membership: Option<Membership>,
+    pub actions: BTreeMap<String, ActionPlan>,
     /// The initial and the target version, if the client program takes `prepare_upgrade`.
     pub upgrade_hook: Option<[Option<String>; 2]>,
     /// Whether the run has a verdict even if a scripted fault waits in vain for its site.
@@ -144,6 +173,8 @@ pub struct ClientPlan {
     pub has_local_reads: bool,
     /// Whether `local-read` replies can carry a version, for comparison during the workload.
     pub has_versioned_reads: bool,
+    /// Whether a version may later have another value.
+    pub reuses_versions: bool,
     /// The keys to compare in addition to the workload's.
     pub replica_keys: Vec<serde_json::Value>,
 }
@@ -177,6 +208,8 @@ pub struct ExitPlan {
     /// Whether the system promises that its state survives a crash. If not, a node that exits by
     /// itself stays down: a restart would lose state that the system never promised to keep.
     pub durable: bool,
+    /// Whether the promise also covers this run's power losses.
+    pub keeps_state: bool,
     /// The nodes that are not restarted once the workload has begun.
     pub doomed: Vec<NodeId>,
 }
@@ -217,12 +250,16 @@ impl FaultPlan {
 }
 
 impl Plan {
-    /// The number of request senders: the clients, the operator, and one for versioned reads
+    /// The number of request senders: the clients, the operator, and one for reading states
     /// or for killing commands.
     pub fn senders(&self) -> usize {
         self.clients.count
             + 1
-            + usize::from(self.clients.has_versioned_reads || self.commands.is_some())
+            + usize::from(
+                self.clients.has_versioned_reads
+                    || self.commands.is_some()
+                    || self.rounds.is_some(),
+            )
     }
 
     /// The readiness probe: a request without an effect on the checked state.

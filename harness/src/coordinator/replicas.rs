@@ -19,13 +19,14 @@ use serde_json::{Value as Json, json};
 
 use super::event::{Action, ClientIndex, Nanos, nanos};
 use super::plan::ClientPlan;
-use reader::{FIRST_MSG_ID, LOCAL_READ, Reader};
+pub(super) use reader::Reader;
+use reader::{FIRST_MSG_ID, LOCAL_READ};
 pub use versioned::Versioned;
 
 /// Only this many of the most recently used keys are compared.
 const KEYS_MAX: usize = 1_000;
 /// How long replicas may take to converge.
-const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(20);
+pub const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The pause before a failed request or a differing key is retried.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// The pause once a replica has been unavailable for longer than it may take to converge.
@@ -73,7 +74,9 @@ pub struct Replicas {
 impl Replicas {
     /// `None` unless the nodes support `local-read`. `length` is the duration of the fault phase.
     pub fn new(plan: &ClientPlan, length: Duration) -> Option<Replicas> {
-        let versioned = || Versioned::new(plan.count + 1, plan.nodes.clone(), length);
+        let versioned = || {
+            Versioned::new(plan.count + 1, plan.nodes.clone(), length).reusing(plan.reuses_versions)
+        };
         (plan.has_local_reads || plan.has_versioned_reads).then(|| Replicas {
             versioned: plan.has_versioned_reads.then(versioned),
             extra_keys: plan.replica_keys.clone(),

@@ -20,9 +20,7 @@ use crate::net::Ports;
 use crate::programs::runner::{self, ContainerState, Readiness, Request};
 use crate::programs::{http_client, line_client};
 use crate::system::test_commands::TestCommands;
-use crate::system::{
-    ClientCommand, CommandLine, Container, MAIN_PROCESS, Places, fill, sdk_library,
-};
+use crate::system::{ClientCommand, CommandLine, MAIN_PROCESS, Places, fill, sdk_library};
 
 /// The nodes' directories, within the run directory.
 const NODES: &str = "nodes";
@@ -75,13 +73,13 @@ impl Launcher {
         };
 
         let mut rootfs = None;
-        let of_lines = self
-            .system
-            .command_lines()
-            .and(self.system.client.as_ref())
-            .map(TestCommands::of_client);
-        if let Some(commands) = self.system.commands.as_ref().or(of_lines.as_ref()) {
+        if let Some(commands) = &self.runner_commands() {
             let run = self.run_dir.path();
+            if !self.system.described_steps().is_empty() && directories.is_empty() {
+                antithesis::prepare(run, folder, 0, &mut env)?;
+                directories.push(SDK_DIR);
+            }
+
             let container =
                 commands.container.as_ref().and_then(|role| Some((role, role.container.as_ref()?)));
             let folder = if container.is_some() { RECORDS.as_ref() } else { folder };
@@ -141,6 +139,7 @@ impl Launcher {
                         workdir: container.workdir.clone(),
                         ..Default::default()
                     }),
+                    agent: Vec::new(),
                     stop_signal: Default::default(),
                 };
                 prepare_supervisor(&run.join(runner::DIRECTORY), &supervision)?;
@@ -163,25 +162,49 @@ impl Launcher {
         Ok(ClientStart { argv, env, directories, rootfs, sdk_library })
     }
 
-    /// Writes the spec of the runner inside a node, and returns its command. That is empty if the
-    /// node has no test commands.
+    /// The settings of the runner, if the run has one.
+    fn runner_commands(&self) -> Option<TestCommands> {
+        let has_lines =
+            self.system.command_lines().is_some() || !self.system.described_steps().is_empty();
+        let of_client =
+            || self.system.client.as_ref().filter(|_| has_lines).map(TestCommands::of_client);
+        self.system.commands.clone().or_else(of_client)
+    }
+
+    /// Writes the spec of the runner inside a node, and returns its command. That is empty if no
+    /// command runs there. `own` has the node's placeholders.
     pub(super) fn prepare_agent(
         &self,
         node: &NodeId,
-        container: &Container,
+        own: &Places,
         env: BTreeMap<String, String>,
     ) -> Result<Vec<String>, PrepareError> {
-        let Some(commands) = self.system.commands.as_ref().filter(|_| self.has_agent(node)) else {
+        let Some(commands) = self.runner_commands().filter(|_| self.has_agent(node)) else {
             return Ok(Vec::new());
         };
-        let mut spec =
-            self.runner_spec(commands, Vec::new(), RECORDS.as_ref(), self.client_places()?)?;
+        let (container, folder) = (self.container(node), PathBuf::from(fill("{node_dir}", own)?));
+        let (records, cwd) = match container {
+            Some((_, container)) => (Path::new(RECORDS), &container.workdir),
+            None if self.scratch.is_some() => (Path::new("/"), &folder),
+            None => (self.run_dir.path(), &folder),
+        };
+
+        let mut spec = self.runner_spec(&commands, Vec::new(), records, self.client_places()?)?;
+        spec.described = self.described(own, &|argv| argv)?;
         spec.env.extend(env);
-        (spec.cwd, spec.node) = (container.workdir.clone(), Some(node.to_string()));
+        (spec.cwd, spec.node) = (cwd.clone(), Some(node.to_string()));
         let path = Path::new(supervisor::DIRECTORY).join(runner::SPEC);
         let text = serde_json::to_vec_pretty(&spec).expect("a spec is JSON");
         write_file(&self.run_dir.node_dir(node).join(&path), &text)?;
-        Ok(self.own_command(runner::SUBCOMMAND, &Path::new(NODE_FOLDER).join(path)))
+
+        Ok(match container {
+            Some(_) => self.own_command(runner::SUBCOMMAND, &Path::new(NODE_FOLDER).join(path)),
+            None => vec![
+                fill("{whitewater}", own)?,
+                runner::SUBCOMMAND.into(),
+                folder.join(path).display().to_string(),
+            ],
+        })
     }
 
     /// Sets `ANTITHESIS_STOP_FAULTS` in a run with test commands. `folder` is the run directory as
@@ -249,6 +272,7 @@ impl Launcher {
             spec.commands.insert(command.name, argv);
         }
 
+        spec.described = self.described(&places, &anchored)?;
         spec.lines = self.system.command_lines().map(|lines| {
             let host =
                 |it: &NodeId| (it.to_string(), self.system.distinct_hostname(it, &self.nodes));
@@ -286,7 +310,11 @@ impl Launcher {
 
         spec.client = commands.client.as_ref().filter(|_| !client.is_empty()).map(|program| {
             let checks = (!program.offers("after-start")).then_some("after_start");
-            let own = Request::OWN_TYPES.into_iter().chain(checks).map(str::to_owned);
+            let of_tests =
+                Request::OWN_TYPES.into_iter().filter(|_| self.system.commands.is_some());
+            let described =
+                Request::DESCRIBED_TYPES.into_iter().filter(|_| spec.described.is_some());
+            let own = of_tests.chain(checks).chain(described).map(str::to_owned);
             (anchored(client), own.collect())
         });
         Ok(spec)

@@ -166,11 +166,11 @@ impl Launcher {
         (access, self.run_dir.path().join(name), Path::new(RECORDS).join(name))
     }
 
-    /// Whether test commands may run inside this node.
+    /// Whether commands may run inside this node.
     pub(super) fn has_agent(&self, node: &NodeId) -> bool {
         let role = self.system.roles.of(node, &self.nodes).map(|it| &it.0);
         let mut commands = self.system.commands.iter().flat_map(|it| it.templates.iter().flatten());
-        role.is_some() && commands.any(|it| it.role.as_ref() == role)
+        role.is_some() && commands.any(|it| it.role.as_ref() == role) || self.system.runs_inside()
     }
 
     /// Creates the missing volumes of a node or of the test commands. `mounts` are the mounts that

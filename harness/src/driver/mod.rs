@@ -7,6 +7,7 @@ mod client_launch;
 mod client_program;
 pub(crate) mod container;
 pub(crate) mod data_dir;
+mod described;
 mod drive_error;
 mod health_check;
 mod initialization;

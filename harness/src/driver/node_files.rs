@@ -317,7 +317,7 @@ impl Launcher {
             let of_loader = complete_env(&mut env, container, &rootfs);
             supervision.processes.iter_mut().for_each(|it| it.env.extend(of_loader.clone()));
             let lifecycle = self.lifecycle((role, container), (node, incarnation), &places)?;
-            let agent = self.prepare_agent(node, container, of_loader)?;
+            let agent = self.prepare_agent(node, &places, of_loader)?;
             supervision.container = Some(Lifecycle { agent, ..lifecycle });
             (supervision.user, supervision.is_traced) =
                 (Some(container.user), self.scratch.is_some());
@@ -334,7 +334,12 @@ impl Launcher {
                 }
             }
 
-            if user.is_some() || !spec.init.is_empty() || !spec.processes.is_empty() {
+            let agent = self.prepare_agent(node, &places, BTreeMap::new())?;
+            if user.is_some()
+                || !agent.is_empty()
+                || !spec.init.is_empty()
+                || !spec.processes.is_empty()
+            {
                 let user = user.map(|user| (user.uid, user.gid));
                 let supervision = self
                     .supervision(&spec, argv, &places, |argv| places.relocation.anchored(argv))?;
@@ -346,7 +351,7 @@ impl Launcher {
                 let is_traced = traced_data.is_some();
                 prepare_supervisor(
                     &node_dir,
-                    &supervisor::Spec { user, is_traced, ..supervision },
+                    &supervisor::Spec { user, is_traced, agent, ..supervision },
                 )?;
                 let directory = folder.join(supervisor::DIRECTORY).display().to_string();
                 argv =
@@ -434,6 +439,7 @@ impl Launcher {
             processes,
             is_traced: false,
             container: None,
+            agent: Vec::new(),
             stop_signal: self.system.stop_signal(places)?,
         })
     }

@@ -29,6 +29,28 @@ pub fn quoted(text: &str) -> Cow<'_, str> {
     Cow::Owned(out + "'")
 }
 
+/// A command with this input.
+pub fn pipeline(argv: &[String], input: &str) -> String {
+    let line = Vec::from_iter(argv.iter().map(|it| quoted(it))).join(" ");
+    if input.is_empty() {
+        return line;
+    }
+
+    let format = if input.contains('\n') { "%s\\n" } else { "%s" };
+    let input = Vec::from_iter(input.lines().map(quoted)).join(" ");
+    format!("printf '{format}' {input} | {line}")
+}
+
+/// The command that makes an HTTP request.
+pub fn curl(method: &str, url: &str, body: &str) -> String {
+    // Without `-g`, curl expands brackets and braces in a URL.
+    let mut words = vec!["curl", "-g", "-X", method, url];
+    if !body.is_empty() {
+        words.extend(["-H", "Content-Type: application/json", "--data-raw", body]);
+    }
+    Vec::from_iter(words.into_iter().map(quoted)).join(" ")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -59,6 +59,8 @@ heuristics! {
     // The search of a product selects these.
     CalmActions "calm-actions" false,
     BackOff "back-off" false,
+    // The second stage of a soak of the workload `api`.
+    Recoveries "recoveries" false,
 }
 
 impl Heuristic {

@@ -1,5 +1,6 @@
 //! The built-in HTTP client program. It translates requests as `[client.http]` specifies.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -40,41 +41,55 @@ pub fn run_if_asked() -> Option<ExitCode> {
     Some(ExitCode::SUCCESS)
 }
 
-fn serve(port: u16, http: &Http) {
+pub(super) fn agent() -> Agent {
     let settings = Agent::config_builder()
-        .timeout_global(Some(HTTP_TIMEOUT))
         .http_status_as_error(false)
         // A redirect may turn a PUT into a GET, whose success would not prove the write.
         .max_redirects(0)
         // Ignore the proxy variables of the environment.
         .proxy(None);
-    let agent = Agent::new_with_config(settings.build());
-    let http = http.clone();
+    Agent::new_with_config(settings.build())
+}
+
+/// Returns the status and the body of the response.
+pub(super) fn call(
+    agent: &Agent,
+    [method, url, body]: [&str; 3],
+    headers: &BTreeMap<String, String>,
+    timeout: Duration,
+) -> Result<(u16, String), ureq::Error> {
+    let mut call = Request::builder().method(method).uri(url);
+    if !headers.keys().any(|it| it.eq_ignore_ascii_case("Content-Type")) {
+        call = call.header("Content-Type", "application/json");
+    }
+    let call =
+        headers.iter().fold(call, |call, (name, value)| call.header(name, value)).body(body)?;
+
+    let mut answer =
+        agent.run(agent.configure_request(call).timeout_global(Some(timeout)).build())?;
+    let text = String::from_utf8_lossy(&answer.body_mut().read_to_vec()?).into_owned();
+    Ok((answer.status().as_u16(), text))
+}
+
+fn serve(port: u16, http: &Http) {
+    let (agent, http) = (agent(), http.clone());
     request_loop::serve(move |node, message| {
         answer(&agent, &format!("http://{node}:{port}"), &http, &message["body"])
     });
 }
 
 /// Performs a request over HTTP, and returns the reply body.
-fn answer(agent: &Agent, node: &str, http: &Http, request: &Json) -> Json {
+pub(super) fn answer(agent: &Agent, node: &str, http: &Http, request: &Json) -> Json {
     let kind = request["type"].as_str().unwrap_or_default();
     let Some(exchange) = http.0.get(kind) else {
         return error_reply(error_code::NOT_SUPPORTED, &format!("[client.http] has no `{kind}`"));
     };
-    let call = Request::builder()
-        .method(exchange.method.as_str())
-        .uri(format!("{node}{}", fill(&exchange.path, request)))
-        .header("Content-Type", "application/json")
-        .body(fill(&exchange.body, request));
-    let call = match call {
-        Ok(call) => call,
-        Err(error) => return error_reply(error_code::MALFORMED_REQUEST, &error.to_string()),
-    };
-    let answered = agent.run(call).and_then(|mut answer| {
-        let text = String::from_utf8_lossy(&answer.body_mut().read_to_vec()?).into_owned();
-        Ok((answer.status().as_u16(), text))
-    });
-    match answered {
+    let (url, body) =
+        (format!("{node}{}", fill(&exchange.path, request)), fill(&exchange.body, request));
+    match call(agent, [&exchange.method, &url, &body], &BTreeMap::new(), HTTP_TIMEOUT) {
+        Err(ureq::Error::Http(error)) => {
+            error_reply(error_code::MALFORMED_REQUEST, &error.to_string())
+        }
         Ok((status, text)) => interpret(exchange, kind, status, &text),
         Err(ureq::Error::Io(error)) => io_error_reply(node, &error),
         Err(error) => error_reply(error_code::TIMEOUT, &error.to_string()),

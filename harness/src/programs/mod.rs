@@ -4,6 +4,7 @@
 //! `checker` program or a `model` to judge the history. docs/reference/workloads.md specifies the
 //! protocols.
 
+pub mod api;
 mod checker;
 mod conversation;
 mod generator;

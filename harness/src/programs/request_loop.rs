@@ -1,9 +1,10 @@
 //! The main loop of the built-in client programs: reads requests from stdin, serves each on its own
 //! thread, and writes the replies to stdout.
 
+use std::collections::VecDeque;
 use std::io::Write as _;
 use std::sync::LazyLock;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -16,25 +17,53 @@ use crate::manifest::UnclearOutput;
 /// Serves requests until EOF. `answer` takes the destination node and the whole message, and
 /// returns the reply body.
 pub fn serve(answer: impl Fn(&str, &Json) -> Json + Send + Sync + 'static) {
-    serve_lines(std::io::stdin().lines().map_while(Result::ok), answer);
+    serve_lines(std::io::stdin().lines().map_while(Result::ok), false, answer);
 }
 
-/// Like [`serve`], with requests from `lines`.
+/// The requests for threads that have served one before.
+#[derive(Default)]
+struct Pool {
+    idle: usize,
+    lines: VecDeque<String>,
+}
+
+/// Like [`serve`], with requests from `lines`. A new thread is expensive under the tracer, but
+/// `reuses_threads` would move the schedules of saved seeds.
 pub fn serve_lines(
     lines: impl Iterator<Item = String>,
+    reuses_threads: bool,
     answer: impl Fn(&str, &Json) -> Json + Send + Sync + 'static,
 ) {
+    static POOL: LazyLock<Mutex<Pool>> = LazyLock::new(Mutex::default);
+    static HAS_LINE: Condvar = Condvar::new();
+    let pool = || POOL.lock().unwrap_or_else(PoisonError::into_inner);
+    let next = move || {
+        let mut pool = reuses_threads.then(pool)?;
+        pool.idle += 1;
+        HAS_LINE.wait_while(pool, |it| it.lines.is_empty()).ok()?.lines.pop_front()
+    };
+
     let (answer, output) = (Arc::new(answer), Arc::new(Mutex::new(std::io::stdout())));
     for line in lines {
+        if let Some(mut pool) = Some(pool()).filter(|it| it.idle > 0) {
+            pool.idle -= 1;
+            pool.lines.push_back(line);
+            drop(pool);
+            HAS_LINE.notify_one();
+            continue;
+        }
+
         let (answer, output) = (Arc::clone(&answer), Arc::clone(&output));
         std::thread::spawn(move || {
-            let Ok(message) = serde_json::from_str::<Json>(&line) else { return };
-            let node = message["dest"].as_str().unwrap_or_default();
-            let mut body = answer(node, &message);
-            body["in_reply_to"] = message["body"]["msg_id"].clone();
-            let answer = json!({ "src": node, "dest": message["src"], "body": body });
-            // The write fails only if the harness has exited.
-            let _ = writeln!(output.lock().unwrap_or_else(PoisonError::into_inner), "{answer}");
+            for line in [line].into_iter().chain(std::iter::from_fn(next)) {
+                let Ok(message) = serde_json::from_str::<Json>(&line) else { continue };
+                let node = message["dest"].as_str().unwrap_or_default();
+                let mut body = answer(node, &message);
+                body["in_reply_to"] = message["body"]["msg_id"].clone();
+                let answer = json!({ "src": node, "dest": message["src"], "body": body });
+                // The write fails only if the harness has exited.
+                let _ = writeln!(output.lock().unwrap_or_else(PoisonError::into_inner), "{answer}");
+            }
         });
     }
 }

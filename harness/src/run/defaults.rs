@@ -14,7 +14,7 @@ use serde_json::{Value as Json, json};
 use super::{availability, gst, maelstrom, pace, workloads};
 use crate::nemesis::confirmation;
 use crate::system::test_commands::{self, TestCommands};
-use crate::system::{Backend, System, spread_rate};
+use crate::system::{Backend, System, api, spread_rate};
 
 /// A source of defaults.
 struct Layer {
@@ -28,7 +28,7 @@ struct Layer {
 }
 
 /// In order of precedence.
-const LAYERS: [Layer; 9] = [
+const LAYERS: [Layer; 10] = [
     // Running a test command costs far more than sending a request. The load for commands therefore
     // overrides the system file's load, which was chosen for requests.
     Layer {
@@ -42,6 +42,7 @@ const LAYERS: [Layer; 9] = [
         is_firm: true,
         values: |sources, set| sources.command_load(set),
     },
+    Layer { name: "command templates", is_firm: true, values: command_templates },
     Layer { name: "command lines", is_firm: true, values: command_lines },
     Layer {
         name: "traced stdio",
@@ -135,6 +136,28 @@ fn system_file(sources: &Sources<'_>, set: &PartialSettings) -> Option<PartialSe
     let mut defaults = sources.defaults.clone()?;
     defaults.workload = defaults.workload.and_then(|it| workloads::for_script(it, &set.op));
     Some(defaults)
+}
+
+/// One client keeps the commands in order.
+fn command_templates(sources: &Sources<'_>, set: &PartialSettings) -> Option<PartialSettings> {
+    sources
+        .system?
+        .api
+        .as_ref()
+        .filter(|_| set.workload.as_deref().is_none_or(api::is_workload))?;
+    let is_dense = set.faults.as_ref().is_some_and(|all| all.iter().all(|it| it == "none"))
+        && set.fault.is_empty()
+        && set.op.is_empty();
+
+    Some(update!(PartialSettings {
+        workload: Some(api::WORKLOAD.to_owned()),
+        clients: Some(1),
+        rate: Some(if is_dense { api::DENSE_RATE } else { 40.0 }),
+        time_limit: is_dense.then_some(api::DENSE_LENGTH),
+        op_timeout: Some(Span(Duration::from_secs(3))),
+        min_ok: Some(5),
+        ..PartialSettings::default()
+    }))
 }
 
 /// Each request starts a process, which connects anew.

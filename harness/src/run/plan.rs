@@ -6,7 +6,7 @@ use workloads::generator::Generators;
 use super::faults::clock_errors_max;
 use super::{Prepared, maelstrom};
 use crate::coordinator::{
-    ClientPlan, ExitPlan, ExitRule, FaultPlan, Plan, RecoveryPlan, Schedule, Selection,
+    ActionPlan, ClientPlan, ExitPlan, ExitRule, FaultPlan, Plan, RecoveryPlan, Schedule, Selection,
 };
 use crate::nemesis::heuristics::Heuristic;
 use crate::nemesis::schedule::Pace;
@@ -34,10 +34,14 @@ impl Prepared {
             probe: scenario.topology.and_then(|it| maelstrom::topology_request(it, &clients.nodes)),
             workload,
             commands: system.commands.as_ref().map(|it| Selection::draw(it, seed)),
+            rounds: self
+                .workloads
+                .api()
+                .map(|it| it.plan(seed, scenario, system, self.recovery_limit())),
             faults,
             clients,
             recovery: self.recovery_plan(),
-            exits: self.exit_plan(&nodes),
+            exits: self.exit_plan(seed, &nodes),
             quirks: self.quirks,
             nodes,
         }
@@ -77,6 +81,10 @@ impl Prepared {
             clock_errors_max: clock_errors_max(scenario, system),
             test_hosts: test_hosts.unwrap_or_default(),
             membership: system.membership.clone(),
+            actions: system
+                .described_actions()
+                .map(|(name, it)| (name.clone(), self.action_plan(it, members)))
+                .collect(),
             upgrade_hook: hooked_upgrade.map(|it| it.versions),
             optional_sites: self.hooks.optional_sites,
             keeps_majority: system.model.needs_majority.then(|| {
@@ -88,6 +96,14 @@ impl Prepared {
             }),
             records_leaders: !can.virtual_time,
         }
+    }
+
+    fn action_plan(&self, action: &crate::system::Action, members: &[NodeId]) -> ActionPlan {
+        let system = &self.built.system;
+        let named = action.nodes.iter().flat_map(|role| system.nodes_named(role, members));
+        let peers = system.client_nodes(members);
+        let nodes = if action.nodes.is_empty() { peers.clone() } else { named.collect() };
+        ActionPlan { action: action.clone(), nodes, peers }
     }
 
     fn client_plan(&self, seed: u64, faults: &FaultPlan) -> ClientPlan {
@@ -104,8 +120,8 @@ impl Prepared {
             op_timeout: scenario.op_timeout.0,
             script: self.operations.clone(),
             min_ok: scenario.min_ok,
-            has_command_lines: system.command_lines().is_some(),
-            retry_safe: system.model.retry_safe,
+            has_command_lines: system.command_lines().is_some() || system.api.is_some(),
+            retry_safe: system.model.retry_safe && system.api.is_none(),
             backoff: maelstrom::backoff(scenario, self.backend()),
             lull_period: has_lulls.then(|| pace.interval.saturating_add(pace.duration)),
             trickle: trickles.then_some(pace.length),
@@ -114,6 +130,7 @@ impl Prepared {
             backs_off: heuristics.has(Heuristic::BackOff),
             has_local_reads: self.client_offers("local-read"),
             has_versioned_reads: self.client_offers("versioned-read"),
+            reuses_versions: self.client_offers("reused-versions"),
             replica_keys: system.client.iter().flat_map(|it| it.replica_keys.clone()).collect(),
             nodes,
         }
@@ -133,13 +150,14 @@ impl Prepared {
         }
     }
 
-    fn exit_plan(&self, nodes: &[NodeId]) -> ExitPlan {
+    fn exit_plan(&self, seed: u64, nodes: &[NodeId]) -> ExitPlan {
         let system = &self.built.system;
         let doomed = if self.hooks.stays_down { nodes.len() - system.spared(nodes) } else { 0 };
         ExitPlan {
             rules: ExitRule::of(system, nodes),
             transient_errors: system.transient_errors.clone(),
             durable: system.model.durable,
+            keeps_state: !self.kills_discard_state(seed),
             doomed: nodes[..doomed].to_vec(),
         }
     }

@@ -118,6 +118,11 @@ impl Prepared {
         &self.scenario
     }
 
+    /// The templates of the workload `api`.
+    pub(crate) fn api(&self) -> Option<&system::api::Api> {
+        self.workloads.api().map(|it| &it.api)
+    }
+
     /// The kinds of the random faults.
     pub(crate) fn drawn_kinds(&self) -> &[&'static crate::nemesis::FaultKind] {
         &self.faults.chosen
@@ -174,6 +179,9 @@ impl Prepared {
         if other.workload != self.scenario.workload
             && (self.built.system.commands.is_some() || TestCommands::is_workload(&other.workload))
         {
+            return false;
+        }
+        if system::api::is_workload(&other.workload) != self.api().is_some() {
             return false;
         }
         let (own, mut other) = (self.scenario.overrides(), other.overrides());

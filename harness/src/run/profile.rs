@@ -45,6 +45,9 @@ const SECOND_SHARE: f64 = 0.6;
 /// The groups that affect a cluster of one node.
 const LOCAL_GROUPS: [&str; 7] = ["kill", "pause", "restart", "disk", "stall", "process", "action"];
 
+/// The groups that make a node load its state, from its disk or from a peer.
+const RECOVERY_GROUPS: [&str; 3] = ["kill", "restart", "action"];
+
 /// A scenario file under these flags. The seed does not draw a setting that a flag fixes.
 pub fn overlaid(mut file: PartialSettings, flags: PartialSettings) -> PartialSettings {
     let given = flags.keys();
@@ -172,8 +175,12 @@ fn draw(
     run
 }
 
-/// Applies the heuristics `local-faults` and `narrow-faults`.
+/// Applies the heuristics `recoveries`, `local-faults` and `narrow-faults`.
 pub fn narrow(kinds: &mut Vec<&'static FaultKind>, heuristics: Heuristics, seed: u64) {
+    let recovers = |it: &&FaultKind| RECOVERY_GROUPS.contains(&it.group_name());
+    if heuristics.has(Heuristic::Recoveries) && kinds.iter().any(recovers) {
+        kinds.retain(recovers);
+    }
     if heuristics.has(Heuristic::LocalFaults) {
         kinds.retain(|it| LOCAL_GROUPS.contains(&it.group_name()));
     }

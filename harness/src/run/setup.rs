@@ -142,6 +142,11 @@ impl Prepared {
         })
     }
 
+    pub(super) fn kills_discard_state(&self, seed: u64) -> bool {
+        !self.built.system.model.durable
+            || self.disk(seed) == Disk::ForgetUnsynced && !self.promises_power_loss(seed)
+    }
+
     pub(super) fn manifest(
         &self,
         seed: u64,
@@ -230,8 +235,7 @@ impl Prepared {
             .iter_mut()
             .for_each(|it| it.is_candidate |= self.is_other_build());
         manifest.internal.draws_stalls = self.draws(|name| name == stall::KIND.name);
-        manifest.internal.kills_discard_state = !self.built.system.model.durable
-            || self.disk(seed) == Disk::ForgetUnsynced && !self.promises_power_loss(seed);
+        manifest.internal.kills_discard_state = self.kills_discard_state(seed);
         manifest.internal.keys = Some(self.built.system.keys());
         manifest.internal.availability = self.availability(seed);
 

@@ -16,11 +16,13 @@ use workloads::catalogue::{self, CATALOGUE, Common, Entry, Need};
 use workloads::generator::{Generators, ModelRef};
 
 use super::UsageError;
+use super::api::ApiWorkload;
 use crate::judge::{CheckerChoice, Init, Part, WRITE_VERIFY, history_part, note_answer};
 use crate::manifest::Manifest;
+use crate::programs::api::ApiGenerator;
 use crate::programs::{self, OwnWorkload, ProgramGenerator};
 use crate::system::test_commands::{self, TestCommands};
-use crate::system::{Promises, Reads, System};
+use crate::system::{Promises, Reads, System, api};
 
 /// The workloads of a run.
 #[derive(Clone, Debug)]
@@ -39,6 +41,7 @@ enum Chosen {
     Own(OwnWorkload),
     /// The system's test commands.
     Commands,
+    Api(Box<ApiWorkload>),
 }
 
 impl Chosen {
@@ -47,6 +50,7 @@ impl Chosen {
             Chosen::Known(entry) => entry.description.name,
             Chosen::Own(own) => &own.name,
             Chosen::Commands => test_commands::WORKLOAD,
+            Chosen::Api(_) => api::WORKLOAD,
         }
     }
 
@@ -62,7 +66,7 @@ impl Chosen {
     fn entry(&self) -> Option<&'static Entry> {
         match self {
             Chosen::Known(entry) => Some(entry),
-            Chosen::Own(_) | Chosen::Commands => None,
+            Chosen::Own(_) | Chosen::Commands | Chosen::Api(_) => None,
         }
     }
 }
@@ -127,6 +131,9 @@ impl Workloads {
             }
             let chosen = match OwnWorkload::is_path(name) {
                 true => Chosen::Own(own(name)?),
+                false if api::is_workload(name) => {
+                    Chosen::Api(ApiWorkload::new(scenario, system)?.into())
+                }
                 false => Chosen::Known(known(name, system)?),
             };
             if all.iter().any(|other| other.name() == chosen.name()) {
@@ -173,7 +180,11 @@ impl Workloads {
 
     /// Whether a workload is custom, so that operations may have any name.
     pub fn has_own(&self) -> bool {
-        self.all.iter().any(|chosen| matches!(chosen, Chosen::Own(_)))
+        self.all.iter().any(|chosen| matches!(chosen, Chosen::Own(_) | Chosen::Api(_)))
+    }
+
+    pub fn api(&self) -> Option<&ApiWorkload> {
+        if let Chosen::Api(api) = self.all.first()? { Some(api) } else { None }
     }
 
     /// Starts the workloads' generators.
@@ -195,6 +206,9 @@ impl Workloads {
                 (Some(part), _) => part,
                 (None, Chosen::Known(_)) => unreachable!("it is in the catalogue"),
                 (None, Chosen::Commands) => Box::new(programs::runner::NoOperations),
+                (None, Chosen::Api(it)) => {
+                    Box::new(ApiGenerator::new(it.of_seed(settings.seed), settings.seed))
+                }
                 (None, Chosen::Own(own)) => {
                     let settings = common.settings_of(at, entries.len());
                     Box::new(ProgramGenerator::begin(own, &settings, nodes)?)
@@ -298,7 +312,7 @@ fn check_init(scenario: &Settings, all: &[Chosen], promises: &Promises) -> Resul
             Chosen::Known(_) if chosen.verifies_writes() => None,
             Chosen::Known(entry) => Some(entry.description.model),
             Chosen::Own(own) => own.model.as_deref(),
-            Chosen::Commands => None,
+            Chosen::Commands | Chosen::Api(_) => None,
         };
         let refusal = || format!("the checker of workload `{}` takes no --init", chosen.name());
         init.check(model.ok_or_else(refusal)?.parse()?)

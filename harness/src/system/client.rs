@@ -1,4 +1,4 @@
-//! The tables `[client]` and `[action.NAME]` of a system file.
+//! The table `[client]` of a system file.
 
 use std::collections::BTreeMap;
 
@@ -38,22 +38,20 @@ pub struct Client {
     pub replica_keys: Vec<serde_json::Value>,
 }
 
-/// An administrative operation. The client program performs it on a request of the same name.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Action {
-    /// A one-sentence description.
-    pub summary: String,
-    /// The first version that supports the action. If set, all nodes must run the system's own
-    /// build.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub since: Option<String>,
-    /// A file in `{cache_dir}` that the action needs, and that `build` may not have produced.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub tool: Option<String>,
-}
-
 impl Client {
+    /// The argv of the user's own program.
+    pub fn program(&self) -> Option<&Vec<String>> {
+        match &self.command {
+            ClientCommand::Program(argv) if !argv.is_empty() => Some(argv),
+            _ => None,
+        }
+    }
+
+    /// Whether it has no program, command lines or HTTP requests.
+    pub fn is_empty(&self) -> bool {
+        self.command == ClientCommand::default() && self.http.is_none()
+    }
+
     pub fn offers(&self, feature: &str) -> bool {
         self.features.iter().any(|name| name == feature)
     }

@@ -12,6 +12,8 @@ use super::{Places, Promises, Reads, Role, System, Volume, is_program};
 
 /// The value of `client.runs_in` that selects no image.
 const HOST: &str = "host";
+/// The feature, and the request, that `local_read` provides.
+const LOCAL_READ: &str = "local-read";
 
 /// The key `client.command`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -30,6 +32,9 @@ pub struct CommandLines {
     pub write: CommandLine,
     pub read: CommandLine,
     pub cas: Option<CommandLine>,
+    /// Reads a key from the node's own state.
+    #[serde(default, alias = "local-read", skip_serializing_if = "Option::is_none")]
+    pub local_read: Option<CommandLine>,
 }
 
 /// A command's template, and how to interpret its result. It takes the placeholders of
@@ -52,11 +57,11 @@ pub struct CommandLine {
     pub unavailable: Vec<Sign>,
 }
 
-/// An exit code, or a pattern in stdout or stderr.
+/// An exit code or an HTTP status, or a pattern in stdout or stderr.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged, expecting = "expected an exit code, or a valid regular expression")]
 pub enum Sign {
-    Code(u8),
+    Code(u16),
     Output(Pattern),
 }
 
@@ -131,16 +136,17 @@ impl CommandLine {
 
 impl CommandLines {
     fn named(&self) -> impl Iterator<Item = (&'static str, &CommandLine)> {
-        let optional = [("cas", &self.cas), ("setup", &self.setup)];
+        let optional =
+            [("cas", &self.cas), ("local_read", &self.local_read), ("setup", &self.setup)];
         let optional = optional.into_iter().filter_map(|(name, it)| Some((name, it.as_ref()?)));
         [("write", &self.write), ("read", &self.read)].into_iter().chain(optional)
     }
 
     /// Replaces each command line by a function of it.
     pub fn map(&self, change: impl Fn(&CommandLine) -> CommandLine) -> CommandLines {
-        let CommandLines { setup, write, read, cas } = self;
-        let (setup, cas) = (setup.as_ref().map(&change), cas.as_ref().map(&change));
-        CommandLines { setup, write: change(write), read: change(read), cas }
+        let CommandLines { setup, write, read, cas, local_read } = self;
+        let [setup, cas, local_read] = [setup, cas, local_read].map(|it| it.as_ref().map(&change));
+        CommandLines { setup, write: change(write), read: change(read), cas, local_read }
     }
 
     /// The default workloads.
@@ -156,7 +162,9 @@ impl CommandLines {
         for (name, line) in self.named() {
             let (fields, keys): (&[&str], &[&str]) = match name {
                 "write" => (&["key", "value", "node"], &["ok", "unavailable"]),
-                "read" => (&["key", "node"], &["value", "is_base64", "missing", "unavailable"]),
+                "read" | "local_read" => {
+                    (&["key", "node"], &["value", "is_base64", "missing", "unavailable"])
+                }
                 "cas" => {
                     (&["key", "from", "to", "node"], &["ok", "missing", "refused", "unavailable"])
                 }
@@ -208,9 +216,17 @@ impl System {
         }
     }
 
+    /// The programs of the command lines that do not run inside a node.
+    fn outside_programs(&self) -> Vec<String> {
+        let lines = self.command_lines().into_iter().flat_map(CommandLines::named);
+        let steps = self.described_steps().into_iter().filter(|it| !it.inside);
+        let all = lines.map(|(_, it)| it.run.clone()).chain(steps.map(|it| it.run));
+        all.filter_map(|argv| argv.into_iter().next()).collect()
+    }
+
     /// Validates the command lines, and applies `client.nodes` to the roles.
     pub(super) fn adopt_client(&mut self) -> Result<(), String> {
-        let has_lines = self.command_lines().is_some();
+        let has_lines = !self.outside_programs().is_empty();
         let Some(client) = &mut self.client else { return Ok(()) };
         let roles = &mut self.roles.0;
         let runs_in = client.runs_in.iter().filter(|it| *it != HOST).map(|it| ("runs_in", it));
@@ -222,9 +238,19 @@ impl System {
         for (name, role) in roles.iter_mut().filter(|_| !client.nodes.is_empty()) {
             role.clients = Some(client.nodes.contains(name));
         }
+        if let Some(http) = &mut client.http
+            && let Some(exchange) = http.0.remove("local_read")
+        {
+            if exchange.value.is_none() {
+                return Err("`client.http.local_read` needs `value`".to_owned());
+            }
+            http.0.insert(LOCAL_READ.to_owned(), exchange);
+            client.features.push(LOCAL_READ.to_owned());
+        }
+
         let ClientCommand::Lines(lines) = &client.command else {
             let why = "`client.runs_in` is for the tables `client.command.write` and `read`";
-            return if client.runs_in.is_some() && !has_lines {
+            return if client.runs_in.is_some() && (!has_lines || client.program().is_some()) {
                 Err(why.to_owned())
             } else {
                 Ok(())
@@ -234,17 +260,22 @@ impl System {
             return Err("command lines take no `client.features`".to_owned());
         }
         client.features = vec!["after-start".to_owned(), "setup".to_owned()];
+        client.features.extend(lines.local_read.as_ref().map(|_| LOCAL_READ.to_owned()));
         lines.validate(client.nodes.len() == 1)
     }
 
     /// Selects the image in which the command lines run: that of `client.runs_in`, or else the first
     /// one that has their programs. Without one, they run on the host.
     pub(super) fn place_command_lines(&mut self, places: &Places) -> Result<(), String> {
-        let Some((lines, client)) = self.command_lines().zip(self.client.as_ref()) else {
+        if self.client.is_none() && self.described_actions().next().is_some() {
+            return Err("an action with `run` or `http` needs a table `client` or `api`".to_owned());
+        }
+        let programs =
+            Vec::from_iter(self.outside_programs().iter().map(|it| places.fill_known(it)));
+        let Some(client) = self.client.as_ref().filter(|_| !programs.is_empty()) else {
             return Ok(());
         };
 
-        let programs = Vec::from_iter(lines.named().map(|it| places.fill_known(&it.1.run[0])));
         let lacks = |role: &Role| {
             programs
                 .iter()
@@ -254,6 +285,7 @@ impl System {
         let mut roles = Vec::from_iter(self.roles.0.iter().filter(|it| it.1.container.is_some()));
         roles.sort_by_key(|it| it.1.clients == Some(false));
         let found = match &client.runs_in {
+            _ if client.program().is_some() => None,
             Some(name) => roles.into_iter().find(|it| it.0 == *name),
             None => roles.into_iter().find(|it| lacks(&it.1).is_none()),
         };

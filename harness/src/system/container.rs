@@ -144,13 +144,20 @@ impl System {
             compose::Environment { variable: &variable, inspect: &inspect, needs_workload };
         let translation = compose::translate(path, &environment).map_err(SystemError::Malformed)?;
         let origin = format!("the translation of {}", path.display());
-        let system =
-            System::parse(&translation.text, &origin).map_err(|error| {
-                match offending_line(&translation.text) {
-                    Some(line) => SystemError::Malformed(format!("{error} (in `{line:.200}`)")),
-                    None => error,
-                }
-            })?;
+        let sources = || {
+            let read =
+                |it: PathBuf| Some((it.display().to_string(), std::fs::read_to_string(it).ok()?));
+            [path.with_file_name(compose::SIDE_FILE), path.to_owned()]
+                .into_iter()
+                .filter_map(read)
+                .collect()
+        };
+        let system = System::parse_from(&translation.text, &origin, &sources).map_err(|error| {
+            match offending_line(&translation.text) {
+                Some(line) => SystemError::Malformed(format!("{error} (in `{line:.200}`)")),
+                None => error,
+            }
+        })?;
         Ok(System { compose: Some(translation), variables: variables.take(), ..system })
     }
 

@@ -36,3 +36,35 @@ pub struct Exchange {
     #[serde(default)]
     pub unavailable: Vec<u16>,
 }
+
+/// A request in one line: `METHOD [{peer}][:PORT]/PATH [BODY]`. It can only address a node.
+#[derive(Clone, Copy, Debug)]
+pub struct Request<'a> {
+    pub method: &'a str,
+    pub is_for_peer: bool,
+    pub port: Option<u16>,
+    pub path: &'a str,
+    pub body: &'a str,
+}
+
+impl Request<'_> {
+    pub fn parse(line: &str) -> Option<Request<'_>> {
+        let (method, rest) = line.split_once(' ')?;
+        let rest = rest.trim_start();
+        let (target, body) = rest.split_once(' ').unwrap_or((rest, ""));
+        let (server, path) = target.split_at(target.find('/')?);
+        let port = match server.strip_prefix("{peer}").unwrap_or(server) {
+            "" => None,
+            port => Some(port.strip_prefix(':')?.parse().ok()?),
+        };
+
+        let is_method = ["GET", "HEAD", "PUT", "POST", "PATCH", "DELETE"].contains(&method);
+        is_method.then(|| Request {
+            method,
+            is_for_peer: server.starts_with('{'),
+            port,
+            path,
+            body: body.trim(),
+        })
+    }
+}

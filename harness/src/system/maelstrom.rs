@@ -111,9 +111,10 @@ pub fn runs_installed_program(program: &str, args: &[String]) -> bool {
 /// # Errors
 /// A quote or an escape is incomplete.
 pub fn words(text: &str) -> Result<Vec<String>, String> {
-    if Path::new(text).exists() {
-        return Ok(vec![text.to_owned()]);
-    }
+    if Path::new(text).exists() { Ok(vec![text.to_owned()]) } else { split(text) }
+}
+
+pub(super) fn split(text: &str) -> Result<Vec<String>, String> {
     let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
     let mut chars = text.chars().peekable();
     while let Some(char) = chars.next() {

@@ -68,7 +68,17 @@ impl System {
                 "`membership.recoveries` needs `rejoin`, `[action.{name}]` and `[restart.{name}]`"
             ));
         }
-        match self.restart.keys().find(|name| Some(*name) != rejoin && !recoveries.contains(name)) {
+        if let Some((name, _)) =
+            self.described_actions().find(|(name, _)| recoveries.contains(name))
+        {
+            return Err(format!(
+                "`membership.recoveries`: the client program must perform `{name}`"
+            ));
+        }
+
+        let of_actions = self.action.values().flat_map(|it| &it.restart);
+        let used = Vec::from_iter(of_actions.chain(rejoin).chain(recoveries));
+        match self.restart.keys().find(|name| !used.contains(name)) {
             Some(name) => Err(format!("`[restart.{name}]` is unused: set `membership.rejoin`")),
             None => Ok(()),
         }

@@ -4,7 +4,9 @@
 //! messages, and the fault model that the system claims to tolerate. Unknown keys are rejected with
 //! file and line. The built-in systems, including `raft`, are such files too.
 
+mod action;
 mod addresses;
+pub mod api;
 mod backend;
 mod binary;
 mod build;
@@ -61,17 +63,18 @@ use workloads::Keys;
 
 use crate::manifest::Manifest;
 use crate::net::Ports;
+pub use action::{Action, Step, StepKind};
 pub use addresses::readdress;
 pub use backend::Backend;
 pub use build::{build, build_client, build_decoder, force_rebuilds};
 use built_in::{BUILT_IN, File};
 pub use byzantine::Byzantine;
 pub use cache::sdk_library;
-pub use client::{Action, Client};
+pub use client::Client;
 pub use command_lines::{ClientCommand, CommandLine, CommandLines, Sign};
 pub use container::{Container, Volume, is_compose, recall_images};
 pub use error::SystemError;
-pub use http::{Exchange, Http};
+pub use http::{Exchange, Http, Request};
 pub use known_bug::{KnownBug, Steps};
 pub use membership::{Membership, Restart, RestartData};
 pub use options::Options;
@@ -205,6 +208,11 @@ pub struct System {
     /// Test commands, as an alternative to a generated workload.
     #[serde(default)]
     pub commands: Option<test_commands::TestCommands>,
+    /// Command templates, as written. [`System::parse`] compiles them into `api`.
+    #[serde(default, rename = "api")]
+    api_table: Option<Box<api::Table>>,
+    #[serde(skip)]
+    pub api: Option<std::sync::Arc<api::Api>>,
     /// Administrative operations that the nemesis can request.
     #[serde(default)]
     pub action: BTreeMap<String, Action>,
@@ -417,7 +425,17 @@ impl System {
     /// # Errors
     /// [`SystemError::Malformed`] with line and column.
     pub fn parse(text: &str, origin: &str) -> Result<System, SystemError> {
+        System::parse_from(text, origin, &|| vec![(origin.to_owned(), text.to_owned())])
+    }
+
+    /// `sources` gives the names and texts of the files that the user wrote.
+    fn parse_from(
+        text: &str,
+        origin: &str,
+        sources: &dyn Fn() -> Vec<(String, String)>,
+    ) -> Result<System, SystemError> {
         let mut system: System = parse_toml(text, origin).map_err(SystemError::Malformed)?;
+        system.adopt_api().map_err(|it| SystemError::Malformed(it.located(&sources())))?;
         if system.command.is_empty() && system.roles.is_empty() && system.image.is_none() {
             return Err(SystemError::Malformed(format!(
                 "{origin}: `command` is empty or missing: give the program and its arguments, such as \
@@ -437,6 +455,7 @@ impl System {
         observers.map_err(|why| SystemError::Malformed(format!("{origin}: {why}")))?;
         system
             .adopt_client()
+            .and_then(|()| system.adopt_actions())
             .and_then(|()| system.validate_membership())
             .and_then(|()| system.validate_promises())
             .and_then(|()| system.validate_roles())
@@ -466,7 +485,8 @@ impl System {
                 Some("`client` needs `ports`, the ports that nodes listen on")
             }
             Some(client)
-                if (client.command == ClientCommand::default()) == client.http.is_none() =>
+                if (client.command == ClientCommand::default()) == client.http.is_none()
+                    && !(client.is_empty() && system.api.is_some()) =>
             {
                 Some("`client` has either a `command` or a table `http`")
             }

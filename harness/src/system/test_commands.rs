@@ -182,6 +182,7 @@ impl TestCommands {
         TestCommands {
             container: client.container.clone(),
             env: client.env.clone(),
+            client: client.program().map(|_| client.clone()),
             ..TestCommands::default()
         }
     }
@@ -371,16 +372,19 @@ impl System {
     /// `[commands]` may hold only settings for `--commands`.
     pub fn defaults_to_commands(&self) -> bool {
         let has_driver = |it: &TestCommands| !it.during.is_empty() || it.are_for_antithesis();
-        self.commands.as_ref().is_some_and(|it| has_driver(it) || self.command_lines().is_none())
+        self.commands.as_ref().is_some_and(|it| {
+            has_driver(it) || self.command_lines().is_none() && self.api.is_none()
+        })
     }
 
     /// Sets `commands` to the test commands that the workload selects, if any, and makes their
-    /// runner the client program. Actions and membership changes are disabled, because they may
-    /// discard data, and only the system's own workloads allow for that.
+    /// runner the client program. That program's actions and membership changes are disabled,
+    /// because they may discard data, and only the system's own workloads allow for that.
     ///
     /// # Errors
     /// The commands are invalid, or the workload has no way to reach the nodes.
     pub fn select_commands(&mut self, workload: &str, places: &mut Places) -> Result<(), String> {
+        self.select_api(workload)?;
         let (own, name) = (self.commands.take(), &self.name);
         let has_client_port = self.ports.number(Ports::CLIENT).is_some();
         if !TestCommands::is_workload(workload) {
@@ -422,8 +426,8 @@ impl System {
         let names_history = words.chain(commands.env.values()).any(|it| it.contains("{history}"));
         commands.history.required |= names_history;
 
-        let has_program = self.command_lines().is_none() && commands.container.is_none();
-        commands.client = self.client.take().filter(|it| it.http.is_none() && has_program);
+        commands.client =
+            self.client.take().filter(|it| it.program().is_some() && commands.container.is_none());
         let mut client = commands.client.clone().unwrap_or_default();
         client.features.retain(|it| KEPT_FEATURES.contains(&it.as_str()));
         client.features.push("after-start".to_owned());
@@ -444,7 +448,7 @@ impl System {
             }
         }
 
-        self.action.clear();
+        self.action.retain(|_, it| it.is_described() && !it.stops_clients);
         (self.client, self.commands, self.membership) = (Some(client), Some(commands), None);
         Ok(())
     }

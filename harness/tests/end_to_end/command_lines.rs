@@ -35,10 +35,11 @@ fn signatures(verdict: &Json) -> String {
 #[test]
 #[ignore = "second tier"]
 fn a_store_whose_backup_refuses_writes_is_valid_and_replays() {
-    let Some(scene) = scene("lines-valid", "none", LINES) else { return };
+    let keys = format!("{LINES}\n{}", LINES.lines().last().unwrap().replace(".read.", ".local_read."));
+    let Some(scene) = scene("lines-valid", "none", &keys) else { return };
     let verdict =
         scene.whitewater(&format!("{RUN} --faults kill --format json")).expect(VALID).json();
-    for name in ["linearizable", "durability", "liveness"] {
+    for name in ["linearizable", "durability", "liveness", "replicas"] {
         assert_eq!(check(&verdict, name)["verdict"], "valid", "{verdict}");
     }
     assert!(verdict["stats"]["disruption"]["longest_fault_ms"].as_u64() > Some(0), "{verdict}");

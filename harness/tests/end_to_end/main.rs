@@ -7,6 +7,7 @@ mod scene;
 mod support;
 
 mod adversary;
+mod api;
 mod assertions;
 mod availability;
 mod backends;

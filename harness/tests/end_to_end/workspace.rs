@@ -42,6 +42,7 @@ const LAYERS: &[&str] = &[
     "update",
     "time",
     "words",
+    "difference",
     "manifest",
     "host",
     "net",

@@ -34,7 +34,7 @@ impl Clients {
     ) -> Option<Drawn> {
         let (count, first) = (self.clients.len(), self.totals.all() as usize);
         let all = (first..first + count).map(|at| at % count);
-        let mut idle = all.filter(|at| self.clients[*at].current.is_none());
+        let mut idle = all.filter(|at| self.clients[*at].current.is_none() && !self.is_stopped);
         let (client, drawn) = idle.find_map(|at| Some((at, draw(workload, at)?)))?;
         workload.failure().is_none().then_some(())?;
         let node = self.plan.nodes.iter().position(|it| Some(it) == node);
@@ -42,6 +42,12 @@ impl Clients {
             NextOp { operation: drawn.operation.clone(), at: self.source.since_begin(now), node };
         self.invoke(client, next, false, now, workload, out);
         Some(drawn)
+    }
+
+    /// When the next scripted operation is due.
+    pub fn next_scripted(&self) -> Option<Nanos> {
+        let script = self.source.script.as_ref()?;
+        (0..self.clients.len()).filter_map(|client| script.due(client)).min()
     }
 
     /// The armed triggers of scripted operations.

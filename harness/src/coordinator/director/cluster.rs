@@ -1,4 +1,5 @@
-//! The parts of the coordinator that episodes use. Operations and test commands look alike here.
+//! The parts of the coordinator that episodes use. Operations, test commands and rounds of
+//! templates look alike here.
 
 use protocol::NodeId;
 use workloads::generator::{Drawn, Generators};
@@ -10,6 +11,7 @@ use crate::coordinator::event::{Action, Nanos};
 use crate::coordinator::faults::Faults;
 use crate::coordinator::nodes::Nodes;
 use crate::coordinator::replicas::Versioned;
+use crate::coordinator::rounds::Rounds;
 use crate::nemesis::episode::Victim;
 
 pub struct Cluster<'a> {
@@ -19,6 +21,7 @@ pub struct Cluster<'a> {
     pub clients: &'a mut Clients,
     pub workload: &'a mut Generators,
     pub commands: Option<&'a mut Scheduler>,
+    pub rounds: Option<&'a mut Rounds>,
     pub versioned: Option<&'a mut Versioned>,
     pub out: &'a mut Vec<Action>,
 }
@@ -27,19 +30,27 @@ impl Cluster<'_> {
     /// The kinds of operation, or the names of the commands.
     pub fn kinds(&self) -> Vec<String> {
         let kinds = (0..self.workload.count()).flat_map(|client| self.workload.kinds(client));
-        match &self.commands {
-            Some(commands) => commands.startable(),
-            None => kinds.map(|it| (*it).to_owned()).collect(),
+        match (&self.commands, &self.rounds) {
+            (Some(commands), _) => commands.startable(),
+            (_, Some(rounds)) => rounds.plan.api.groups().into_iter().map(str::to_owned).collect(),
+            (None, None) => kinds.map(|it| (*it).to_owned()).collect(),
         }
     }
 
     /// The number of operations that have not completed.
     pub fn pending(&self) -> usize {
+        if let Some(rounds) = &self.rounds {
+            return rounds.is_busy(self.now).into();
+        }
         self.commands.as_ref().map_or_else(|| self.clients.pending(), |it| it.pending())
     }
 
     /// Invokes the workload's next operation, or a read, if a client is idle.
     pub fn send_next(&mut self, node: Option<&NodeId>, is_read: bool) {
+        // Rounds read the state by themselves.
+        if self.rounds.is_some() {
+            return;
+        }
         if let Some(commands) = &mut self.commands {
             commands.direct(self.now, None, self.out);
             return;
@@ -56,8 +67,12 @@ impl Cluster<'_> {
 
     /// Invokes an operation of this kind on the object of `near`, or one that prepares it.
     pub fn send(&mut self, kind: &str, node: &NodeId, near: Option<&Operation>) -> Option<Drawn> {
+        let operation = Operation { f: "", key: None, value: kind.into() };
+        if let Some(rounds) = &mut self.rounds {
+            rounds.request(self.now, kind, false);
+            return Some(Drawn::wanted(operation));
+        }
         if let Some(commands) = &mut self.commands {
-            let operation = Operation { f: "", key: None, value: kind.into() };
             return commands
                 .direct(self.now, Some(kind), self.out)
                 .then(|| Drawn::wanted(operation));
@@ -72,6 +87,12 @@ impl Cluster<'_> {
     /// Whether no fault is in force, and all nodes are members that pass their health checks.
     pub fn is_healthy(&self) -> bool {
         self.faults.are_over() && self.nodes.are_serving()
+    }
+
+    /// Whether the nodes' states are being compared.
+    pub fn is_comparing(&self) -> bool {
+        self.versioned.as_ref().is_some_and(|it| it.is_requested)
+            || self.rounds.as_ref().is_some_and(|it| it.is_busy(self.now))
     }
 
     pub fn leader(&self) -> Option<NodeId> {

@@ -44,6 +44,7 @@ impl Faults {
     pub fn are_over(&self) -> bool {
         self.is_healed()
             && self.queue.next_wakeup().is_none()
+            && self.operator.actions.is_idle()
             && self.operator.membership_problem().is_none()
     }
 }

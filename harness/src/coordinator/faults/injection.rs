@@ -96,9 +96,21 @@ impl Faults {
         }
 
         let plan = self.resolve(pending, &view, nodes)?;
+        let plan = self.aim_action(plan, pending);
         let plan = self.admit_restart(plan, pending, nodes)?;
         let plan = self.limit_corruption(plan, pending, nodes)?;
         self.admit(pending.kind, &plan, nodes).map(|impact| (plan, impact))
+    }
+
+    /// Moves an action to one of the nodes to which it applies.
+    fn aim_action(&self, plan: Plan, pending: &PendingFault) -> Plan {
+        let own = self.operator.actions.plan(request(pending.kind)).map_or(&[][..], |it| &it.nodes);
+        match (&plan.action, self.choices.at(pending.id.0.into()).pick(own)) {
+            (FaultAction::Act(node), Some(other)) if !own.contains(node) => {
+                Plan::new(vec![other.clone()], FaultAction::Act(other.clone()))
+            }
+            _ => plan,
+        }
     }
 
     fn injection_record(

@@ -1,4 +1,5 @@
-//! Periods in which due faults are skipped: on request of a test, or because the workload starves.
+//! Periods in which due faults are skipped: on request of a test, while states differ, or because the
+//! workload starves.
 
 use std::time::Duration;
 
@@ -13,6 +14,13 @@ impl Faults {
     pub fn keep_quiet(&mut self, now: Nanos, period: Duration) {
         self.quiet_until = self.quiet_until.max(now.saturating_add(nanos(period)));
         self.end(now, None);
+    }
+
+    /// Like [`Faults::keep_quiet`], for as long as this is set.
+    pub fn suspend(&mut self, now: Nanos, is_suspended: bool) {
+        if !std::mem::replace(&mut self.is_suspended, is_suspended) && is_suspended {
+            self.end(now, None);
+        }
     }
 
     /// Updates the outcomes of the workload.
@@ -30,6 +38,9 @@ impl Faults {
     ) -> Option<&'static str> {
         if now < self.quiet_until {
             return Some("a test called ANTITHESIS_STOP_FAULTS");
+        }
+        if self.is_suspended {
+            return Some("the states of the nodes differ, and are read again");
         }
         if self.is_futile(pending, nodes) {
             return Some("the cluster is not ready for an action");

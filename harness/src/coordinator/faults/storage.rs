@@ -61,7 +61,10 @@ impl Faults {
         nodes: &Nodes,
     ) -> Result<Plan, Skip> {
         let changes_members = match plan.action {
-            FaultAction::Act(_) => self.operator.is_recovery(request(pending.kind)),
+            FaultAction::Act(_) => {
+                self.operator.is_recovery(request(pending.kind))
+                    || self.operator.actions.has_undo(request(pending.kind))
+            }
             _ => matches!(plan.action, FaultAction::Members(_)),
         };
         let damage = match plan.action {

@@ -1,4 +1,4 @@
-//! Sends `local-read` requests, one at a time.
+//! Sends the requests that read a node's own state, one at a time.
 
 use std::time::Duration;
 
@@ -40,6 +40,7 @@ pub fn answer(reply: &AnyReply) -> Answer {
 
 pub struct Reader {
     client: ClientIndex,
+    timeout: Duration,
     next_msg_id: u64,
     /// The id and deadline of the request in flight.
     in_flight: Option<(u64, Nanos)>,
@@ -47,7 +48,11 @@ pub struct Reader {
 
 impl Reader {
     pub fn new(client: ClientIndex) -> Reader {
-        Reader { client, next_msg_id: FIRST_MSG_ID, in_flight: None }
+        Reader { client, timeout: REQUEST_TIMEOUT, next_msg_id: FIRST_MSG_ID, in_flight: None }
+    }
+
+    pub fn with_timeout(self, timeout: Duration) -> Reader {
+        Reader { timeout, ..self }
     }
 
     /// `None` if no request is in flight.
@@ -66,10 +71,19 @@ impl Reader {
     }
 
     pub fn send(&mut self, now: Nanos, node: &NodeId, fields: Json, out: &mut Vec<Action>) {
+        self.request(now, node, AnyRequest::new(LOCAL_READ, fields), out);
+    }
+
+    pub fn request(
+        &mut self,
+        now: Nanos,
+        node: &NodeId,
+        request: AnyRequest,
+        out: &mut Vec<Action>,
+    ) {
         let (client, msg_id) = (self.client, self.next_msg_id);
         self.next_msg_id += 1;
-        self.in_flight = Some((msg_id, now.saturating_add(nanos(REQUEST_TIMEOUT))));
-        let request = AnyRequest::new(LOCAL_READ, fields);
+        self.in_flight = Some((msg_id, now.saturating_add(nanos(self.timeout))));
         out.push(Action::Attempt { client, node: node.clone(), msg_id, request });
     }
 

@@ -1,7 +1,7 @@
 //! Compares replicas during the workload, before a snapshot or later writes hide a divergence.
 //!
-//! Replicas lag, so only replies with the same version are compared. An operator action such as a
-//! restore may reuse versions, so all replies of a comparison come from one quiet period.
+//! Replicas lag, so only replies with the same version are compared. A key's latest version is
+//! remembered across faults, until an event such as a restore may reuse it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -34,12 +34,23 @@ pub struct Versioned {
     /// The remaining keys of this round. A round continues in the next quiet period.
     keys: VecDeque<Json>,
     current: Option<Reading>,
+    /// By key: the latest version that was read. `None` if the system reuses versions.
+    earlier: Option<BTreeMap<String, Earlier>>,
+    /// The [`super::super::continuity::Epoch::breaks`] when they were read.
+    breaks: u64,
     /// The number of versions that at least two replicas reported.
     pub(super) compared: usize,
     /// The first difference of each key.
     pub(super) differing: Vec<Json>,
     /// Whether more keys differed than that list holds.
     pub(super) has_more: bool,
+}
+
+struct Earlier {
+    version: Json,
+    /// The node and the time, as in `n1 at 2.000 s`.
+    source: NodeId,
+    value: Json,
 }
 
 /// The replies for one key.
@@ -62,9 +73,38 @@ impl Versioned {
             is_requested: false,
             keys: VecDeque::new(),
             current: None,
+            earlier: Some(BTreeMap::new()),
+            breaks: 0,
             compared: 0,
             differing: Vec::new(),
             has_more: false,
+        }
+    }
+
+    pub fn reusing(self, reuses_versions: bool) -> Versioned {
+        Versioned { earlier: self.earlier.filter(|_| !reuses_versions), ..self }
+    }
+
+    /// Forgets all versions if the state may have been replaced.
+    pub fn observe(&mut self, breaks: u64) {
+        if std::mem::replace(&mut self.breaks, breaks) != breaks {
+            self.earlier.iter_mut().for_each(BTreeMap::clear);
+        }
+    }
+
+    /// Adds the earlier value of a version to nodes that agree on another one.
+    fn recall(&mut self, now: Nanos, Reading { key, versions, .. }: &mut Reading) {
+        let Some(all) = &mut self.earlier else { return };
+        for (version, values) in versions.iter_mut().filter(|(_, values)| super::agree(values)) {
+            let Some((node, value)) = values.first_key_value() else { continue };
+            let source = NodeId::new(format!("{node} at {:.3} s", now as f64 / 1e9));
+            let earlier = all.insert(
+                key.to_string(),
+                Earlier { version: version.clone(), source, value: value.clone() },
+            );
+
+            let earlier = earlier.filter(|it| it.version == *version && it.value != *value);
+            values.extend(earlier.map(|it| (it.source, it.value)));
         }
     }
 
@@ -133,7 +173,8 @@ impl Versioned {
         }
     }
 
-    fn compare(&mut self, now: Nanos, reading: Reading, out: &mut Vec<Action>) {
+    fn compare(&mut self, now: Nanos, mut reading: Reading, out: &mut Vec<Action>) {
+        self.recall(now, &mut reading);
         let Reading { key, versions, .. } = reading;
         for (version, values) in versions.into_iter().filter(|(_, values)| values.len() > 1) {
             self.compared += 1;
@@ -202,7 +243,22 @@ mod tests {
     }
 
     #[test]
-    fn no_comparison_spans_a_fault() {
+    fn a_version_keeps_its_value_until_the_state_may_have_been_replaced() {
+        for (version, breaks, reuses, differences) in
+            [(1, 0, false, 1), (2, 0, false, 0), (1, 1, false, 0), (1, 0, true, 0)]
+        {
+            let mut it = Versioned::new(5, Vec::new(), Duration::ZERO).reusing(reuses);
+            for (version, value) in [(1, "a"), (version, "b")] {
+                let versions = vec![(json!(version), [("n1".into(), json!(value))].into())];
+                it.compare(0, Reading { key: json!("k"), turn: 1, versions }, &mut Vec::new());
+                it.observe(breaks);
+            }
+            assert_eq!(it.differing.len(), differences);
+        }
+    }
+
+    #[test]
+    fn no_reading_spans_a_fault() {
         let replies = [at(1, "a"), at(1, "a"), at(1, "b"), at(1, "b")];
         assert_eq!(round(&replies, Some(2)), (1, 0, json!([null, 1, 1])));
     }

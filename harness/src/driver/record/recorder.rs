@@ -253,6 +253,8 @@ impl Recorder {
             }
             Note::Breach { node, kind, what } => self.breach(time, node, kind, what),
             Note::Overloaded(intervals) => manifest.internal.host_overloaded = Some(intervals),
+            Note::States(results) => manifest.internal.states = Some(results),
+            Note::Actions(results) => manifest.internal.actions = Some(results),
             Note::Commands(results) => manifest.internal.commands = Some(results),
 
             Note::Service(service) => {

@@ -195,6 +195,16 @@ fn in_background(work: impl FnOnce()) -> Result<(), ExitCause> {
     std::process::exit(0)
 }
 
+pub(super) fn start_agent(argv: &[String]) -> Result<(), ExitCause> {
+    if argv.is_empty() {
+        return Ok(());
+    }
+    in_background(|| {
+        let error = command(argv).stdin(Stdio::null()).exec();
+        eprintln!("whitewater: cannot run commands inside this node: {error}");
+    })
+}
+
 impl Lifecycle {
     fn marker(&self, marker: Marker) -> PathBuf {
         marker.path(RECORDS.as_ref(), self.subjects.first().map_or("", String::as_str))
@@ -242,12 +252,7 @@ impl Lifecycle {
     /// runs that process, signals its completion and sleeps forever; it returns only on failure.
     pub(super) fn begin(&self, spec: &Spec) -> Result<(), ExitCause> {
         let env = &spec.processes[0].env;
-        if !self.agent.is_empty() {
-            in_background(|| {
-                let error = command(&self.agent).stdin(Stdio::null()).exec();
-                eprintln!("whitewater: cannot run test commands in this container: {error}");
-            })?;
-        }
+        start_agent(&self.agent)?;
         if self.is_job {
             let mut job = spawn(command(&spec.processes[0].command).envs(env))?;
             self.signal(Marker::Started)?;

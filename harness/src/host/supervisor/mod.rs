@@ -51,6 +51,9 @@ pub struct Spec {
     pub is_traced: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub container: Option<container::Lifecycle>,
+    /// The program that runs commands inside a node without an image.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub agent: Vec<String>,
     #[serde(default)]
     pub stop_signal: super::stop_signal::StopSignal,
 }
@@ -122,6 +125,7 @@ fn run(directory: &Path) -> Result<std::convert::Infallible, ExitCause> {
     if !spec.init.is_empty() {
         initialize(&spec, directory)?;
     }
+    container::start_agent(&spec.agent)?;
     spec.container.iter().try_for_each(|it| it.begin(&spec))?;
     let [main] = &spec.processes[..] else { return processes::supervise(&spec) };
     let error = command(&main.command).envs(&main.env).exec();

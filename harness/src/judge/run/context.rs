@@ -2,13 +2,14 @@
 
 use results::evidence::Evidence;
 use results::fault_log::Cause;
-use results::timeline::{Subject, describe_fault};
+use results::timeline::{Op, Step, Subject, describe_fault};
 use results::{CheckVerdict, FaultEvent, FaultOp, RunDir, RunVerdict};
 
 use super::run_checks::UNEXPECTED_EXIT;
 use crate::judge::compat::reason_contains;
 use crate::judge::signature::{BEFORE_EXIT, Signature, findings};
 use crate::manifest::{Manifest, OpenBug};
+use crate::system::api::FENCE;
 
 /// The stat with the steps that touched the object of the first violated check.
 pub const LEAD_UP: &str = "lead_up";
@@ -17,12 +18,20 @@ pub const KNOWN_BUGS: [&str; 2] = ["known_bugs", "candidate_bugs"];
 
 /// The maximum number of faults at sites that a verdict names.
 const LISTED_MAX: usize = 8;
+/// The commands of the workload `api` that it names: the longest burst without faults.
+const COMMANDS_MAX: usize = 20;
 
 pub fn explain(run: &RunDir, manifest: &Manifest, faults: &[FaultEvent], verdict: &mut RunVerdict) {
     let mut violated = verdict.checks.iter().filter(|it| it.verdict == CheckVerdict::Violation);
     let Some(subject) = violated.clone().next().map(|it| Subject::of(run, it)) else { return };
     let timed = |time: u64, text: &str| format!("{:.3}s {text}", time as f64 / 1e9);
-    let lead_up = subject.lead_up(run).iter().map(|it| timed(it.time, &it.text)).collect();
+    let mut steps = subject.lead_up(run);
+    if manifest.internal.states.is_some() {
+        steps.retain(|it| it.at.is_empty());
+        steps.extend(last_commands(run, subject.time));
+        steps.sort_by_key(|it| it.time);
+    }
+    let lead_up = steps.iter().map(|it| timed(it.time, &it.text)).collect();
     let until = super::power_loss::first_violation(run, verdict);
     let is_at_site = |event: &&FaultEvent| {
         let Cause::Fired { when, .. } = event.cause() else { return false };
@@ -44,6 +53,30 @@ pub fn explain(run: &RunDir, manifest: &Manifest, faults: &[FaultEvent], verdict
             verdict.stats.insert(name.to_owned(), lines.into());
         }
     }
+}
+
+/// The end of the last burst before a time.
+fn last_commands(run: &RunDir, until: u64) -> Vec<Step> {
+    let (mut burst, mut is_over) = (Vec::new(), false);
+    for op in Op::all(run).filter(|it| it.time() <= until) {
+        let Some(command) = op.invoked["value"].as_str().filter(|_| op.invoked["f"] != FENCE)
+        else {
+            is_over = true;
+            continue;
+        };
+        if std::mem::take(&mut is_over) {
+            burst.clear();
+        }
+
+        let reply =
+            op.completed["value"]["reply"].as_str().map_or_else(|| op.outcome(), str::to_owned);
+        burst.push(Step {
+            time: op.time(),
+            at: String::new(),
+            text: format!("{command:.300} -> {reply:.60}"),
+        });
+    }
+    burst.split_off(burst.len().saturating_sub(COMMANDS_MAX))
 }
 
 /// The names of the bugs that a finding identifies, and of the candidates for the other findings.

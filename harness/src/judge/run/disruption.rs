@@ -70,7 +70,8 @@ impl Disruption {
         faults: &[FaultEvent],
         verdict: &RunVerdict,
     ) -> Option<Disruption> {
-        if manifest.traces || !run.client_log().exists() {
+        // The pauses of the workload `api` would look like outages.
+        if manifest.traces || manifest.internal.states.is_some() || !run.client_log().exists() {
             return None;
         }
         let times = |op| {

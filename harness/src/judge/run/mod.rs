@@ -1,5 +1,6 @@
 //! Judges a run from its directory.
 
+mod actions;
 mod activity;
 pub(super) mod alarms;
 pub(super) mod assertions;
@@ -24,6 +25,7 @@ pub(super) mod regression;
 pub(super) mod replicas;
 pub(super) mod run_checks;
 mod samples;
+mod states;
 mod tested;
 pub(super) mod traces;
 mod under_faults;
@@ -69,6 +71,9 @@ pub const OK_UNDER_FAULTS: &str = "ok_under_faults";
 /// The stat that names the uncaught exceptions in the logs of nodes that did not crash.
 pub const EXCEPTIONS: &str = "exceptions";
 
+/// The stat with the lines of a system file that would exclude the differing paths.
+pub const EXCLUSIONS: &str = "exclusions";
+
 /// Judges a run. The budget defaults to that of its scenario.
 ///
 /// # Errors
@@ -97,7 +102,9 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     let activity = &Activity::of(run, &manifest, under_faults::times(&manifest, &faults));
     let tested = judge.check_history(activity, &mut found);
     let timing = judge.check_traces(activity, &mut found);
-    let scanned = coverage::scan(run, &manifest);
+    let mut scanned = coverage::scan(run, &manifest);
+    let attempts = states::attempts(&manifest).into_iter();
+    scanned.coverage.templates.extend(attempts.map(|(name, error)| (name, error.is_none())));
     judge.list_not_covered(&tested, &scanned, &mut found.checks);
     judge.check_system(tested, &scanned, &mut found);
 
@@ -235,6 +242,8 @@ impl RunJudge<'_> {
         let mut uncovered: Vec<String> = uncovered.map(|check| check.reason).collect();
         uncovered.extend_from_slice(&tested.not_covered);
         uncovered.extend(commands::not_covered(self.manifest));
+        uncovered.extend(states::not_covered(self.manifest));
+        uncovered.extend(actions::not_covered(self.manifest));
         uncovered.extend(power_loss::not_covered(self.faults));
         uncovered.extend(availability::not_covered(self.manifest));
         uncovered.extend(assertions::not_covered(scanned));
@@ -256,6 +265,7 @@ impl RunJudge<'_> {
         checks.extend(availability::check(run, manifest, faults, damage));
         checks.extend(confidentiality::check(run, faults, damage));
         checks.extend(replicas::check(manifest, checks));
+        checks.extend(states::check(manifest, checks));
         checks.extend(upgrade::check(manifest, faults));
         checks.extend(alarms::check(run, manifest, damage));
         checks.extend(regression::check(&manifest.scenario, faults, found.idle.take()));
@@ -277,6 +287,7 @@ impl RunJudge<'_> {
         caveats.extend(exits::notes(manifest));
         caveats.extend(run_checks::unclear_outputs(manifest, false));
         caveats.extend(manifest.internal.commands.iter().flat_map(|it| it.notes.clone()));
+        actions::excuse(run, manifest, &mut checks);
         mark_outside_model(manifest, &mut checks);
 
         let mut verdict = RunVerdict::new(run.id(), checks, failures);
@@ -286,6 +297,9 @@ impl RunJudge<'_> {
         }
         if let exceptions @ [_, ..] = &alarms::exceptions(run, manifest)[..] {
             verdict.stats.insert(EXCEPTIONS.to_owned(), exceptions.into());
+        }
+        if let lines @ [_, ..] = &states::exclusions(manifest)[..] {
+            verdict.stats.insert(EXCLUSIONS.to_owned(), lines.into());
         }
 
         power_loss::explain(run, faults, &mut verdict);
@@ -298,6 +312,11 @@ impl RunJudge<'_> {
         let stats = &mut verdict.stats;
         if damage.of_file(&run.history()).is_none() {
             stats.extend(gst::stats(run, faults));
+        }
+        if let Some(Json::Object(figures)) =
+            stats.get_mut("performance").filter(|_| manifest.internal.states.is_some())
+        {
+            figures.remove("outage_ms");
         }
         stats.insert(coverage::STAT.to_owned(), serde_json::json!(scanned.coverage.report()));
         if !timing.is_null() {
@@ -350,7 +369,9 @@ fn judge_histories(
         let watch = || Watch::start(limits, options.at_once);
         let healed_ns = manifest.times.healed_at.filter(|_| is_settled);
 
-        if part.model == programs::MODEL || manifest.internal.commands.is_some() {
+        if [programs::MODEL, crate::system::api::WORKLOAD].contains(&&*part.model)
+            || manifest.internal.commands.is_some()
+        {
             let (tally, extent) = events::count(&source, origin, &watch())?;
             let is_own = part.model == programs::MODEL;
             let checks = Vec::from_iter(

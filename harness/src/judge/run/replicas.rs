@@ -1,6 +1,6 @@
 //! `replicas`: all nodes converge to the same values.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use results::evidence::Evidence;
 use results::manifest::Recovery;
@@ -8,6 +8,7 @@ use results::{Check, CheckVerdict};
 use serde_json::{Map, Value as Json};
 
 use super::liveness::{LIVENESS, WERE_ALL_RUNNING, is_settled, why_undecided};
+use crate::difference::{self, Difference, pointer};
 use crate::manifest::Manifest;
 use crate::words::{plural, truncate};
 
@@ -17,6 +18,9 @@ pub const REPLICAS: &str = "replicas";
 pub const UNANSWERED: &str = "unanswered";
 /// Longer values are truncated in the reason. The evidence has them in full.
 const CHARS_MAX: usize = 80;
+/// A reason lists this many paths.
+const PATHS_MAX: usize = 4;
+const SIGNATURE_CHARS: usize = 400;
 
 /// `None` if the replicas were not compared. The `earlier` checks may explain why one is unavailable.
 pub fn check(manifest: &Manifest, earlier: &[Check]) -> Option<Check> {
@@ -128,12 +132,25 @@ fn differing(comparison: &Json) -> &[Json] {
     comparison["differing"].as_array().map_or(&[], Vec::as_slice)
 }
 
-/// A check for each differing key, with the part of the state that the key names, if any.
-pub fn parts(check: &Check) -> Vec<(Option<&str>, Check)> {
+/// A check for each differing key. The cause in its signature is the part of the state that the key
+/// names, and the paths that differ within it.
+pub fn parts(check: &Check) -> Vec<(String, Check)> {
     let keys = differing(&check.evidence).iter().map(|it| {
-        let part = it["key"]["part"].as_str().or(it["key"]["store"].as_str());
+        // An empty cause would match the findings of every part.
+        let part = it["key"]["part"].as_str().or(it["key"]["store"].as_str()).unwrap_or("other");
+        let paths = it["values"].as_object().map(fields).unwrap_or_default();
+        let cause = match Vec::from_iter(paths.into_keys()).join(", ") {
+            paths if paths.is_empty() => part.to_owned(),
+            paths => format!(
+                "{part} ({})",
+                truncate(
+                    &paths.replace(results::is_control, " ").replace('*', "#"),
+                    SIGNATURE_CHARS
+                )
+            ),
+        };
         (
-            part,
+            cause,
             judge(
                 serde_json::json!({ "differing": [it], "omitted": check.evidence["omitted"] }),
                 true,
@@ -142,11 +159,36 @@ pub fn parts(check: &Check) -> Vec<(Option<&str>, Check)> {
     });
 
     let is_unanswered = check.evidence[UNANSWERED] == true;
-    keys.chain(is_unanswered.then(|| (Some(UNANSWERED), unanswered(&check.evidence)))).collect()
+    keys.chain(is_unanswered.then(|| (UNANSWERED.to_owned(), unanswered(&check.evidence))))
+        .collect()
 }
 
-/// Describes a divergence: each node's value, or for long lists the elements that nodes lack.
+/// The fields in which nodes differ from the first one, by general path, each as a clause. Values
+/// that differ as a whole, and elements of a list, are no fields.
+fn fields(values: &Map<String, Json>) -> BTreeMap<String, String> {
+    let mut all = BTreeMap::new();
+    let Some((first, own)) = values.iter().next() else { return all };
+    for (node, value) in values {
+        let is_field = |it: &Difference<'_>| it.path.len() > usize::from(own.is_array());
+        for found in difference::between(own, value).into_iter().filter(is_field) {
+            all.entry(pointer(found.general_path(|_| false))).or_insert_with(|| {
+                let [one, other] = found.shown();
+                format!("at {}, {first} has {one} and {node} has {other}", found.pointer())
+            });
+        }
+    }
+    all
+}
+
+/// Describes a divergence: the nodes' values, and then the fields in which they differ. Known
+/// failures may quote the first part.
 fn difference(values: &Map<String, Json>) -> String {
+    let clauses = [held(values)].into_iter().chain(fields(values).into_values().take(PATHS_MAX));
+    Vec::from_iter(clauses).join("; ")
+}
+
+/// Each node's value, or for long lists the elements that nodes lack.
+fn held(values: &Map<String, Json>) -> String {
     let is_long = values.values().any(|value| value.to_string().chars().count() > CHARS_MAX);
     let lacks = if is_long { lacks(values) } else { Vec::new() };
     if !lacks.is_empty() {
@@ -199,11 +241,12 @@ mod tests {
         let early = json!({ "key": { "store": "leases" }, "version": 7 });
         let late = json!({ "key": { "stream": "s3", "part": "consumers" } });
         assert_eq!(judge(json!({ "differing": [late] }), false).verdict, CheckVerdict::Unknown);
-        for (is_settled, named) in [(false, &["leases"][..]), (true, &["leases", "consumers", ""])]
+        for (is_settled, named) in
+            [(false, &["leases"][..]), (true, &["leases", "consumers", "other"])]
         {
             let check = judge(json!({ "differing": [early, late, { "key": "k0" }] }), is_settled);
             assert_eq!(check.verdict, CheckVerdict::Violation);
-            assert_eq!(Vec::from_iter(parts(&check).iter().map(|it| it.0.unwrap_or(""))), named);
+            assert_eq!(Vec::from_iter(parts(&check).into_iter().map(|it| it.0)), named);
         }
     }
 
@@ -231,6 +274,29 @@ mod tests {
         for (seconds, first_fault) in [(Some(89), Some(0)), (None, Some(0)), (Some(90), None)] {
             assert_eq!(judged(seconds, first_fault, &[]), (CheckVerdict::Unknown, false));
         }
+    }
+
+    #[test]
+    fn paths_refine_a_signature_and_the_part_alone_matches_them_all() {
+        let state =
+            |it| json!({ "about": "same ".repeat(30), "groups": [{ "read": it, "lag": it }] });
+        let check =
+            judge(json!({ "differing": [{ "values": { "n1": state(1), "n2": state(2) } }] }), true);
+        assert!(
+            check.reason.ends_with("at /groups/0/read, n1 has 1 and n2 has 2"),
+            "{}",
+            check.reason
+        );
+
+        let verdict = results::RunVerdict::new("run", vec![check], Vec::new());
+        let matches = |cause| {
+            crate::judge::signature::Signature::new(REPLICAS, cause).find(&verdict).is_some()
+        };
+        assert_eq!(
+            ["other", "other (/groups/#/lag, /groups/#/read)", "other (/groups/#/lag)"]
+                .map(matches),
+            [true, true, false]
+        );
     }
 
     #[test]

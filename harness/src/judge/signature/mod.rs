@@ -237,10 +237,8 @@ fn parts(check: &Check) -> Vec<(Signature, Check)> {
         ASSERTIONS => (Evidence::of(check).failures.iter())
             .map(|failure| (Signature::new(name, text::of(&failure.message)), check.clone()))
             .collect(),
-        // An unnamed part of the state gets the cause `OTHER`, because a signature with an empty
-        // cause would match the findings of every part.
-        REPLICAS => (replicas::parts(check).into_iter())
-            .map(|(part, own)| (Signature::new(name, part.unwrap_or(anomaly::OTHER)), own))
+        REPLICAS if check.evidence["anomaly"].is_null() => (replicas::parts(check).into_iter())
+            .map(|(cause, own)| (Signature::new(name, cause), own))
             .collect(),
         _ if is_built_in(name) => ([check.clone()].into_iter().chain(anomaly::others(check)))
             .map(|own| (Signature::new(name, anomaly::cause(&own)), own))

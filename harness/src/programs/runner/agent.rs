@@ -1,6 +1,6 @@
-//! Test commands inside nodes.
+//! Commands inside nodes.
 //!
-//! A node with test commands has its own runner, the agent. The runner on the clients' host forwards
+//! A node with such commands has its own runner, the agent. The runner on the clients' host forwards
 //! requests to it over a Unix socket, which no network fault affects. A connection carries one
 //! request and its reply, each as a line of JSON.
 
@@ -13,8 +13,12 @@ use serde_json::{Value as Json, json};
 
 use super::Runner;
 use super::protocol::{Exited, Lost, Request};
+use super::send::Failure;
 use crate::host::guardian::ExitStatus;
 use crate::host::supervisor::container::READY;
+
+/// The size of `sun_path`; see unix(7).
+const SUN_PATH_BYTES: usize = 108;
 
 fn receive(stream: &UnixStream) -> Option<Json> {
     serde_json::from_str(&BufReader::new(stream).lines().next()?.ok()?).ok()
@@ -27,7 +31,13 @@ fn send(mut stream: &UnixStream, message: &Json) -> io::Result<()> {
 impl Runner {
     /// The tracer does not mistake sockets with this prefix for those of the product.
     fn socket(&self, node: &str) -> PathBuf {
-        self.spec.records.join(READY).join(format!(".whitewater-{node}"))
+        let name = PathBuf::from(READY).join(format!(".whitewater-{node}"));
+        let path = self.spec.records.join(&name);
+
+        // Commands have their own working directory, so the runner is free to change its own.
+        let is_relative = path.as_os_str().len() >= SUN_PATH_BYTES
+            && std::env::set_current_dir(&self.spec.records).is_ok();
+        if is_relative { name } else { path }
     }
 
     /// Serves as the agent of a node.
@@ -51,7 +61,15 @@ impl Runner {
         receive(&stream).ok_or(Lost::WhileRunning)
     }
 
-    /// Runs a command inside a node.
+    /// The reply of a node's agent.
+    pub(super) fn forward(&self, node: &str, request: &Request) -> Json {
+        self.ask_agent(node, request).unwrap_or_else(|lost| {
+            Failure { is_definite: lost == Lost::BeforeItsStart, why: format!("{node} is down") }
+                .reply()
+        })
+    }
+
+    /// Runs a test command inside a node.
     pub(super) fn run_in(&self, node: &str, request: &Request) -> io::Result<Exited> {
         let history_bytes = self.history_bytes();
         match self.ask_agent(node, request) {

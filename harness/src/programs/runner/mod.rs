@@ -1,11 +1,14 @@
-//! The client program of a run with test commands or a client's command lines. It starts and kills
-//! them on request, and checks the readiness of nodes. The coordinator decides when they run.
+//! The client program of a run with test commands, or with command lines in its system file. It
+//! starts and kills them on request, and checks the readiness of nodes. The coordinator decides when they run.
 
+mod actions;
 mod agent;
 mod lines;
 mod process;
 mod protocol;
 mod readiness;
+mod send;
+mod session;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead as _, BufReader, PipeReader, Write as _};
@@ -23,15 +26,18 @@ use serde_json::{Value as Json, json};
 use workloads::generator::{Generator, ModelRef};
 use workloads::{Operation, Outcome, ReplyOutcome};
 
-pub use self::protocol::{ContainerState, Exited, Lines, Lost, Readiness, Request, Spec, Survey};
-use super::history_tally;
+pub use self::protocol::{
+    ActionStep, ActionSteps, Answer, ContainerState, Described, Exited, Lines, Lost, Readiness,
+    Request, Spec, Survey, Target, shows_fence,
+};
 use super::request_loop::{error_reply, serve_lines};
+use super::{history_tally, http_client};
 use crate::host::antithesis;
 use crate::host::guardian::ExitStatus;
 use crate::host::supervisor::container::POLL;
 use crate::system::test_commands::{ENTRYPOINT, WORKLOAD};
 use crate::time::nanos;
-use process::{Output, follow, spawn};
+use process::{Output, Printed, capture, follow, spawn};
 use readiness::listens;
 
 /// The hidden subcommand. Its argument is the path of the [`Spec`].
@@ -108,8 +114,13 @@ fn serve(path: &Path) -> io::Result<()> {
         own.iter().any(|it| message["body"]["type"] == **it) || writeln!(input, "{line}").is_err()
     };
 
-    let runner =
-        Runner { spec, began: Instant::now(), state: Mutex::default(), trials: Default::default() };
+    let runner = Runner {
+        spec,
+        began: Instant::now(),
+        state: Mutex::default(),
+        trials: Default::default(),
+        connections: Default::default(),
+    };
     let runner: &Runner = Box::leak(Box::new(runner));
     if let Some(node) = &runner.spec.node {
         return runner.serve_as_agent(node);
@@ -127,7 +138,9 @@ fn serve(path: &Path) -> io::Result<()> {
     }
 
     let lines = io::stdin().lines().map_while(Result::ok).filter(is_own);
-    serve_lines(lines, move |node, message| runner.reply(node, &message["body"]));
+    serve_lines(lines, runner.spec.described.is_some(), move |node, message| {
+        runner.reply(node, &message["body"])
+    });
     Ok(())
 }
 
@@ -136,6 +149,7 @@ struct Runner {
     began: Instant,
     state: Mutex<State>,
     trials: lines::Trials,
+    connections: send::Connections,
 }
 
 #[derive(Default)]
@@ -168,9 +182,24 @@ impl Runner {
     }
 
     fn reply(&self, node: &str, body: &Json) -> Json {
-        if let Some(lines) = self.spec.lines.as_ref().filter(|_| body["type"] != "after_start") {
+        let kind = body["type"].as_str().unwrap_or_default();
+        let is_clients = !Request::DESCRIBED_TYPES.contains(&kind);
+        if let Some(lines) =
+            self.spec.lines.as_ref().filter(|_| is_clients && kind != "after_start")
+        {
             return self.serve_line(lines, node, body);
         }
+        if let Some(Described { http: Some(http), port, .. }) =
+            self.spec.described.as_ref().filter(|_| is_clients)
+        {
+            return http_client::answer(
+                self.connections.http(),
+                &format!("http://{node}:{port}"),
+                http,
+                body,
+            );
+        }
+
         let failed =
             |error: io::Error| error_reply(error_code::TEMPORARILY_UNAVAILABLE, &error.to_string());
         self.answer(node, body).unwrap_or_else(failed)
@@ -178,7 +207,20 @@ impl Runner {
 
     fn answer(&self, node: &str, body: &Json) -> io::Result<Json> {
         let (request, mut reply) = (Request::deserialize(body)?, json!({ "type": "ok" }));
+        let described = || self.spec.described.as_ref().ok_or(io::ErrorKind::Unsupported);
         match &request {
+            Request::Send { .. }
+                if described()?.nodes[node].tool.inside && self.spec.node.is_none() =>
+            {
+                reply = self.forward(node, &request);
+            }
+            Request::Send { commands, fence } => {
+                reply = self
+                    .send((described()?, node), commands, *fence)
+                    .unwrap_or_else(|it| it.reply());
+            }
+            Request::ActionStep(step) => reply = self.act((described()?, node), step),
+
             Request::RunCommand { name, invocation } => {
                 let exited = match self.spec.homes.get(name).filter(|_| self.spec.node.is_none()) {
                     Some(nodes) => {
@@ -205,7 +247,10 @@ impl Runner {
             }
             Request::AwaitSetup => self.await_setup()?,
             Request::Survey => reply["survey"] = json!(self.survey()),
-            Request::AfterStart { incarnation } => self.check(node, *incarnation)?,
+            Request::AfterStart { incarnation } => {
+                self.connections.sessions().remove(node);
+                self.check(node, *incarnation)?;
+            }
             Request::Ping => {}
         }
         if matches!(request, Request::AwaitSetup | Request::Survey) {
@@ -255,6 +300,17 @@ impl Runner {
         let mut command = Command::new(&argv[0]);
         command.args(&argv[1..]).envs(&self.spec.env).current_dir(&self.spec.cwd).process_group(0);
         command
+    }
+
+    /// Fails only if the command cannot be started.
+    fn run_once(&self, argv: &[String], stdin: &str, timeout: Duration) -> io::Result<Printed> {
+        let mut command = self.command(argv);
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = spawn(&mut command)?;
+
+        // The command need not read its input.
+        let _ = child.stdin.take().map(|mut it| it.write_all(stdin.as_bytes()));
+        Ok(capture(child, timeout))
     }
 
     fn start(

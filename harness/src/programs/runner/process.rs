@@ -22,7 +22,7 @@ const TAIL_LINE_CHARS: usize = 300;
 const EXIT_POLL_MS: u16 = 250;
 
 /// A command whose output is captured is killed if it prints more.
-const CAPTURED_BYTES_MAX: usize = 1 << 20;
+pub const CAPTURED_BYTES_MAX: usize = 1 << 20;
 
 /// The result of a command.
 #[derive(Clone, Debug, Default)]
@@ -31,6 +31,16 @@ pub struct Printed {
     pub code: Option<i32>,
     pub stdout: String,
     pub stderr: String,
+}
+
+/// Bytes that are not UTF-8 are read as Latin-1, so that different ones stay different.
+pub fn text_of(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        text += chunk.valid();
+        text.extend(chunk.invalid().iter().copied().map(char::from));
+    }
+    text
 }
 
 #[expect(clippy::disallowed_methods, reason = "the runner process has no traced runs")]
@@ -103,7 +113,7 @@ pub fn capture(mut child: Child, timeout: Duration) -> Printed {
             return Printed::default();
         }
     }
-    let [stdout, stderr] = streams.map(|it| String::from_utf8_lossy(&it.1).into_owned());
+    let [stdout, stderr] = streams.map(|it| text_of(&it.1));
     Printed { code: child.wait().ok().and_then(|it| it.code()), stdout, stderr }
 }
 

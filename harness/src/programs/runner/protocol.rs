@@ -5,14 +5,16 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use protocol::NodeId;
-use protocol::any::AnyRequest;
+use protocol::any::{AnyReply, AnyRequest};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::host::guardian::ExitStatus;
 use crate::host::supervisor::container::Marker;
 use crate::manifest::Outcomes;
-use crate::system::CommandLines;
+use crate::programs::request_loop::fill;
+use crate::system::api::Tool;
+use crate::system::{self, CommandLines, Http, Step, StepKind};
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Spec {
@@ -41,10 +43,79 @@ pub struct Spec {
     /// it.
     pub client: Option<(Vec<String>, Vec<String>)>,
     pub lines: Option<Lines>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub described: Option<Described>,
+}
+
+/// The command lines and HTTP requests of `[api]` and of actions.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Described {
+    pub nodes: BTreeMap<String, Target>,
+    /// The default port of HTTP requests.
+    pub port: u16,
+    /// `[client.http]`, which the runner then serves too.
+    pub http: Option<Http>,
+    pub op_timeout: Duration,
+}
+
+/// A node, and the commands with its placeholders filled.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Target {
+    pub host: String,
+    pub ip: String,
+    pub tool: Tool,
+    pub actions: BTreeMap<String, ActionSteps>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ActionSteps {
+    pub steps: BTreeMap<StepKind, Step>,
+    pub headers: BTreeMap<String, String>,
+    pub timeout: Duration,
+}
+
+impl Described {
+    pub fn url(&self, node: &str, request: &system::Request<'_>) -> String {
+        format!(
+            "http://{}:{}{}",
+            self.nodes[node].ip,
+            request.port.unwrap_or(self.port),
+            request.path
+        )
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ActionStep {
+    pub action: String,
+    pub step: StepKind,
+    /// The node that `{peer}` stands for.
+    pub peer: String,
+}
+
+/// A node's reply to a command.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Answer {
+    pub text: String,
+    pub is_refused: bool,
+}
+
+impl Answer {
+    /// The answers in the reply to [`Request::Send`].
+    pub fn all(reply: &AnyReply) -> Vec<Answer> {
+        let AnyReply::Other(body) = reply else { return Vec::new() };
+        body.get("answers").and_then(|it| Vec::deserialize(it).ok()).unwrap_or_default()
+    }
+}
+
+/// Whether a text has this fence, in decimal or in base64.
+pub fn shows_fence(text: &str, fence: u64) -> bool {
+    text.contains(&fence.to_string())
+        || text.contains(&fill("{value.base64}", &json!({ "value": fence })))
 }
 
 /// The command lines that serve client requests.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Lines {
     pub commands: CommandLines,
     /// The value of `{node}`, by node.
@@ -90,12 +161,20 @@ pub enum Request {
     /// Answered with [`Survey`].
     Survey,
     Ping,
+    /// Answered with an [`Answer`] to each command. With a `fence`, they read a node's state.
+    #[serde(rename = "api_commands")]
+    Send {
+        commands: Vec<String>,
+        fence: Option<u64>,
+    },
+    ActionStep(ActionStep),
     AfterStart {
         incarnation: u32,
     },
 }
 
 impl Request {
+    pub const DESCRIBED_TYPES: [&str; 2] = ["api_commands", "action_step"];
     pub const OWN_TYPES: [&str; 5] =
         ["run_command", "kill_commands", "await_setup", "survey", "ping"];
 }

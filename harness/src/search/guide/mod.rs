@@ -152,18 +152,20 @@ pub fn guided(scenario: &Settings, off: &[String]) -> Settings {
     update!(Settings { heuristics: Some(changes.collect()), ..scenario.clone() })
 }
 
-/// Why a search may not change the runs of this scenario. Branches, episodes and profiles move
-/// faults and end the run early, which not every scenario allows.
-fn obstacle(prepared: &Prepared) -> Option<&'static str> {
-    let scenario = prepared.scenario();
-    let is_scripted = !scenario.fault.is_empty()
+pub fn is_scripted(scenario: &Settings) -> bool {
+    !scenario.fault.is_empty()
         || !scenario.op.is_empty()
         || !scenario.branch.is_empty()
         || scenario.episode.is_some()
-        || scenario.upgrade_to.is_some();
+        || scenario.upgrade_to.is_some()
+}
+
+/// Why a search may not change the runs of this scenario. Branches, episodes and profiles move
+/// faults and end the run early, which not every scenario allows.
+fn obstacle(prepared: &Prepared) -> Option<&'static str> {
     if !prepared.backend().is_deterministic() {
         Some("--mode lockstep")
-    } else if is_scripted || !prepared.draws(|_| true) {
+    } else if is_scripted(prepared.scenario()) || !prepared.draws(|_| true) {
         Some("random faults, and no scripted faults, operations, branches, episodes or upgrade")
     } else if prepared.promises_quiet_times() {
         Some("a fault schedule without --availability and without a confirmation depth")

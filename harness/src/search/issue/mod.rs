@@ -102,7 +102,7 @@ impl Issue {
             subject.cited.is_empty() && !it.cited.is_empty() && it.time > subject.time
         };
         let seen = seen.find(later).unwrap_or_else(|| subject.clone());
-        text += &steps::section(run, &manifest, &seen);
+        text += &steps::section(run, &manifest, &seen, &check.reason);
 
         text += "\n## What happened\n\n";
         let (_, expected) = damage::of(&check.name, &check.reason);

@@ -4,13 +4,14 @@ use results::RunDir;
 use results::timeline::Op;
 use serde_json::{Value as Json, json};
 
-use crate::host::shell::quoted;
+use crate::host::shell;
 use crate::manifest::{Manifest, Start};
 use crate::programs::request_loop::fill;
 use crate::run::inputs;
 use crate::system::Exchange;
+use crate::system::api::{FENCE, Tool};
 
-/// The `[client]` table of a run's system file, and the addresses of its nodes.
+/// A run's system file, and the addresses of its nodes.
 pub(super) struct Client {
     table: toml::Value,
     starts: Vec<Start>,
@@ -21,12 +22,52 @@ impl Client {
         let mut bundles = manifest.internal.inputs.as_ref()?.bundles.iter().enumerate();
         let (at, bundle) = bundles.find(|it| it.1.name == manifest.scenario.system)?;
         let copy = run.path().join(inputs::directory(at)).join(&bundle.files.first()?.path);
-        let mut system: toml::Table = std::fs::read_to_string(copy).ok()?.parse().ok()?;
+        // A Compose project has these tables in the file beside it.
+        let parse = |path| std::fs::read_to_string(path).ok()?.parse().ok();
+        let system =
+            parse(copy.clone()).or_else(|| parse(copy.with_file_name("whitewater.toml")))?;
 
         Some(Client {
-            table: system.remove("client")?,
+            table: toml::Value::Table(system),
             starts: Start::all(run).unwrap_or_default(),
         })
+    }
+
+    fn address(&self, node: &str) -> Option<&str> {
+        Some(&self.starts.iter().find(|it| it.node.as_str() == node)?.address)
+    }
+
+    /// The command that writes a fence.
+    pub(super) fn fence(&self, value: &Json) -> Option<String> {
+        let write = self.table.get("api")?.get(FENCE)?.get("write")?.as_str()?;
+        Some(fill(write, &json!({ "value": value })))
+    }
+
+    /// The shell command that sends a command of `[api]`.
+    pub(super) fn api_line(&self, command: &str, node: &str) -> Option<String> {
+        let table = self.table.get("api")?.get("send").cloned();
+        let tool: Tool = table.map_or(Some(Tool::default()), |it| it.try_into().ok())?;
+        let (ip, port) = self.address(node)?.rsplit_once(':')?;
+        let filled = |it: &str| {
+            it.replace("{node}", node)
+                .replace("{id}", node)
+                .replace("{ip}", ip)
+                .replace("{system_dir}", ".")
+        };
+
+        let command = command.replace("{node}", node);
+        if let Some(request) = tool.request(&command) {
+            let port = request.port.map_or(port.to_owned(), |it| it.to_string());
+            return Some(shell::curl(
+                request.method,
+                &format!("http://{ip}:{port}{}", request.path),
+                request.body,
+            ));
+        }
+        let (argv, input) = tool.invocation(&command).ok()?;
+        let line =
+            shell::pipeline(&Vec::from_iter(argv.iter().map(|it| filled(it))), &filled(&input));
+        Some(Start::masked(&if tool.inside { format!("{line} # on {node}") } else { line }))
     }
 
     /// `None` if a program of its own served the operation.
@@ -36,38 +77,24 @@ impl Client {
         let request =
             json!({ "key": op.invoked["key"], "value": value, "from": value[0], "to": value[1] });
 
-        let Some(http) = self.table.get("http") else {
-            return command(self.table.get("command")?.get(kind)?, node, &request);
+        let client = self.table.get("client")?;
+        let Some(http) = client.get("http") else {
+            return command(client.get("command")?.get(kind)?, node, &request);
         };
-        let address = &self.starts.iter().find(|it| it.node.as_str() == node)?.address;
-        Some(curl(&http.get(kind)?.clone().try_into().ok()?, address, &request))
+        Some(curl(&http.get(kind)?.clone().try_into().ok()?, self.address(node)?, &request))
     }
 }
 
 fn command(command: &toml::Value, node: &str, request: &Json) -> Option<String> {
-    let filled = |it: &str| {
-        quoted(&fill(&it.replace("{node}", node).replace("{system_dir}", "."), request))
-            .into_owned()
-    };
+    let filled = |it: &str| fill(&it.replace("{node}", node).replace("{system_dir}", "."), request);
     let words = command.get("run")?.as_array()?.iter().filter_map(toml::Value::as_str);
-    let line = Vec::from_iter(words.map(filled)).join(" ");
-
-    let Some(input) = command.get("stdin").and_then(toml::Value::as_str) else { return Some(line) };
-    let format = if input.contains('\n') { "%s\\n" } else { "%s" };
-    let input = Vec::from_iter(input.lines().map(filled)).join(" ");
-    Some(format!("printf '{format}' {input} | {line}"))
+    let input = command.get("stdin").and_then(toml::Value::as_str).unwrap_or_default();
+    Some(shell::pipeline(&Vec::from_iter(words.map(filled)), &filled(input)))
 }
 
 fn curl(exchange: &Exchange, address: &str, request: &Json) -> String {
     let url = format!("http://{address}{}", fill(&exchange.path, request));
-    let body = fill(&exchange.body, request);
-
-    // Without `-g`, curl expands brackets and braces in a URL.
-    let mut words = vec!["curl", "-g", "-X", &exchange.method, &url];
-    if !body.is_empty() {
-        words.extend(["-H", "Content-Type: application/json", "--data-raw", &body]);
-    }
-    Vec::from_iter(words.into_iter().map(quoted)).join(" ")
+    shell::curl(&exchange.method, &url, &fill(&exchange.body, request))
 }
 
 #[cfg(test)]

@@ -13,9 +13,11 @@ use results::{FaultEvent, FaultOp, RunDir, window};
 
 use super::shell::Client;
 use super::{LINE_CHARS, seconds, setup};
-use crate::manifest::{Manifest, Start};
+use crate::manifest::{DifferingField, Divergence, Manifest, Start};
 use crate::nemesis::HALT_KEYS;
+use crate::programs::api::Completion;
 use crate::search::markdown::{code, escaped};
+use crate::system::api;
 use crate::words::{plural, truncate};
 
 /// A run with more random operations shows only the latest on the finding's objects.
@@ -29,7 +31,12 @@ const THEN: &str = ", then ";
 /// A time, the step as Markdown, and the lines below it.
 type Step = (u64, String, Vec<String>);
 
-pub(super) fn section(run: &RunDir, manifest: &Manifest, subject: &Subject) -> String {
+pub(super) fn section(
+    run: &RunDir,
+    manifest: &Manifest,
+    subject: &Subject,
+    reason: &str,
+) -> String {
     let (ops, omitted) = operations(run, manifest, subject);
     let ApiCalls { about, mut calls, .. } = ApiCalls::read(run, |call| match call.is_operator {
         true => !call.is_read_only && call.time <= subject.time,
@@ -54,14 +61,18 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest, subject: &Subject) -> S
     let mut steps = events(run, manifest, &faults, !calls.is_empty());
     steps.retain(|it| it.0 <= subject.time);
     steps.extend(calls.iter().map(|it| of_call(it, subject.time)));
-    if calls.iter().all(|it| it.is_operator) {
-        let client = Client::of(run, manifest);
+    let client = Client::of(run, manifest);
+    if let Some(states) = &manifest.internal.states {
+        steps.extend(ops.iter().map(|it| of_command(it, client.as_ref())));
+        let reads = states.divergence.iter().flat_map(|it| of_reads(it, reason, client.as_ref()));
+        steps.extend(reads.filter(|(time, ..)| *time <= subject.time));
+    } else if calls.iter().all(|it| it.is_operator) {
         steps.extend(ops.iter().map(|it| of_operation(it, client.as_ref())));
     }
     steps.sort_by_key(|it| it.0);
 
     let mut text = "\n## Steps\n\nTimes count from the start of the servers.".to_owned();
-    if calls.is_empty() && !ops.is_empty() {
+    if calls.is_empty() && !ops.is_empty() && manifest.internal.states.is_none() {
         text += " A result is the value that the client decoded from the reply.";
     }
     text.extend(about.map(|it| format!(" {}", escaped(&it))));
@@ -123,6 +134,12 @@ fn operations(run: &RunDir, manifest: &Manifest, subject: &Subject) -> (Vec<Op>,
     };
     let mut all =
         Vec::from_iter(Op::all(run).filter(|it| it.time() <= subject.time && is_step(it)));
+    if manifest.internal.states.is_some() {
+        // A fence matters only as the write that the healed cluster does not accept.
+        all.retain(|it| {
+            it.invoked["f"] != api::FENCE || it.time() >= healed && it.completed["type"] != "ok"
+        });
+    }
 
     // After the last heal, requests are repeated until the system recovers. The first attempt with
     // each result and the cited one suffice.
@@ -164,7 +181,7 @@ fn is_part(call: &ApiCall, op: &Op) -> bool {
 fn of_call(call: &ApiCall, until: u64) -> Step {
     let request = format!("{} {}", call.name, truncate(&call.request, REQUEST_CHARS));
     let (request, node) = (code(request.trim_end()), escaped(call.node.as_str()));
-    let step = match (call.shell.as_deref().map(code), call.is_operator) {
+    let step = match (call.shell.as_deref().map(|it| code(&Start::masked(it))), call.is_operator) {
         (Some(command), true) => format!("As the operator, run {command}."),
         (Some(command), false) => format!("Run {command}."),
         (None, true) => format!("As the operator, send {request} to {node}."),
@@ -184,6 +201,47 @@ fn of_call(call: &ApiCall, until: u64) -> Step {
     }
     below.extend(below.is_empty().then(|| "No reply arrives.".to_owned()));
     (call.time, step, below)
+}
+
+fn send(command: &str, node: &str, client: Option<&Client>) -> String {
+    match client.and_then(|it| it.api_line(command, node)) {
+        Some(line) => format!("Run {}.", code(&line)),
+        None => format!("Send {} to {}.", code(command), escaped(node)),
+    }
+}
+
+/// An operation of the workload `api`.
+fn of_command(op: &Op, client: Option<&Client>) -> Step {
+    let (value, node) =
+        (&op.invoked["value"], op.completed.get("node").unwrap_or(&op.invoked["node"]));
+    let completion = serde_json::from_value::<Completion>(op.completed["value"].clone());
+    let Completion { sent, reply, .. } =
+        completion.unwrap_or(Completion { reply: op.outcome(), ..Completion::default() });
+
+    let command =
+        sent.or_else(|| value.as_str().map(str::to_owned).or_else(|| client?.fence(value)));
+    let step = send(&command.unwrap_or(op.request()), node.as_str().unwrap_or_default(), client);
+    (
+        op.time(),
+        step,
+        Vec::from_iter((!reply.is_empty()).then(|| format!("Reply: {}", code(&reply)))),
+    )
+}
+
+/// The two reads that show the field which a reason names.
+fn of_reads(divergence: &Divergence, reason: &str, client: Option<&Client>) -> Vec<Step> {
+    let is_named = |it: &&DifferingField| reason.contains(&it.place());
+    let Some(DifferingField { read, pointer, values, .. }) =
+        divergence.fields.iter().find(is_named)
+    else {
+        return Vec::new();
+    };
+    let field = if pointer.is_empty() { "Reply".to_owned() } else { code(pointer) };
+    let step = |at: usize| {
+        let below = vec![format!("{field}: {}", code(&values[at]))];
+        (divergence.times[at], send(read, divergence.nodes[at].as_str(), client), below)
+    };
+    vec![step(0), step(1)]
 }
 
 /// The history has only the time of an operation's first attempt, and the node of its last.

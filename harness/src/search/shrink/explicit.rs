@@ -12,6 +12,7 @@ use results::{Error, FaultEvent, RunDir, Settings, Span};
 use super::finding_time::workload_end;
 use crate::coordinator::position_in;
 use crate::manifest::Manifest;
+use crate::system::api;
 
 /// The run's scenario with its seed, and with all its faults and operations scripted.
 ///
@@ -179,6 +180,8 @@ fn operations(run: &RunDir, manifest: &Manifest) -> Vec<(Op, ScriptedOp)> {
     };
     // Test commands cannot be scripted.
     let all = Op::all(run).take_while(|_| manifest.internal.commands.is_none());
+    // The harness adds the fences to a script of the workload `api`.
+    let all = all.filter(|it| manifest.internal.states.is_none() || it.invoked["f"] != api::FENCE);
     let mut all = Vec::from_iter(all.filter_map(scripted));
     all.sort_by_key(|it| it.0.line);
     all

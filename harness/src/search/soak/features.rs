@@ -10,6 +10,7 @@ use results::{FaultOp, RunDir, RunVerdict, window};
 use serde::{Deserialize, Serialize};
 
 use crate::host::crash_log;
+use crate::judge::REPLICAS;
 use crate::judge::signature::{Signature, causes};
 use crate::manifest::{Manifest, Start};
 use crate::search::issue::{OF_ALL_NODES, fault_name};
@@ -171,7 +172,10 @@ fn symptoms(run: &RunDir, verdict: &RunVerdict, healed_at: Option<u64>) -> Vec<S
     let symptom = |(at, (own, signature)): (usize, &(Subject, Signature))| {
         let earlier = all[..at].iter().filter(|it| it.0.onset != u64::MAX);
         let follows = earlier.filter_map(|(other, name)| {
-            let shares_key = own.cited.iter().any(|it| other.has_key(&it.invoked["key"]));
+            let is_same_comparison =
+                own.time == other.time && [name, signature].iter().all(|it| it.is_of(REPLICAS));
+            let shares_key =
+                is_same_comparison || own.cited.iter().any(|it| other.has_key(&it.invoked["key"]));
             let has_keys = !own.cited.is_empty() && !other.cited.is_empty();
             let shares_node = own.nodes.is_empty() || !own.nodes.is_disjoint(&other.nodes);
             (shares_key || shares_node && !has_keys).then(|| (name.clone(), shares_key))

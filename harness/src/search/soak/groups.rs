@@ -34,7 +34,8 @@ impl FirstRun {
     pub fn scenario(&self) -> Option<std::path::PathBuf> {
         let folder = match self.origin.as_ref()? {
             origin if !origin.episodes.is_empty() => "episodes",
-            origin if !origin.omitted.is_empty() => "damped",
+            origin if !origin.omitted.is_empty() || !origin.damped.is_empty() => "damped",
+            origin if origin.stage.is_some() => "stages",
             _ => "branches",
         };
         Some(format!("{folder}/{}.toml", self.run).into())
@@ -122,6 +123,8 @@ pub struct Group {
     pub unsteered: u64,
     /// By fault: its runs that omitted it.
     pub despite: BTreeMap<String, u64>,
+    /// By command template: its runs that had it in their last burst.
+    pub last_bursts: BTreeMap<String, u64>,
     /// The checks that the group's runs violated. A group of new failures lists only new
     /// violations, and a group of known failures only known ones.
     pub checks: BTreeSet<String>,
@@ -153,6 +156,7 @@ impl Group {
             all: RunSet { count: 0, first: FirstRun::of(record) },
             unsteered: 0,
             despite: BTreeMap::new(),
+            last_bursts: BTreeMap::new(),
             checks: BTreeSet::new(),
             signatures: BTreeSet::new(),
             failures: BTreeMap::new(),

@@ -20,6 +20,7 @@ use super::suspicions::Suspicion;
 use super::{downtime, experiments};
 use crate::host::machine;
 use crate::judge::UNEXPECTED_EXIT;
+use crate::manifest::Manifest;
 use crate::run::{Finished, Prepared, Repeated, RunResult, UsageError};
 use crate::search::change::base::Base;
 use crate::search::change::inquiry::Conclusion;
@@ -222,7 +223,14 @@ fn record_of(finished: &Finished, place: Place, origin: &Origin, limits: Thresho
         && downtime::is_cut_short(&finished.run_dir);
 
     let syscalls = finished.stats.map(|it| it.syscalls).filter(|it| *it > 0 && !record.cut_short);
-    record.work = syscalls.map(|it| (it, !origin.episodes.is_empty()));
+    let is_dense = origin.stage == Some(crate::triage::origin::Stage::Dense);
+    record.work = syscalls.filter(|_| !is_dense).map(|it| (it, !origin.episodes.is_empty()));
     record.cost_ms = observe::cost_ms(finished);
+
+    if !record.causes.is_empty()
+        && let Ok(manifest) = Manifest::read(&finished.run_dir.manifest())
+    {
+        record.last_burst.extend(manifest.internal.states.into_iter().flat_map(|it| it.last_burst));
+    }
     record
 }

@@ -85,9 +85,12 @@ pub struct Record {
     /// The CPU time of a traced run's processes and of their tracer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cost_ms: Option<u64>,
-    /// The faults that it omitted, by the frequent failure that needs each.
+    /// The faults and templates that it omitted, by the frequent failure that needs each.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub omitted: Omitted,
+    /// For a failed run of the workload `api`: the templates of its last burst.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub last_burst: BTreeSet<String>,
     /// The soak's CPU time since its previous record; `None` in older records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu_ms: Option<u64>,
@@ -416,6 +419,7 @@ pub mod tests {
             work: None,
             cost_ms: None,
             omitted: Omitted::new(),
+            last_burst: BTreeSet::new(),
             new_states: None,
             is_starved: false,
             cpu_ms: None,

@@ -47,6 +47,7 @@ pub mod plan;
 pub mod reports;
 mod retries;
 mod shrinker;
+mod stages;
 pub mod store;
 mod strategy;
 pub mod summary;

@@ -117,6 +117,7 @@ impl Place {
             work: None,
             cost_ms: None,
             omitted,
+            last_burst: Default::default(),
             new_states: None,
             is_starved: false,
             cpu_ms: None,

@@ -375,7 +375,16 @@ impl Store {
                 record: self.folder.join(kept),
             })
         };
-        Ok(unaccepted.filter_map(first).collect())
+
+        // The fields that differ at one fence are shrunk once.
+        let is_field = |it: &FirstFailure| {
+            it.signature.as_ref().is_some_and(|it| it.is_of(crate::judge::REPLICAS))
+        };
+        let mut firsts = Vec::from_iter(unaccepted.filter_map(first));
+        firsts.dedup_by(|next, kept| {
+            !record.last_burst.is_empty() && is_field(next) && is_field(kept)
+        });
+        Ok(firsts)
     }
 
     /// Registers a kept run as the example of each of its signatures that has none.

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use results::{Overall, RunDir, exit_code};
 
-use super::damping;
 use super::experiments::{self, Experiments, Planned};
 use super::guides::Guides;
 use super::inquiries::{self, Inquiries};
@@ -17,6 +16,7 @@ use super::retries::Retries;
 use super::store::{self, FirstFailure, Store};
 use super::summary::{Problem, State, Summary};
 use super::tally::Tally;
+use super::{damping, stages};
 use crate::driver::storage;
 use crate::host::cpu_meter::CpuMeter;
 use crate::host::machine;
@@ -25,7 +25,7 @@ use crate::run::{FileStamps, RunResult, storage_problem};
 use crate::search::capacity::{Gauge, Machine};
 use crate::search::change::pairs::Compared;
 use crate::search::executor::{self, Strategy};
-use crate::search::guide::{Origin, Proposal, Search};
+use crate::search::guide::{Origin, Proposal, Search, is_scripted};
 use crate::search::known_file::today;
 
 /// How often the reports are written.
@@ -199,7 +199,7 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
         let place = self.place(run, cell, seed);
         let (proposal, omitted) = match rerun {
             Some(_) => (origin.into(), Omitted::new()),
-            None => self.propose(cell, origin),
+            None => self.propose(run, origin),
         };
 
         // A rerun has to be decided, whatever it costs.
@@ -370,8 +370,28 @@ impl<D> Scheduler<'_, D> {
         self.garbage.extend(self.experiments.offer(record, kept.unwrap_or(run.path().to_owned())));
     }
 
-    /// A cell's next run, and the faults that it omits. `fresh` is the run without a search.
-    fn propose(&mut self, cell: usize, fresh: Origin) -> (Proposal, Omitted) {
+    /// A run, and the faults or templates that it omits. `fresh` is the run without a search.
+    fn propose(&mut self, run: u64, fresh: Origin) -> (Proposal, Omitted) {
+        let (plan, seed) = (self.store.plan(), fresh.seed);
+        let (cell, index) = (plan.cell_of(run), run / plan.cells.len() as u64);
+        let prepared = &self.setup.prepared[cell];
+        let is_free = !is_scripted(prepared.scenario()) && plan.search_of(cell) != Search::Guided;
+        let Some(api) = prepared.api().filter(|_| is_free) else {
+            return self.propose_faults(cell, fresh);
+        };
+
+        let (mut proposal, mut omitted) = match stages::stage(prepared, api, index, seed) {
+            None => self.propose_faults(cell, fresh),
+            stage => (Origin { stage, ..fresh }.into(), Omitted::new()),
+        };
+        let damped = stages::damped(self.store.tally(), api, cell, seed);
+        proposal.origin.damped = damped.values().cloned().collect();
+        omitted.extend(damped);
+        (proposal, omitted)
+    }
+
+    /// A cell's next run, and the faults that it omits.
+    fn propose_faults(&mut self, cell: usize, fresh: Origin) -> (Proposal, Omitted) {
         let Some(guide) = self.guides.of(cell) else { return (fresh.into(), Omitted::new()) };
         let mut proposal = guide.propose(fresh.seed);
         if proposal.origin != fresh || self.store.plan().search_of(cell) == Search::Guided {
@@ -488,8 +508,9 @@ impl<D> Scheduler<'_, D> {
             record.is_steered = proposal.origin != Origin::fresh(record.seed);
             if record.is_retry() {
                 record.origin = record.is_steered.then_some(proposal.origin);
-            } else if let Some(guide) = self.guides.of(record.cell) {
-                record.new_states = guide.learn(&proposal, reached.as_ref());
+            } else {
+                let guide = self.guides.of(record.cell);
+                record.new_states = guide.and_then(|it| it.learn(&proposal, reached.as_ref()));
                 // The episodes of a valid run are not worth their space in the log.
                 let is_cited = record.verdict != Overall::Valid && record.is_steered;
                 record.origin =

@@ -446,6 +446,9 @@ impl Tally {
             for fault in record.omitted.values() {
                 *group.despite.entry(fault.clone()).or_default() += 1;
             }
+            for name in &record.last_burst {
+                *group.last_bursts.entry(name.clone()).or_default() += 1;
+            }
             group.unsteered +=
                 u64::from(!record.is_steered && record.origin.is_none() && !is_rerun);
             let (build, is_of_experiment) = (record.system.clone(), record.experiment.is_some());

@@ -29,7 +29,7 @@ use yaml::{entries, flag, items, map_strings, merge, text, texts};
 type Result<T> = std::result::Result<T, String>;
 
 pub const TEST_DIR: &str = "/opt/antithesis/test/v1";
-const SIDE_FILE: &str = "whitewater.toml";
+pub const SIDE_FILE: &str = "whitewater.toml";
 /// The label with which Antithesis projects protect a service.
 const SPARING_LABEL: &str = "com.antithesis.exclude_from_faults";
 

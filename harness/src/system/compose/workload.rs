@@ -101,7 +101,7 @@ impl Project {
         let serves =
             |it: &Service| it.declares_server() || (environment.inspect)(it.image()).serves;
         if testing.is_empty() {
-            let has_client = ["client", "ports"].iter().any(|it| !extra[it].is_null());
+            let has_client = ["client", "ports", "api"].iter().any(|it| !extra[it].is_null());
             let is_needed = environment.needs_workload && !has_commands && !has_client;
             let service = guess_workload(all, &serves).filter(|_| is_needed).unwrap_or_default();
             if !service.is_empty() {

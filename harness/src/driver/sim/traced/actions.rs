@@ -253,6 +253,13 @@ impl Driver for Traced {
             folders.push((self.sim.launcher.run_dir.node_dir(id).join(name), folder.join(name)));
             self.machine.exempt_from_power_loss(folder.join(name));
         }
+        if rootfs.is_none() && self.sim.launcher.has_agent(id) {
+            let name = crate::host::supervisor::container::READY;
+            folders.push((
+                self.sim.launcher.run_dir.path().join(name),
+                std::path::Path::new("/").join(name),
+            ));
+        }
         folders.extend(self.sim.launcher.mounts());
         folders.extend(start.sdk_library.map(|it| (it, tracer::mounts::SDK_LIBRARY.into())));
 

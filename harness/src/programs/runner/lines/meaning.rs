@@ -54,7 +54,11 @@ impl Printed {
 
     /// Omits the middle of a longer output. Its start is often a banner, and its end the reason.
     pub fn describe_within(&self, chars: usize) -> String {
-        let end = self.code.map_or("killed".to_owned(), |it| format!("exit code {it}"));
+        let end = match self.code {
+            None => "killed".to_owned(),
+            Some(status @ 256..) => format!("HTTP {status}"),
+            Some(code) => format!("exit code {code}"),
+        };
         let output = self.stdout.split_whitespace().chain(self.stderr.split_whitespace());
         let mut output = Vec::from_iter(Vec::from_iter(output).join(" ").chars());
         if output.len() > chars {
@@ -66,7 +70,13 @@ impl Printed {
         }
     }
 
-    fn shows(&self, signs: &[Sign]) -> bool {
+    /// Both streams, or else the exit.
+    pub fn output(&self) -> String {
+        let output = [&*self.stdout, &self.stderr].concat();
+        if output.trim().is_empty() && !self.is_success() { self.describe() } else { output }
+    }
+
+    pub fn shows(&self, signs: &[Sign]) -> bool {
         // The output of a killed command may end in the middle of its retries.
         self.code.is_some()
             && signs.iter().any(|sign| match sign {

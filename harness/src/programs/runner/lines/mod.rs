@@ -8,7 +8,6 @@ mod shape;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write as _};
-use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
@@ -17,7 +16,7 @@ use protocol::error_code;
 use serde_json::{Value as Json, json};
 
 use super::Runner;
-use super::process::{Printed, capture, spawn};
+use super::process::Printed;
 use super::protocol::Lines;
 use crate::programs::request_loop::{error_reply, fill};
 use crate::system::CommandLine;
@@ -31,6 +30,7 @@ const SETUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The first number of the spare keys and their values. No workload reaches it, and it fits an SQL
 /// `integer`.
 const SPARE: u64 = 1_900_000_000;
+const LOCAL_OFFSET: u64 = 50_000_000;
 /// How often a trial repeats a read that may be stale, and the pause between two reads.
 const TRIAL_READS: u32 = 5;
 const TRIAL_PAUSE: Duration = Duration::from_millis(200);
@@ -66,6 +66,8 @@ fn mistake(why: String) -> Problem {
 #[derive(Default)]
 pub struct Trials {
     examples: OnceLock<Examples>,
+    /// Those of `local_read`, which may be another tool.
+    local_examples: OnceLock<Examples>,
     /// Counts the trials. It is held during one, so that no `setup` command runs after a success.
     count: Mutex<u64>,
     has_setup_succeeded: AtomicBool,
@@ -95,6 +97,7 @@ impl Runner {
             "setup" => None,
             "write" => Some(&all.write),
             "read" => Some(&all.read),
+            "local-read" => return self.read_locally(lines, node, request),
             "cas" if all.cas.is_some() => all.cas.as_ref(),
             _ => {
                 return error_reply(
@@ -132,6 +135,25 @@ impl Runner {
         })
     }
 
+    /// A failure of the tool proves that the replica is unavailable only if the user says so.
+    fn read_locally(&self, lines: &Lines, node: &str, request: &Json) -> Json {
+        let read = json!({ "type": "read", "key": request["key"] });
+        let Some((line, examples)) =
+            lines.commands.local_read.as_ref().zip(self.trials.local_examples.get())
+        else {
+            return error_reply(error_code::NOT_SUPPORTED, "[client.command] has no `local_read`");
+        };
+
+        let printed = self.run_line(lines, line, node, &read).unwrap_or_default();
+        match examples.interpret(line, &read, &printed).get("value") {
+            Some(value) => json!({ "type": "local-read_ok", "value": value }),
+            None if printed.shows(&line.unavailable) => {
+                error_reply(error_code::TEMPORARILY_UNAVAILABLE, &printed.describe())
+            }
+            None => error_reply(error_code::TIMEOUT, &printed.describe()),
+        }
+    }
+
     /// Fails only if the command cannot be started.
     fn run_line(
         &self,
@@ -142,16 +164,11 @@ impl Runner {
     ) -> Result<Printed, Problem> {
         let host = lines.hosts.get(node).map_or(node, String::as_str);
         let filled = |text: &String| fill(&text.replace("{node}", host), request);
-        let mut command = self.command(&Vec::from_iter(line.run.iter().map(filled)));
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = spawn(&mut command).map_err(|it| mistake(it.to_string()))?;
-        // The command need not read its input.
-        let _ = child.stdin.take().map(|mut it| it.write_all(filled(&line.stdin).as_bytes()));
         let timeout = if request["type"] == "setup" { SETUP_TIMEOUT } else { TIMEOUT };
-        Ok(capture(
-            child,
-            if node == NOWHERE { NOWHERE_TIMEOUT } else { timeout.max(lines.op_timeout) },
-        ))
+        let timeout = if node == NOWHERE { NOWHERE_TIMEOUT } else { timeout.max(lines.op_timeout) };
+
+        let argv = Vec::from_iter(line.run.iter().map(filled));
+        self.run_once(&argv, &filled(&line.stdin), timeout).map_err(|it| mistake(it.to_string()))
     }
 
     /// Succeeds once a trial has succeeded at any node. A backup may fail all of its own.
@@ -189,13 +206,27 @@ impl Runner {
             !self.trials.has_setup_succeeded.fetch_or(it.is_success(), Relaxed) && !it.is_success()
         });
         let mut trial = Trial { runner: self, lines, node, spare, examples: Examples::default() };
-        match (trial.run(), failure) {
+        match (trial.run().and_then(|()| self.try_local_read(lines, node, spare)), failure) {
             (Ok(()), _) => Ok(trial.examples),
             (Err(Problem { is_mistake: false, .. }), Some(printed)) => {
                 Err(format!("`setup` fails: {}", printed.describe()).into())
             }
             (Err(problem), _) => Err(problem),
         }
+    }
+
+    /// Repeats the trial on other keys, with `local_read` in place of `read`.
+    fn try_local_read(&self, lines: &Lines, node: &str, spare: u64) -> Result<(), Problem> {
+        let Some(read) = lines.commands.local_read.clone() else { return Ok(()) };
+        let mut lines = lines.clone();
+        (lines.commands.read, lines.commands.cas) = (read, None);
+
+        let spare = spare + LOCAL_OFFSET;
+        let mut trial =
+            Trial { runner: self, lines: &lines, node, spare, examples: Examples::default() };
+        trial.run().map_err(|it| Problem { why: it.why.replace("`read", "`local_read"), ..it })?;
+        self.trials.local_examples.get_or_init(|| trial.examples);
+        Ok(())
     }
 }
 

@@ -1,0 +1,66 @@
+//! The fields in which two states differ.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value as Json;
+
+use super::scanner::Sample;
+use crate::difference::{self, ANY, Difference, pointer};
+use crate::manifest::DifferingField;
+use crate::programs::runner::shows_fence;
+use crate::system::api::{Api, Read};
+
+/// The first difference at each general path. Refusals are all alike, since they may name their
+/// node, and so are two fences.
+pub fn differing(api: &Api, samples: [&Sample; 2]) -> Vec<DifferingField> {
+    let [one, other] = samples;
+    let is_fence = |found: &Difference<'_>| {
+        let shows = |(value, sample): (Option<&Json>, &Sample)| {
+            value.is_some_and(|it| !it.is_array() && shows_fence(&it.to_string(), sample.fence))
+        };
+        one.fence != other.fence && found.values.into_iter().zip(samples).all(shows)
+    };
+
+    let (mut all, mut paths) = (Vec::new(), BTreeSet::new());
+    for (read, values) in api.reads.iter().zip(one.values.iter().zip(&other.values)) {
+        let [one, other] = match values {
+            (Err(_), Err(_)) => continue,
+            (one, other) if one == other => continue,
+            (one, other) => [one, other]
+                .map(|it| it.clone().unwrap_or_else(|why| format!("refused: {why}").into())),
+        };
+
+        let found = difference::between(&one, &other).into_iter().filter(|it| !is_fence(it));
+        all.extend(
+            found.map(|it| field(api, read, &it)).filter(|it| paths.insert(it.path.clone())),
+        );
+    }
+    all
+}
+
+fn field(api: &Api, read: &Read, found: &Difference<'_>) -> DifferingField {
+    let mut names = found.general_path(|name| api.literals.contains(name));
+    let located = |names: &[&str]| match names {
+        [] => format!("{}: /", read.label),
+        _ => format!("{}: {}", read.label, pointer(names.iter().copied())),
+    };
+    let path = located(&names);
+
+    // To ignore every position would be to ignore a whole row.
+    if let Some((last, own)) = names.last_mut().zip(found.path.last())
+        && *last == ANY
+        && !found.is_of_order()
+    {
+        *last = own;
+    }
+
+    DifferingField {
+        group: read.group.clone(),
+        read: read.text.clone(),
+        pointer: found.pointer(),
+        path,
+        selector: located(&names),
+        is_of_order: found.is_of_order(),
+        values: found.shown(),
+    }
+}

@@ -1,0 +1,90 @@
+//! The order of a soak of the workload `api`, and the damping of its templates.
+//!
+//! Most differences need no fault and are soon overwritten, so dense runs come first. Restarts and
+//! actions follow, and then all faults. The earlier stages keep a share of the later runs.
+
+use workloads::random::Stream;
+
+use super::log::Omitted;
+use super::tally::Tally;
+use crate::run::Prepared;
+use crate::system::api::Api;
+use crate::triage::origin::Stage;
+
+/// The length of each of the first two stages is this many runs for each group, and two more.
+const RUNS_PER_GROUP: u64 = 2;
+/// The stages of later runs. `None` has all faults.
+const MIX: [Option<Stage>; 5] =
+    [Some(Stage::Dense), Some(Stage::Dense), Some(Stage::Dense), Some(Stage::Recoveries), None];
+/// A failure is damped once this many runs have it, in this share of the runs.
+const FAILURES_MIN: u64 = 3;
+const DAMPED_SHARE: f64 = 0.75;
+
+/// The stage of a cell's run with this index. Faults that the user has selected get every run.
+pub fn stage(prepared: &Prepared, api: &Api, index: u64, seed: u64) -> Option<Stage> {
+    let stage = match index / (RUNS_PER_GROUP * api.groups().len() as u64 + 2) {
+        _ if !crate::nemesis::are_all(&prepared.scenario().faults) => None,
+        0 => Some(Stage::Dense),
+        1 => Some(Stage::Recoveries),
+        _ => *Stream::new(seed, "stage").at(0).pick(&MIX)?,
+    };
+
+    // Without faults, a single node has nothing to be compared with.
+    stage.map(|it| if prepared.scenario().nodes > 1 { it } else { Stage::Recoveries })
+}
+
+/// For each frequent failure, the template that most often was in its last burst. A wrong choice
+/// corrects itself, because the failure then recurs with the others.
+pub fn damped(tally: &Tally, api: &Api, cell: usize, seed: u64) -> Omitted {
+    let (mut draw, mut all) = (Stream::new(seed, "damped templates").at(0), Omitted::new());
+    let mut left = Vec::from_iter(&api.commands);
+
+    for (key, group) in &tally.groups {
+        let is_frequent = group.cells.get(&cell).is_some_and(|it| *it >= FAILURES_MIN);
+        let Some(signature) =
+            key.signature.as_ref().filter(|_| is_frequent && draw.chance(DAMPED_SHARE))
+        else {
+            continue;
+        };
+
+        let most = group.last_bursts.values().max();
+        let suspects = group.last_bursts.iter().filter(|(_, count)| Some(*count) == most);
+        let suspects = Vec::from_iter(suspects.map(|(name, _)| name));
+        let is_covered = suspects.iter().any(|name| all.values().any(|it| it == *name));
+        let chosen =
+            draw.pick(&suspects).and_then(|name| left.iter().position(|it| it.name == **name));
+
+        // Each group keeps at least half of its templates.
+        let has_enough = |at: &usize| {
+            let is_sibling = |group: &&String| **group == left[*at].group;
+            let all = api.commands.iter().map(|it| &it.group).filter(is_sibling).count();
+            2 * (left.iter().map(|it| &it.group).filter(is_sibling).count() - 1) >= all
+        };
+        if let Some(at) = chosen.filter(|it| !is_covered && has_enough(it)) {
+            all.insert(signature.clone(), left.remove(at).name.clone());
+        }
+    }
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::log::Record;
+    use super::super::log::tests::failed;
+    use super::*;
+
+    #[test]
+    fn the_template_that_precedes_a_frequent_failure_is_omitted_from_most_runs() {
+        let (api, mut tally) =
+            (crate::system::api::tests::api(), Tally::new(1, Default::default()));
+        for (run, other) in (0..).zip(["PUT-kv", "POST-ids", "PUT-kv"]) {
+            assert!(damped(&tally, &api, 0, run).is_empty());
+            let last_burst = ["PUT-kv-2", other].map(str::to_owned).into();
+            tally.add(&Record { last_burst, ..failed(run, &["replicas: kv"]) }, "");
+        }
+
+        let all =
+            Vec::from_iter((0..100).flat_map(|seed| damped(&tally, &api, 0, seed).into_values()));
+        assert!((60..90).contains(&all.len()) && all.iter().all(|it| it == "PUT-kv-2"), "{all:?}");
+    }
+}
