@@ -1,10 +1,10 @@
 //! The structural difference of two states: paths, each with two values.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
-use crate::words::truncate;
+use crate::words::{plural, truncate};
 
 /// In a path, stands for any position or id.
 pub const ANY: &str = "#";
@@ -58,12 +58,25 @@ fn descend<'a>(
 }
 
 fn is_reordered(one: &[Json], other: &[Json]) -> bool {
-    let sorted = |items: &[Json]| {
-        let mut texts = Vec::from_iter(items.iter().map(Json::to_string));
-        texts.sort_unstable();
-        texts
+    one.len() == other.len() && surplus(one, other).is_empty()
+}
+
+/// The elements of one list that have no counterpart in the other.
+fn surplus<'a>(one: &'a [Json], other: &[Json]) -> Vec<&'a Json> {
+    let mut unmatched = BTreeMap::<String, isize>::new();
+    other.iter().for_each(|it| *unmatched.entry(it.to_string()).or_default() += 1);
+
+    let lacks_counterpart = |item: &&Json| {
+        let count = unmatched.entry(item.to_string()).or_default();
+        *count -= 1;
+        *count < 0
     };
-    sorted(one) == sorted(other)
+    one.iter().filter(lacks_counterpart).collect()
+}
+
+/// The name in an element such as the line `name: value` gives.
+pub fn field_of_line(item: &Json) -> Option<&String> {
+    item.as_object().filter(|it| it.len() == 1)?.keys().next()
 }
 
 /// A JSON pointer (RFC 6901).
@@ -77,10 +90,21 @@ impl Difference<'_> {
         pointer(self.path.iter().map(String::as_str))
     }
 
-    /// The path without what varies between runs: positions, ids, and names that `is_drawn`.
+    /// The path without what varies between runs: positions, ids, and names that `is_drawn`. If
+    /// a list has surplus lines, the path leads to the first.
     pub fn general_path(&self, is_drawn: impl Fn(&str) -> bool) -> Vec<&str> {
         let varies = |name: &str| is_id(name) || is_drawn(name);
-        self.path.iter().map(|name| if varies(name) { ANY } else { name }).collect()
+        let line = self.surpluses().and_then(|it| field_of_line(it.concat().first()?));
+
+        let names =
+            self.path.iter().map(String::as_str).chain(line.into_iter().flat_map(|it| [ANY, it]));
+        names.map(|name| if varies(name) { ANY } else { name }).collect()
+    }
+
+    /// For lists of different lengths: the elements that only each of them has.
+    fn surpluses(&self) -> Option<[Vec<&Json>; 2]> {
+        let [one, other] = [self.values[0]?.as_array()?, self.values[1]?.as_array()?];
+        (one.len() != other.len()).then(|| [surplus(one, other), surplus(other, one)])
     }
 
     /// Whether two lists have the same elements.
@@ -88,14 +112,22 @@ impl Difference<'_> {
         matches!(self.values, [Some(Json::Array(one)), Some(Json::Array(other))] if is_reordered(one, other))
     }
 
-    /// Both values as text. Long ones begin shortly before their first difference.
+    /// Both values as text. Long lists omit their common elements, and other long values begin
+    /// shortly before their first difference.
     pub fn shown(&self) -> [String; 2] {
         let texts = self.values.map(|it| it.map_or("no such field".to_owned(), Json::to_string));
         let [one, other] = &texts;
         let common = one.chars().zip(other.chars()).take_while(|(a, b)| a == b).count();
         let is_long = texts.iter().any(|it| it.chars().count() > CHARS_MAX);
-        let skipped = if is_long { common.saturating_sub(CONTEXT_CHARS) } else { 0 };
 
+        let length = self.values[0].and_then(Json::as_array).map_or(0, Vec::len);
+        if let Some(own) = self.surpluses().filter(|[first, _]| is_long && first.len() < length) {
+            let shared = plural((length - own[0].len()) as u64, "common element");
+            return own
+                .map(|it| format!("{} and {shared}", truncate(&json!(it).to_string(), CHARS_MAX)));
+        }
+
+        let skipped = if is_long { common.saturating_sub(CONTEXT_CHARS) } else { 0 };
         let mark = if skipped > 0 { "…" } else { "" };
         texts.map(|it| {
             truncate(&String::from_iter(mark.chars().chain(it.chars().skip(skipped))), CHARS_MAX)
@@ -103,17 +135,17 @@ impl Difference<'_> {
     }
 }
 
-/// Whether a name has digits, unless it is a word such as `sha256` or `lan_ipv4`.
+/// Whether a name looks like that of an object, such as `k7` or `cn=x`, and unlike a field such as
+/// `sha256` or `lan_ipv4`.
 fn is_id(name: &str) -> bool {
     let stem = name.trim_end_matches(|it: char| it.is_ascii_digit());
     let is_word =
         stem.len() > 2 && stem.ends_with(char::is_alphabetic) && name.len() - stem.len() < 4;
-    stem.contains(|it: char| it.is_ascii_digit()) || stem != name && !is_word
+    stem.contains(|it: char| it.is_ascii_digit() || "=,/".contains(it)) || stem != name && !is_word
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
     use workloads::random::{Draw, Stream};
 
     use super::*;
@@ -155,9 +187,19 @@ mod tests {
     #[test]
     fn a_general_path_has_no_positions_ids_or_drawn_names() {
         let [one, other] =
-            [1, 2].map(|it| json!({ "web": [{ "k7": { "9f3a": { "sha256": it } } }] }));
+            [1, 2].map(|it| json!({ "web": [{ "cn=x": { "9f3a": { "sha256": it } } }] }));
         let found = between(&one, &other);
         assert_eq!(pointer(found[0].general_path(|it| it == "web")), "/#/#/#/#/sha256");
+    }
+
+    #[test]
+    fn a_surplus_line_is_named_and_shown_alone() {
+        let common = json!({ "dn": "x".repeat(200) });
+        let (one, other) = (json!([common, common]), json!([common, { "member": "a" }, common]));
+        let found = &between(&one, &other)[0];
+
+        assert_eq!(pointer(found.general_path(|_| false)), "/#/member");
+        assert_eq!(found.shown()[1], r#"[{"member":"a"}] and 2 common elements"#);
     }
 
     #[test]

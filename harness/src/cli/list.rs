@@ -76,7 +76,7 @@ pub fn main(arguments: &Arguments) -> u8 {
     let name = system.unwrap_or_default();
     let rows = match arguments.what {
         What::Systems => systems(),
-        What::Workloads => CATALOGUE.iter().map(workload).collect(),
+        What::Workloads => CATALOGUE.iter().map(workload).chain([api_workload()]).collect(),
         What::Faults => nemesis::all()
             .iter()
             .map(|fault| {
@@ -176,6 +176,15 @@ fn family(family: &Family) -> Json {
 fn workload(entry: &Entry) -> Json {
     let Description { name, model, summary } = entry.description;
     json!({ "name": name, "model": model, "needs": entry.need.name(), "summary": summary })
+}
+
+fn api_workload() -> Json {
+    json!({
+        "name": system::api::WORKLOAD,
+        "model": "none",
+        "needs": "a table `[api]` in the system file",
+        "summary": "the product's own commands, after which its nodes must agree",
+    })
 }
 
 fn systems() -> Vec<Json> {

@@ -202,7 +202,7 @@ impl Coordinator {
 
         if let (ExitStatus::Code { code }, None) = (status, &excuse)
             && !is_memory_fault
-            && (code == 0 || crash_log::identify(&log_tail).is_none())
+            && (code == 0 || !crash_log::shows_defect(&log_tail))
             && self.faults.operator.actions.expects_exit(now, &node, code)
         {
             return self.nodes.retire(&node, out);

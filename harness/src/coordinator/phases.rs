@@ -141,7 +141,7 @@ impl Coordinator {
                 && self.faults.operator.next_wakeup().is_none();
             let keys = || [self.workload.replica_keys(), extra_keys.clone()].concat();
             versioned.advance(now, is_quiet, keys, out);
-            versioned.observe(self.continuity.epoch.breaks);
+            versioned.observe(self.continuity.epoch);
         }
     }
 

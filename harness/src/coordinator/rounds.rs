@@ -25,7 +25,7 @@ use super::plan::{Plan, RoundsPlan};
 use super::replicas::CONVERGENCE_TIMEOUT;
 use crate::manifest::{FinalState, StateResults, record_attempt};
 use crate::programs::api::Completion;
-use crate::system::api::{FENCE, SETUP};
+use crate::system::api::{FENCE, SETUP, is_scripted_fence};
 use burst::Burst;
 use locality::Locality;
 use scanner::{Reading, Scanner};
@@ -198,6 +198,7 @@ impl Rounds {
         for action in actions {
             match action {
                 Action::Invoke(it) if ![FENCE, SETUP].contains(&it.f) => self.invalidate(),
+                Action::Invoke(it) if is_scripted_fence(it.f, &it.value) => self.invalidate(),
                 Action::Complete(it) => self.completed(now, it),
                 _ => {}
             }
@@ -230,20 +231,22 @@ impl Rounds {
     }
 
     fn count_command(&mut self, Complete { f, outcome, node, .. }: &Complete) {
+        let results = &mut self.states.results;
         let error = match outcome {
             Outcome::Ok(value) => {
                 self.writes.node.clone_from(node);
                 let it = Completion::deserialize(value).unwrap_or_default();
+                results.accepted += u64::from(!it.is_refused);
                 it.is_refused.then_some(it.reply).or(it.unsaved)
             }
             // The fence finds another node.
             Outcome::Fail(why) | Outcome::Info(why) => {
                 self.burst.left = 0;
+                results.last_burst.clear();
                 Some(why.clone())
             }
         };
 
-        let results = &mut self.states.results;
         let source =
             self.plan.api.commands.iter().find(|it| it.name == *f).map_or(*f, |it| &it.source);
         record_attempt(&mut results.templates, source, error);
@@ -426,7 +429,11 @@ impl Rounds {
             None => self.goal_since + nanos(CONVERGENCE_TIMEOUT),
         };
 
-        if self.is_complete && !self.is_suspicious() {
+        let is_alone = self.states.results.across_nodes > 0 && self.states.samples().count() < 2;
+        if self.is_complete && !self.is_suspicious() && is_alone {
+            let why = "too few nodes kept their state to show that the reads are local";
+            (self.states.results.end, self.goal) = (Some(FinalState::Unread(why.into())), None);
+        } else if self.is_complete && !self.is_suspicious() {
             self.timers.deadline = context.now + nanos(OVERTIME);
             self.locality = Some(Locality::new(self.states.samples().cloned().collect()));
         } else if context.now >= self.timers.deadline {

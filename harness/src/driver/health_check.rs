@@ -275,6 +275,7 @@ impl HealthCheck {
             Asked::Setup => "setup",
             Asked::Hello => "hello",
             Asked::Status => "status",
+            Asked::Probe if self.probe.kind() == "api_commands" => "api.fence.read",
             Asked::Probe => self.probe.kind(),
         }
     }

@@ -1,6 +1,7 @@
 //! Shell quoting, for commands in messages.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use results::is_control;
 
@@ -42,11 +43,22 @@ pub fn pipeline(argv: &[String], input: &str) -> String {
 }
 
 /// The command that makes an HTTP request.
-pub fn curl(method: &str, url: &str, body: &str) -> String {
+/// A header's value may be a credential, so only those of content negotiation are shown.
+pub fn curl(method: &str, url: &str, headers: &BTreeMap<String, String>, body: &str) -> String {
+    let line = |(name, value): (&String, &String)| {
+        let is_public = ["content-type", "accept"].contains(&&*name.to_lowercase());
+        format!("{name}: {}", if is_public { value } else { "VALUE" })
+    };
+    let mut lines = Vec::from_iter(headers.iter().map(line));
+    if !body.is_empty() && !headers.keys().any(|it| it.eq_ignore_ascii_case("content-type")) {
+        lines.push("Content-Type: application/json".to_owned());
+    }
+
     // Without `-g`, curl expands brackets and braces in a URL.
     let mut words = vec!["curl", "-g", "-X", method, url];
+    words.extend(lines.iter().flat_map(|it| ["-H", it]));
     if !body.is_empty() {
-        words.extend(["-H", "Content-Type: application/json", "--data-raw", body]);
+        words.extend(["--data-raw", body]);
     }
     Vec::from_iter(words.into_iter().map(quoted)).join(" ")
 }
@@ -54,6 +66,16 @@ pub fn curl(method: &str, url: &str, body: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_request_names_its_headers_without_credentials() {
+        let headers =
+            [("Accept", "x"), ("X-Token", "y")].map(|(name, it)| (name.into(), it.into()));
+        assert_eq!(
+            curl("GET", "/", &headers.into(), ""),
+            "curl -g -X GET / -H 'Accept: x' -H 'X-Token: VALUE'"
+        );
+    }
 
     #[test]
     fn words_are_quoted_only_if_necessary() {

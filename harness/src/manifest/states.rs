@@ -15,7 +15,9 @@ pub struct StateResults {
     pub across_recoveries: u64,
     /// Whether the run had a restart or an action that must keep the state.
     pub had_recovery: bool,
-    /// Whether a command has changed the state.
+    /// The commands that were not refused.
+    pub accepted: u64,
+    /// Whether the state has changed.
     pub has_changed: bool,
     /// The difference that lasted.
     pub divergence: Option<Divergence>,
@@ -31,7 +33,7 @@ pub struct StateResults {
     pub end: Option<FinalState>,
     /// By template of a command or a read: why it never succeeded, or `None` if it did.
     pub templates: BTreeMap<String, Option<String>>,
-    /// The names of the templates in the last burst.
+    /// The names of the templates in the last burst, or only of the one that got no answer.
     pub last_burst: BTreeSet<String>,
 }
 
@@ -51,7 +53,6 @@ pub enum FinalState {
 /// Two states that show the same fence, and differ.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Divergence {
-    pub nodes: [NodeId; 2],
     /// When the two states were read.
     pub times: [u64; 2],
     /// Whether a restart or an action lies between them, after which the nodes agree again.
@@ -62,6 +63,7 @@ pub struct Divergence {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DifferingField {
+    pub nodes: [NodeId; 2],
     pub group: String,
     pub read: String,
     /// A JSON pointer into the read's reply.
@@ -90,6 +92,8 @@ pub struct ActionResults {
     pub tried: BTreeMap<String, Option<String>>,
     /// The earliest action that may have left the cluster broken.
     pub unrestored: Option<Unrestored>,
+    /// Why an action was still in force at the end.
+    pub not_undone: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -1,7 +1,7 @@
 //! The generator of the workload `api`. The coordinator's rounds draw its commands; left to itself,
 //! it writes fences.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use protocol::any::{AnyReply, AnyRequest};
@@ -16,11 +16,9 @@ use workloads::{Operation, Outcome, ReplyOutcome};
 use super::interned;
 use super::request_loop::fill;
 use super::runner::{Answer, Request};
-use crate::system::api::{self, Api, FENCE, SETUP, SLOTS, Save};
+use crate::system::api::{self, Api, FENCE, FIRST_FENCE, SETUP, SLOTS, Save};
 use crate::words::truncate;
 
-/// Fences count from here. They fit an SQL `integer`, and are unlike the time of a run.
-const FIRST_FENCE: u64 = 1_357_000_000;
 /// The weights from which a run draws one for each template. Omitting some lets the state grow in
 /// ways that they would undo (swarm testing; Groce et al., ISSTA 2012).
 const WEIGHTS: [usize; 5] = [0, 1, 1, 1, 3];
@@ -54,8 +52,7 @@ pub struct ApiGenerator {
     draws: Stream,
     drawn: u64,
     fences: u64,
-    /// The names under which templates save values, and those values by slot, such as `id.1`.
-    names: BTreeSet<String>,
+    /// The saved values by slot, such as `id.1`.
     slots: BTreeMap<String, String>,
 }
 
@@ -71,15 +68,27 @@ impl ApiGenerator {
             weighted.extend(std::iter::repeat_n(at, weight.max(is_needed.into())));
         }
 
-        let saves = api.commands.iter().filter_map(|it| Save::split(&it.source).1);
         ApiGenerator {
             weighted,
             draws: Stream::new(seed, api::WORKLOAD),
             drawn: 0,
             fences: 0,
-            names: saves.map(|it| it.name.to_owned()).collect(),
             slots: BTreeMap::new(),
             api,
+        }
+    }
+
+    /// Splits a command from a suffix that names a slot. Any other `=>` belongs to the command.
+    fn split<'a>(&self, operation: &'a Operation) -> (&'a str, Option<Save<'a>>) {
+        let text = operation.value.as_str().unwrap_or_default();
+        let is_slot = |slot: &str| {
+            slot.split_once('.').is_some_and(|(name, number)| {
+                self.api.saved.contains(name) && number.parse::<u64>().is_ok()
+            })
+        };
+        match Save::split(text) {
+            (command, Some(save)) if is_slot(save.name) => (command, Some(save)),
+            _ => (text, None),
         }
     }
 
@@ -91,14 +100,14 @@ impl ApiGenerator {
             return Some(fill(&self.api.fence.write, &json!({ "value": operation.value })));
         }
 
-        let (command, _) = Save::split(operation.value.as_str()?);
+        let (command, _) = self.split(operation);
         if !command.contains('<') {
             return Some(command.to_owned());
         }
         let mut is_complete = true;
         let text = SLOT.replace_all(command, |found: &Captures<'_>| {
             let value = self.slots.get(&found[1]);
-            is_complete &= value.is_some() || !self.names.contains(&found[2]);
+            is_complete &= value.is_some() || !self.api.saved.contains(&found[2]);
             value.map_or(&found[0], |it| it).to_owned()
         });
         is_complete.then(|| text.into_owned())
@@ -196,7 +205,7 @@ impl Generator for ApiGenerator {
         }
 
         // A refused command may have had an effect, so it is no `fail`.
-        let (_, save) = Save::split(operation.value.as_str().unwrap_or_default());
+        let (_, save) = self.split(operation);
         let saved = save.filter(|_| !is_refused).map(|it| saved_value(&text, it.field));
         ReplyOutcome::Done(Outcome::Ok(json!(Completion {
             sent: self.text(operation).filter(|it| operation.value != **it),
@@ -208,7 +217,7 @@ impl Generator for ApiGenerator {
     }
 
     fn completed(&mut self, _: usize, operation: &Operation, outcome: &Outcome) {
-        if let (_, Some(save)) = Save::split(operation.value.as_str().unwrap_or_default())
+        if let (_, Some(save)) = self.split(operation)
             && let Outcome::Ok(completion) = outcome
             && let Ok(Completion { saved: Some(value), .. }) = Completion::deserialize(completion)
         {
@@ -228,6 +237,17 @@ impl Generator for ApiGenerator {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_arrow_is_sent_and_the_slot_of_an_omitted_template_is_not() {
+        let generator =
+            ApiGenerator::new(api::tests::api().select("api:no-POST-ids").unwrap().into(), 1);
+        let sent =
+            |text: &str| generator.text(&Operation { f: "x", key: None, value: text.into() });
+
+        assert_eq!(sent("filter(r => r.n == 1)").unwrap(), "filter(r => r.n == 1)");
+        assert_eq!(sent("DELETE /ids/<id.1>"), None);
+    }
 
     #[test]
     fn a_reply_supplies_only_an_inert_word_to_later_commands() {

@@ -67,7 +67,7 @@ pub(super) fn call(
 
     let mut answer =
         agent.run(agent.configure_request(call).timeout_global(Some(timeout)).build())?;
-    let text = String::from_utf8_lossy(&answer.body_mut().read_to_vec()?).into_owned();
+    let text = super::request_loop::text_of(&answer.body_mut().read_to_vec()?);
     Ok((answer.status().as_u16(), text))
 }
 

@@ -82,6 +82,16 @@ pub fn fill(template: &str, request: &Json) -> String {
     text
 }
 
+/// Bytes that are not UTF-8 are read as Latin-1, so that different ones stay different.
+pub fn text_of(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        text += chunk.valid();
+        text.extend(chunk.invalid().iter().copied().map(char::from));
+    }
+    text
+}
+
 /// The body of an error reply.
 pub fn error_reply(code: u32, text: &str) -> Json {
     json!({ "type": "error", "code": code, "text": text })

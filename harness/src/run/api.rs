@@ -42,7 +42,7 @@ impl ApiWorkload {
         let mut api = whole.select(&scenario.workload).map_err(UsageError)?;
 
         let mut scripted = Vec::new();
-        for op in &scenario.op {
+        for op in scenario.op.iter().filter(|it| !api::is_scripted_fence(&it.f, &it.value)) {
             let group = op.key.as_ref().map_or(Some(api::WORKLOAD), |it| it.as_str());
             let group = group.filter(|it| *it == api::WORKLOAD || whole.groups().contains(it));
             let is_line =

@@ -35,7 +35,8 @@ fn signatures(verdict: &Json) -> String {
 #[test]
 #[ignore = "second tier"]
 fn a_store_whose_backup_refuses_writes_is_valid_and_replays() {
-    let keys = format!("{LINES}\n{}", LINES.lines().last().unwrap().replace(".read.", ".local_read."));
+    let keys =
+        format!("{LINES}\n{}", LINES.lines().last().unwrap().replace(".read.", ".local_read."));
     let Some(scene) = scene("lines-valid", "none", &keys) else { return };
     let verdict =
         scene.whitewater(&format!("{RUN} --faults kill --format json")).expect(VALID).json();

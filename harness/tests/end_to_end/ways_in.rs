@@ -44,6 +44,14 @@ const CLIENT: &str = "client.command = ['STORE', 'client']";
 const HTTP: &str =
     "client.http.read = { method = 'GET', path = '/{key}', value = '', missing = [404] }
 client.http.write = { method = 'PUT', path = '/{key}/{value}', unavailable = [503] }";
+const API: &str = "api.fence = { write = 'PUT /f/{value}', read = 'GET /f' }
+api.send.unavailable = [503]
+api.commands = ['PUT /k/<1..9>']
+api.state = ['GET /k']";
+/// Command templates judge no replies, wait for their last state before the recovery, and are refused
+/// if no node accepts the first fence.
+const NOT_FOR_API: [&str; 4] =
+    ["stale-reads", "late-and-wrong", "slower-restart", "refuses-writes"];
 const COMMANDS: &str = "commands.during = [['STORE', 'command', 'n1']]";
 const WORKLOAD: &str = "name = 'own'\ngenerator = ['STORE', 'generator']\nmodel = 'cas-register'";
 
@@ -75,6 +83,7 @@ ways_in! {
     custom_workload: [SERVER], ["--system system.toml --workload own.toml", LOAD];
     test_commands: [SERVER, COMMANDS], ["--system system.toml"];
     template: [SERVER], ["--system system.toml --commands tests"];
+    api: [SERVER, API], ["--system system.toml --rate 2"];
     compose: [""], ["--compose compose.yml"];
 }
 
@@ -94,6 +103,11 @@ fn only_the_correct_store_is_valid(way: &str, keys: &str, flags: &str) {
     scene.file("scenario.toml", SCENARIO);
     let (cache, mut wrong) = (scene.path("cache"), Vec::new());
     for (flaw, codes, objectors) in FLAWS {
+        let objectors = match way {
+            "api" if NOT_FOR_API.contains(&flaw) => continue,
+            "api" if flaw == "loses-writes" => &["replicas"],
+            _ => objectors,
+        };
         let system = format!("{SYSTEM}\n{keys}");
         for (name, text) in
             [("system.toml", &*system), ("own.toml", WORKLOAD), ("compose.yml", COMPOSE)]

@@ -149,8 +149,7 @@ fn result(summary: &Summary, folder: &Path) -> Page {
     }
 
     summary.change.iter().for_each(|it| change_text::summary(&mut page, it, folder));
-    let counting: Vec<&GroupSummary> =
-        summary.groups.iter().filter(|group| group.counting > 0).collect();
+    let counting = Vec::from_iter(summary.counting());
     for group in counting.iter().take(LISTED_MAX) {
         page.gap();
         failure(&mut page, summary, group, folder);
@@ -251,6 +250,11 @@ fn failure(page: &mut Page, summary: &Summary, group: &GroupSummary, folder: &Pa
     group.remarks.iter().for_each(|it| page.item(0, (BOLD, "rejected"), TEXT_AT, it));
     group.splits.iter().for_each(|it| page.item(0, (BOLD, "split"), TEXT_AT, &other_needs(it)));
     group.follows.iter().for_each(|it| page.item(0, (BOLD, "follows"), TEXT_AT, &it.to_string()));
+    for other in
+        summary.groups.iter().filter(|it| it.is_further_path() && it.follows == group.signature)
+    {
+        page.item(0, (BOLD, "with"), TEXT_AT, &other.title);
+    }
     if let Some(clue) = group.clues.first() {
         page.item(0, (BOLD, "peculiar"), TEXT_AT, &format!("{}: {}", clue.counts(), clue.text));
     }

@@ -3,6 +3,9 @@
 //! An action goes through `run` and `done`, stays in force until its fault is healed, and goes
 //! through `undo` and `undone`. Once `run` may have had an effect, `undo` is owed. A node's data is
 //! discarded only if the action is known to be done.
+//!
+//! A command that fails may still have worked. Its test can show that only if the test has failed
+//! before, so `done` is also tried ahead of an action with `undo`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -34,14 +37,27 @@ pub enum StepResult {
     Failed(String),
 }
 
+/// Why `done` or `undone` is tried.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Test {
+    Beforehand,
+    /// Once, because its command has failed.
+    AfterFailure,
+    /// Repeatedly, because its command has succeeded.
+    Until(Nanos),
+}
+
 struct Task {
     name: &'static str,
     node: NodeId,
+    /// `None` until a step needs one.
+    peer: Option<NodeId>,
     /// `None` while the action is in force.
     step: Option<StepKind>,
     due: Nanos,
-    /// The end of the wait for `done` or `undone`; 0 if the preceding step failed.
-    until: Nanos,
+    test: Test,
+    /// The test that has failed last. Its success would show a change.
+    failed_test: Option<StepKind>,
     /// The attempts at `run`, and the failures since the last successful step.
     tries: usize,
     failures: u32,
@@ -59,6 +75,14 @@ struct Task {
 impl Task {
     fn has_begun(&self) -> bool {
         self.since.or(self.sent_at).is_some()
+    }
+
+    fn not_undone(&self) -> String {
+        format!("action `{}` was not undone ({})", self.name, self.problem)
+    }
+
+    fn awaits_test(&self, now: Nanos) -> bool {
+        matches!(self.test, Test::Until(end) if now < end)
     }
 }
 
@@ -80,7 +104,7 @@ pub struct Actions {
     /// The nodes that run, and whether no operation is pending, as of the last `advance`.
     running: Vec<NodeId>,
     are_clients_idle: bool,
-    sent: usize,
+    peers_chosen: usize,
     results: ActionResults,
 }
 
@@ -98,12 +122,15 @@ impl Actions {
     }
 
     pub fn begin(&mut self, fault: FaultId, name: &'static str, node: NodeId) {
+        let is_tested_first = self.has_undo(name) && self.plans[name].action.has(Done);
         let task = Task {
             name,
             node,
-            step: Some(Run),
+            peer: None,
+            step: Some(if is_tested_first { Done } else { Run }),
             due: 0,
-            until: 0,
+            test: Test::Beforehand,
+            failed_test: None,
             tries: 0,
             failures: 0,
             since: None,
@@ -183,13 +210,16 @@ impl Actions {
         let (fault, _) = self.next().filter(|(_, it)| now >= it.due)?;
         let task = self.tasks.get_mut(&fault)?;
         task.sent_at = Some(now);
-        self.sent += 1;
 
-        // The steps of a retry alternate, so each peer gets two turns in a row.
-        let peers = self.plans[task.name].peers.iter();
-        let peers =
-            Vec::from_iter(peers.filter(|it| **it != task.node && self.running.contains(it)));
-        let peer = peers.get(self.sent / 2 % peers.len().max(1)).copied().unwrap_or(&task.node);
+        let peer = task.peer.get_or_insert_with(|| {
+            let mut others = self.plans[task.name].peers.clone();
+            others.retain(|it| *it != task.node);
+            if others.iter().any(|it| self.running.contains(it)) {
+                others.retain(|it| self.running.contains(it));
+            }
+            self.peers_chosen += 1;
+            others.get(self.peers_chosen % others.len().max(1)).unwrap_or(&task.node).clone()
+        });
         let step =
             ActionStep { action: task.name.to_owned(), step: task.step?, peer: peer.to_string() };
         Some((fault, task.node.clone(), step))
@@ -199,17 +229,29 @@ impl Actions {
     pub fn ended(&mut self, now: Nanos, fault: FaultId, result: StepResult) -> Option<Evidence> {
         let mut task = self.tasks.remove(&fault)?;
         let (step, sent_at, was_done) = (task.step?, task.sent_at.take(), task.is_done);
+        if matches!(step, Done | Undone) && !matches!(result, StepResult::Ok) {
+            task.failed_test = Some(step);
+        }
+        if step == Done && task.test == Test::Beforehand {
+            task.step = Some(Run);
+            self.tasks.extend((!task.is_healed).then_some((fault, task)));
+            return None;
+        }
+
         task.tries += usize::from(step == Run);
+        let seeks_server = !self.plans[task.name].action.steps()[&step].unavailable.is_empty();
         if !matches!(result, StepResult::Refused(_)) {
             task.since = task.since.or(sent_at);
             self.touched.insert(task.node.clone(), now);
+        } else if seeks_server || !task.has_begun() {
+            task.peer = None;
         }
 
         let goes_on = match result {
             StepResult::Ok => self.succeeded(now, &mut task, step),
             StepResult::Refused(why) | StepResult::Failed(why) => {
                 // After a failed command, its error says more than that of the test.
-                if matches!(step, Run | Undo) || task.until > 0 {
+                if matches!(step, Run | Undo) || task.test != Test::AfterFailure {
                     task.problem = format!("`{}` at {}: {why}", step.name(), task.node);
                 }
                 self.failed(now, fault, &mut task, step)
@@ -238,8 +280,9 @@ impl Actions {
     /// Returns whether the task goes on.
     fn succeeded(&mut self, now: Nanos, task: &mut Task, step: StepKind) -> bool {
         let action = &self.plans[task.name].action;
-        (task.due, task.until, task.failures) =
-            (now, now.saturating_add(nanos(action.timeout())), 0);
+        (task.due, task.failures) = (now, 0);
+        task.test = Test::Until(now.saturating_add(nanos(action.timeout())));
+
         match step {
             Run if action.has(Done) => task.step = Some(Done),
             Run | Done => {
@@ -262,23 +305,26 @@ impl Actions {
         true
     }
 
-    /// Returns whether the task goes on. A failed command may have worked, which its test shows.
+    /// Returns whether the task goes on.
     fn failed(&mut self, now: Nanos, fault: FaultId, task: &mut Task, step: StepKind) -> bool {
         let ActionPlan { action, nodes, .. } = &self.plans[task.name];
         task.failures += 1;
         task.due = now.saturating_add(nanos(PAUSE.saturating_mul(task.failures).min(PAUSE_MAX)));
         if matches!(step, Run | Undo) {
-            task.until = 0;
+            task.test = Test::AfterFailure;
         }
 
         // A second attempt at a restore could back up the damage of the first.
-        let may_repeat = task.until == 0 && !(action.stops_clients && task.has_begun());
+        let may_repeat =
+            task.test == Test::AfterFailure && !(action.stops_clients && task.has_begun());
         let has_tries = !task.is_healed && task.tries < TRIES.max(nodes.len());
+        // If the action had no effect, there may be nothing to undo.
+        let may_be_undone = task.failed_test == Some(Undone) || !task.is_done && action.has(Undone);
         task.step = Some(match step {
-            Done | Undone if now < task.until => step,
-            Undo if action.has(Undone) && !task.holds_node => Undone,
+            Done | Undone if task.awaits_test(now) => step,
+            Undo if may_be_undone => Undone,
             Undo | Undone => Undo,
-            Run if task.has_begun() && action.has(Undo) && action.has(Done) => Done,
+            Run if task.has_begun() && task.failed_test == Some(Done) => Done,
             Run | Done if may_repeat && has_tries => {
                 if !task.has_begun() {
                     let next = nodes.iter().skip_while(|it| **it != task.node).nth(1);
@@ -303,7 +349,7 @@ impl Actions {
         let why = if action.keeps_state == Some(false) {
             format!("action `{name}` has `keeps_state = false`")
         } else if action.has(Undo) && !has_ended {
-            format!("action `{name}` was not undone ({problem})")
+            task.not_undone()
         } else if action.stops_clients && !task.is_done && !action.has(Undo) {
             format!("action `{name}` may be half done ({problem})")
         } else {
@@ -357,6 +403,9 @@ impl Actions {
     /// Abandons the remaining tasks. Returns the results, if the system has such actions.
     pub fn close(&mut self) -> Option<ActionResults> {
         let tasks = std::mem::take(&mut self.tasks);
+        let owing = tasks.values().find(|it| it.has_begun() && self.has_undo(it.name));
+        self.results.not_undone = owing.map(Task::not_undone).or(self.results.not_undone.take());
+
         let open = tasks.values().filter_map(|it| self.unrestored(it, false));
         self.results.unrestored = open.chain(self.results.unrestored.clone()).min();
         (!self.plans.is_empty()).then(|| self.results.clone())
@@ -404,14 +453,42 @@ mod tests {
     }
 
     #[test]
+    fn the_peer_changes_only_if_a_step_finds_it_unavailable() {
+        for (signs, count) in [("[]", 1), ("[503]", 2)] {
+            let ids = ["n1", "n2", "n3"].map(NodeId::new).to_vec();
+            let keys = format!("run = ['x']\nundo = {{ run = ['y'], unavailable = {signs} }}");
+            let plan = ActionPlan {
+                action: toml::from_str(&keys).unwrap(),
+                nodes: ids.clone(),
+                peers: ids,
+            };
+            let mut actions = Actions::new([("a".into(), plan)].into());
+            actions.begin(FaultId(1), "a", "n1".into());
+
+            let mut peers = Vec::new();
+            for result in [StepResult::Ok, StepResult::Refused(String::new()), StepResult::Ok] {
+                let (fault, _, step) = actions.send(Nanos::MAX).unwrap();
+                peers.push(step.peer);
+                actions.ended(0, fault, result);
+                actions.heal(fault);
+            }
+            peers.dedup();
+            assert!(peers.len() == count && !peers.contains(&"n1".into()), "{peers:?}");
+        }
+    }
+
+    #[test]
     fn what_may_have_happened_is_undone_and_only_a_removed_node_is_wiped() {
         let removal = "done.run = ['x']\nundo.run = ['x']\nundone.run = ['x']\nrestart = 'join'";
         for (keys, results, steps, is_broken) in [
-            (removal, "+-++-++", "run done done undo wipe undone undone", false),
-            (removal, "-++++", "run done undo wipe undone", false),
-            (removal, "------+++", "run done run done run done undo undone", false),
-            (removal, "++--", "run done undo undo", true),
-            (removal, "000+", "run run@n2 run", false),
+            (removal, "-+-++-++", "done run done done undo wipe undone undone", false),
+            (removal, "--++++", "done run done undo wipe undone", false),
+            (removal, "--------++", "done run done run done run done undo undone", false),
+            (removal, "-++--", "done run done undo undo", true),
+            (removal, "-000+", "done run run@n2 run", false),
+            // A test that never fails proves nothing about a failed command.
+            (removal, "+---+++", "done run run run undo undone", false),
+            ("undo.run = ['x']\nundone.run = ['x']", "+--", "run undo undo", true),
             ("keeps_state = true", "-++", "run run", false),
             ("keeps_state = false", "++", "run", true),
             ("keeps_state = true\nstops_clients = true", "-+", "run", true),

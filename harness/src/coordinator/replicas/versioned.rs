@@ -10,6 +10,7 @@ use protocol::NodeId;
 use serde_json::{Value as Json, json};
 
 use super::reader::{Answer, Reader, Replica};
+use crate::coordinator::continuity::Epoch;
 use crate::coordinator::event::{Action, ClientIndex, Nanos, Note, nanos};
 
 /// The target number of rounds within the time limit. The resulting interval is clamped to the
@@ -36,8 +37,7 @@ pub struct Versioned {
     current: Option<Reading>,
     /// By key: the latest version that was read. `None` if the system reuses versions.
     earlier: Option<BTreeMap<String, Earlier>>,
-    /// The [`super::super::continuity::Epoch::breaks`] when they were read.
-    breaks: u64,
+    epoch: Epoch,
     /// The number of versions that at least two replicas reported.
     pub(super) compared: usize,
     /// The first difference of each key.
@@ -48,8 +48,9 @@ pub struct Versioned {
 
 struct Earlier {
     version: Json,
-    /// The node and the time, as in `n1 at 2.000 s`.
-    source: NodeId,
+    node: NodeId,
+    time: Nanos,
+    epoch: Epoch,
     value: Json,
 }
 
@@ -74,7 +75,7 @@ impl Versioned {
             keys: VecDeque::new(),
             current: None,
             earlier: Some(BTreeMap::new()),
-            breaks: 0,
+            epoch: Epoch::default(),
             compared: 0,
             differing: Vec::new(),
             has_more: false,
@@ -86,25 +87,39 @@ impl Versioned {
     }
 
     /// Forgets all versions if the state may have been replaced.
-    pub fn observe(&mut self, breaks: u64) {
-        if std::mem::replace(&mut self.breaks, breaks) != breaks {
+    pub fn observe(&mut self, epoch: Epoch) {
+        if std::mem::replace(&mut self.epoch, epoch).breaks != epoch.breaks {
             self.earlier.iter_mut().for_each(BTreeMap::clear);
         }
     }
 
-    /// Adds the earlier value of a version to nodes that agree on another one.
-    fn recall(&mut self, now: Nanos, Reading { key, versions, .. }: &mut Reading) {
-        let Some(all) = &mut self.earlier else { return };
+    /// Adds the value of a version before a restart to nodes that now agree on another one.
+    fn recall(&mut self, time: Nanos, Reading { key, versions, .. }: &mut Reading) {
         for (version, values) in versions.iter_mut().filter(|(_, values)| super::agree(values)) {
-            let Some((node, value)) = values.first_key_value() else { continue };
-            let source = NodeId::new(format!("{node} at {:.3} s", now as f64 / 1e9));
-            let earlier = all.insert(
-                key.to_string(),
-                Earlier { version: version.clone(), source, value: value.clone() },
-            );
+            let Some((all, (node, value))) = self.earlier.as_mut().zip(values.first_key_value())
+            else {
+                continue;
+            };
+            let latest = Earlier {
+                version: version.clone(),
+                node: node.clone(),
+                time,
+                epoch: self.epoch,
+                value: value.clone(),
+            };
 
-            let earlier = earlier.filter(|it| it.version == *version && it.value != *value);
-            values.extend(earlier.map(|it| (it.source, it.value)));
+            match all
+                .insert(key.to_string(), latest)
+                .filter(|it| it.version == *version && it.value != *value)
+            {
+                None => {}
+                // No restart lies in between, so the system reuses its versions.
+                Some(earlier) if earlier.epoch == self.epoch => self.earlier = None,
+                Some(Earlier { node, time, value, .. }) => {
+                    let label = format!("{node}'s earlier read at {:.3} s", time as f64 / 1e9);
+                    values.insert(NodeId::new(label), value);
+                }
+            }
         }
     }
 
@@ -244,14 +259,18 @@ mod tests {
 
     #[test]
     fn a_version_keeps_its_value_until_the_state_may_have_been_replaced() {
-        for (version, breaks, reuses, differences) in
-            [(1, 0, false, 1), (2, 0, false, 0), (1, 1, false, 0), (1, 0, true, 0)]
-        {
+        for (version, recoveries, breaks, reuses, differences) in [
+            (1, 1, 0, false, 1),
+            (1, 0, 0, false, 0),
+            (2, 1, 0, false, 0),
+            (1, 1, 1, false, 0),
+            (1, 1, 0, true, 0),
+        ] {
             let mut it = Versioned::new(5, Vec::new(), Duration::ZERO).reusing(reuses);
             for (version, value) in [(1, "a"), (version, "b")] {
                 let versions = vec![(json!(version), [("n1".into(), json!(value))].into())];
                 it.compare(0, Reading { key: json!("k"), turn: 1, versions }, &mut Vec::new());
-                it.observe(breaks);
+                it.observe(Epoch { recoveries, breaks });
             }
             assert_eq!(it.differing.len(), differences);
         }

@@ -32,13 +32,15 @@ pub fn differing(api: &Api, samples: [&Sample; 2]) -> Vec<DifferingField> {
 
         let found = difference::between(&one, &other).into_iter().filter(|it| !is_fence(it));
         all.extend(
-            found.map(|it| field(api, read, &it)).filter(|it| paths.insert(it.path.clone())),
+            found
+                .map(|it| field(api, samples, read, &it))
+                .filter(|it| paths.insert(it.path.clone())),
         );
     }
     all
 }
 
-fn field(api: &Api, read: &Read, found: &Difference<'_>) -> DifferingField {
+fn field(api: &Api, samples: [&Sample; 2], read: &Read, found: &Difference<'_>) -> DifferingField {
     let mut names = found.general_path(|name| api.literals.contains(name));
     let located = |names: &[&str]| match names {
         [] => format!("{}: /", read.label),
@@ -47,7 +49,8 @@ fn field(api: &Api, read: &Read, found: &Difference<'_>) -> DifferingField {
     let path = located(&names);
 
     // To ignore every position would be to ignore a whole row.
-    if let Some((last, own)) = names.last_mut().zip(found.path.last())
+    if names.len() == found.path.len()
+        && let Some((last, own)) = names.last_mut().zip(found.path.last())
         && *last == ANY
         && !found.is_of_order()
     {
@@ -55,6 +58,7 @@ fn field(api: &Api, read: &Read, found: &Difference<'_>) -> DifferingField {
     }
 
     DifferingField {
+        nodes: samples.map(|it| it.node.clone()),
         group: read.group.clone(),
         read: read.text.clone(),
         pointer: found.pointer(),

@@ -160,7 +160,12 @@ impl States {
         let waited = Duration::from_nanos(healed_at.map_or(0, |at| now - at.max(since)));
         match found {
             Some(last) if waited >= CONVERGENCE_TIMEOUT => self.conclude(first, last),
-            None if first.nodes.iter().all(|it| self.sample(it).is_some()) => {
+            None if first
+                .fields
+                .iter()
+                .flat_map(|it| &it.nodes)
+                .all(|it| self.sample(it).is_some()) =>
+            {
                 list(&mut self.results.transient, first);
                 self.agreed();
             }
@@ -174,13 +179,18 @@ impl States {
         fields.retain(|it| !is_across_recovery || !self.results.volatile.contains(&it.path));
         fields.truncate(PATHS_MAX);
 
-        let (nodes, times) = (samples.map(|it| it.node.clone()), samples.map(|it| it.time));
-        (!fields.is_empty()).then_some(Divergence { nodes, times, is_across_recovery, fields })
+        let times = samples.map(|it| it.time);
+        (!fields.is_empty()).then_some(Divergence { times, is_across_recovery, fields })
     }
 
     fn across_nodes(&self) -> Option<Divergence> {
         let first = self.samples().next()?;
-        self.samples().skip(1).find_map(|other| self.diverge([first, other], false))
+        let all = self.samples().skip(1).filter_map(|other| self.diverge([first, other], false));
+        all.reduce(|mut found, mut more| {
+            more.fields.retain(|new| found.fields.iter().all(|it| it.path != new.path));
+            found.fields.extend(more.fields);
+            found
+        })
     }
 
     fn across_time(&mut self) -> Option<Divergence> {
@@ -317,6 +327,23 @@ mod tests {
         ] {
             assert_eq!(play(events), expected, "{events}");
         }
+    }
+
+    #[test]
+    fn a_difference_at_one_node_hides_none_at_another() {
+        let mut states =
+            States::new(Arc::new(crate::system::api::tests::api().with_groups(&["ids"])));
+        let reading = |(node, x, y): (&str, u8, u8)| {
+            let values = vec![Ok(serde_json::json!({ "x": x, "y": y }))];
+            (node.into(), Reading::Shown(Sample { node: node.into(), time: 0, fence: 1, values }))
+        };
+        states.add([("n1", 0, 0), ("n2", 1, 0), ("n3", 1, 1)].map(reading).into());
+
+        let fields = states.suspicion.unwrap().fields.into_iter();
+        assert_eq!(
+            Vec::from_iter(fields.map(|it| format!("{}{}", it.nodes[1], it.pointer))),
+            ["n2/x", "n3/y"]
+        );
     }
 
     #[test]

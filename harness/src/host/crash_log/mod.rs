@@ -101,6 +101,14 @@ pub fn is_uncaught(line: &str) -> bool {
     is_panic(line) || UNCAUGHT.iter().any(|marker| line.contains(marker))
 }
 
+/// Whether a log ends with a crash report. A fatal record alone may be a deliberate exit.
+pub fn shows_defect(log: &[String]) -> bool {
+    let markers = PANICS.iter().map(|(marker, _)| marker).chain(SIGNALS);
+    let is_report =
+        |line: &String| is_uncaught(line) || markers.clone().any(|it| line.contains(it));
+    identify(log).is_some() && log.iter().any(is_report)
+}
+
 /// The cause of the exit, on one line: the crash message, or else the last message.
 pub fn cause(log: &[String]) -> Option<String> {
     let lines: Vec<String> = log.iter().map(|line| without_colour(line)).collect();

@@ -1,11 +1,17 @@
 //! A cluster that the user's own action left broken is no finding.
 
 use results::evidence::Evidence;
+use results::manifest::UnexpectedExit;
 use results::{Check, CheckVerdict, RunDir};
 
 use super::assertions::ASSERTIONS;
+use super::liveness::LIVENESS;
 use super::run_checks::{LOG_ALARMS, UNEXPECTED_EXIT};
+use crate::host::crash_log;
 use crate::manifest::{Manifest, Unrestored};
+
+const ADVICE: &str =
+    "Check the action's commands. The run's `antithesis/0/calls.jsonl` has the output of each.";
 
 fn unrestored(manifest: &Manifest) -> Option<&Unrestored> {
     manifest.internal.actions.as_ref()?.unrestored.as_ref()
@@ -15,15 +21,47 @@ fn unrestored(manifest: &Manifest) -> Option<&Unrestored> {
 /// assertion of the product.
 pub fn excuse(run: &RunDir, manifest: &Manifest, checks: &mut [Check]) {
     let Some(Unrestored { since, why }) = unrestored(manifest) else { return };
-    for check in checks.iter_mut().filter(|it| it.verdict == CheckVerdict::Violation) {
-        let is_products_own =
-            [UNEXPECTED_EXIT, LOG_ALARMS, ASSERTIONS].contains(&check.name.as_str());
-        let is_earlier = Evidence::of(check).last_time(run).is_some_and(|time| time < *since);
-        if !is_products_own && !is_earlier {
-            let reason = format!("{why}, which may explain this: {}", check.reason);
-            *check = Check::new(&check.name, CheckVerdict::Unknown, reason)
-                .with_advice("Check the action's commands. The run's `antithesis/0/calls.jsonl` has the output of each.");
-        }
+    let is_orderly = |it: &UnexpectedExit| {
+        it.time >= *since
+            && it.status.starts_with("exit code")
+            && !crash_log::shows_defect(&it.log_tail)
+    };
+    let may_follow = |check: &Check| match check.name.as_str() {
+        LOG_ALARMS | ASSERTIONS => false,
+        UNEXPECTED_EXIT => !manifest.exits.is_empty() && manifest.exits.iter().all(is_orderly),
+        _ => Evidence::of(check).last_time(run).is_none_or(|time| time >= *since),
+    };
+
+    let not_undone = manifest.internal.actions.as_ref().and_then(|it| it.not_undone.as_ref());
+    for check in checks {
+        let reason = match (check.verdict, not_undone) {
+            (CheckVerdict::Violation, _) if may_follow(check) => {
+                format!("{why}, which may explain this: {}", check.reason)
+            }
+            // The others may serve, but nothing shows that its node can return.
+            (CheckVerdict::Valid | CheckVerdict::Skipped, Some(why)) if check.name == LIVENESS => {
+                why.clone()
+            }
+            _ => continue,
+        };
+        *check = Check::new(&check.name, CheckVerdict::Unknown, reason).with_advice(ADVICE);
+    }
+}
+
+/// If no action succeeded, a vacuous run says why.
+pub fn explain_vacuity(manifest: &Manifest, checks: &mut [Check]) {
+    let tried = manifest.internal.actions.iter().flat_map(|it| &it.tried);
+    let errors =
+        tried.map(|(name, error)| Some(format!("; action `{name}` failed ({})", error.as_ref()?)));
+    let Some(errors) = errors.collect::<Option<String>>().filter(|it| !it.is_empty()) else {
+        return;
+    };
+
+    for check in
+        checks.iter_mut().filter(|it| it.name == "vacuity" && it.verdict == CheckVerdict::Unknown)
+    {
+        check.reason += &errors;
+        check.add_evidence(|it| it.to_do = Some(ADVICE.to_owned()));
     }
 }
 

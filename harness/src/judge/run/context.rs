@@ -73,7 +73,7 @@ fn last_commands(run: &RunDir, until: u64) -> Vec<Step> {
         burst.push(Step {
             time: op.time(),
             at: String::new(),
-            text: format!("{command:.300} -> {reply:.60}"),
+            text: format!("{command:.300} -> {reply:.120}"),
         });
     }
     burst.split_off(burst.len().saturating_sub(COMMANDS_MAX))

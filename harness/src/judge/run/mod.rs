@@ -288,6 +288,7 @@ impl RunJudge<'_> {
         caveats.extend(run_checks::unclear_outputs(manifest, false));
         caveats.extend(manifest.internal.commands.iter().flat_map(|it| it.notes.clone()));
         actions::excuse(run, manifest, &mut checks);
+        actions::explain_vacuity(manifest, &mut checks);
         mark_outside_model(manifest, &mut checks);
 
         let mut verdict = RunVerdict::new(run.id(), checks, failures);

@@ -57,6 +57,8 @@ pub fn check(manifest: &Manifest, earlier: &[Check]) -> Option<Check> {
         Some(FinalState::NotLocal(why)) => unknown(format!("the comparison is vacuous: {why}")).with_advice(
             "The reads seem to be forwarded to a leader. Give `fence.read` and `state` the product's option for stale or local reads.",
         ),
+        _ if results.accepted == 0 => unknown("the comparison is vacuous: no command succeeded".into())
+            .with_advice("The history has the reply to each command."),
         _ if !results.has_changed => unknown("the comparison is vacuous: the state never changed".into())
             .with_advice("`state` must read what `commands` write. The history has the reply to each command."),
         _ if across_nodes + across_recoveries == 0 => unknown("the comparison is vacuous: no state had a counterpart".into())
@@ -86,10 +88,10 @@ fn lagging(manifest: &Manifest, waited_ns: u64, reason: String) -> Check {
 
 /// Each differing field is a finding, so that a known one hides no other. They share their time, by
 /// which a soak shows them as one row.
-fn diverged(Divergence { nodes, times, is_across_recovery, fields }: &Divergence) -> Check {
+fn diverged(Divergence { times, is_across_recovery, fields }: &Divergence) -> Check {
     let describe = |field: &DifferingField| {
         let (place, [one, other]) = (field.place(), &field.values);
-        let [first, second] = nodes;
+        let [first, second] = &field.nodes;
         let [before, after] = times.map(|it| it as f64 / 1e9);
         match is_across_recovery {
             true => format!(
@@ -104,14 +106,13 @@ fn diverged(Divergence { nodes, times, is_across_recovery, fields }: &Divergence
             circumstance: Some(circumstance(&field.path)),
             reason: Some(describe(field)),
             seen_ns: times.iter().max().copied(),
-            nodes: Vec::from_iter(BTreeSet::from(nodes.clone())),
+            nodes: Vec::from_iter(BTreeSet::from(field.nodes.clone())),
             events: fields.iter().map(describe).collect(),
             ..Evidence::default()
         })
     };
 
-    let mut names = BTreeSet::new();
-    let mut all = fields.iter().filter(|it| names.insert(name(it))).map(evidence);
+    let mut all = fields.iter().map(evidence);
     let mut first = all.next().unwrap_or_default();
     first.others = Some(Vec::from_iter(all)).filter(|it| !it.is_empty());
     let check =
@@ -124,12 +125,6 @@ fn diverged(Divergence { nodes, times, is_across_recovery, fields }: &Divergence
         }
         false => "Replica divergence: nodes hold different states after the same commands.",
     })
-}
-
-/// The innermost name on a path, or else its read.
-fn name(field: &DifferingField) -> &str {
-    let (read, path) = field.path.rsplit_once(": /").unwrap_or_default();
-    path.rsplit('/').find(|it| !["", crate::difference::ANY].contains(it)).unwrap_or(read)
 }
 
 /// In a signature, `*` would be a wildcard.
@@ -148,9 +143,9 @@ pub fn exclusions(manifest: &Manifest) -> Vec<String> {
         manifest.internal.states.iter().flat_map(|it| &it.divergence).flat_map(|it| &it.fields);
     let line = |(key, is_of_order): (&str, bool)| {
         // A read that differs as a whole is better removed than ignored.
-        let own = fields
-            .clone()
-            .filter(|it| it.is_of_order == is_of_order && (is_of_order || !it.pointer.is_empty()));
+        let own = fields.clone().filter(|it| {
+            it.is_of_order == is_of_order && (is_of_order || !it.selector.ends_with(": /"))
+        });
         let entries = Vec::from_iter(own.map(|it| it.selector.as_str()));
         (!entries.is_empty()).then(|| format!("{key} = {}", toml::Value::from(entries)))
     };

@@ -48,7 +48,9 @@ impl Runner {
 
         if self.spec.node.is_none() {
             let line = match &request {
-                Some((url, request)) => shell::curl(request.method, url, request.body),
+                Some((url, request)) => {
+                    shell::curl(request.method, url, &action.headers, request.body)
+                }
                 None => shell::pipeline(&step.run, &step.stdin),
             };
             let line = if step.inside { format!("{line} # on {node}") } else { line };

@@ -12,6 +12,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 
 use super::protocol::Exited;
 use crate::host::supervisor;
+use crate::programs::request_loop::text_of;
 
 /// Longer lines of output are split.
 const LINE_BYTES_MAX: usize = 16 << 10;
@@ -31,16 +32,6 @@ pub struct Printed {
     pub code: Option<i32>,
     pub stdout: String,
     pub stderr: String,
-}
-
-/// Bytes that are not UTF-8 are read as Latin-1, so that different ones stay different.
-pub fn text_of(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len());
-    for chunk in bytes.utf8_chunks() {
-        text += chunk.valid();
-        text.extend(chunk.invalid().iter().copied().map(char::from));
-    }
-    text
 }
 
 #[expect(clippy::disallowed_methods, reason = "the runner process has no traced runs")]

@@ -8,7 +8,8 @@ use std::time::Duration;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use super::process::{CAPTURED_BYTES_MAX, spawn, text_of};
+use super::process::{CAPTURED_BYTES_MAX, spawn};
+use crate::programs::request_loop::text_of;
 use crate::system::api::Tool;
 
 /// The value of `{mark}`.

@@ -1,5 +1,7 @@
 //! Operations as shell commands, for the clients that a system file describes.
 
+use std::collections::BTreeMap;
+
 use results::RunDir;
 use results::timeline::Op;
 use serde_json::{Value as Json, json};
@@ -15,6 +17,8 @@ use crate::system::api::{FENCE, Tool};
 pub(super) struct Client {
     table: toml::Value,
     starts: Vec<Start>,
+    /// By node: its service, or else its id.
+    hosts: BTreeMap<String, String>,
 }
 
 impl Client {
@@ -30,6 +34,7 @@ impl Client {
         Some(Client {
             table: toml::Value::Table(system),
             starts: Start::all(run).unwrap_or_default(),
+            hosts: manifest.nodes.iter().map(|it| (it.to_string(), manifest.label(it))).collect(),
         })
     }
 
@@ -48,19 +53,22 @@ impl Client {
         let table = self.table.get("api")?.get("send").cloned();
         let tool: Tool = table.map_or(Some(Tool::default()), |it| it.try_into().ok())?;
         let (ip, port) = self.address(node)?.rsplit_once(':')?;
+        let host = self.hosts.get(node)?;
         let filled = |it: &str| {
-            it.replace("{node}", node)
+            it.replace("{node}", host)
+                .replace("{number}", node.trim_start_matches('n'))
                 .replace("{id}", node)
                 .replace("{ip}", ip)
                 .replace("{system_dir}", ".")
         };
 
-        let command = command.replace("{node}", node);
+        let command = command.replace("{node}", host);
         if let Some(request) = tool.request(&command) {
             let port = request.port.map_or(port.to_owned(), |it| it.to_string());
             return Some(shell::curl(
                 request.method,
                 &format!("http://{ip}:{port}{}", request.path),
+                &tool.headers,
                 request.body,
             ));
         }
@@ -94,7 +102,7 @@ fn command(command: &toml::Value, node: &str, request: &Json) -> Option<String> 
 
 fn curl(exchange: &Exchange, address: &str, request: &Json) -> String {
     let url = format!("http://{address}{}", fill(&exchange.path, request));
-    shell::curl(&exchange.method, &url, &fill(&exchange.body, request))
+    shell::curl(&exchange.method, &url, &BTreeMap::new(), &fill(&exchange.body, request))
 }
 
 #[cfg(test)]

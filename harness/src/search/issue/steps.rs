@@ -135,9 +135,12 @@ fn operations(run: &RunDir, manifest: &Manifest, subject: &Subject) -> (Vec<Op>,
     let mut all =
         Vec::from_iter(Op::all(run).filter(|it| it.time() <= subject.time && is_step(it)));
     if manifest.internal.states.is_some() {
-        // A fence matters only as the write that the healed cluster does not accept.
+        // Unless a script has it, a fence matters only as the write that the healed cluster does not accept.
         all.retain(|it| {
-            it.invoked["f"] != api::FENCE || it.time() >= healed && it.completed["type"] != "ok"
+            let is_unaccepted = it.time() >= healed && it.completed["type"] != "ok";
+            it.invoked["f"] != api::FENCE
+                || is_unaccepted
+                || api::is_scripted_fence(api::FENCE, &it.invoked["value"])
         });
     }
 
@@ -212,8 +215,9 @@ fn send(command: &str, node: &str, client: Option<&Client>) -> String {
 
 /// An operation of the workload `api`.
 fn of_command(op: &Op, client: Option<&Client>) -> Step {
-    let (value, node) =
-        (&op.invoked["value"], op.completed.get("node").unwrap_or(&op.invoked["node"]));
+    // A command that crashes its node goes on to the others, which may refuse it.
+    let server = op.completed.get("node").filter(|_| op.completed["type"] == "ok");
+    let (value, node) = (&op.invoked["value"], server.unwrap_or(&op.invoked["node"]));
     let completion = serde_json::from_value::<Completion>(op.completed["value"].clone());
     let Completion { sent, reply, .. } =
         completion.unwrap_or(Completion { reply: op.outcome(), ..Completion::default() });
@@ -231,7 +235,7 @@ fn of_command(op: &Op, client: Option<&Client>) -> Step {
 /// The two reads that show the field which a reason names.
 fn of_reads(divergence: &Divergence, reason: &str, client: Option<&Client>) -> Vec<Step> {
     let is_named = |it: &&DifferingField| reason.contains(&it.place());
-    let Some(DifferingField { read, pointer, values, .. }) =
+    let Some(DifferingField { nodes, read, pointer, values, .. }) =
         divergence.fields.iter().find(is_named)
     else {
         return Vec::new();
@@ -239,7 +243,7 @@ fn of_reads(divergence: &Divergence, reason: &str, client: Option<&Client>) -> V
     let field = if pointer.is_empty() { "Reply".to_owned() } else { code(pointer) };
     let step = |at: usize| {
         let below = vec![format!("{field}: {}", code(&values[at]))];
-        (divergence.times[at], send(read, divergence.nodes[at].as_str(), client), below)
+        (divergence.times[at], send(read, nodes[at].as_str(), client), below)
     };
     vec![step(0), step(1)]
 }

@@ -14,6 +14,9 @@ use crate::coordinator::position_in;
 use crate::manifest::Manifest;
 use crate::system::api;
 
+/// Two bursts of a dense run.
+const LAST_COMMANDS: usize = 30;
+
 /// The run's scenario with its seed, and with all its faults and operations scripted.
 ///
 /// # Errors
@@ -44,6 +47,8 @@ pub fn with_operations(run: &RunDir, manifest: &Manifest) -> Result<Settings, Er
 pub fn cuts(run: &RunDir, manifest: &Manifest, subject: &Subject) -> Result<Vec<Settings>, Error> {
     let scenario = with_faults(run, manifest)?;
     let mut all = operations(run, manifest);
+    all.retain(|(op, _)| !is_fence(manifest, op));
+
     // The harness ends a script with reads of its keys. It cannot derive other final operations.
     let is_underived = |it: &ScriptedOp| it.key.is_none() && it.value.is_object();
     let healed = manifest.times.healed_at.unwrap_or(u64::MAX);
@@ -61,6 +66,16 @@ pub fn cuts(run: &RunDir, manifest: &Manifest, subject: &Subject) -> Result<Vec<
     let is_poll =
         |op: &Op| op.is_read() && subject.cited.iter().any(|it| it.request() == op.request());
     let touching = subset(&|it| subject.is_touched_by(it) && !it.is_read() || is_poll(it));
+    // A finding of the workload `api` cites nothing. Its cause is usually among the last commands,
+    // and rarely needs earlier ones that were refused.
+    let (cited, touching) = if manifest.internal.states.is_some() {
+        let before = all.iter().map(|(op, _)| op.time()).filter(|time| *time <= subject.time);
+        let since = before.rev().nth(LAST_COMMANDS).unwrap_or(0);
+        let is_last = |op: &Op| op.time() > since;
+        (subset(&is_last), subset(&|op| is_last(op) || op.completed["value"]["refused"] != true))
+    } else {
+        (cited, touching)
+    };
     // A finding without an object, such as a crash, may need no operation.
     let first = Vec::from_iter(everything.first().filter(|_| touching.is_empty()).cloned());
 
@@ -180,9 +195,18 @@ fn operations(run: &RunDir, manifest: &Manifest) -> Vec<(Op, ScriptedOp)> {
     };
     // Test commands cannot be scripted.
     let all = Op::all(run).take_while(|_| manifest.internal.commands.is_none());
-    // The harness adds the fences to a script of the workload `api`.
-    let all = all.filter(|it| manifest.internal.states.is_none() || it.invoked["f"] != api::FENCE);
+    let all = all.filter(|it| !is_fence(manifest, it) || it.completed["type"] == "ok");
     let mut all = Vec::from_iter(all.filter_map(scripted));
     all.sort_by_key(|it| it.0.line);
+
+    for (_, fence) in all.iter_mut().filter(|(op, _)| is_fence(manifest, op)) {
+        fence.value = fence.value.as_u64().map(|it| it % api::FIRST_FENCE).into();
+    }
     all
+}
+
+/// The harness adds its own fences to a script. The recorded ones matter only as writes, such as
+/// those that advance a revision.
+fn is_fence(manifest: &Manifest, op: &Op) -> bool {
+    manifest.internal.states.is_some() && op.invoked["f"] == api::FENCE
 }

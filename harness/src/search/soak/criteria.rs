@@ -126,8 +126,8 @@ impl Criteria {
                 cells => format!(" in {faultless} of {cells} combinations"),
             };
             return Some(format!(
-                "faults were asked for, but none took effect{place}: lower --fault-interval, select \
-                 faults that apply to this system, or say --faults none"
+                "faults were asked for, but none took effect{place}: soak longer, lower \
+                 --fault-interval, select faults that apply to this system, or say --faults none"
             ));
         }
 

@@ -319,7 +319,7 @@ pub fn headline(summary: &Summary) -> String {
     let took = (summary.updated_unix_ms.saturating_sub(summary.began_unix_ms)) / 1_000;
     let mut text = format!("{} in {}", runs(summary.runs), Span(Duration::from_secs(took)));
 
-    let new = summary.groups.iter().filter(|group| group.counting > 0).count();
+    let new = summary.counting().count();
     let known = summary.known_runs;
     let _ = match (new, known) {
         (0, _) if summary.change.is_some() && summary.violations > known => {
@@ -444,7 +444,10 @@ pub fn size(shrink_result: &ShrinkResult) -> String {
     }
 
     let faults = counted(shrink_result.fault_events, "fault event");
-    format!("{faults}, {}", counted(shrink_result.operations, "operation"))
+    match shrink_result.operations {
+        0 => format!("{faults}, unscripted operations"),
+        count => format!("{faults}, {}", counted(count, "operation")),
+    }
 }
 
 /// Introduces a further shrunk scenario of a signature.

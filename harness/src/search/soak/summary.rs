@@ -22,6 +22,7 @@ use super::plan::Plan;
 use super::plan::Shard;
 use super::tally::{Rates, Tally, add_faults};
 use crate::host::shell::quoted;
+use crate::judge::REPLICAS;
 use crate::judge::signature::Signature;
 use crate::search::guide::Search;
 use crate::search::guide::ledger::sequences::SequenceCoverage;
@@ -246,6 +247,13 @@ pub struct GroupSummary {
 }
 
 impl GroupSummary {
+    /// Whether it is only another path of the difference that it follows.
+    pub fn is_further_path(&self) -> bool {
+        [&self.signature, &self.follows]
+            .iter()
+            .all(|it| it.as_ref().is_some_and(|it| it.is_of(REPLICAS)))
+    }
+
     /// The bug report of the shrunk scenario, or else of the kept run, in the soak's `folder`.
     pub fn issue_page(&self, folder: &Path) -> Option<PathBuf> {
         let shrunk = self.shrunk.iter().flat_map(|it| &it.shrunk).map(|it| issue::beside(it));
@@ -315,6 +323,11 @@ pub fn scenario_of(cell: usize) -> PathBuf {
 }
 
 impl Summary {
+    /// The kinds of failure that keep the soak from passing.
+    pub fn counting(&self) -> impl Iterator<Item = &GroupSummary> {
+        self.groups.iter().filter(|it| it.counting > 0 && !it.is_further_path())
+    }
+
     pub fn new(
         plan: &Plan,
         tally: &Tally,

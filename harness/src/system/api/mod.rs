@@ -26,6 +26,9 @@ pub const WORKLOAD: &str = "api";
 /// The operations that are no template.
 pub const FENCE: &str = "fence";
 pub const SETUP: &str = "setup";
+/// Fences count from here. They fit an SQL `integer`, and are unlike the time of a run. A script may
+/// write smaller ones, at which no states are compared.
+pub const FIRST_FENCE: u64 = 1_357_000_000;
 
 /// The commands per second and the length of a dense run, which has no faults.
 pub const DENSE_RATE: f64 = 400.0;
@@ -51,6 +54,8 @@ pub struct Api {
     pub reads: Vec<Read>,
     /// The values that templates draw.
     pub literals: BTreeSet<String>,
+    /// The names under which templates save values, including templates that a run omits.
+    pub saved: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -82,6 +87,10 @@ impl Save<'_> {
     }
 }
 
+pub fn is_scripted_fence(f: &str, value: &serde_json::Value) -> bool {
+    f == FENCE && value.as_u64().is_some_and(|it| it < FIRST_FENCE)
+}
+
 fn is_word(name: &str) -> bool {
     !name.is_empty() && name.chars().all(|it| it.is_ascii_alphanumeric() || "_-".contains(it))
 }
@@ -89,6 +98,16 @@ fn is_word(name: &str) -> bool {
 /// Whether this is `api`, or a selection such as `api:streams:no-XCLAIM`.
 pub fn is_workload(name: &str) -> bool {
     name.split(':').next() == Some(WORKLOAD)
+}
+
+/// Refuses an entry of `ignore` or `unordered` that applies to none of the group's reads.
+fn check_selectors(group: &GroupTable, reads: &[Read]) -> Result<(), Mistake> {
+    let is_unused =
+        |entry: &&String| reads.iter().all(|it| Selector::of(entry, &it.label).is_none());
+    match group.ignore.iter().chain(&group.unordered).find(is_unused) {
+        Some(entry) => Err(Mistake::new(entry, "it applies to no read of this table's `state`")),
+        None => Ok(()),
+    }
 }
 
 impl Api {
@@ -110,7 +129,7 @@ impl Api {
         [&api.fence.write, &api.fence.read].iter().try_for_each(|it| api.check(it, it))?;
 
         let common = table.common();
-        let mut scope = api.add_group(WORKLOAD, &common, &common)?;
+        let mut scope = api.add_group(table, WORKLOAD, &common, &common)?;
         for source in table.setup.lines() {
             let all = api.expand(&mut scope, source, api.setup.len())?;
             api.setup.extend(all.into_iter().map(|it| it.text));
@@ -123,7 +142,9 @@ impl Api {
                     "a group needs another name, of letters and digits",
                 ));
             }
-            api.add_group(name, group, &common)?;
+            let earlier = api.reads.len();
+            api.add_group(table, name, group, &common)?;
+            check_selectors(group, &api.reads[earlier..])?;
         }
 
         for name in table
@@ -137,18 +158,13 @@ impl Api {
                 return Err(Mistake::new(&format!("{name}]"), "it needs `commands` and `state`"));
             }
         }
-        let entries =
-            table.groups.values().chain([&common]).flat_map(|it| [&it.ignore, &it.unordered]);
-        let is_unused =
-            |entry: &&String| api.reads.iter().all(|it| Selector::of(entry, &it.label).is_none());
-        match entries.flatten().find(is_unused) {
-            Some(entry) => Err(Mistake::new(entry, "no read of `state` begins like this")),
-            None => Ok(api),
-        }
+        check_selectors(&common, &api.reads)?;
+        Ok(api)
     }
 
     fn add_group<'a>(
         &mut self,
+        table: &Table,
         name: &str,
         own: &'a GroupTable,
         common: &'a GroupTable,
@@ -160,7 +176,9 @@ impl Api {
 
         for source in own.commands.lines() {
             let template = self.parse_command(&mut scope, source)?;
-            let (group, name) = (name.to_owned(), self.name_for(Save::split(source).0));
+            let (text, save) = Save::split(source);
+            let (group, name) = (name.to_owned(), self.name_for(table, text));
+            self.saved.extend(save.map(|it| it.name.to_owned()));
             self.commands.push(Command { group, name, source: source.to_owned(), template });
         }
 
@@ -243,7 +261,7 @@ impl Api {
         Err(Mistake::new(source, why))
     }
 
-    fn name_for(&self, source: &str) -> String {
+    fn name_for(&self, table: &Table, source: &str) -> String {
         static HEAD: LazyLock<Regex> =
             LazyLock::new(|| Regex::new(r#"[A-Za-z][^<>{("'?]*"#).expect("a constant pattern"));
         let head = HEAD.find(source).map_or("command", |it| it.as_str());
@@ -252,7 +270,8 @@ impl Api {
 
         // Other checks give a meaning to the names of built-in operations.
         let is_reserved = |name: &str| {
-            [FENCE, SETUP, "write", "cas", "txn"].contains(&name)
+            [WORKLOAD, FENCE, SETUP, "write", "cas", "txn"].contains(&name)
+                || table.groups.contains_key(name)
                 || results::timeline::Op::READS.contains(&name)
         };
         let is_free =
@@ -405,6 +424,12 @@ pub mod tests {
     }
 
     #[test]
+    fn no_template_has_the_name_of_a_group() {
+        let system = crate::system::tests::parse(&FILE.replace("groups.ids", "groups.POST-ids"));
+        assert_eq!(system.unwrap().api.unwrap().commands[0].name, "POST-ids-2");
+    }
+
+    #[test]
     fn a_mistake_is_refused_with_its_line() {
         for (right, wrong, line, why) in [
             ("<key> 2", "<kye> 2", 11, "did you mean `key`"),
@@ -415,7 +440,7 @@ pub mod tests {
             ("GET /ids", "GET /<id>", 14, "only `commands`"),
             ("GET /ids", "GET /<1..999>", 14, "more than 400"),
             ("state = 'GET /ids'", "", 13, "needs `commands` and `state`"),
-            ("'GET /ids'", "'GET /ids'\nignore = ['GOT: /t']", 15, "no read"),
+            ("'GET /ids'", "'GET /ids'\nignore = ['GET /<key>: /t']", 15, "no read"),
         ] {
             let error =
                 crate::system::tests::parse(&FILE.replace(right, wrong)).unwrap_err().to_string();

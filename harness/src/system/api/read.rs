@@ -2,10 +2,10 @@
 
 use std::sync::LazyLock;
 
-use regex_lite::Regex;
+use regex_lite::{Captures, Regex};
 use serde_json::Value as Json;
 
-use crate::difference::{ANY, pointer};
+use crate::difference::{ANY, field_of_line, pointer};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Read {
@@ -30,7 +30,12 @@ impl Selector {
     /// Parses `FIELD`, `/PATH` or `READ: /PATH`. `None` if the entry is for other reads.
     pub fn of(entry: &str, label: &str) -> Option<Selector> {
         let path = match entry.rsplit_once(": /") {
-            Some((read, path)) => label.starts_with(read).then_some(path)?,
+            Some((read, path)) => {
+                let rest = label.strip_prefix(read)?;
+                let splits_word = read.ends_with(char::is_alphanumeric)
+                    && rest.starts_with(char::is_alphanumeric);
+                (!splits_word).then_some(path)?
+            }
             None if entry.starts_with('/') => &entry[1..],
             None => return Some(Selector::Field(entry.to_owned())),
         };
@@ -73,11 +78,14 @@ impl Read {
         match value {
             Json::Object(fields) => fields.retain(|name, child| is_kept(name.clone(), child)),
             Json::Array(items) => {
-                for (at, item) in items.iter_mut().enumerate() {
-                    if !is_kept(at.to_string(), item) {
+                let mut positions = 0_usize..;
+                items.retain_mut(|item| {
+                    let was_line = field_of_line(item).is_some();
+                    if !is_kept(positions.next().unwrap_or_default().to_string(), item) {
                         item.take();
                     }
-                }
+                    !was_line || item.as_object().is_none_or(|it| !it.is_empty())
+                });
                 if is_unordered {
                     items.sort_by_cached_key(Json::to_string);
                 }
@@ -91,7 +99,29 @@ impl Read {
 /// A reply as JSON. Any other text is a list of its lines.
 pub fn parse(reply: &str) -> Json {
     let lines = || reply.lines().filter(|it| !it.trim().is_empty()).map(parse_line).collect();
-    serde_json::from_str(reply).unwrap_or_else(|_| lines())
+    parse_json(reply).unwrap_or_else(lines)
+}
+
+/// A number with more digits than a double has becomes a string, so that it is compared exactly.
+fn parse_json(text: &str) -> Option<Json> {
+    const EXACT_DIGITS: usize = 15;
+    static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r#""(?:[^"\\]|\\.)*"|(-?\d[\d.eE+-]*)"#).expect("a constant pattern")
+    });
+
+    let value = serde_json::from_str(text).ok()?;
+    let is_inexact = |it: &str| {
+        it.len() > EXACT_DIGITS && it.parse::<i64>().is_err() && it.parse::<u64>().is_err()
+    };
+    if !text.split(|it: char| !it.is_ascii_digit() && !"-.".contains(it)).any(is_inexact) {
+        return Some(value);
+    }
+
+    let quote = |found: &Captures<'_>| match found.get(1).filter(|it| is_inexact(it.as_str())) {
+        Some(number) => format!("\"{}\"", number.as_str()),
+        None => found[0].to_owned(),
+    };
+    serde_json::from_str(&TOKEN.replace_all(text, quote)).ok()
 }
 
 fn parse_line(line: &str) -> Json {
@@ -99,7 +129,7 @@ fn parse_line(line: &str) -> Json {
         Regex::new(r"^[ -]*([A-Za-z_][\w .-]{0,60}?) *[:=] ?").expect("a constant pattern")
     });
 
-    serde_json::from_str(line).unwrap_or_else(|_| match FIELD.captures(line) {
+    parse_json(line).unwrap_or_else(|| match FIELD.captures(line) {
         Some(found) => Json::from_iter([(&found[1], &line[found[0].len()..])]),
         None if line.contains('\t') => line.split('\t').collect(),
         None => line.into(),
@@ -114,11 +144,17 @@ mod tests {
     fn only_the_selected_parts_are_ignored_or_sorted() {
         for (ignore, unordered, reply, expected) in [
             ("t", "-", r#"{"a":[{"t":1,"u":2}],"t":3}"#, r#"{"a":[{"u":2}]}"#),
-            ("/a/#/t", "-", r#"{"a":[{"t":1}],"t":3}"#, r#"{"a":[{}],"t":3}"#),
+            ("/a/#/t", "-", r#"{"a":[{"t":1,"u":2}],"t":3}"#, r#"{"a":[{"u":2}],"t":3}"#),
             ("/a~1b", "-", r#"{"a/b":1,"c":2}"#, r#"{"c":2}"#),
             ("LIST: /t", "LIST: /a", r#"{"a":[2,1],"t":3}"#, r#"{"a":[2,1],"t":3}"#),
             ("/#/0", "GET: /", "1\ty\n2\tx\n", r#"[[null,"x"],[null,"y"]]"#),
-            ("Last Seen", "-", "Name = a\r\nLast Seen: 1\n\nend", r#"[{"Name":"a"},{},"end"]"#),
+            ("Last Seen", "-", "Name = a\r\nLast Seen: 1\n\nend", r#"[{"Name":"a"},"end"]"#),
+            (
+                "GE: /0",
+                "-",
+                r#"[100000000000000000001,"\"1",2]"#,
+                r#"["100000000000000000001","\"1",2]"#,
+            ),
         ] {
             let [ignore, unordered] =
                 [ignore, unordered].map(|it| Vec::from_iter(Selector::of(it, "GET <key>")));

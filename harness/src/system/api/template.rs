@@ -25,6 +25,10 @@ pub struct Template {
 #[derive(Clone, Debug, PartialEq)]
 enum Part {
     Text(String),
+    Range {
+        from: i64,
+        count: usize,
+    },
     Choice {
         name: Option<String>,
         alternatives: Arc<[Template]>,
@@ -174,8 +178,7 @@ impl<'a> Scope<'a> {
             if from > to || from.abs_diff(to) >= RANGE_MAX {
                 return wrong(format!("`<{name}>` must have 1 to {RANGE_MAX} values"));
             }
-            let all = (from..=to).map(|it| self.parse(&it.to_string()));
-            return Ok(Part::Choice { name: None, alternatives: all.collect::<Result<_, _>>()? });
+            return Ok(Part::Range { from, count: from.abs_diff(to) as usize + 1 });
         }
         if let Some(name) = name.strip_prefix("same ") {
             let alternatives = self.parsed.get(name).into_iter().flatten().flat_map(|it| it.iter());
@@ -260,6 +263,7 @@ impl Template {
                     alternatives.iter().map(|it| it.depth + 1).fold(self.depth, usize::max);
             }
             Part::Same { size, .. } => self.size += size,
+            Part::Range { from, count } => self.size += format!("{from}{count}").len(),
             Part::Text(text) | Part::Saved(text) => self.size += text.len(),
         }
 
@@ -311,6 +315,12 @@ impl Template {
                 Part::Text(text) => {
                     append(&mut out.text, text);
                     append(&mut out.label, text);
+                    continue;
+                }
+                Part::Range { from, count } => {
+                    let number = from.saturating_add_unsigned(choose(*count) as u64).to_string();
+                    out.text += &number;
+                    out.label += &number;
                     continue;
                 }
                 Part::Choice { name: None, alternatives } => {

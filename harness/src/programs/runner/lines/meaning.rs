@@ -55,7 +55,7 @@ impl Printed {
     /// Omits the middle of a longer output. Its start is often a banner, and its end the reason.
     pub fn describe_within(&self, chars: usize) -> String {
         let end = match self.code {
-            None => "killed".to_owned(),
+            None => "timed out or killed".to_owned(),
             Some(status @ 256..) => format!("HTTP {status}"),
             Some(code) => format!("exit code {code}"),
         };
