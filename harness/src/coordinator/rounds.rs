@@ -44,6 +44,8 @@ const GAP: Duration = Duration::from_millis(100);
 /// The first and the last fence are written once more if a node lacks them for this long. An
 /// earlier fence may have overwritten them.
 const REWRITE_AFTER: Duration = Duration::from_secs(5);
+/// If a command gets no answer, this many templates before it may also have wedged the node.
+const SUSPECTS: usize = 2;
 /// The extra time for a suspicion, and for the proof of locality, at the end of a run.
 const OVERTIME: Duration = Duration::from_secs(90);
 
@@ -242,7 +244,7 @@ impl Rounds {
             // The fence finds another node.
             Outcome::Fail(why) | Outcome::Info(why) => {
                 self.burst.left = 0;
-                results.last_burst.clear();
+                results.last_burst.drain(..results.last_burst.len().saturating_sub(SUSPECTS));
                 Some(why.clone())
             }
         };
@@ -250,7 +252,8 @@ impl Rounds {
         let source =
             self.plan.api.commands.iter().find(|it| it.name == *f).map_or(*f, |it| &it.source);
         record_attempt(&mut results.templates, source, error);
-        results.last_burst.insert((*f).to_owned());
+        results.last_burst.retain(|it| it != f);
+        results.last_burst.push((*f).to_owned());
     }
 
     /// Takes the steps that are due.

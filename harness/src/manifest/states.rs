@@ -33,8 +33,8 @@ pub struct StateResults {
     pub end: Option<FinalState>,
     /// By template of a command or a read: why it never succeeded, or `None` if it did.
     pub templates: BTreeMap<String, Option<String>>,
-    /// The names of the templates in the last burst, or only of the one that got no answer.
-    pub last_burst: BTreeSet<String>,
+    /// The names of the templates in the last burst, in the order of their last use.
+    pub last_burst: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

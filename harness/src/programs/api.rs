@@ -62,9 +62,7 @@ impl ApiGenerator {
         for (at, command) in api.commands.iter().enumerate() {
             let weight =
                 Stream::new(seed, &command.name).at(0).pick(&WEIGHTS).copied().unwrap_or(1);
-            // The first template of a group usually creates its objects.
-            let is_first = api.commands[..at].last().is_none_or(|it| it.group != command.group);
-            let is_needed = is_first || Save::split(&command.source).1.is_some();
+            let is_needed = api.is_first(&command.name) || Save::split(&command.source).1.is_some();
             weighted.extend(std::iter::repeat_n(at, weight.max(is_needed.into())));
         }
 

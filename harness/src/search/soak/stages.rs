@@ -16,17 +16,23 @@ const RUNS_PER_GROUP: u64 = 2;
 /// The stages of later runs. `None` has all faults.
 const MIX: [Option<Stage>; 5] =
     [Some(Stage::Dense), Some(Stage::Dense), Some(Stage::Dense), Some(Stage::Recoveries), None];
+/// Dense runs soon stop finding anything new, so after this many lengths of a stage they give way.
+const LATE: u64 = 10;
+const LATE_MIX: [Option<Stage>; 5] =
+    [Some(Stage::Dense), Some(Stage::Recoveries), None, None, None];
 /// A failure is damped once this many runs have it, in this share of the runs.
 const FAILURES_MIN: u64 = 3;
 const DAMPED_SHARE: f64 = 0.75;
 
 /// The stage of a cell's run with this index. Faults that the user has selected get every run.
 pub fn stage(prepared: &Prepared, api: &Api, index: u64, seed: u64) -> Option<Stage> {
+    let mut draw = Stream::new(seed, "stage").at(0);
     let stage = match index / (RUNS_PER_GROUP * api.groups().len() as u64 + 2) {
         _ if !crate::nemesis::are_all(&prepared.scenario().faults) => None,
         0 => Some(Stage::Dense),
         1 => Some(Stage::Recoveries),
-        _ => *Stream::new(seed, "stage").at(0).pick(&MIX)?,
+        2..LATE => *draw.pick(&MIX)?,
+        LATE.. => *draw.pick(&LATE_MIX)?,
     };
 
     // Without faults, a single node has nothing to be compared with.
@@ -47,8 +53,11 @@ pub fn damped(tally: &Tally, api: &Api, cell: usize, seed: u64) -> Omitted {
             continue;
         };
 
-        let most = group.last_bursts.values().max();
-        let suspects = group.last_bursts.iter().filter(|(_, count)| Some(*count) == most);
+        // Every run has a group's first template, and one without it may test nothing.
+        let weight =
+            |(name, count): (&String, &u64)| if api.is_first(name) { *count } else { 2 * count };
+        let most = group.last_bursts.iter().map(weight).max();
+        let suspects = group.last_bursts.iter().filter(|it| Some(weight(*it)) == most);
         let suspects = Vec::from_iter(suspects.map(|(name, _)| name));
         let is_covered = suspects.iter().any(|name| all.values().any(|it| it == *name));
         let chosen =
@@ -77,9 +86,9 @@ mod tests {
     fn the_template_that_precedes_a_frequent_failure_is_omitted_from_most_runs() {
         let (api, mut tally) =
             (crate::system::api::tests::api(), Tally::new(1, Default::default()));
-        for (run, other) in (0..).zip(["PUT-kv", "POST-ids", "PUT-kv"]) {
+        for (run, other) in (0..).zip(["DELETE-ids", "POST-ids", "DELETE-ids"]) {
             assert!(damped(&tally, &api, 0, run).is_empty());
-            let last_burst = ["PUT-kv-2", other].map(str::to_owned).into();
+            let last_burst = ["PUT-kv", "PUT-kv-2", other].map(str::to_owned).into();
             tally.add(&Record { last_burst, ..failed(run, &["replicas: kv"]) }, "");
         }
 

@@ -280,6 +280,13 @@ impl Api {
         [stem.clone()].into_iter().chain(numbered).find(is_free).unwrap_or_default()
     }
 
+    /// Whether a template is the first of its group, which usually creates the group's objects.
+    pub fn is_first(&self, name: &str) -> bool {
+        self.commands
+            .chunk_by(|one, next| one.group == next.group)
+            .any(|group| group[0].name == name)
+    }
+
     /// The groups from which runs draw.
     pub fn groups(&self) -> Vec<&str> {
         let mut all = Vec::from_iter(self.commands.iter().map(|it| it.group.as_str()));

@@ -111,7 +111,8 @@ fn parse_json(text: &str) -> Option<Json> {
 
     let value = serde_json::from_str(text).ok()?;
     let is_inexact = |it: &str| {
-        it.len() > EXACT_DIGITS && it.parse::<i64>().is_err() && it.parse::<u64>().is_err()
+        it.len() > EXACT_DIGITS
+            && it.parse::<serde_json::Number>().is_ok_and(|number| number.to_string() != it)
     };
     if !text.split(|it: char| !it.is_ascii_digit() && !"-.".contains(it)).any(is_inexact) {
         return Some(value);
