@@ -376,6 +376,11 @@ impl Rounds {
     fn work(&mut self, context: &mut Context<'_>) {
         let is_wanted =
             !self.plan.is_scripted && (!self.plan.is_directed || self.requested.is_some());
+        if self.burst.is_patient && !self.plan.is_directed && self.states.needs_commands() {
+            self.burst.is_patient = false;
+            self.burst.ends_at = self.burst.ends_at.min(context.now + nanos(WRITE_PAUSE));
+        }
+
         let Burst { left, ends_at, is_patient, .. } = self.burst;
         // Later commands would only obscure the one that crashed a node.
         let has_crashed = context.is_healed

@@ -52,6 +52,8 @@ pub struct States {
     counted: Option<u64>,
     reference: Option<Reference>,
     suspicion: Option<Divergence>,
+    /// The commands that were accepted before the first fault.
+    accepted_in_calm: Option<u64>,
     pub results: StateResults,
 }
 
@@ -73,6 +75,7 @@ impl States {
             counted: None,
             reference: None,
             suspicion: None,
+            accepted_in_calm: None,
             results: StateResults::default(),
         }
     }
@@ -85,6 +88,8 @@ impl States {
             Situation { now, healed_at: is_healed.then(|| before.healed_at.unwrap_or(now)), epoch };
         self.reference.take_if(|it| it.epoch.breaks != epoch.breaks);
         self.results.had_recovery = epoch.recoveries > 0;
+        self.accepted_in_calm =
+            self.accepted_in_calm.or((!is_healed).then_some(self.results.accepted));
 
         epoch != before.epoch || is_healed && before.healed_at.is_none()
     }
@@ -121,6 +126,16 @@ impl States {
 
         self.results.lost_fences += u64::from(is_lost);
         self.fence.take_if(|_| is_lost).is_some()
+    }
+
+    /// Whether the faults have met neither a command nor a state that they must keep, so that a
+    /// further pause could leave the run vacuous.
+    pub fn needs_commands(&self) -> bool {
+        let StateResults { accepted, across_recoveries, .. } = self.results;
+        let is_recovering =
+            self.reference.as_ref().is_some_and(|it| it.epoch != self.situation.epoch);
+        let has_purpose = accepted > 0 && (is_recovering || across_recoveries > 0);
+        self.accepted_in_calm == Some(accepted) && !has_purpose
     }
 
     pub fn has_reference(&self) -> bool {
@@ -287,6 +302,10 @@ mod tests {
             };
             match event {
                 "command" => states.invalidate(),
+                "accept" => states.results.accepted += 1,
+                "hurry" | "pause" => {
+                    assert_eq!(states.needs_commands(), event == "hurry", "{events}")
+                }
                 "timeout" => states.doubt(),
                 "renew" => assert!(states.renew_lost_fence()),
                 "fence" => states.fenced(now, now),
@@ -344,6 +363,17 @@ mod tests {
             Vec::from_iter(fields.map(|it| format!("{}{}", it.nodes[1], it.pointer))),
             ["n2/x", "n3/y"]
         );
+    }
+
+    #[test]
+    fn a_pause_ends_if_the_faults_would_otherwise_test_nothing() {
+        for events in [
+            "accept aa pause fault hurry accept pause",
+            "accept aa restart fault pause",
+            "aa restart fault hurry",
+        ] {
+            assert_eq!(play(events), "equal");
+        }
     }
 
     #[test]

@@ -41,7 +41,10 @@ pub fn starved(manifest: &Manifest, faults: &[FaultEvent], ok: u64) -> Option<St
     let effective =
         BTreeSet::from_iter(faults.iter().filter(|it| it.shows_effect()).map(|it| it.id));
     let has_many = !manifest.quirks().no_service_evidence && effective.len() >= FAULTS_MIN;
-    (ok == 0 && (length >= SPAN_MIN || has_many)).then(|| {
+    // The workload `api` pauses in order to compare a state across a restart.
+    let has_compared = manifest.internal.states.as_ref().is_some_and(|it| it.across_recoveries > 0);
+
+    (ok == 0 && !has_compared && (length >= SPAN_MIN || has_many)).then(|| {
         format!(
             "no operation succeeded in the {} between the first effective fault and the last heal",
             Span(length)
