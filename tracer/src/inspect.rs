@@ -1,8 +1,14 @@
 //! A debugger's requests: where to freeze, and which syscalls to log.
 
 pub(crate) mod request;
+pub(crate) mod stub;
 
 pub use self::request::{Hit, Line, Request, Sink};
+#[doc(hidden)]
+pub use self::stub::{Origin, StubOptions, THREAD_IDS_PER_NODE};
+#[cfg(target_arch = "x86_64")]
+#[doc(hidden)]
+pub use crate::gdb::Stub;
 #[cfg(target_arch = "x86_64")]
 pub use crate::strace::follower::Follower;
 
@@ -26,4 +32,23 @@ impl Follower {
     pub fn hit(&self) -> Option<Hit> {
         None
     }
+}
+
+/// This architecture has no machine that could serve gdb.
+#[cfg(not(target_arch = "x86_64"))]
+#[doc(hidden)]
+#[derive(Clone)]
+pub struct Stub;
+
+#[cfg(not(target_arch = "x86_64"))]
+impl Stub {
+    pub fn new(_: StubOptions) -> Stub {
+        Stub
+    }
+
+    pub fn wants_replay(&self) -> bool {
+        false
+    }
+
+    pub fn finish(&self, _: u8) {}
 }

@@ -70,6 +70,8 @@ mod error;
 #[cfg(target_arch = "x86_64")]
 mod fs;
 #[cfg(target_arch = "x86_64")]
+mod gdb;
+#[cfg(target_arch = "x86_64")]
 mod kernel;
 #[cfg(target_arch = "x86_64")]
 mod launch;

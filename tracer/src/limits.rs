@@ -16,6 +16,8 @@ pub const WORK_INTERRUPTS_MAX: u32 = 20;
 /// waits for nothing, as in the generation of an RSA key, and a preemption would not repeat.
 pub(crate) const COMPUTATION_INTERRUPTS_MAX: u32 = 80;
 pub(crate) const TIGHT_LOOP_MAX: usize = 200;
+/// Traps of a debugger that take only a small part of [`SPIN_TIME`].
+pub(crate) const NEGLIGIBLE_TRAPS: u64 = 100;
 /// Consecutive forced preemptions after which the run fails.
 pub const PREEMPTED_MAX: u32 = 10;
 /// Initial backoff of a spinning thread, in virtual time. It doubles each time.

@@ -171,7 +171,7 @@ impl Command {
             Self::Investigate(Investigate::Shrink(it)) => shrink::main(&it),
             Self::Investigate(Investigate::Replay(it)) => replay::main(&it),
             Self::Investigate(Investigate::Reproduce(it)) => reproduce::main(&it),
-            Self::Investigate(Investigate::Logs(it)) => Ok(logs::main(&it)),
+            Self::Investigate(Investigate::Logs(it)) => logs::main(&it),
             Self::Investigate(Investigate::Debug(it)) => debug::main(&it),
             Self::Investigate(Investigate::Explain(it)) => explain::main(&it),
             Self::Investigate(Investigate::Diff(it)) => Ok(diff::main(&it)),

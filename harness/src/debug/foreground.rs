@@ -17,7 +17,7 @@ use nix::unistd::{Pid, getppid};
 use crate::host::guardian::{become_subreaper, descendants_of, kill_tree};
 
 const SUBCOMMAND: &str = "__foreground";
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const SIGNALS: [Signal; 4] = [Signal::SIGINT, Signal::SIGQUIT, Signal::SIGTERM, Signal::SIGHUP];
 /// The shell's exit code for a command that cannot be started.
 pub const NOT_FOUND: u8 = 127;
@@ -46,12 +46,12 @@ pub fn interrupt() {
     on_signal(libc::SIGINT);
 }
 
-pub(super) fn is_interrupted() -> bool {
+pub fn is_interrupted() -> bool {
     INTERRUPTED.load(SeqCst)
 }
 
-pub fn wait_for_interrupt() {
-    while !is_interrupted() {
+pub fn wait_for_interrupt_or(is_done: impl Fn() -> bool) {
+    while !is_interrupted() && !is_done() {
         std::thread::sleep(POLL_INTERVAL);
     }
 }
@@ -65,7 +65,14 @@ pub(super) fn command(program: impl AsRef<OsStr>) -> Command {
 
 /// Returns the command's exit code. Ctrl-C is left to the command; SIGTERM and SIGHUP end it.
 pub fn run(mut command: Command) -> io::Result<u8> {
-    let mut child = tracer::spawn(&mut command)?;
+    #[cfg_attr(
+        not(test),
+        expect(
+            clippy::disallowed_methods,
+            reason = "the only machine is frozen, or holds the spawn lock while it waits for this command"
+        )
+    )]
+    let mut child = command.spawn()?;
     loop {
         if let Some(status) = child.try_wait()? {
             return Ok(code(status));

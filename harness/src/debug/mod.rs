@@ -1,12 +1,15 @@
-//! Replays a lockstep run to a moment, and freezes it for inspection.
+//! Replays a lockstep run to a moment, and freezes it for inspection or serves gdb.
 
 pub mod foreground;
+pub mod prints;
 pub mod recording;
+pub mod session;
 pub mod tools;
 
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
+use results::RunDir;
 use tokio::runtime::Runtime;
 use tracer::inspect::Request;
 
@@ -16,24 +19,33 @@ use crate::driver::{Watcher, storage};
 use crate::host::scratch::Scratch;
 use crate::run::RunResult;
 use crate::search::frontend::usage;
-use crate::search::replay::{Difference, Replay};
+use crate::search::replay::{Difference, Replay, first_difference};
 
 /// How a replay ended.
 pub enum Outcome<T> {
     Inspected(T),
     /// The run ended first, perhaps after diverging.
-    NotReached(Option<Difference>),
+    Ended {
+        difference: Option<Difference>,
+        /// `None` if the recording has no digest.
+        digest_holds: Option<bool>,
+    },
     Cancelled,
 }
 
 struct Session<'a, T> {
     node: usize,
     request: Request,
+    begin: &'a dyn Fn(&RunDir),
     inspect: &'a mut dyn FnMut(&Frozen) -> anyhow::Result<T>,
     result: Option<anyhow::Result<T>>,
 }
 
 impl<T> Watcher for Session<'_, T> {
+    fn begin(&mut self, run: &RunDir) {
+        (self.begin)(run);
+    }
+
     fn show(&mut self, _: Duration, _: &Snapshot) {}
 
     fn debugger(&mut self) -> Option<&mut dyn Debugger> {
@@ -47,7 +59,7 @@ impl<T> Debugger for Session<'_, T> {
     }
 
     fn is_cancelled(&self) -> bool {
-        foreground::is_interrupted()
+        self.request.stub.is_none() && foreground::is_interrupted()
     }
 
     fn inspect(&mut self, frozen: Result<Frozen, String>) {
@@ -57,33 +69,45 @@ impl<T> Debugger for Session<'_, T> {
         }));
         // Restore the default signal actions: reaping the node blocks while a debugger is attached,
         // and Ctrl-C must still work.
-        foreground::catch_signals(false);
+        if self.request.stub.is_none() {
+            foreground::catch_signals(false);
+        }
     }
 }
 
-/// Replays into a temporary directory, and calls `inspect` while the cluster is frozen.
+/// Replays into a temporary directory, which `begin` receives, and calls
+/// `inspect` while the cluster is frozen.
 pub fn freeze<T>(
     replay: &Replay,
     node: usize,
     request: Request,
     runtime: &Runtime,
+    begin: &dyn Fn(&RunDir),
     inspect: &mut dyn FnMut(&Frozen) -> anyhow::Result<T>,
 ) -> anyhow::Result<Outcome<T>> {
     let out = Scratch::new_unless("debug", storage::is_nearly_full)
         .context("cannot create a temporary directory")?;
-    let mut session = Session { node, request, inspect, result: None };
+    let mut session = Session { node, request, begin, inspect, result: None };
     let (_sender, interrupts) = tokio::sync::mpsc::channel(1);
     foreground::catch_signals(true);
     let run = replay.prepared.run(replay.manifest.seed, out.path(), interrupts, &mut session);
     let finished = runtime.block_on(run)?;
+
+    let is_cancelled = Debugger::is_cancelled(&session);
     match (session.result, finished.result) {
         (Some(result), _) => result.map(Outcome::Inspected),
-        _ if foreground::is_interrupted() => Ok(Outcome::Cancelled),
+        _ if is_cancelled => Ok(Outcome::Cancelled),
         (_, RunResult::NeverServed(why) | RunResult::Unsupported(why)) => Err(usage(why).into()),
         (_, RunResult::Judged(verdict)) => match verdict.harness_failures.first() {
             Some(failure) => Err(anyhow!("the replay failed: {}", failure.reason)),
             None => {
-                Ok(Outcome::NotReached(recording::divergence(replay, &finished.run_dir, u64::MAX)?))
+                let Replay { recorded, manifest, .. } = replay;
+                let was_cut_off = manifest.times.end.is_none();
+                Ok(Outcome::Ended {
+                    difference: first_difference(recorded, &finished.run_dir, was_cut_off)?,
+                    digest_holds: (!manifest.digest.is_empty())
+                        .then(|| finished.digest == manifest.digest),
+                })
             }
         },
     }

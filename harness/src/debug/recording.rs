@@ -4,7 +4,7 @@ use protocol::NodeId;
 use results::evidence::{Evidence, event_times};
 use results::{CheckVerdict, RunDir, RunVerdict, window};
 
-use crate::search::replay::{Difference, Replay, first_difference};
+use crate::search::replay::{Difference, first_difference};
 
 /// The last event in the evidence of a violation.
 pub struct Finding {
@@ -44,11 +44,10 @@ pub fn first_finding(run: &RunDir) -> Option<Finding> {
 /// The first difference between the recording and a partial replay, whose records are complete up
 /// to `until`.
 pub fn divergence(
-    replay: &Replay,
+    recorded: &RunDir,
     now: &RunDir,
     until: u64,
 ) -> Result<Option<Difference>, results::Error> {
-    let recorded = &replay.recorded;
     // Pass the replay in place of the recording, because here the replay is the truncated run.
     let changed = first_difference(now, recorded, true)?.map(|it| Difference {
         file: recorded.path().join(it.file.strip_prefix(now.path()).unwrap_or(&it.file)),

@@ -1,5 +1,6 @@
 //! The shell, gdb and core dumps of a frozen node.
 
+use std::ffi::OsStr;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use protocol::NodeId;
+use results::exit_code;
 
 use super::foreground;
 use crate::driver::data_dir;
@@ -14,6 +16,11 @@ use crate::driver::sim::freeze::{Frozen, Stopped};
 use crate::host::guardian::Process;
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+const RESUMING: &str =
+    "continue next nexti step stepi finish until advance jump signal run start starti";
+/// Without its tracer, each syscall that the seccomp filter intercepts would fail.
+const CANNOT_RESUME: &str = "A frozen node cannot continue. Run debug again with a later --at. \
+    Only a traced run continues, and only without --core.";
 
 /// The TIDs of a process, in the order in which gdb numbers them.
 fn threads(pid: i32) -> Vec<i32> {
@@ -43,7 +50,7 @@ pub fn main_process(node: &Stopped) -> Option<i32> {
 }
 
 /// The root directory of a process that runs in an image or from a pack.
-fn image_root(pid: i32) -> Option<String> {
+pub(super) fn image_root(pid: i32) -> Option<String> {
     let root = format!("/proc/{pid}/root");
     let inode = |path: &str| std::fs::metadata(path).map(|it| (it.dev(), it.ino())).ok();
     (inode(&format!("{root}/usr")) != inode("/usr") || inode("/usr").is_none()).then_some(root)
@@ -74,23 +81,51 @@ pub fn shell(frozen: &Frozen, node: &NodeId, line: Option<&str>) -> anyhow::Resu
     Ok(command)
 }
 
-/// gdb, attached to `pid`. With `commands` it runs in batch mode. Its script goes to `dir`.
-pub fn gdb(dir: &Path, node: &Stopped, pid: i32, commands: &[String]) -> anyhow::Result<Command> {
-    let script = dir.join("goroutines.gdb");
-    std::fs::write(&script, include_str!("goroutines.gdb"))
-        .with_context(|| format!("cannot write {}", script.display()))?;
+/// Redefines gdb's commands with these names, so that they only print a reason.
+pub(super) fn refusals(commands: &str, reason: &str, quits: bool) -> String {
+    let quit = if quits { format!("quit {}\n", exit_code::USAGE) } else { String::new() };
+    let define = |name| format!("define {name}\necho {reason}\\n\n{quit}end\n");
+    let definitions: String = commands.split_whitespace().map(define).collect();
+    format!("set confirm off\n{definitions}")
+}
+
+/// Writes our Python extensions, followed by `more`, to `dir`. Returns a gdb script that loads
+/// them, and defines our other commands.
+pub(super) fn extensions(dir: &Path, more: &str) -> anyhow::Result<String> {
+    let path = dir.join("session.py");
+    let written = std::fs::write(&path, [include_str!("session.py"), more].concat());
+    written.context("cannot write a temporary file for gdb")?;
+    // `$_regex` exists only in a gdb with Python.
+    let python = format!("if !$_isvoid($_regex)\nsource {}\nend\n", path.display());
+    Ok(python + include_str!("goroutines.gdb"))
+}
+
+/// gdb with these arguments. With `commands` it runs in batch mode.
+pub(super) fn gdb(arguments: &[impl AsRef<OsStr>], commands: &[String]) -> Command {
     let mut gdb = foreground::command("gdb");
-    gdb.arg(if commands.is_empty() { "-quiet" } else { "-batch" });
-    // By default gdb enters the node's mount namespace, which needs CAP_SYS_ADMIN.
-    let sysroot = format!("set sysroot {}", image_root(pid).as_deref().unwrap_or("/"));
-    gdb.args(["-iex", &sysroot, "-iex", "set print thread-events off"]);
-    gdb.arg("-ix").arg(script).arg(executable(pid)).args(["-p", &pid.to_string()]);
-    if let Some(hit) = &node.hit
+    gdb.arg(if commands.is_empty() { "-quiet" } else { "-batch" }).args(arguments);
+    gdb.args(commands.iter().flat_map(|command| ["-ex", command]));
+    gdb
+}
+
+/// gdb, attached to a process of a frozen node.
+pub fn attach(frozen: &Frozen, pid: i32, commands: &[String]) -> anyhow::Result<Command> {
+    let dir = frozen.run_dir.path();
+    let mut script =
+        refusals(RESUMING, CANNOT_RESUME, !commands.is_empty()) + &extensions(dir, "")?;
+    if let Some(hit) = &frozen.node.hit
         && let Some(index @ 1..) = threads(pid).iter().position(|tid| *tid == hit.tid)
     {
-        gdb.args(["-ex", &format!("thread {}", index + 1)]);
+        script += &format!("thread {}\n", index + 1);
     }
-    gdb.args(commands.iter().flat_map(|command| ["-ex", command]));
+    let path = dir.join("frozen.gdb");
+    std::fs::write(&path, script).with_context(|| format!("cannot write {}", path.display()))?;
+
+    // By default gdb enters the node's mount namespace, which needs CAP_SYS_ADMIN.
+    let sysroot = format!("set sysroot {}", image_root(pid).as_deref().unwrap_or("/"));
+    let mut gdb = gdb(&["-x".as_ref(), path.as_os_str()], commands);
+    gdb.args(["-iex", &sysroot, "-iex", "set print thread-events off"]);
+    gdb.arg(executable(pid)).args(["-p", &pid.to_string()]);
     Ok(gdb)
 }
 
@@ -100,8 +135,7 @@ pub fn core(frozen: &Frozen, pid: i32, path: &Path) -> anyhow::Result<()> {
     let dir = tempfile::Builder::new()
         .prefix("partial-core-")
         .tempdir_in(path.parent().unwrap_or(&path))?;
-    let mut gdb =
-        gdb(frozen.run_dir.path(), &frozen.node, pid, &["generate-core-file core".to_owned()])?;
+    let mut gdb = attach(frozen, pid, &["generate-core-file core".to_owned()])?;
     gdb.current_dir(dir.path()).env("LC_ALL", "C");
     let (code, output) = foreground::capture(gdb)?;
     // Check gdb's output, because gdb reports a write error only as a warning.

@@ -28,6 +28,7 @@ use crate::system::Sites;
 /// The virtual time between checks for cancellation and deadlock. It is part of the schedule.
 const STEP: Duration = Duration::from_millis(10);
 const HOST: usize = 0;
+pub const HOSTNAME: &str = "n1";
 
 /// Receives output; the flag is true for stderr.
 pub type Sink = Arc<dyn Fn(bool, &[u8]) + Send + Sync>;
@@ -45,7 +46,7 @@ pub struct Setup<'a> {
     pub keeps_journal: bool,
 }
 
-/// The point at which a run freezes: the moment given by `request`, or the first hit of `site`.
+/// The point at which gdb first stops: the moment given by `request`, or the first hit of `site`.
 pub struct Stop {
     pub request: Request,
     pub site: Option<String>,
@@ -77,7 +78,7 @@ pub struct Execution {
     /// The digest after each step in which a thread ran. A frozen replay yields a prefix of the
     /// original run's digests.
     pub digests: Vec<u64>,
-    pub scratch: Scratch,
+    _scratch: Scratch,
     roots: Scratch,
     schedule: Schedule,
     breakpoint: Option<SiteWatch>,
@@ -106,7 +107,7 @@ impl Setup<'_> {
         let tmpdir = roots.path().join("tmpdir");
         std::fs::create_dir(&tmpdir).context(no_files)?;
 
-        let host = Host { name: "n1".to_owned(), address: netns::address(1).into() };
+        let host = Host { name: HOSTNAME.to_owned(), address: netns::address(1).into() };
         let mut machine = Machine::new(seed, vec![host], scratch.path()).context(no_files)?;
         machine.keep_roots_in(roots.path().to_owned());
         machine.begin_at(self.begins_ns);
@@ -158,7 +159,7 @@ impl Setup<'_> {
             warn: Some(self.warn),
             tmp: PrivateTmp::at(roots.path().join(format!("{HOST}/tmp"))),
             digests: Vec::new(),
-            scratch,
+            _scratch: scratch,
             roots,
             schedule: Schedule::new(seed, self.max_stall),
             breakpoint: site.map(|name| SiteWatch::Named(name, None)),

@@ -36,11 +36,14 @@ pub enum Kind {
     Trace,
     /// The start or exit of an incarnation.
     Process,
+    /// The output of a print statement in a replay.
+    Print,
 }
 
 impl Kind {
     /// All kinds.
-    pub const ALL: &[Kind] = &[Kind::Log, Kind::Fault, Kind::Op, Kind::Trace, Kind::Process];
+    pub const ALL: &[Kind] =
+        &[Kind::Log, Kind::Fault, Kind::Op, Kind::Trace, Kind::Process, Kind::Print];
 
     /// Its name in flags and output.
     pub fn name(self) -> &'static str {
@@ -50,6 +53,7 @@ impl Kind {
             Kind::Op => "op",
             Kind::Trace => "trace",
             Kind::Process => "process",
+            Kind::Print => "print",
         }
     }
 }
@@ -74,7 +78,8 @@ pub struct Entry {
 }
 
 impl Entry {
-    fn new(time: u64, kind: Kind, node: Option<&NodeId>, text: String) -> Entry {
+    /// An entry without a record.
+    pub fn new(time: u64, kind: Kind, node: Option<&NodeId>, text: String) -> Entry {
         let time = (time != UNKNOWN).then_some(time);
         Entry { time, approximate: false, kind, node: node.cloned(), text, record: Json::Null }
     }
@@ -109,12 +114,23 @@ pub fn entries<'a>(
     clock: &'a RunTimes,
     filter: &'a Filter,
 ) -> impl Iterator<Item = Entry> + 'a {
+    entries_with(run, clock, filter, Vec::new())
+}
+
+/// Like [`entries`], merged with further entries in time order, which the filter's kinds do not affect.
+pub fn entries_with<'a>(
+    run: &'a RunDir,
+    clock: &'a RunTimes,
+    filter: &'a Filter,
+    more: Vec<Entry>,
+) -> impl Iterator<Item = Entry> + 'a {
     let (heals, faults): (Vec<_>, Vec<_>) =
         effective_faults(run, clock).into_iter().partition(|event| event.op == FaultOp::Heal);
     // The order of the sources breaks ties.
     let mut sources = vec![(Kind::Fault, of_faults(&heals))];
+    sources.extend(filter.nodes.iter().map(|node| (Kind::Process, of_process(clock, node, false))));
+    sources.push((Kind::Print, Box::new(more.into_iter())));
     for node in &filter.nodes {
-        sources.push((Kind::Process, of_process(clock, node, false)));
         sources.push((Kind::Trace, of_traces(run, clock, node, filter)));
         sources.push((Kind::Log, of_log(run, clock, node, filter)));
     }
@@ -126,7 +142,7 @@ pub fn entries<'a>(
         let calls = calls.map(|it| Entry::new(it.time, Kind::Fault, None, it.to_string()));
         sources.push((Kind::Fault, Box::new(calls)));
     }
-    sources.retain(|(kind, _)| filter.kinds.contains(kind));
+    sources.retain(|(kind, _)| filter.kinds.contains(kind) || *kind == Kind::Print);
     let mut sources: Vec<_> = sources.into_iter().map(|(_, source)| source.peekable()).collect();
     let time = |entry: &Entry| entry.time.unwrap_or(UNKNOWN);
     std::iter::from_fn(move || {

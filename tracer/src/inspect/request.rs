@@ -31,6 +31,9 @@ pub struct Request {
     pub before: Option<String>,
     /// Logs the syscalls of this interval.
     pub log: Option<(Range<Nanos>, Sink)>,
+    /// Serves gdb from that moment on. The machine then freezes only when the stub is done with it.
+    #[doc(hidden)]
+    pub stub: Option<super::Stub>,
 }
 
 impl Request {

@@ -57,6 +57,7 @@ impl Kernel {
 
     /// Makes the sites and the `rdrand` instructions of a private file mapping trap.
     pub(crate) fn patch_code(&mut self, at: usize, file: &File, bytes: Range<u64>, address: u64) {
+        self.gdb(|gdb, _| gdb.lift_breakpoints(self.scheduler[at].process));
         self.breakpoints.on_map(&self.scheduler[at], file, address);
         if !rdrand::patch(self.scheduler[at].id, file, bytes, address) {
             let path = link_of(file).unwrap_or_default();

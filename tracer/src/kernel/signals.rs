@@ -205,7 +205,7 @@ impl Kernel {
     /// Resumes a thread to its next stop, and discards signals without an effect on the way.
     fn run_to_signal(&mut self, at: usize) -> Result<Stop, TraceError> {
         loop {
-            self.scheduler[at].resume(Until::Seccomp, 0)?;
+            self.resume(at, Until::Seccomp, 0)?;
             match self.wait(at)? {
                 Stop::Signal(signal) if Signals::of(self.scheduler[at].id).has_effect(signal) => {
                     self.note_signal(at, signal);
@@ -223,6 +223,7 @@ impl Kernel {
         self.examine_signal(at, signal);
         self.digest.mix_signal(self.scheduler[at].number, signal);
         self.log(at, |log, id, now| log.on_signal(id, now, signal));
+        self.gdb(|gdb, cluster| gdb.on_signal(cluster, &self.scheduler[at], signal));
     }
 
     /// Handles an unexpected stop. Only a signal from outside the machine can cause such a stop.

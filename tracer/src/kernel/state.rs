@@ -1,5 +1,7 @@
 //! The subsystems of a machine, and the ptrace operations that involve several of them.
 
+mod debugger;
+
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -20,6 +22,7 @@ use crate::fs::in_flight::InFlight;
 use crate::fs::inodes::{Inodes, Timestamp, timestamp};
 use crate::fs::outside::{Actor, Outside};
 use crate::fs::watch::{CrashPoint, FileEvent, FileOp, Watch};
+use crate::gdb::Stub;
 use crate::kernel::caveat::Caveat;
 use crate::kernel::digest::{Digest, hash};
 use crate::kernel::view::View;
@@ -84,6 +87,7 @@ pub(crate) struct Kernel {
     pub(crate) busy_loop: Option<Caveat>,
     /// The host under a debugger, and its syscall log.
     pub(crate) inspected: Option<(usize, SyscallLog)>,
+    pub(crate) stub: Option<Stub>,
     /// Stops that waitpid reported while another thread was awaited.
     pub(super) pending_stops: BTreeMap<Pid, Stop>,
     page: SharedPage,
@@ -135,6 +139,7 @@ impl Kernel {
             busy_loop: None,
             is_page_ahead: false,
             inspected: None,
+            stub: None,
             pending_stops: BTreeMap::new(),
             page,
             patched_calls: 0,
@@ -204,24 +209,6 @@ impl Kernel {
         }
     }
 
-    /// Calls `write` with the TID and the time, if the thread's syscalls are being logged.
-    pub(crate) fn log<T>(
-        &mut self,
-        at: usize,
-        write: impl FnOnce(&mut SyscallLog, Pid, u64) -> T,
-    ) -> Option<T> {
-        let (host, log) = self.inspected.as_mut()?;
-        let (thread, now) = (&self.scheduler[at], self.scheduler.now());
-        (thread.host == *host && log.request.follows(now)).then(|| write(log, thread.id, now))
-    }
-
-    /// Whether the debugger's time or breakpoint has been reached.
-    pub(crate) fn is_frozen(&self) -> bool {
-        self.inspected.as_ref().is_some_and(|(_, log)| {
-            log.hit.is_some() || log.request.deadline().is_some_and(|at| self.scheduler.now() >= at)
-        })
-    }
-
     /// Resumes a thread until its next intercepted syscall or ptrace event.
     pub(crate) fn run_to_stop(&mut self, at: usize, signal: i32) -> Result<Stop, TraceError> {
         let logged = self.log(at, |log, id, now| {
@@ -231,8 +218,7 @@ impl Kernel {
             }
         });
         self.prepare_resume(at);
-        self.scheduler[at]
-            .resume(logged.map_or(Until::Seccomp, |()| Until::SyscallExit), signal)?;
+        self.resume(at, logged.map_or(Until::Seccomp, |()| Until::SyscallExit), signal)?;
         self.wait_logging(at, logged.is_some())
     }
 
@@ -253,26 +239,27 @@ impl Kernel {
                 break stop;
             }
             // A leader's exit is reported only after all other threads are reaped.
-            match if is_leader { self.wait_with_others(id)? } else { tracee::wait(id)? } {
+            let next = if is_leader { self.wait_with_others(id)? } else { tracee::wait(id)? };
+            match next {
+                Some(stop) if self.is_gdbs_stop(at, stop) => {}
                 Some(Stop::SyscallExit) if logs => {
                     self.log(at, SyscallLog::on_syscall);
-                    if self.is_frozen() {
+                    if self.pause() {
                         break Stop::SyscallExit;
                     }
-                    tracee::resume(id, Until::SyscallExit, 0)?;
                 }
-                // The watchdog's slice goes on, so that it still finds a loop of these calls.
-                Some(Stop::Seccomp) if (self.observe)(self, at)? => {
-                    let until = match self.scheduler[at].is_stepping {
-                        true => Until::Step,
-                        false if logs => Until::SyscallExit,
-                        false => Until::Seccomp,
-                    };
-                    self.scheduler[at].resume(until, 0)?;
-                }
+                Some(Stop::Seccomp) if (self.observe)(self, at)? => {}
                 Some(stop) => break stop,
-                None => {}
+                None => continue,
             }
+
+            // The watchdog's slice goes on, so that it still finds a loop of such stops.
+            let until = match self.scheduler[at].is_stepping {
+                true => Until::Step,
+                false if logs && self.inspected.is_some() => Until::SyscallExit,
+                false => Until::Seccomp,
+            };
+            self.resume(at, until, 0)?;
         };
 
         self.stops += 1;

@@ -18,7 +18,6 @@ use crate::fs::loss::PowerLoss;
 use crate::fs::outside::{Layout, OutsideAccess};
 use crate::fs::procfs::mounted_devices;
 use crate::fs::watch::{CrashPoint, FileEvent, FileFilter, Watch};
-use crate::inspect::{Hit, Request};
 use crate::kernel::caveat::Caveat;
 use crate::kernel::digest::hash;
 use crate::kernel::journal::Journal;
@@ -35,8 +34,6 @@ use crate::process::program::{Host, Output, ProcessId, Program};
 use crate::process::table::Process;
 use crate::random::Random;
 use crate::skew::ClockError;
-use crate::strace::log::SyscallLog;
-use crate::strace::release::release;
 use crate::syscalls::{aio, observed, timers};
 use crate::time::Nanos;
 
@@ -297,51 +294,6 @@ impl Machine {
         self.kernel.network.may_send(connection, side)
     }
 
-    /// Logs a host's syscalls and freezes the machine as requested, without changing the schedule.
-    /// Call this before starting the host's programs.
-    pub fn inspect(&mut self, host: usize, request: Request) {
-        // Trampolines hide futex wakeups, and debuggers cannot unwind through them.
-        self.kernel.patcher.disable();
-        self.kernel.inspected = Some((host, SyscallLog::new(request)));
-    }
-
-    /// Whether the freeze point of [`Machine::inspect`] has been reached. A frozen machine never
-    /// runs again.
-    pub fn is_frozen(&self) -> bool {
-        self.kernel.is_frozen()
-    }
-
-    /// Detaches from the inspected host of a frozen machine, and returns its stopped processes.
-    /// They still die with the tracer, which stays attached to PID 1 of their namespace.
-    ///
-    /// # Errors
-    /// A ptrace request fails.
-    pub fn release(&mut self) -> Result<(Vec<i32>, Option<Hit>), TraceError> {
-        let is_frozen = self.is_frozen();
-        let Kernel { inspected, processes, scheduler, programs, breakpoints, .. } =
-            &mut self.kernel;
-        let Some((host, log)) = inspected.as_mut().filter(|_| is_frozen) else {
-            return Ok((Vec::new(), None));
-        };
-        log.flush();
-        let live = (0..programs.len()).flat_map(|program| processes.live(program));
-        let mut released = Vec::new();
-        for process in live.filter(|it| processes[*it].host == *host) {
-            if let Some(thread) = scheduler.threads_of(process).next() {
-                breakpoints.remove_all(thread.id);
-            }
-            for thread in scheduler.threads_of(process) {
-                match release(thread.id) {
-                    // A thread in vfork is not in a ptrace stop.
-                    Err(error) if error.is_tracee_gone() => {}
-                    done => done?,
-                }
-            }
-            released.push(processes[process].id.as_raw());
-        }
-        Ok((released, log.hit.clone()))
-    }
-
     /// Virtual time.
     pub fn now(&self) -> Nanos {
         self.kernel.scheduler.now()
@@ -530,7 +482,7 @@ impl Machine {
         let mut has_run = vec![false; self.kernel.hosts.len()];
         self.kernel.scheduler.is_quiescent = false;
         loop {
-            if self.is_frozen() {
+            if self.kernel.pause() {
                 return Ok(Vec::new());
             }
 
@@ -550,8 +502,9 @@ impl Machine {
                     }
                     done => done?,
                 }
+                self.kernel.gdb(|gdb, _| gdb.tick());
                 is_busy = self.kernel.scheduler.charge_if_busy();
-                let is_over = self.is_frozen() || self.kernel.breakpoints.table.hit.is_some();
+                let is_over = self.kernel.pause() || self.kernel.breakpoints.table.hit.is_some();
                 if is_busy || is_over || self.kernel.scheduler.now() >= until {
                     break;
                 }
@@ -604,6 +557,7 @@ impl Machine {
                 None => {
                     self.kernel.scheduler.is_quiescent = deadlines.iter().all(Option::is_none);
                     self.kernel.scheduler.idle_until(until);
+                    self.kernel.pause();
                     return Ok(Vec::new());
                 }
             }

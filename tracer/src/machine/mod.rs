@@ -3,6 +3,7 @@
 pub(crate) mod api;
 mod commands;
 pub(crate) mod courier;
+mod debugging;
 mod sites;
 mod slice;
 mod view;

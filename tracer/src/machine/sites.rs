@@ -86,9 +86,10 @@ impl Machine {
     /// Freezes the machine at the latest site hit, before the freeze point that was requested. Does
     /// nothing unless [`Machine::inspect`] has been called.
     pub fn freeze_at(&mut self, site: &Site) {
-        let Kernel { inspected, scheduler, .. } = &mut self.kernel;
-        if let (Some((_, log)), Some(thread)) = (inspected, scheduler.current()) {
-            log.stop(thread, scheduler.now(), site.name.clone());
+        let Some(thread) = self.kernel.scheduler.current() else { return };
+        self.kernel.gdb(|gdb, _| gdb.start_at_site(thread));
+        if let Some((_, log)) = &mut self.kernel.inspected {
+            log.stop(thread, self.kernel.scheduler.now(), site.name.clone());
         }
     }
 
@@ -100,10 +101,11 @@ impl Machine {
     }
 
     fn plant(&mut self, census: Census) {
-        let Kernel { breakpoints, processes, scheduler, programs, .. } = &mut self.kernel;
+        let Kernel { breakpoints, processes, scheduler, programs, stub, .. } = &mut self.kernel;
         let live = (0..programs.len()).flat_map(|program| processes.live(program));
         for process in live.filter(|it| processes[*it].host < breakpoints.hosts) {
             if let Some(thread) = scheduler.threads_of(process).next() {
+                stub.iter().for_each(|it| it.session().lift_breakpoints(process));
                 breakpoints.plant(thread.id, census);
             }
         }

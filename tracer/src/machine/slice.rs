@@ -48,7 +48,7 @@ pub(crate) fn run_thread(kernel: &mut Kernel, at: usize) -> Result<(), TraceErro
         }
         (None, false) => _ = kernel.scheduler[at].spin_state().take_loop(),
     }
-    while !kernel.is_frozen() {
+    while !kernel.pause() {
         let signal = std::mem::take(&mut kernel.scheduler[at].signal);
         let stop = kernel.run_to_stop(at, signal)?;
         if !handle_stop(kernel, at, stop)? {
@@ -60,6 +60,10 @@ pub(crate) fn run_thread(kernel: &mut Kernel, at: usize) -> Result<(), TraceErro
 
 /// Handles a ptrace stop. Returns whether the thread keeps running.
 fn handle_stop(kernel: &mut Kernel, at: usize, stop: Stop) -> Result<bool, TraceError> {
+    if matches!(stop, Stop::Seccomp | Stop::Signal(_)) {
+        kernel.gdb(|gdb, _| gdb.tick());
+    }
+
     match stop {
         Stop::Seccomp => {
             // The retry of a blocked syscall bypasses this arm, so this is a new syscall.
@@ -76,7 +80,7 @@ fn handle_stop(kernel: &mut Kernel, at: usize, stop: Stop) -> Result<bool, Trace
             }
 
             kernel.log(at, SyscallLog::on_syscall);
-            if kernel.is_frozen() {
+            if kernel.pause() {
                 return Ok(false);
             }
             if delays_busy_thread(kernel, at, &r) {
@@ -260,7 +264,11 @@ fn emulate_rdrand(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
 
 /// Handles a watchdog interrupt. Returns whether the thread keeps running.
 fn check_spinning(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
-    let interrupts = kernel.scheduler[at].spin_state().interrupt();
+    // The CPU time of gdb's traps must not cause a preemption. Finding a spin loop sooner is harmless.
+    let traps = kernel.gdb(|gdb, _| gdb.take_hidden_stops());
+    let is_slowed_by_gdb = traps.is_some_and(|it| it > limits::NEGLIGIBLE_TRAPS);
+
+    let interrupts = kernel.scheduler[at].spin_state().interrupt(is_slowed_by_gdb);
     // Single-stepping is slow, so back off exponentially, and look for short loops first.
     if interrupts.is_power_of_two() {
         let steps = (limits::STEPS_FIRST * interrupts as usize).min(limits::STEPS_MAX);
@@ -278,7 +286,8 @@ fn check_spinning(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
         }
     }
 
-    if !interrupts.is_multiple_of(limits::WORK_INTERRUPTS_MAX) {
+    let interrupts = kernel.scheduler[at].spin_state().charged_interrupts();
+    if is_slowed_by_gdb || !interrupts.is_multiple_of(limits::WORK_INTERRUPTS_MAX) {
         return Ok(true);
     }
     if interrupts < limits::COMPUTATION_INTERRUPTS_MAX
@@ -408,7 +417,7 @@ fn find_loop(
 /// Executes one instruction. Returns the registers, or the stop that intervened.
 fn single_step(kernel: &mut Kernel, at: usize) -> Result<Result<Snapshot, Stop>, TraceError> {
     loop {
-        kernel.scheduler[at].resume(Until::Step, 0)?;
+        kernel.resume(at, Until::Step, 0)?;
         return match kernel.wait(at)? {
             Stop::Signal(libc::SIGTRAP) => Ok(Ok(kernel.scheduler[at].registers()?.snapshot())),
             Stop::Interrupt | Stop::Mapping => continue,

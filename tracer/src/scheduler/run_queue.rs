@@ -90,6 +90,10 @@ impl Scheduler {
         self.threads.len() - 1
     }
 
+    pub(crate) fn live_threads(&self) -> impl Iterator<Item = &Thread> {
+        self.threads.iter().filter(|it| !it.has_exited())
+    }
+
     /// The live threads of a process.
     pub(crate) fn threads_of(
         &mut self,

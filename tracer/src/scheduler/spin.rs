@@ -15,6 +15,8 @@ use crate::time::Nanos;
 pub(crate) struct SpinState {
     /// The number of watchdog interrupts since the thread was last descheduled.
     interrupts: u32,
+    /// Those of them that a debugger caused.
+    discounted: u32,
     /// Set while the thread is parked at the head of a spin loop.
     in_loop: Option<Loop>,
     /// Consecutive backoffs.
@@ -25,9 +27,15 @@ pub(crate) struct SpinState {
 
 impl SpinState {
     /// Counts a watchdog interrupt. Returns the count since the thread was last descheduled.
-    pub(crate) fn interrupt(&mut self) -> u32 {
+    pub(crate) fn interrupt(&mut self, is_discounted: bool) -> u32 {
         self.interrupts += 1;
+        self.discounted += u32::from(is_discounted);
         self.interrupts
+    }
+
+    /// The interrupts that count towards a forced preemption.
+    pub(crate) fn charged_interrupts(&self) -> u32 {
+        self.interrupts - self.discounted
     }
 
     pub(crate) fn was_preempted(&self) -> bool {
@@ -36,14 +44,14 @@ impl SpinState {
 
     /// Counts a forced preemption. Returns the count since the last syscall.
     pub(crate) fn preempt(&mut self) -> u32 {
-        self.interrupts = 0;
+        (self.interrupts, self.discounted) = (0, 0);
         self.preempted += 1;
         self.preempted
     }
 
     /// Records a spin loop. Returns the delay, with exponential backoff.
     pub(crate) fn back_off(&mut self, found: Loop) -> Nanos {
-        self.interrupts = 0;
+        (self.interrupts, self.discounted) = (0, 0);
         self.in_loop = Some(found);
         let doublings = self.loops.min(limits::SPIN_NS_MAX.ilog2());
         self.loops += 1;

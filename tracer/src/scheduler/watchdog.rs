@@ -29,6 +29,8 @@ struct Slice {
     is_interrupted: bool,
     /// The syscall in which a killed thread was blocked.
     killed_in: Option<String>,
+    /// The real time so far does not count towards [`limits::SLICE_MAX`].
+    is_excused: bool,
     is_shut_down: bool,
 }
 
@@ -56,6 +58,11 @@ impl Watchdog {
         std::mem::take(&mut slice.is_interrupted)
     }
 
+    /// Restarts the limit on the real time of a slice, but not that on its CPU time.
+    pub(crate) fn restart_timeout(&self) {
+        self.slice.0.lock().unwrap_or_else(PoisonError::into_inner).is_excused = true;
+    }
+
     /// If the watchdog killed the thread, the syscall in which it was blocked.
     pub(crate) fn killed_in(&self) -> Option<String> {
         self.slice.0.lock().unwrap_or_else(PoisonError::into_inner).killed_in.take()
@@ -80,15 +87,19 @@ fn cpu_time(thread: Pid) -> Duration {
 }
 
 fn watch((slice, changed): &(Mutex<Slice>, Condvar)) {
-    let mut since = (0, Instant::now(), Duration::ZERO);
+    let (mut number, mut began, mut cpu_before) = (0, Instant::now(), Duration::ZERO);
     let mut slice = slice.lock().unwrap_or_else(PoisonError::into_inner);
     while !slice.is_shut_down {
         if let Some((thread, process)) = slice.running {
             let cpu_time = cpu_time(thread);
-            if slice.number != since.0 {
-                since = (slice.number, Instant::now(), cpu_time);
+            if slice.number != number {
+                (number, began, cpu_before) = (slice.number, Instant::now(), cpu_time);
             }
-            if since.1.elapsed() > limits::SLICE_MAX && tracee::is_sleeping(thread) {
+            if std::mem::take(&mut slice.is_excused) {
+                began = Instant::now();
+            }
+
+            if began.elapsed() > limits::SLICE_MAX && tracee::is_sleeping(thread) {
                 let call = std::fs::read_to_string(format!("/proc/{thread}/syscall"));
                 let call = call.unwrap_or_default();
                 let number = call.split(' ').next().and_then(|it| it.parse().ok());
@@ -97,9 +108,10 @@ fn watch((slice, changed): &(Mutex<Slice>, Condvar)) {
                 slice.running = None;
                 // The process may have exited already.
                 let _ = kill(process, Signal::SIGKILL);
-            } else if cpu_time.saturating_sub(since.2) > limits::SPIN_TIME && !slice.is_interrupted
+            } else if cpu_time.saturating_sub(cpu_before) > limits::SPIN_TIME
+                && !slice.is_interrupted
             {
-                since.2 = cpu_time;
+                cpu_before = cpu_time;
                 slice.is_interrupted = true;
                 // SAFETY: the call only sends a signal.
                 unsafe {

@@ -16,16 +16,17 @@ pub(crate) fn release(thread: Pid) -> Result<(), TraceError> {
         // Cancel and rewind the pending syscall, which the kernel would execute on detach.
         r = r.calling(r.ip() - SYSCALL_BYTES, r.number()).with_number(-1);
     }
-    // The vDSO stubs have no unwind tables or stack frames, so return to the stub's caller.
-    if (PAGE..PAGE + PAGE_BYTES).contains(&r.ip())
-        && let Some(rip) = tracee::read_u64(thread, r.sp())
-    {
-        r = Registers { rip, rsp: r.sp() + 8, ..r };
-    }
-    tracee::set_registers(thread, r)?;
+    tracee::set_registers(thread, outside_vdso(thread, r))?;
     // SAFETY: the call only sends a signal. A tracee's TID cannot be reused.
     unsafe { libc::syscall(libc::SYS_tkill, thread.as_raw(), libc::SIGSTOP) };
     let refused =
         |errno| TraceError::Refused { what: "detach from", thread: thread.as_raw(), errno };
     ptrace::detach(thread, None).map_err(refused)
+}
+
+/// The vDSO stubs have no unwind tables or stack frames, so a debugger is shown their caller.
+pub(crate) fn outside_vdso(thread: Pid, r: Registers) -> Registers {
+    let is_inside = (PAGE..PAGE + PAGE_BYTES).contains(&r.ip());
+    let caller = is_inside.then(|| tracee::read_u64(thread, r.sp())).flatten();
+    caller.map_or(r, |rip| Registers { rip, rsp: r.sp() + 8, ..r })
 }

@@ -1,21 +1,22 @@
-//! Runs one seed up to a stop point, freezes the command there, and attaches gdb.
+//! Runs one seed under gdb, from a stop point on.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
 
-use anyhow::Context as _;
 use nix::sys::signal::Signal;
 use results::exit_code;
 use tracer::Exit;
-use tracer::inspect::Request;
+use tracer::inspect::{Request, Stub};
 
 use super::Arguments;
-use super::seed::{Ran, pass_on};
+use super::seed::{self, Ran, pass_on};
+use crate::cli::debug::gdb::{report_digest, report_stop};
 use crate::cli::debug::{EXIT_DELAY_NS, seconds};
 use crate::cli::output;
-use crate::debug::{foreground, tools};
-use crate::driver::sim::freeze::Stopped;
-use crate::exec::{End, Setup, Sink, Stop};
-use crate::search::interrupts::Interrupts;
+use crate::debug::foreground;
+use crate::debug::session::{self, Scope};
+use crate::exec::{End, Execution, HOSTNAME, Setup, Sink, Stop};
 
 /// The stop point given by the flags, or else the end of the seed's earlier run.
 fn moment(arguments: &Arguments, ran: Option<&Ran>) -> Stop {
@@ -36,53 +37,88 @@ fn moment(arguments: &Arguments, ran: Option<&Ran>) -> Stop {
     Stop { request, site: arguments.site.clone() }
 }
 
-/// Attaches gdb. `ran` is the seed's earlier run: if that run failed, returns its exit code, and
+/// Passes on the output of a replay, except the first `printed` bytes, which an earlier one printed.
+fn print_once(printed: &Arc<AtomicUsize>) -> Sink {
+    let (printed, seen) = (Arc::clone(printed), AtomicUsize::new(0));
+    Arc::new(move |is_stderr, bytes| {
+        let start = seen.fetch_add(bytes.len(), Relaxed);
+        let skipped = printed.fetch_max(start + bytes.len(), Relaxed) - start;
+        pass_on(is_stderr, bytes.get(skipped..).unwrap_or_default());
+    })
+}
+
+fn why_no_stop(arguments: &Arguments, execution: &Execution) -> String {
+    let at = seconds(execution.machine.now());
+    match &arguments.site {
+        _ if foreground::is_interrupted() => "the run was interrupted".to_owned(),
+        Some(site) if execution.machine.coverage().all(|it| it.0.find(site).is_empty()) => {
+            format!("the command has no site {site:?}: see `whitewater list sites --binary`")
+        }
+        _ => format!("the run ended at {at}s without a stop: choose --at, --before or --site"),
+    }
+}
+
+/// Compares a run under gdb with one without it, and returns the exit code.
+fn compare(ran: &Ran, end: End, digests: &[u64]) -> u8 {
+    let is_partial = end == End::Frozen || ran.is_undecided();
+    let is_same_so_far = ran.digests.iter().zip(digests).all(|(one, other)| one == other);
+    let is_same = ran.end == end && ran.digests == digests;
+    report_digest((!is_partial || !is_same_so_far).then_some(is_same))
+}
+
+/// Runs gdb. `ran` is the seed's earlier run: if that run failed, returns its exit code, and
 /// otherwise the exit code of gdb.
 pub fn attach(
     arguments: &Arguments,
     setup: &Setup,
     seed: u64,
     ran: Option<&Ran>,
-    interrupts: &Interrupts,
 ) -> anyhow::Result<u8> {
     output::print_step(&format!("running seed {seed} for gdb"));
     let is_silent = ran.is_some() || arguments.quiet;
-    let sink: Sink = if is_silent { Arc::new(|_, _| {}) } else { Arc::new(pass_on) };
-    let mut execution = setup.start(seed, Some(moment(arguments, ran)), &sink)?;
-    let end = execution.run(|| interrupts.was_signalled())?;
+    let printed = Arc::new(AtomicUsize::new(if is_silent { usize::MAX } else { 0 }));
+    let Stop { request, mut site } = moment(arguments, ran);
+    let (has_stopped, mut no_stop) = (AtomicBool::new(false), String::new());
 
-    execution.caveats().iter().filter(|_| ran.is_none()).for_each(|it| output::print_note(it));
-    let has_diverged = ran.is_some_and(|it| !it.digests.starts_with(&execution.digests));
-    if has_diverged {
-        output::print_note("this run differs from the first; --repeat 2 names the cause");
-    }
+    let mut replay = |stub: &Stub| {
+        // The first run finds the site's address, and the stub stops there in the second.
+        let mut stop = Stop { request: request.clone(), site: site.take() };
+        stop.request.stub = Some(stub.clone());
+        let patient = Setup { wall_limit: Duration::MAX, ..*setup };
+        let mut execution = patient.start(seed, Some(stop), &print_once(&printed))?;
+        let end = execution.run(|| false)?;
+        no_stop = why_no_stop(arguments, &execution);
+        if stub.wants_replay() || !has_stopped.load(Relaxed) {
+            return Ok(exit_code::VALID);
+        }
 
-    let (at, machine) = (seconds(execution.machine.now()), &mut execution.machine);
-    if end != End::Frozen {
-        output::print_error(&match &arguments.site {
-            _ if end == End::Cancelled => "the run was interrupted".to_owned(),
-            Some(site) if machine.coverage().all(|it| it.0.find(site).is_empty()) => {
-                format!("the command has no site {site:?}: see `whitewater list sites --binary`")
+        execution.caveats().iter().filter(|_| ran.is_none()).for_each(|it| output::print_note(it));
+        let digests = std::mem::take(&mut execution.digests);
+        drop(execution);
+        Ok(match ran {
+            Some(ran) => compare(ran, end, &digests),
+            None if end == End::Frozen => exit_code::VALID,
+            None => {
+                let (_, ran) = seed::run(setup, (seed, 1), false, &|| false);
+                let ran = ran?;
+                ran.print(seed, 0);
+                compare(&ran, end, &digests)
             }
-            _ => format!("the run ended at {at}s without a stop: choose --at, --before or --site"),
-        });
+        })
+    };
+
+    let (nodes, note) = (vec![HOSTNAME.to_owned()], output::print_note);
+    let scope = Scope { nodes, is_one_node: true, serving_since: 0, until: u64::MAX, note };
+    let served = session::serve(scope, &mut replay, |attachment| {
+        has_stopped.store(true, Relaxed);
+        report_stop(&attachment.origin, HOSTNAME);
+        Ok(foreground::run(attachment.gdb(&arguments.ex))?)
+    })?;
+
+    let Some(code) = served.client else {
+        output::print_error(&no_stop);
         return Ok(exit_code::UNKNOWN);
-    }
-
-    let (processes, hit) = machine.release()?;
-    output::print_progress(&match &hit {
-        Some(hit) => format!("frozen at {}s, before {}", seconds(hit.line.time), hit.line.text),
-        None => format!("frozen at {at}s"),
-    });
-
-    let stopped = Stopped { processes, main: Vec::new(), hit };
-    tools::wait_until_stopped(&stopped)?;
-    let pid = tools::main_process(&stopped).context("the command has no process")?;
-    let gdb = tools::gdb(execution.scratch.path(), &stopped, pid, &arguments.ex)?;
-    foreground::catch_signals(true);
-    let code = foreground::run(gdb)?;
-    foreground::catch_signals(false);
-
+    };
     let failure = ran.filter(|it| it.has_failed()).map(|it| it.status().0);
-    Ok(failure.unwrap_or(if has_diverged { exit_code::UNKNOWN } else { code }))
+    Ok(failure.unwrap_or(if served.code == exit_code::VALID { code } else { served.code }))
 }

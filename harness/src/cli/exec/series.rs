@@ -59,7 +59,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let (first, count, runtime) = (seeds.start, seeds.end - seeds.start, runtime()?);
     let interrupts = &Interrupts::listen(runtime.handle(), &Terminal);
     if count == 1 && arguments.repeat == 1 && arguments.names_moment() {
-        return gdb::attach(arguments, &setup, first, None, interrupts);
+        return gdb::attach(arguments, &setup, first, None);
     }
 
     let (early, notes, passed, failed, chosen, error) = Default::default();
@@ -83,7 +83,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
 
     let debugs = arguments.uses_gdb() && !interrupts.was_signalled() && (failed > 0 || count == 1);
     match chosen {
-        Some((seed, ran)) if debugs => gdb::attach(arguments, &setup, seed, Some(&ran), interrupts),
+        Some((seed, ran)) if debugs => gdb::attach(arguments, &setup, seed, Some(&ran)),
         Some((seed, ran)) if failed > 0 => {
             let has_stdin = matches!(inputs::STDIN.get(), Some(Ok(data)) if !data.is_empty());
             let stdin = if has_stdin { "stdin, " } else { "" };

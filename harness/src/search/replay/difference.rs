@@ -62,15 +62,15 @@ pub fn first_difference(
     let again = messages(now)?;
     // Compare regardless of order: decoded messages are appended to the log at each flush, and the
     // time of a flush depends on the wall clock.
-    let sorted = |lines: &[String]| {
-        let mut lines = lines.to_vec();
-        lines.sort_unstable();
-        lines
+    let is_included = || {
+        let [mut part, mut all] = [&logged, &again].map(Vec::from_iter);
+        part.sort_unstable();
+        all.sort_unstable();
+        let mut rest = all.iter();
+        part.iter().all(|line| rest.any(|it| it == line))
     };
-    if (!logged.is_empty() || !predates_log())
-        && logged != again
-        && sorted(&logged) != sorted(&again)
-    {
+    let is_same = logged == again || (was_cut_off || logged.len() == again.len()) && is_included();
+    if !is_same && (!logged.is_empty() || !predates_log()) {
         compare("messages".into(), recorded.messages(), logged, again);
     }
 

@@ -12,7 +12,10 @@ impl Traced {
         let Some(at) = self.nodes.iter().position(|it| it.program == Some(program)) else { return };
         for report in supervised::reports(output) {
             match report {
-                Report::MainStarted(pid) => self.nodes[at].main_pid = Some(pid),
+                Report::MainStarted(pid) => {
+                    self.nodes[at].main_pid = Some(pid);
+                    self.machine.set_main_process(at, pid.cast_unsigned());
+                }
                 Report::Done(request) => {
                     self.dispatch(Event::Supervised { node: self.nodes[at].id.clone(), request });
                 }

@@ -1,5 +1,7 @@
 //! `whitewater logs`.
 
+mod prints;
+
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
@@ -9,14 +11,19 @@ use protocol::NodeId;
 use regex_lite::Regex;
 use results::checkpoints::Lengths;
 use results::marks::RunTimes;
+use results::scenario::Overrides;
 use results::timeline::Subject;
 use results::timeline::merged::{self, Entry, Filter, Kind};
 use results::trace_file::shown_group;
 use results::{CheckVerdict, RunDir, RunVerdict, Span, exit_code};
 
-use super::{Format, output, text, usage_error};
+use super::terminal::Terminal;
+use super::{Format, output, text};
+use crate::debug::prints::Statement;
 use crate::manifest::Manifest;
 use crate::run::page::verdict_of;
+use crate::search::frontend::usage;
+use crate::search::replay::Replay;
 
 /// Output is written in chunks of about this size.
 const CHUNK_BYTES: usize = 32 << 10;
@@ -52,6 +59,13 @@ pub struct Arguments {
     /// Show only lines whose text matches this regular expression.
     #[arg(long, value_name = "REGEX")]
     grep: Option<Regex>,
+    /// Replay a traced run, and add a line whenever a node reaches a function or FILE:LINE:
+    /// `LOCATION[, EXPRESSION...] [if CONDITION]`. Repeatable; needs gdb.
+    #[arg(long, value_name = "STATEMENT")]
+    print: Vec<Statement>,
+    /// For --print: run the programs of a pack, or of the files embedded in the run directory.
+    #[arg(long, requires = "print")]
+    trust_embedded: bool,
     /// Output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
@@ -78,19 +92,29 @@ fn kind() -> impl TypedValueParser<Value = Kind> {
 }
 
 /// Prints the merged records of a run.
-pub fn main(arguments: &Arguments) -> u8 {
-    logs(arguments).map_or_else(|why| usage_error(&why), |()| exit_code::VALID)
-}
+pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
+    let overrides =
+        update!(Overrides { trust_embedded: arguments.trust_embedded, ..Overrides::default() });
+    let open = || Replay::open(&arguments.run, None, &overrides, &Terminal);
+    let replay = (!arguments.print.is_empty()).then(open).transpose()?;
+    let run = RunDir::open(replay.as_ref().map_or(&arguments.run, |it| it.recorded.path()))
+        .map_err(usage)?;
 
-fn logs(arguments: &Arguments) -> Result<(), String> {
-    let run = RunDir::open(&arguments.run).map_err(|error| error.to_string())?;
-    let manifest = Manifest::read(&run.manifest()).map_err(|error| error.to_string())?;
-    let mut filter = Filter::new(&nodes(arguments, &manifest)?, interval(arguments, &run)?);
+    let manifest = Manifest::read(&run.manifest()).map_err(usage)?;
+    let nodes = nodes(arguments, &manifest).map_err(usage)?;
+    let mut filter = Filter::new(&nodes, interval(arguments, &run).map_err(usage)?);
     filter.key.clone_from(&arguments.key);
     filter.kinds.retain(|kind| arguments.only.is_empty() || arguments.only.contains(kind));
 
+    let printed = replay.map(|it| prints::replay(&it, &arguments.print, &filter)).transpose()?;
+    let is_exact = printed.as_ref().is_none_or(|it| it.is_exact);
+    show(arguments, &run, &filter, printed.map(|it| it.entries).unwrap_or_default());
+    Ok(if is_exact { exit_code::VALID } else { exit_code::UNKNOWN })
+}
+
+fn show(arguments: &Arguments, run: &RunDir, filter: &Filter, printed: Vec<Entry>) {
     let checks = RunVerdict::read(&run.verdict()).map(|it| it.checks).unwrap_or_default();
-    let (run, group) = shown_group(&run, &checks);
+    let (run, group) = shown_group(run, &checks);
     if let Some(group) = group.filter(|_| filter.kinds.contains(&Kind::Trace)) {
         output::print_note(&format!("trace events are those of Raft group {group}"));
     }
@@ -107,7 +131,8 @@ fn logs(arguments: &Arguments) -> Result<(), String> {
     }
 
     let matches = |entry: &Entry| arguments.grep.as_ref().is_none_or(|it| it.is_match(&entry.text));
-    let mut entries = merged::entries(&run, &clock, &filter).filter(matches).peekable();
+    let mut entries =
+        merged::entries_with(&run, &clock, filter, printed).filter(matches).peekable();
     if entries.peek().is_none() {
         output::print_note("no record matches");
     }
@@ -125,7 +150,6 @@ fn logs(arguments: &Arguments) -> Result<(), String> {
             print(std::iter::once("[".to_owned()).chain(elements).chain(["]".to_owned()]));
         }
     }
-    Ok(())
 }
 
 fn nodes(arguments: &Arguments, manifest: &Manifest) -> Result<Vec<NodeId>, String> {

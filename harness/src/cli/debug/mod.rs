@@ -1,7 +1,10 @@
 //! `whitewater debug`.
 
+pub(super) mod gdb;
+
 use std::ops::Range;
 use std::path::PathBuf;
+use std::process::Command;
 use std::sync::{Arc, mpsc};
 
 use anyhow::Context as _;
@@ -36,18 +39,22 @@ pub struct Arguments {
     /// Run on from --at (default 0) to the node's first syscall or signal that contains TEXT.
     #[arg(long, value_name = "TEXT")]
     before: Option<String>,
-    /// The node to inspect [default: that of the first finding, or the first node].
+    /// The node to inspect [default: all under gdb; else that of the finding, or the first].
     #[arg(long)]
     node: Option<String>,
     /// Run a command in the node's directory, instead of a shell.
     #[arg(long, value_name = "COMMAND", group = "tool")]
     exec: Option<String>,
-    /// Attach gdb to the node.
+    /// Start gdb. In a traced run it can continue, forwards and backwards.
     #[arg(long, group = "tool")]
     gdb: bool,
     /// Run this gdb command and exit; repeatable. Implies --gdb.
-    #[arg(long, value_name = "COMMAND", conflicts_with_all = ["exec", "pid"])]
+    #[arg(long, value_name = "COMMAND", conflicts_with_all = ["exec", "pid", "listen"])]
     ex: Vec<String>,
+    /// Wait for an editor's gdb, which connects with `source FILE`.
+    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = "whitewater.gdb")]
+    #[arg(group = "tool", conflicts_with = "core")]
+    listen: Option<PathBuf>,
     /// Print the node's process id for another debugger, and wait for Ctrl-C.
     #[arg(long, group = "tool")]
     pid: bool,
@@ -74,7 +81,7 @@ impl Arguments {
     }
 
     fn needs_process(&self) -> bool {
-        self.uses_gdb() || self.pid || self.core.is_some()
+        self.uses_gdb() || self.listen.is_some() || self.pid || self.core.is_some()
     }
 
     fn only_logs(&self) -> bool {
@@ -108,7 +115,7 @@ pub(super) fn seconds(ns: u64) -> String {
     format!("{}.{:09}", ns / 1_000_000_000, ns % 1_000_000_000)
 }
 
-/// Replays the run, freezes it at the stop point, and inspects a node. Returns the exit code.
+/// Replays the run to the stop point, and inspects it there. Returns the exit code.
 pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     check(arguments)?;
     let replay = Replay::open(
@@ -121,6 +128,10 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         return Err(
             usage("only lockstep runs replay exactly: record one with --mode lockstep").into()
         );
+    }
+
+    if arguments.listen.is_some() {
+        require_stub(&replay, "--listen")?;
     }
 
     let finding = first_finding(&replay.recorded);
@@ -157,40 +168,98 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     };
 
     output::print_step(&format!("replaying to {}s", seconds(at)));
-    let outcome = freeze(&replay, index, request, &runtime()?, &mut |frozen| {
+    let wants_stub =
+        (arguments.uses_gdb() || arguments.listen.is_some()) && arguments.core.is_none();
+    let code = match wants_stub && replay.prepared.backend().is_traced() {
+        true => serve_gdb(arguments, &replay, index, request, &report)?,
+        false => freeze_node(arguments, &replay, index, request, &report)?,
+    };
+    if let Some(code) = code.or(output::lost().map(|_| exit_code::VALID)) {
+        return Ok(code);
+    }
+
+    output::print_error(&match &arguments.before {
+        _ if foreground::is_interrupted() => "the replay was interrupted".to_owned(),
+        Some(text) => format!("no syscall of {node} from {}s on contains {text:?}", seconds(at)),
+        None if wants_stub => format!("{node} runs no server from {}s on", seconds(at)),
+        None => format!("the replay ended before {}s", seconds(at)),
+    });
+    Ok(exit_code::UNKNOWN)
+}
+
+/// Makes the JSON report of the replay so far.
+type Reporter<'a> = &'a dyn Fn(Option<Difference>) -> Json;
+
+/// Returns the exit code, if the stop point was reached.
+fn serve_gdb(
+    arguments: &Arguments,
+    replay: &Replay,
+    node: usize,
+    request: Request,
+    reporter: Reporter,
+) -> anyhow::Result<Option<u8>> {
+    let window =
+        gdb::Window { node, is_one_node: arguments.node.is_some(), request, until: u64::MAX };
+    let (nodes, mut report) = (&replay.manifest.nodes, reporter(None));
+    let debugged = gdb::serve(replay, &window, |attachment| {
+        gdb::attach(arguments, attachment, nodes[attachment.origin.host].as_str(), &mut report)
+    })?;
+
+    if arguments.format == Format::Json {
+        report["same"] = json!(debugged.is_same);
+        report["difference"] = json!(debugged.difference);
+        report["syscalls"] = reporter(None)["syscalls"].take();
+        output::print_json(&report);
+    }
+    Ok(debugged.client.map(|code| if debugged.is_same { code } else { exit_code::UNKNOWN }))
+}
+
+/// Returns the exit code, if the stop point was reached or is not needed.
+fn freeze_node(
+    arguments: &Arguments,
+    replay: &Replay,
+    node: usize,
+    request: Request,
+    reporter: Reporter,
+) -> anyhow::Result<Option<u8>> {
+    let at = request.at;
+    let outcome = freeze(replay, node, request, &runtime()?, &|_| {}, &mut |frozen| {
         let difference =
-            divergence(&replay, &frozen.run_dir, frozen.recorded_until).map_err(usage)?;
+            divergence(&replay.recorded, &frozen.run_dir, frozen.recorded_until).map_err(usage)?;
         let is_same = difference.is_none();
         if is_same {
-            output::print_progress("the replay matches the recording so far");
+            gdb::report_digest(None);
         }
-        let code = inspect(arguments, frozen, node, at, report(difference))?;
+        let code =
+            inspect(arguments, frozen, &replay.manifest.nodes[node], at, reporter(difference))?;
         Ok(if is_same { code } else { exit_code::UNKNOWN })
     })?;
 
-    match outcome {
-        Outcome::Inspected(code) => return Ok(code),
-        Outcome::Cancelled if output::lost().is_some() => return Ok(exit_code::VALID),
-        Outcome::Cancelled => output::print_error(&"the replay was interrupted"),
-        Outcome::NotReached(difference) => {
-            let is_done = difference.is_none() && arguments.only_logs();
-            let report = report(difference);
-            if format == Format::Json {
+    Ok(match outcome {
+        Outcome::Inspected(code) => Some(code),
+        Outcome::Cancelled => None,
+        Outcome::Ended { difference, digest_holds } => {
+            let is_same =
+                difference.is_none() && gdb::report_digest(digest_holds) == exit_code::VALID;
+            let mut report = reporter(difference);
+            report["same"] = json!(is_same);
+            if arguments.format == Format::Json {
                 output::print_json(&report);
             }
-            if is_done {
-                return Ok(exit_code::VALID);
-            }
-
-            output::print_error(&match &arguments.before {
-                Some(text) => {
-                    format!("no syscall of {node} from {}s on contains {text:?}", seconds(at))
-                }
-                None => format!("the replay ended before {}s", seconds(at)),
-            });
+            (is_same && arguments.only_logs()).then_some(exit_code::VALID)
         }
+    })
+}
+
+/// Fails unless the tracer can serve gdb for this run, as `flag` requires.
+pub(super) fn require_stub(replay: &Replay, flag: &str) -> Result<(), UsageError> {
+    replay.require_lockstep(flag)?;
+    match replay.prepared.backend().is_traced() {
+        true => Ok(()),
+        false => Err(usage(format!(
+            "{flag} needs a traced run. In protocol lockstep, add a log line and replay: that does not move the schedule"
+        ))),
     }
-    Ok(exit_code::UNKNOWN)
 }
 
 /// Rejects invalid arguments early, before the replay runs.
@@ -201,10 +270,11 @@ fn check(arguments: &Arguments) -> Result<(), UsageError> {
     if arguments.syscalls.is_some() || arguments.before.is_some() {
         tracer::check_architecture().map_err(usage)?;
     }
-    if let Some(core) = &arguments.core {
-        let core = std::path::absolute(core).map_err(usage)?;
-        if (core.exists() && !core.is_file()) || !core.parent().is_some_and(|it| it.is_dir()) {
-            return Err(usage("--core must name a regular file in an existing directory"));
+    for (flag, file) in [("--core", &arguments.core), ("--listen", &arguments.listen)] {
+        let Some(file) = file else { continue };
+        let file = std::path::absolute(file).map_err(usage)?;
+        if (file.exists() && !file.is_file()) || !file.parent().is_some_and(|it| it.is_dir()) {
+            return Err(usage(format!("{flag} must name a regular file in an existing directory")));
         }
     }
     if (arguments.uses_gdb() || arguments.core.is_some()) && !has_gdb() {
@@ -318,9 +388,7 @@ fn inspect(
     }
 
     let command = match (pid, arguments.exec.as_deref()) {
-        (Some(pid), _) if arguments.uses_gdb() => {
-            Some(tools::gdb(frozen.run_dir.path(), &frozen.node, pid, &arguments.ex)?)
-        }
+        (Some(pid), _) if arguments.uses_gdb() => Some(tools::attach(frozen, pid, &arguments.ex)?),
         (_, Some(line)) => Some(tools::shell(frozen, node, Some(line))?),
         _ if is_json || arguments.needs_process() || arguments.syscalls.is_some() => None,
         _ => {
@@ -330,12 +398,7 @@ fn inspect(
     };
 
     let code = match command {
-        Some(command) if is_json => {
-            let (code, output) = foreground::capture(command)?;
-            report["command"] = json!({ "exit_code": code, "output": output });
-            code
-        }
-        Some(command) => foreground::run(command)?,
+        Some(command) => run_tool(command, arguments.format, &mut report)?,
         None => exit_code::VALID,
     };
 
@@ -346,8 +409,20 @@ fn inspect(
         if !is_json {
             output::print_line(pid);
         }
-        output::print_progress("attach a debugger; Ctrl-C ends the cluster");
-        foreground::wait_for_interrupt();
+        output::print_progress(
+            "attach a debugger, but do not continue: a frozen node would crash. Ctrl-C ends the cluster",
+        );
+        foreground::wait_for_interrupt_or(|| false);
     }
+    Ok(code)
+}
+
+/// Runs a command, and returns its exit code. In JSON, its output goes to the report.
+fn run_tool(command: Command, format: Format, report: &mut Json) -> anyhow::Result<u8> {
+    if format == Format::Text {
+        return Ok(foreground::run(command)?);
+    }
+    let (code, output) = foreground::capture(command)?;
+    report["command"] = json!({ "exit_code": code, "output": output });
     Ok(code)
 }

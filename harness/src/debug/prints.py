@@ -1,0 +1,96 @@
+"""Print statements for a replay. Each result is a line of JSON on stdout, after a marker."""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import TypedDict
+
+import gdb
+
+
+class Statement(TypedDict):
+    location: str
+    expressions: list[str]
+    condition: str | None
+
+
+def emit(**record: object) -> None:
+    print("\nwhitewater " + json.dumps(record))
+
+
+def show(expression: str) -> str:
+    try:
+        return str(gdb.parse_and_eval(expression))
+    except (gdb.error, UnicodeError) as error:
+        return f"<{error}>"
+
+
+def arguments() -> list[str]:
+    try:
+        block: gdb.Block | None = gdb.newest_frame().block()
+    except RuntimeError:
+        return []
+    while block and not block.function:
+        block = block.superblock
+    # Go lists unnamed results as arguments.
+    return [it.name for it in block or [] if it.is_argument and not it.name.startswith("~")]
+
+
+class Probe(gdb.Breakpoint):
+    def __init__(self, location: str, index: int, statement: Statement) -> None:
+        super().__init__(location, internal=True)
+        self.index, self.statement = index, statement
+
+    def stop(self) -> bool:
+        condition, values = self.statement["condition"], []
+        try:
+            if condition and not gdb.parse_and_eval(condition):
+                return False
+        except gdb.error as error:
+            # Omitting the hit would claim that the condition was false.
+            values.append(f"condition=<{error}>")
+
+        values += [f"{it}={show(it)}" for it in self.statement["expressions"] or arguments()]
+        frame = gdb.newest_frame()
+        time, node = round(float(frame.read_register("now")) * 1e9), int(frame.read_register("node"))
+        emit(hit={"statement": self.index, "time": time, "node": node, "values": " ".join(values)})
+        return False
+
+
+def resolve(location: str) -> list[str]:
+    """gdb knows a Go function only with its whole package path, so a suffix is looked up here."""
+    try:
+        rest, places = gdb.decode_line(location)
+    except gdb.error:
+        suffix = re.sub(r"[.*\[\]^$\\]", r"\\\g<0>", location)
+        listing = gdb.execute(f"with language c -- info functions -q -n [./]{suffix}$", to_string=True)
+        names = re.findall(rf"(\S*[./]{re.escape(location)})\(", listing)
+        if not names:
+            raise
+        return [f"'{name}'" for name in sorted(set(names))]
+
+    if rest or not places:
+        raise gdb.error("That is not a function or FILE:LINE.")
+    return [location]
+
+
+def run_prints(statements: list[Statement]) -> None:
+    for index, statement in enumerate(statements):
+        try:
+            for location in resolve(statement["location"]):
+                probe = Probe(location, index, statement)
+                if probe.pending:
+                    raise gdb.error("It has no code.")
+                # gdb 13 added `locations`. A line without code gets the breakpoint of a later one.
+                lines = {it.source[1] for it in getattr(probe, "locations", []) if it.source}
+                wanted = re.search(r":(\d+)$", location)
+                if wanted and lines and int(wanted[1]) not in lines:
+                    emit(note=f"{location} has no code of its own, so line {min(lines)} prints instead")
+        except gdb.error as error:
+            emit(refused=f"cannot print at {statement['location']}: {error}")
+            return
+
+    gdb.execute("handle all nostop noprint")
+    gdb.execute("continue")
+    emit(complete=not gdb.selected_inferior().threads())

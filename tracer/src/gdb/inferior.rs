@@ -1,0 +1,191 @@
+//! The threads and the memory that gdb sees at a stop.
+
+use gdbstub::common::Tid;
+use nix::sys::ptrace::{self, regset::NT_PRFPREG};
+use nix::unistd::Pid;
+use rustc_hash::FxHashMap;
+
+use super::code::Code;
+use super::registers::RegisterFile;
+use super::watchpoints::Access;
+use crate::arch::decode::{decode, memory_operand};
+use crate::arch::registers::{Registers, SYSCALL_BYTES};
+use crate::inspect::stub::THREAD_IDS_PER_NODE;
+use crate::process::table::ProcessIndex;
+use crate::scheduler::thread::Thread;
+use crate::strace::release::outside_vdso;
+use crate::time::Nanos;
+use crate::tracee;
+
+/// Decoding from an arbitrary byte finds the instruction boundaries within a few instructions.
+const SWEEP_BYTES: usize = 128;
+/// The size of the largest memory operand, of AVX-512.
+const OPERAND_BYTES_MAX: u64 = 64;
+
+/// What gdb takes for a thread. `next` and `finish` wait for the thread that began them, but a
+/// goroutine that blocks may continue on another.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Identity {
+    Thread(u32),
+    /// The process, and the address of the `runtime.g`.
+    Goroutine(ProcessIndex, u64),
+}
+
+impl Identity {
+    fn of(thread: &Thread) -> Identity {
+        // Go's internal ABI reserves R14 for the `g`, which begins with the bounds of its stack.
+        let goroutine = tracee::registers(thread.id).ok().filter(|r| {
+            tracee::read_pair(thread.id, r.r14).is_some_and(|[low, high]| {
+                let size = high.wrapping_sub(low);
+                (low..high).contains(&r.rsp)
+                    && size.is_power_of_two()
+                    && !(low..high).contains(&r.r14)
+            })
+        });
+        goroutine
+            .map_or(Identity::Thread(thread.number), |r| Identity::Goroutine(thread.process, r.r14))
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Task {
+    pub(super) id: Tid,
+    pub(super) tid: Pid,
+    pub(super) number: u32,
+    pub(super) process: ProcessIndex,
+    pub(super) host: usize,
+}
+
+/// A task as it was when it last stopped.
+struct Remembered {
+    task: Task,
+    registers: RegisterFile,
+}
+
+#[derive(Default)]
+pub(super) struct Inferior {
+    pub(super) code: Code,
+    /// The thread that stopped comes first.
+    pub(super) tasks: Vec<Task>,
+    /// gdb asks for the thread that it is stepping, even if that is a parked goroutine by now.
+    remembered: FxHashMap<Tid, Remembered>,
+    ids: FxHashMap<Identity, Tid>,
+    now: Nanos,
+    /// The accesses that are shown as if they had not happened yet.
+    undone: Vec<Access>,
+    /// Replaces the instruction pointer of the thread that stopped.
+    shown_ip: Option<u64>,
+    is_stepping: bool,
+}
+
+impl Inferior {
+    /// Takes the threads of a new stop. `stepped` is the id under which gdb stepped the first.
+    pub(super) fn stop(&mut self, threads: &[&Thread], stepped: Option<Tid>, now: Nanos) {
+        self.tasks.clear();
+        for (at, &thread) in threads.iter().enumerate() {
+            let Thread { id: tid, number, process, host, .. } = *thread;
+            let id = match (at, stepped) {
+                (0, Some(id)) => id,
+                (0, None) => self.id_of(Identity::of(thread), host),
+                _ => self.id_of(Identity::Thread(number), host),
+            };
+            self.tasks.push(Task { id, tid, number, process, host });
+        }
+        (self.now, self.is_stepping) = (now, stepped.is_some());
+        self.undo(&[]);
+    }
+
+    fn id_of(&mut self, identity: Identity, host: usize) -> Tid {
+        let serial = self.ids.len() % (THREAD_IDS_PER_NODE - 1);
+        let new = Tid::MIN.saturating_add((host + 1) * THREAD_IDS_PER_NODE + serial);
+        *self.ids.entry(identity).or_insert(new)
+    }
+
+    pub(super) fn forget_machine(&mut self) {
+        self.remembered.clear();
+    }
+
+    /// Shows the state before the latest instruction, which made these accesses. Going backwards,
+    /// gdb ignores a watchpoint whose value is still the same. Stopping there in fact would take
+    /// single steps, and another replay.
+    pub(super) fn undo(&mut self, accesses: &[Access]) {
+        self.undone = accesses.to_vec();
+        self.shown_ip = accesses.first().and_then(|it| self.instruction_of(it));
+    }
+
+    /// The address of the latest instruction, if it has the watched memory as its operand.
+    fn instruction_of(&self, access: &Access) -> Option<u64> {
+        let task = self.tasks[0];
+        let after = tracee::registers(task.tid).ok()?;
+        let mut code = [0; SWEEP_BYTES];
+        self.read(task, after.rip.checked_sub(SWEEP_BYTES as u64)?, &mut code)?;
+        if access.is_by_syscall {
+            return code.ends_with(&[0x0f, 0x05]).then_some(after.rip - SYSCALL_BYTES);
+        }
+
+        let last = (0..SWEEP_BYTES).find_map(|start| last_instruction(&code[start..]))?;
+        let rip = after.rip - last.len() as u64;
+        let operand = memory_operand(last, &Registers { rip, ..after })?;
+        (operand.abs_diff(access.watch.address) < OPERAND_BYTES_MAX).then_some(rip)
+    }
+
+    pub(super) fn show_ip(&mut self, ip: u64) {
+        self.shown_ip = Some(ip);
+    }
+
+    pub(super) fn task(&self, id: Tid) -> Option<Task> {
+        let listed = self.tasks.iter().find(|it| it.id == id);
+        listed.or_else(|| self.remembered.get(&id).map(|it| &it.task)).copied()
+    }
+
+    pub(super) fn is_alive(&self, id: Tid) -> bool {
+        self.task(id).is_some_and(|task| self.tasks.iter().any(|it| it.number == task.number))
+    }
+
+    pub(super) fn registers(&mut self, id: Tid) -> Option<RegisterFile> {
+        let task = self.task(id)?;
+        if let Some(registers) = self.live_registers(id) {
+            self.remembered.insert(id, Remembered { task, registers });
+        }
+        Some(self.remembered.get(&id)?.registers.clone())
+    }
+
+    fn live_registers(&self, id: Tid) -> Option<RegisterFile> {
+        let at = self.tasks.iter().position(|it| it.id == id)?;
+        let Task { tid, host, .. } = self.tasks[at];
+        let mut general = tracee::registers(tid).ok()?;
+        general.rip = self.shown_ip.filter(|_| at == 0).unwrap_or(general.rip);
+        if at != 0 || !self.is_stepping {
+            general = outside_vdso(tid, general);
+        }
+
+        let floats = ptrace::getregset::<NT_PRFPREG>(tid).ok()?;
+        Some(RegisterFile::new(&general, &floats, host as u32 + 1, self.now))
+    }
+
+    pub(super) fn read(&self, task: Task, start: u64, bytes: &mut [u8]) -> Option<()> {
+        tracee::read_into(task.tid, start, bytes).then_some(())?;
+        self.code.hide_breakpoints(start, bytes);
+
+        let undone = self.undone.iter().filter(|_| task.process == self.tasks[0].process);
+        for Access { watch, old_value, .. } in undone {
+            for (address, old) in (watch.address..watch.address + watch.bytes).zip(old_value) {
+                if let Some(byte) = bytes.get_mut(address.wrapping_sub(start) as usize) {
+                    *byte = *old;
+                }
+            }
+        }
+        Some(())
+    }
+}
+
+/// The last instruction of `code`, if that consists of whole instructions.
+fn last_instruction(mut code: &[u8]) -> Option<&[u8]> {
+    loop {
+        let (_, length) = decode(code)?;
+        if length == code.len() {
+            return Some(code);
+        }
+        code = code.get(length..)?;
+    }
+}

@@ -1,0 +1,151 @@
+//! `reverse-continue`: one replay finds the previous hit, and a second stops there.
+//!
+//! The second also finds the hit before that one, so going back further takes one replay each time.
+
+use std::time::{Duration, Instant};
+
+use gdbstub::common::Signal;
+
+use super::origin::Start;
+use super::{Cause, Goal, Session};
+use crate::gdb::cluster::Cluster;
+use crate::gdb::history::{Event, Position, Seek};
+use crate::gdb::target::Points;
+use crate::scheduler::thread::Thread;
+use crate::time::{Nanos, SECOND};
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+
+/// A replay on the way back.
+pub(super) struct Rewind {
+    pub(super) seek: Seek,
+    /// The replay only searches: it ends where gdb stopped last.
+    is_search: bool,
+    /// The time of that stop.
+    from: Nanos,
+    shown: Option<Instant>,
+}
+
+/// The last hit of these points before the current position.
+pub(super) struct Found {
+    points: Points,
+    hit: Option<Position>,
+}
+
+impl Session {
+    fn say(&mut self, line: &str) {
+        self.connection.iter_mut().for_each(|it| it.say(line));
+    }
+
+    fn is_users_breakpoint(&self, address: u64) -> bool {
+        let target = &self.target;
+        target.points.breakpoints.contains(&address) && !target.inferior.code.is_in_loader(address)
+    }
+
+    fn rewind(&mut self, cluster: Cluster, to: Position, is_search: bool) {
+        let from = cluster.scheduler.now();
+        self.abandon(Goal::Backward(Rewind { seek: Seek::new(to), is_search, from, shown: None }));
+    }
+
+    /// Begins a `reverse-continue`.
+    pub(super) fn go_back(&mut self, cluster: Cluster) {
+        let Points { breakpoints, watches } = &self.target.points;
+        let can_hit =
+            !watches.is_empty() || breakpoints.iter().any(|it| self.is_users_breakpoint(*it));
+        let here = match self.replay.has_moved {
+            true => Position::start_of(self.replay.here.tick + 1),
+            false => self.replay.here.clone(),
+        };
+
+        match self.found.take().filter(|it| it.points == self.target.points) {
+            Some(found) => self.go_to(cluster, found.hit),
+            None if can_hit => self.rewind(cluster, here, true),
+            None => self.go_to(cluster, None),
+        }
+    }
+
+    fn go_to(&mut self, cluster: Cluster, hit: Option<Position>) {
+        match hit {
+            Some(hit) => self.rewind(cluster, hit, false),
+            None => self.abandon(Goal::Start(Start::new(self.target.inferior.code.entry, 0))),
+        }
+    }
+
+    pub(super) fn rewind_to_event(&mut self, cluster: Cluster, thread: &Thread, event: &Event) {
+        let accesses = self.watched(&event.accesses);
+        let is_at_breakpoint = event.ip.is_some_and(|it| self.is_users_breakpoint(it));
+        let Goal::Backward(Rewind { seek, is_search, .. }) = &mut self.goal else { return };
+        if !seek.arrives(&self.replay.here, event, accesses, is_at_breakpoint) {
+            return;
+        }
+
+        let hit = seek.last_hit.take();
+        if *is_search {
+            return self.go_to(cluster, hit);
+        }
+        let cause = seek.to.undone.first().map_or(Cause::Breakpoint, |it| Cause::Watch(it.watch));
+        self.replay.here.undone = std::mem::take(&mut seek.to.undone);
+        self.found = Some(Found { points: self.target.points.clone(), hit });
+        self.stop(cluster, thread, cause);
+    }
+
+    pub(super) fn rewind_to_pause(&mut self, cluster: Cluster) {
+        let Goal::Backward(Rewind { seek, is_search, from, shown }) = &mut self.goal else {
+            return;
+        };
+        if !seek.is_over(self.replay.here.tick) {
+            let [now, from] = [cluster.scheduler.now(), *from].map(|it| it as f64 / SECOND as f64);
+            let line = match shown {
+                None if *is_search => "Replaying to find the previous hit.".to_owned(),
+                None => "Replaying to the previous hit.".to_owned(),
+                Some(time) if time.elapsed() < PROGRESS_INTERVAL => return,
+                Some(_) => format!("  {now:.1}s of {from:.1}s"),
+            };
+            *shown = Some(Instant::now());
+            return self.say(&line);
+        }
+
+        if *is_search {
+            let hit = seek.last_hit.take();
+            self.go_to(cluster, hit);
+        } else if let Some(thread) = self.any_thread(cluster) {
+            self.say("That hit did not repeat, as happens in a spin loop. This is just after it.");
+            self.stop(cluster, thread, Cause::Signal(Signal::SIGINT));
+        }
+    }
+
+    /// gdb leaves a breakpoint with one reverse step, before it continues. Any other address
+    /// satisfies it, so that step needs no replay.
+    pub(super) fn step_back(&mut self) -> Cause {
+        let (inferior, breakpoints) = (&mut self.target.inferior, &self.target.points.breakpoints);
+        let ip = inferior.registers(inferior.tasks[0].id).map(|it| it.ip);
+        let left = self.target.removed.filter(|it| Some(*it) == ip);
+        let Some(earlier) = left.and_then(|ip| (0..ip).rfind(|it| !breakpoints.contains(it)))
+        else {
+            self.say("There is no reverse stepping: set a breakpoint, and use reverse-continue.");
+            return Cause::NoHistory;
+        };
+        inferior.show_ip(earlier);
+        Cause::STEP
+    }
+
+    /// Goes forward over the instruction that was shown as not yet executed, if there is one.
+    /// Returns the stop that it causes.
+    pub(super) fn redo(&mut self) -> Option<Cause> {
+        self.found = None;
+        let undone =
+            Some(std::mem::take(&mut self.replay.here.undone)).filter(|it| !it.is_empty())?;
+        let inferior = &mut self.target.inferior;
+        inferior.undo(&[]);
+
+        let (id, resume) = (inferior.tasks[0].id, self.target.resume);
+        let ip = inferior.registers(id)?.ip;
+        match self.watched(&undone).first() {
+            Some(access) => Some(Cause::Watch(access.watch)),
+            None if resume.is_step && resume.task.is_some_and(|it| it.id == id) => {
+                Some(Cause::STEP)
+            }
+            None => self.is_users_breakpoint(ip).then_some(Cause::Breakpoint),
+        }
+    }
+}
