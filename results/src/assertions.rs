@@ -37,6 +37,11 @@ pub fn library_file(node_dir: &Path, incarnation: u32) -> PathBuf {
     node_dir.join(format!("{SDK_DIR}/{incarnation}/library.jsonl"))
 }
 
+/// An incarnation's [`sdk_files`], and then its [`library_file`].
+pub fn output_files(node_dir: &Path, incarnation: u32) -> impl Iterator<Item = PathBuf> + use<> {
+    sdk_files(node_dir, incarnation).into_iter().chain([library_file(node_dir, incarnation)])
+}
+
 /// The client program's [`sdk_files`] and [`library_file`]s that are not empty. They are in the run directory, where
 /// each invocation of a test command counts as an incarnation.
 pub fn client_sdk_files(run: &RunDir) -> Vec<PathBuf> {
@@ -45,7 +50,7 @@ pub fn client_sdk_files(run: &RunDir) -> Vec<PathBuf> {
     let mut numbers: Vec<u32> =
         entries.filter_map(|it| it.file_name().to_str()?.parse().ok()).collect();
     numbers.sort_unstable();
-    let files = |it| sdk_files(run.path(), it).into_iter().chain([library_file(run.path(), it)]);
+    let files = |it| output_files(run.path(), it);
     numbers.into_iter().flat_map(files).filter(is_used).collect()
 }
 
@@ -154,6 +159,9 @@ pub struct Failure {
     pub incarnation: u32,
     /// The Raft group, if the trace has one.
     pub group: Option<String>,
+    /// Nanoseconds since the start of the run, if known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time: Option<u64>,
     /// The evaluation.
     #[serde(flatten)]
     pub assertion: Assertion,
@@ -169,7 +177,7 @@ pub struct Assertions {
     pub sometimes: BTreeMap<String, bool>,
     /// For each `always` assertion that must be evaluated, whether it ever was evaluated.
     pub always: BTreeMap<String, bool>,
-    /// One failure per message, for at most 20 messages.
+    /// The earliest failure of each message, for at most 20 messages.
     pub failures: Vec<Failure>,
 }
 
@@ -180,6 +188,7 @@ impl Assertions {
         incarnation: u32,
         group: Option<&str>,
         assertion: Assertion,
+        time: impl FnOnce() -> Option<u64>,
     ) {
         self.known.insert(assertion.message.clone());
         if assertion.kind == Kind::Always && !assertion.is_optional {
@@ -187,12 +196,19 @@ impl Assertions {
         }
         if assertion.kind == Kind::Sometimes {
             *self.sometimes.entry(assertion.message).or_default() |= assertion.holds == Some(true);
-        } else if assertion.holds == Some(false)
-            && !self.is_full()
-            && self.failures.iter().all(|it| it.assertion.message != assertion.message)
-        {
-            let (node, group) = (node.clone(), group.map(str::to_owned));
-            self.failures.push(Failure { node, observer: None, incarnation, group, assertion });
+        } else if assertion.holds == Some(false) {
+            let (node, group, is_full) = (node.clone(), group.map(str::to_owned), self.is_full());
+            let known =
+                self.failures.iter_mut().find(|it| it.assertion.message == assertion.message);
+            let failure =
+                Failure { node, observer: None, incarnation, group, time: time(), assertion };
+            match known {
+                Some(known) if failure.time.is_some() && failure.time < known.time => {
+                    *known = failure
+                }
+                None if !is_full => self.failures.push(failure),
+                _ => {}
+            }
         }
     }
 

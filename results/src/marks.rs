@@ -36,6 +36,8 @@ pub enum Mark {
     /// The current trace file grew. The fields are its old length, its new length, and the window
     /// in nanoseconds before the mark within which it grew.
     Trace(u64, u64, u64),
+    /// One of the current [`crate::assertions::output_files`], by index, has grown to this length.
+    Sdk(usize, u64),
 }
 
 #[derive(Debug, Default)]
@@ -44,6 +46,8 @@ struct Incarnation {
     exit: Option<u64>,
     /// Byte ranges of the trace, and bounds on the time at which they were written.
     written: Vec<([u64; 2], [u64; 2])>,
+    /// The lengths of each file of SDK output, with their times.
+    sdk: BTreeMap<usize, Vec<(u64, u64)>>,
 }
 
 impl Incarnation {
@@ -115,7 +119,10 @@ impl RunTimes {
             (Mark::Trace(from, to, within), Some(current)) => {
                 current.written.push(([from, to], [time.saturating_sub(within), time]));
             }
-            (Mark::Trace(..), None) => {}
+            (Mark::Sdk(file, length), Some(current)) => {
+                current.sdk.entry(file).or_default().push((length, time))
+            }
+            (Mark::Trace(..) | Mark::Sdk(..), None) => {}
         }
     }
 
@@ -170,13 +177,35 @@ impl RunTimes {
         times: RangeInclusive<u64>,
     ) -> impl Iterator<Item = (u64, Vec<u8>)> + use<'a> {
         time_scan::scan(&run.node_log(node), times, move |offset, _| {
-            Some(self.of_log(node, offset))
+            Some(self.of_log(node, offset).unwrap_or(UNKNOWN))
         })
     }
 
-    /// The run time of the log line at an offset, or [`UNKNOWN`].
-    fn of_log(&self, node: &NodeId, offset: u64) -> u64 {
-        let log = self.nodes.get(node).map_or(&[][..], |it| &it.log);
-        log.get(log.partition_point(|(length, _)| *length <= offset)).map_or(UNKNOWN, |it| it.1)
+    /// The run time of the log line at an offset.
+    pub fn of_log(&self, node: &NodeId, offset: u64) -> Option<u64> {
+        written_at(&self.nodes.get(node)?.log, offset)
     }
+
+    /// The run time of the trace event at an offset, which has this timestamp.
+    pub(crate) fn of_trace(&self, node: &NodeId, incarnation: u32, offset: u64, own: u64) -> u64 {
+        let marks = self.nodes.get(node).and_then(|it| it.incarnations.get(&incarnation));
+        marks.map_or(own, |it| it.time(offset, own))
+    }
+
+    /// The run time of the SDK's record at an offset of one of its files.
+    pub(crate) fn of_sdk(
+        &self,
+        node: &NodeId,
+        incarnation: u32,
+        file: usize,
+        offset: u64,
+    ) -> Option<u64> {
+        written_at(self.nodes.get(node)?.incarnations.get(&incarnation)?.sdk.get(&file)?, offset)
+    }
+}
+
+/// When a file with these lengths and times had the byte at an offset.
+fn written_at(lengths: &[(u64, u64)], offset: u64) -> Option<u64> {
+    let (_, time) = lengths.get(lengths.partition_point(|(length, _)| *length <= offset))?;
+    Some(*time).filter(|it| *it != UNKNOWN)
 }

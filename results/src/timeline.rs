@@ -10,6 +10,7 @@ mod family;
 mod faults;
 mod kills;
 pub mod merged;
+mod own;
 mod subject;
 
 pub use crate::window::traces_between;
@@ -32,6 +33,7 @@ use faults::push_faults;
 use kills::effective_faults;
 
 pub use faults::describe_fault;
+pub use own::own_steps;
 pub use subject::{Op, Subject};
 
 /// The number of steps kept at the start and at the end of a long timeline.
@@ -99,7 +101,7 @@ pub fn between(run: &RunDir, times: &RangeInclusive<u64>) -> Vec<Step> {
     merge_faults(steps, faults)
 }
 
-/// The faults, restarts and leaders in an interval, and the entries that a follower accepted
+/// The faults, restarts, leaders and installed snapshots in an interval, and the entries that a follower accepted
 /// despite a log mismatch.
 pub fn outline_between(run: &RunDir, times: &RangeInclusive<u64>) -> Vec<Step> {
     let mut steps = Vec::new();
@@ -170,7 +172,7 @@ fn merge_faults(steps: Vec<Step>, faults: Vec<FaultEvent>) -> Vec<Step> {
 
 /// Whether a trace event is part of an outline.
 fn is_outline(event: &Json) -> bool {
-    matches!(text(event, "ev"), "start" | "leader")
+    matches!((text(event, "ev"), text(event, "op")), ("start" | "leader", _) | ("snap", "install"))
 }
 
 /// Adds the messages that faults affected. Messages of one type and fate that a node sent at the
@@ -444,7 +446,7 @@ fn push_trace_events(events: &[Json], entry_ops: &EntryOps, steps: &mut Vec<Step
 /// Whether an event lacks the fields of a complete trace, and must be described as a [`Fact`].
 fn is_fact(event: &Json) -> bool {
     match text(event, "ev") {
-        "ack" | "fresh" => true,
+        "ack" | "fresh" | "snap" => true,
         "append" | "commit" => event["src"].is_null(),
         "trunc" => event["from_idx"].is_null(),
         "synced" => event["idx"].is_null(),

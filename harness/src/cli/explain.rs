@@ -18,7 +18,8 @@ use super::verdict_text::TEXT_AT;
 use super::{Format, help, output, runtime};
 use crate::host::scratch::Scratch;
 use crate::judge::signature::Signature;
-use crate::search::explain::{Explanation, Probe, explain, is_significant};
+use crate::search::executor::processors;
+use crate::search::explain::{Explanation, Probe, explain, is_significant, trend};
 use crate::search::frontend::usage;
 use crate::search::launcher::{Launcher, recurrences};
 use crate::search::replay::Replay;
@@ -28,6 +29,7 @@ use crate::search::replay::Replay;
 const EVENTS_SHOWN: usize = 10;
 /// The width of the bar that represents a failure rate of 100 %.
 const BAR: f64 = 20.0;
+const MORE_TIME: &str = "Raise --budget or --jobs, or explain a run of the shrunk scenario.";
 
 /// Flags of `explain`.
 #[derive(Args)]
@@ -45,6 +47,9 @@ pub struct Arguments {
     /// Time budget. When it ends, the result is less precise.
     #[arg(long, default_value = "10m")]
     budget: Span,
+    /// Parallel branches [default: the number of CPUs].
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    jobs: Option<u32>,
     /// Override the recorded system, for example if its file has moved.
     #[arg(long)]
     #[arg(alias = "compose")]
@@ -81,7 +86,8 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     };
     let samples =
         arguments.samples.unwrap_or(if replay.prepared.backend().is_traced() { 6 } else { 16 });
-    let found = explain(&replay, check, samples, &launcher, &Terminal)?;
+    let jobs = arguments.jobs.map_or_else(processors, |it| it as usize);
+    let found = explain(&replay, check, samples, jobs, &launcher, &Terminal)?;
     match arguments.format {
         Format::Text => print(&found, &name),
         Format::Json => output::print_json(&json!({
@@ -116,7 +122,8 @@ fn print(found: &Explanation, check: &str) {
     }
 
     page.gap();
-    let is_common = found.probes.first().is_some_and(|first| first.rate.share() >= 0.5);
+    let is_common =
+        found.probes.first().is_some_and(|first| first.time == 0 && first.rate.share() >= 0.5);
     let summary = match found.rise {
         Some((from, to)) => format!(
             "The failure became likely between {} and {}: its rate rose from {:.0}% to {:.0}%.",
@@ -126,6 +133,18 @@ fn print(found: &Explanation, check: &str) {
             to.rate.share() * 100.0
         ),
         None if is_common => "The failure is likely from the start: it needs no rare event.".into(),
+        None if found.incomplete.is_some() => match trend(&found.probes) {
+            Some((from, to)) => format!(
+                "So far, {} of {} branches up to {} fail, and {} of {} from {} on. {MORE_TIME}",
+                from.rate.failed,
+                from.rate.runs,
+                seconds(from.time),
+                to.rate.failed,
+                to.rate.runs,
+                seconds(to.time)
+            ),
+            None => format!("Too few branches have ended. {MORE_TIME}"),
+        },
         None => "No rise of the failure rate is significant. Try a higher --repeat.".into(),
     };
     let seen = found.found_at.map_or(String::new(), |it| format!(" It showed at {}.", seconds(it)));
@@ -150,7 +169,7 @@ fn print(found: &Explanation, check: &str) {
             0,
             (BOLD, "next"),
             TEXT_AT,
-            &format!("`whitewater debug RUN --at {at}ms` stops there"),
+            &format!("`whitewater debug RUN --gdb --at {at}ms` stops there"),
         );
     }
     output::print(page);

@@ -197,6 +197,7 @@ pub fn debug() -> String {
     help(
         &[
             ("whitewater debug results/runs/latest", "a shell, just before the first finding"),
+            ("whitewater debug results/runs/latest --gdb", "gdb on all nodes, likewise"),
             ("whitewater debug results/runs/latest --node n2 --at 2s --gdb", "gdb on n2"),
             (
                 "whitewater debug results/runs/latest --syscalls 2s..2.1s",

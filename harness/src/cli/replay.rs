@@ -15,6 +15,7 @@ use super::verdict_text::{self, TEXT_AT, plural, shown};
 use super::{Format, help, output, runtime, variants};
 use crate::judge::signature::{Signature, causes, findings};
 use crate::run::{Finished, RunResult};
+use crate::search::executor::processors;
 use crate::search::frontend::usage;
 use crate::search::launcher::{recurrences, violations};
 use crate::search::replay::{self, Difference, Replay, first_difference};
@@ -43,6 +44,9 @@ pub struct Arguments {
     /// Keep a lockstep run identical up to TIME, and draw everything after it from SEED.
     #[arg(long, value_name = "TIME:SEED", conflicts_with_all = ["times", "variants"])]
     branch: Option<Branch>,
+    /// Parallel runs [default: the number of CPUs with --variants, else 1].
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    jobs: Option<u32>,
     #[command(flatten)]
     output: OutputFlags,
     #[command(flatten)]
@@ -65,7 +69,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         return reproduce::search(
             &history,
             &arguments.flags,
-            (arguments.times, None),
+            (arguments.times, arguments.jobs),
             &arguments.output,
         );
     }
@@ -81,7 +85,8 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     if let Some(count) = arguments.variants {
         let trust_embedded = arguments.flags.scenario.overrides.get().trust_embedded;
         let only = arguments.same_failure.clone();
-        return variants::rate(replay, count, only, trust_embedded, out, *format);
+        let jobs = arguments.jobs.map_or_else(processors, |it| it as usize);
+        return variants::rate(replay, count, jobs, only, trust_embedded, out, *format);
     }
     if let Some(branch) = arguments.branch {
         return variants::branch(replay, branch, out, *verbose, *format);
@@ -106,55 +111,61 @@ fn compare(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
     let mut worst = exit_code::VALID;
     let mut rows: Vec<Json> = Vec::new();
 
-    replay.run(arguments.times.unwrap_or(1), out, runtime()?.handle(), |finished| {
-        let verdict = judged(&finished).map_err(usage)?;
-        // The digests show whether the executions were the same. Also compare the files, to detect
-        // edits made to the recording after the run.
-        let was_cut_off = manifest.times.end.is_none();
-        let difference =
-            first_difference(recorded, &finished.run_dir, was_cut_off).map_err(usage)?;
-        let digest_holds = manifest.digest.is_empty() || finished.digest == manifest.digest;
-        let is_same = digest_holds && difference.is_none();
-        let has_diverged = !digest_holds || manifest.digest.is_empty() && !is_same;
-        let causes = has_diverged.then(|| replay::causes(recorded, &finished.run_dir));
+    replay.run(
+        arguments.times.unwrap_or(1),
+        arguments.jobs.unwrap_or(1),
+        out,
+        runtime()?.handle(),
+        |finished| {
+            let verdict = judged(&finished).map_err(usage)?;
+            // The digests show whether the executions were the same. Also compare the files, to detect
+            // edits made to the recording after the run.
+            let was_cut_off = manifest.times.end.is_none();
+            let difference =
+                first_difference(recorded, &finished.run_dir, was_cut_off).map_err(usage)?;
+            let digest_holds = manifest.digest.is_empty() || finished.digest == manifest.digest;
+            let is_same = digest_holds && difference.is_none();
+            let has_diverged = !digest_holds || manifest.digest.is_empty() && !is_same;
+            let causes = has_diverged.then(|| replay::causes(recorded, &finished.run_dir));
 
-        if *format == Format::Text {
-            // A run without a digest is compared by its records alone.
-            let by_digest = match manifest.digest.is_empty() {
-                true => difference.is_none().then_some(true).filter(|_| !was_cut_off),
-                false => Some(digest_holds),
-            };
-            let mut page = output::results_page();
-            verdict_text::write(&mut page, verdict, *verbose);
-            if let Some(causes) = &causes {
-                print_comparison(&finished, by_digest, difference.as_ref());
-                print_causes(causes, arguments);
-                output::print(page);
-            } else {
-                output::print(page);
-                print_comparison(&finished, by_digest, difference.as_ref());
+            if *format == Format::Text {
+                // A run without a digest is compared by its records alone.
+                let by_digest = match manifest.digest.is_empty() {
+                    true => difference.is_none().then_some(true).filter(|_| !was_cut_off),
+                    false => Some(digest_holds),
+                };
+                let mut page = output::results_page();
+                verdict_text::write(&mut page, verdict, *verbose);
+                if let Some(causes) = &causes {
+                    print_comparison(&finished, by_digest, difference.as_ref());
+                    print_causes(causes, arguments);
+                    output::print(page);
+                } else {
+                    output::print(page);
+                    print_comparison(&finished, by_digest, difference.as_ref());
+                }
             }
-        }
 
-        rows.push(json!({
-            "run": finished.run_dir.id(),
-            "directory": finished.run_dir.path(),
-            "same": is_same,
-            "causes": causes.unwrap_or_default(),
-            "digest": finished.digest.get("run"),
-            "recorded_digest": manifest.digest.get("run"),
-            "difference": difference.map(|found| json!({
-                "of": found.of, "file": found.file, "line": found.line, "time": found.time,
-                "recorded": found.recorded, "now": found.now,
-            })),
-            "verdict": verdict.verdict,
-            "violated": violations(verdict),
-        }));
+            rows.push(json!({
+                "run": finished.run_dir.id(),
+                "directory": finished.run_dir.path(),
+                "same": is_same,
+                "causes": causes.unwrap_or_default(),
+                "digest": finished.digest.get("run"),
+                "recorded_digest": manifest.digest.get("run"),
+                "difference": difference.map(|found| json!({
+                    "of": found.of, "file": found.file, "line": found.line, "time": found.time,
+                    "recorded": found.recorded, "now": found.now,
+                })),
+                "verdict": verdict.verdict,
+                "violated": violations(verdict),
+            }));
 
-        let code = if is_same { exit_code::VALID } else { exit_code::UNKNOWN };
-        worst = exit_code::worst(worst, exit_code::worst(code, verdict.exit_code()));
-        Ok(())
-    })?;
+            let code = if is_same { exit_code::VALID } else { exit_code::UNKNOWN };
+            worst = exit_code::worst(worst, exit_code::worst(code, verdict.exit_code()));
+            Ok(())
+        },
+    )?;
 
     if *format == Format::Json {
         match rows.as_slice() {
@@ -253,7 +264,7 @@ fn measure_rate(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
     let mut rows: Vec<Json> = Vec::new();
     let mut never_served = String::new();
 
-    replay.run(times, out, runtime()?.handle(), |finished| {
+    replay.run(times, arguments.jobs.unwrap_or(1), out, runtime()?.handle(), |finished| {
         let turn = rows.len() + 1;
         let verdict = match judged(&finished) {
             Ok(verdict) => verdict,

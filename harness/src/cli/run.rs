@@ -25,7 +25,7 @@ use crate::search::interrupts::Interrupts;
 #[command(after_long_help = help::run())]
 #[command(mut_arg("trust_embedded", super::scenario_flags::no_embedded))]
 pub struct Arguments {
-    /// A scenario file (TOML).
+    /// A scenario file (TOML), or a soak's directory, to repeat its run with --seed.
     scenario: Option<PathBuf>,
 
     #[command(flatten)]
@@ -116,7 +116,19 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
 }
 
 fn run_scenario(arguments: &Arguments, file: Option<&Path>) -> anyhow::Result<u8> {
-    let file = file.map(PartialSettings::read).transpose().map_err(usage)?.unwrap_or_default();
+    let mut seeds = arguments.seed.as_ref().map(|it| it.0.clone());
+    let file = match file {
+        Some(soak)
+            if soak.is_dir()
+                && let Some(seeds) = seeds.take_if(|it| it.end - it.start == 1) =>
+        {
+            crate::search::soak::repeat::scenario(soak, seeds.start).map_err(usage)?
+        }
+        Some(soak) if soak.join("plan.json").exists() => {
+            return Err(usage("name one run of this soak with --seed").into());
+        }
+        file => file.map(PartialSettings::read).transpose().map_err(usage)?.unwrap_or_default(),
+    };
     let given = crate::run::overlaid(file, arguments.flags.scenario());
     let resolution = crate::run::resolve_with_origins(given).map_err(usage)?;
     if arguments.verbose {
@@ -124,8 +136,8 @@ fn run_scenario(arguments: &Arguments, file: Option<&Path>) -> anyhow::Result<u8
     }
 
     let scenario = resolution.settings;
-    let seeds = match (&arguments.seed, scenario.seed) {
-        (Some(seeds), _) => seeds.0.clone(),
+    let seeds = match (seeds, scenario.seed) {
+        (Some(seeds), _) => seeds,
         (None, Some(seed)) => seed..seed.saturating_add(1),
         (None, None) => {
             let seed = machine::fresh_seed();

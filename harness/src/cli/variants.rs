@@ -16,7 +16,6 @@ use super::{Format, output, runtime};
 use crate::host::scratch::Scratch;
 use crate::judge::signature::{Signature, causes};
 use crate::run::{RunResult, UsageError};
-use crate::search::executor::processors;
 use crate::search::explain::found_at;
 use crate::search::frontend::{Frontend as _, usage};
 use crate::search::launcher::{Launcher, recurrences, violations};
@@ -50,7 +49,7 @@ pub fn branch(
     let mut replay = replay.for_variations();
     replay.scenario = replay.scenario.branched(branch);
     let mut code = exit_code::UNKNOWN;
-    replay.run(1, out, runtime()?.handle(), |finished| {
+    replay.run(1, 1, out, runtime()?.handle(), |finished| {
         let verdict = match finished.result {
             RunResult::Judged(verdict) => verdict,
             RunResult::NeverServed(why) | RunResult::Unsupported(why) => return Err(usage(why)),
@@ -73,6 +72,7 @@ pub fn branch(
 pub fn rate(
     replay: Replay,
     count: u32,
+    jobs: usize,
     only: Option<Option<Signature>>,
     trust_embedded: bool,
     out: &Path,
@@ -105,7 +105,9 @@ pub fn rate(
         let stored = replay.manifest.internal.evidence.as_ref().filter(|_| known.len() == 1);
         let is_lost = faulty.is_none();
         before = match faulty {
-            Some(faulty) => Some(earlier_rate(&faulty, count, &recorded, launcher, &mut known)?),
+            Some(faulty) => {
+                Some(earlier_rate(&faulty, count, jobs, &recorded, launcher, &mut known)?)
+            }
             None => stored.map(|it| Rate { failed: it.failed, runs: it.runs }),
         };
         if is_lost && before.is_none_or(|it| it.failed == 0) {
@@ -129,7 +131,7 @@ pub fn rate(
         Wanted { companions: known, ..crate::search::findings::wanted(&checks, &replay.prepared) };
     let results = VariationResults::new(wanted, Known::default());
     let mut shown = Instant::now();
-    let results = variations.measure(0..count, processors(), results, &launcher, |results| {
+    let results = variations.measure(0..count, jobs, results, &launcher, |results| {
         if shown.elapsed() >= PROGRESS_INTERVAL {
             shown = Instant::now();
             let (done, failed) = (results.all.runs + results.undecided, results.all.failed);
@@ -191,6 +193,7 @@ fn one_failure(verdict: &RunVerdict, named: Option<Signature>) -> Result<Signatu
 fn earlier_rate(
     faulty: &Replay,
     count: u32,
+    jobs: usize,
     checks: &[Signature],
     launcher: Launcher<'_>,
     known: &mut BTreeSet<Signature>,
@@ -204,7 +207,7 @@ fn earlier_rate(
     let (numbers, goes_on) =
         (1..count.saturating_add(1), |it: &VariationResults| !it.all.is_measured());
     let results = VariationResults::new(Wanted::any_of(checks), Known::default());
-    let results = variations.measure(numbers, processors(), results, &launcher, goes_on);
+    let results = variations.measure(numbers, jobs, results, &launcher, goes_on);
     known.extend(results.other_failures.into_keys());
 
     // Undecided runs count as passes. Otherwise a build that decides more runs would need too few.

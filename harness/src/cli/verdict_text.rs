@@ -2,6 +2,7 @@
 //! a few lines. `--verbose` adds every check.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
 use std::path::Path;
 use std::time::Duration;
@@ -22,6 +23,7 @@ use crate::judge::{
     Disruption, EXCEPTIONS, EXCLUSIONS, KNOWN_BUGS, LEAD_UP, OK_UNDER_FAULTS, unchecked_in,
     unchecked_text,
 };
+use crate::run::symptom::{DEBUG_ADVICE, Moment};
 use crate::words::successes;
 pub use crate::words::{plural, shown};
 
@@ -36,8 +38,9 @@ const AFTER_LINES: usize = 2;
 /// Writes a verdict. With `verbose`, also lists every check.
 pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
     let directory = verdict.stats.get("directory").and_then(Json::as_str);
-    let manifest = directory
-        .and_then(|it| RunManifest::read(&RunDir::open(it.as_ref()).ok()?.manifest()).ok());
+    let records = directory.and_then(|it| RunDir::open(it.as_ref()).ok());
+    let moments = records.as_ref().map(|it| Moment::all(it, verdict)).unwrap_or_default();
+    let manifest = records.and_then(|it| RunManifest::read(&it.manifest()).ok());
     let named =
         manifest.filter(|it| !it.services.is_empty()).map(|it| it.with_service_names(verdict));
     let verdict = named.as_ref().unwrap_or(verdict);
@@ -58,7 +61,7 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
                 verdict,
                 LEAD_UP,
                 "Before it",
-                "the latest writes and operator calls of each kind",
+                "the latest writes, operator calls and events of each kind",
             );
             lost_writes(page, verdict);
             let hint = "the latest; `shrink` finds those that matter";
@@ -118,7 +121,7 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
             page.item(0, (BOLD, "report"), TEXT_AT, &plain(&report.display().to_string()));
         }
         if verdict.verdict == Overall::Violation {
-            next_steps(page, &run);
+            next_steps(page, &run, &moments);
         }
     }
 }
@@ -171,12 +174,25 @@ pub fn typed(path: &str) -> Cow<'_, str> {
 }
 
 /// Writes the commands to investigate a violation.
-pub fn next_steps(page: &mut Page, run: &str) {
+fn next_steps(page: &mut Page, run: &str, moments: &[Moment]) {
     let run = &*typed(run);
     page.item(0, (BOLD, "next"), TEXT_AT, "Find the smallest scenario that still fails:");
     page.line(format!("{:TEXT_AT$}  whitewater shrink {}", "", quoted(run)));
     page.paragraph(TEXT_AT, "Replay the run:");
     page.line(format!("{:TEXT_AT$}  whitewater replay {}", "", quoted(run)));
+
+    if !moments.is_empty() {
+        page.paragraph(TEXT_AT, DEBUG_ADVICE);
+    }
+    let mut shown = BTreeSet::new();
+    for moment in moments {
+        let command = moment.command(&quoted(run));
+        let label =
+            if moments.len() > 1 { format!("  # {}", plain(&moment.check)) } else { String::new() };
+        if shown.insert(command.clone()) {
+            page.line(format!("{:TEXT_AT$}  {command}{label}", ""));
+        }
+    }
 }
 
 /// The counts of operations, keys and faults of a run or history.
@@ -256,7 +272,9 @@ fn violations(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
     let mut findings = findings(verdict);
     // Print each check only once. The `assertions` check can have several findings, but its reason
     // describes them all.
-    findings.dedup_by(|later, first| later.check == first.check);
+    findings.dedup_by(|later, first| {
+        (&later.check.name, &later.check.reason) == (&first.check.name, &first.check.reason)
+    });
     let Some((first, others)) = findings.split_first() else { return };
     finding(page, &first.check, verbose);
     if verbose {

@@ -4,6 +4,7 @@ pub mod foreground;
 pub mod prints;
 pub mod recording;
 pub mod session;
+pub mod statement;
 pub mod tools;
 
 use std::time::Duration;

@@ -8,6 +8,8 @@ from typing import TypedDict
 
 import gdb
 
+NAMES_MAX = 10
+
 
 class Statement(TypedDict):
     location: str
@@ -58,35 +60,41 @@ class Probe(gdb.Breakpoint):
         return False
 
 
-def resolve(location: str) -> list[str]:
+def resolve(location: str) -> str:
     """gdb knows a Go function only with its whole package path, so a suffix is looked up here."""
-    try:
-        rest, places = gdb.decode_line(location)
-    except gdb.error:
+    if gdb.lookup_global_symbol("runtime.allglen") and not re.search(r"[:']|^\*", location):
         suffix = re.sub(r"[.*\[\]^$\\]", r"\\\g<0>", location)
-        listing = gdb.execute(f"with language c -- info functions -q -n [./]{suffix}$", to_string=True)
-        names = re.findall(rf"(\S*[./]{re.escape(location)})\(", listing)
-        if not names:
-            raise
-        return [f"'{name}'" for name in sorted(set(names))]
+        listing = gdb.execute(f"with language c -- info functions -q {suffix}$", to_string=True)
+        names = sorted(set(re.findall(rf"\s((?:\S*[./])?{re.escape(location)})(?:[(;]|$)", listing, re.MULTILINE)))
+        if len(names) > 1 and location not in names:
+            raise gdb.error("It may be " + " or ".join(names[:NAMES_MAX]))
+        if not names and "/" not in location:
+            raise gdb.error("There is no such function. If it is inlined everywhere, name its FILE:LINE.")
+        location = f"'{names[0] if len(names) == 1 else location}'"
 
+    rest, places = gdb.decode_line(location)
     if rest or not places:
         raise gdb.error("That is not a function or FILE:LINE.")
-    return [location]
+    return location
+
+
+def add(index: int, statement: Statement) -> None:
+    location = resolve(statement["location"])
+    probe = Probe(location, index, statement)
+
+    # gdb 13 added `locations`. A line without code gets the breakpoint of a later one.
+    lines = {it.source[1] for it in getattr(probe, "locations", []) if it.source}
+    wanted = re.search(r":(\d+)$", location)
+    if probe.pending:
+        raise gdb.error("It has no code.")
+    if wanted and lines and int(wanted[1]) not in lines:
+        emit(note=f"{location} has no code of its own, so line {min(lines)} prints instead")
 
 
 def run_prints(statements: list[Statement]) -> None:
     for index, statement in enumerate(statements):
         try:
-            for location in resolve(statement["location"]):
-                probe = Probe(location, index, statement)
-                if probe.pending:
-                    raise gdb.error("It has no code.")
-                # gdb 13 added `locations`. A line without code gets the breakpoint of a later one.
-                lines = {it.source[1] for it in getattr(probe, "locations", []) if it.source}
-                wanted = re.search(r":(\d+)$", location)
-                if wanted and lines and int(wanted[1]) not in lines:
-                    emit(note=f"{location} has no code of its own, so line {min(lines)} prints instead")
+            add(index, statement)
         except gdb.error as error:
             emit(refused=f"cannot print at {statement['location']}: {error}")
             return

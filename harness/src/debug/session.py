@@ -7,9 +7,6 @@ import subprocess
 
 import gdb
 
-# gdb has no default for unlimited output that suits a slice of bytes.
-BYTES_MAX = 200
-
 
 class GoBytes:
     """Prints a []byte as a string, where Go's own printer lists its numbers."""
@@ -19,7 +16,7 @@ class GoBytes:
 
     def to_string(self) -> str:
         length = int(self.value["len"])
-        shown = min(length, gdb.parameter("print elements") or BYTES_MAX)
+        shown = min(length, int(gdb.parameter("print elements") or length))
         data = gdb.selected_inferior().read_memory(int(self.value["array"]), shown) if shown > 0 else b""
         return repr(bytes(data)) + ("..." if shown < length else "")
 
@@ -28,19 +25,19 @@ def find_go_printer(value: gdb.Value) -> GoBytes | None:
     return GoBytes(value) if value.type.strip_typedefs().name == "[]uint8" and not value.is_optimized_out else None
 
 
-def support_go() -> None:
-    """A build with -trimpath names its sources relative to the module cache and to GOROOT."""
-    if not gdb.lookup_global_symbol("runtime.allglen"):
-        return
+def add_go_printer(event: gdb.NewObjFileEvent) -> None:
+    event.new_objfile.pretty_printers.insert(0, find_go_printer)
+
+
+def find_go_sources() -> None:
+    """A build with -trimpath names its sources, and Go's printers, relative to the module cache and to GOROOT."""
     try:
         environment = {**os.environ, "GOTOOLCHAIN": "local"}
         modules, root = subprocess.check_output(["go", "env", "GOMODCACHE", "GOROOT"], env=environment, text=True).splitlines()
-        gdb.execute(f"set directories {modules}:{root}/src:{gdb.parameter('directories')}")
-        if not gdb.objfiles()[0].pretty_printers:
-            gdb.execute(f"source {root}/src/runtime/runtime-gdb.py", to_string=True)
-    except (OSError, subprocess.CalledProcessError, gdb.error) as error:
-        gdb.write(f"Go's sources and its printers for maps are not available: {error}\n", gdb.STDERR)
-    gdb.objfiles()[0].pretty_printers.insert(0, find_go_printer)
+    except (OSError, ValueError, subprocess.CalledProcessError):
+        return
+    gdb.execute(f"set directories {gdb.parameter('directories')}:{modules}:{root}/src")
+    gdb.execute(f"add-auto-load-safe-path {root}/src/runtime/runtime-gdb.py")
 
 
 class LocationWatch(gdb.Command):
@@ -78,8 +75,9 @@ def name_nodes(nodes: list[str], ids_per_node: int) -> None:
             return "(gdb) "
 
     gdb.events.new_thread.connect(name_thread)
-    gdb.prompt_hook = gdb.prompt_hook or prompt
+    gdb.prompt_hook = prompt
 
 
 LocationWatch()
-support_go()
+find_go_sources()
+gdb.events.new_objfile.connect(add_go_printer)

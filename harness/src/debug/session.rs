@@ -84,9 +84,8 @@ impl Attachment<'_> {
         let script = [
             SETTINGS,
             &tools::refusals(REVERSE_STEPS, NO_REVERSE_STEPS, false),
-            &format!("set sysroot {sysroot}\nfile {executable}\n"),
             &tools::extensions(dir.as_ref(), &names)?,
-            &format!("target remote {dir}/socket\n"),
+            &format!("set sysroot {sysroot}\nfile {executable}\ntarget remote {dir}/socket\n"),
         ];
         self.write("connect.gdb", &script.concat()).map(drop)
     }

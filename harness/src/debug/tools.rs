@@ -1,6 +1,6 @@
 //! The shell, gdb and core dumps of a frozen node.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -111,19 +111,20 @@ pub(super) fn gdb(arguments: &[impl AsRef<OsStr>], commands: &[String]) -> Comma
 /// gdb, attached to a process of a frozen node.
 pub fn attach(frozen: &Frozen, pid: i32, commands: &[String]) -> anyhow::Result<Command> {
     let dir = frozen.run_dir.path();
-    let mut script =
-        refusals(RESUMING, CANNOT_RESUME, !commands.is_empty()) + &extensions(dir, "")?;
-    if let Some(hit) = &frozen.node.hit
-        && let Some(index @ 1..) = threads(pid).iter().position(|tid| *tid == hit.tid)
-    {
-        script += &format!("thread {}\n", index + 1);
-    }
+    let script = refusals(RESUMING, CANNOT_RESUME, !commands.is_empty()) + &extensions(dir, "")?;
     let path = dir.join("frozen.gdb");
     std::fs::write(&path, script).with_context(|| format!("cannot write {}", path.display()))?;
 
+    let mut arguments = vec![OsString::from("-ix"), path.into()];
+    if let Some(hit) = &frozen.node.hit
+        && let Some(index @ 1..) = threads(pid).iter().position(|tid| *tid == hit.tid)
+    {
+        arguments.push(format!("-ex=thread {}", index + 1).into());
+    }
+
     // By default gdb enters the node's mount namespace, which needs CAP_SYS_ADMIN.
     let sysroot = format!("set sysroot {}", image_root(pid).as_deref().unwrap_or("/"));
-    let mut gdb = gdb(&["-x".as_ref(), path.as_os_str()], commands);
+    let mut gdb = gdb(&arguments, commands);
     gdb.args(["-iex", &sysroot, "-iex", "set print thread-events off"]);
     gdb.arg(executable(pid)).args(["-p", &pid.to_string()]);
     Ok(gdb)

@@ -26,6 +26,7 @@ mod recorded;
 mod service_names;
 mod setup;
 mod surroundings;
+pub(crate) mod symptom;
 mod used_files;
 mod wall_limit;
 mod workloads;

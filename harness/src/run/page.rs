@@ -5,6 +5,7 @@ use std::sync::Arc;
 use results::{Check, HarnessFailure, Overall, RunDir, RunVerdict, ShouldStop, write_atomically};
 use serde::Deserialize as _;
 
+use super::symptom::{DEBUG_ADVICE, Moment};
 use crate::host::shell::quoted;
 use crate::judge;
 
@@ -34,7 +35,7 @@ pub fn of_run(
 ) -> Result<String, String> {
     let here = std::env::current_dir().unwrap_or_default();
     let typed = run.path().strip_prefix(&here).unwrap_or(run.path()).display().to_string();
-    let next = match verdict.verdict {
+    let mut next = match verdict.verdict {
         Overall::Violation => vec![
             ("Replay the run:", format!("whitewater replay {}", quoted(&typed))),
             (
@@ -44,6 +45,8 @@ pub fn of_run(
         ],
         _ => Vec::new(),
     };
+    let first = Moment::all(run, verdict).into_iter().next();
+    next.extend(first.map(|it| (DEBUG_ADVICE, it.command(&quoted(&typed)))));
     render(run, verdict, &next, should_stop)
 }
 

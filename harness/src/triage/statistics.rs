@@ -98,11 +98,67 @@ impl std::fmt::Display for Rate {
     }
 }
 
+fn ln_choose(n: u32, k: u32) -> f64 {
+    (0..k.min(n - k)).map(|it| (f64::from(n - it) / f64::from(it + 1)).ln()).sum()
+}
+
+/// The margins of one 2×2 table.
+#[derive(Clone, Copy, Debug)]
+pub struct Stratum {
+    pub runs: u32,
+    pub failing: u32,
+    pub with_feature: u32,
+}
+
+impl Stratum {
+    /// The hypergeometric probability that `both` of the failing runs have the feature.
+    fn chance_of(self, both: u32) -> Option<f64> {
+        let Stratum { runs, failing, with_feature } = self;
+        let without = runs.checked_sub(with_feature)?;
+        let is_possible = both <= with_feature && failing - both <= without;
+        is_possible.then(|| {
+            (ln_choose(with_feature, both) + ln_choose(without, failing - both)
+                - ln_choose(runs, failing))
+            .exp()
+        })
+    }
+}
+
+/// Whether a feature that `observed` failing runs have is more frequent among them within their
+/// strata: by `increase` in the Mantel-Haenszel estimate, and with an exact p-value up to `limit`.
+pub fn is_enriched(strata: &[Stratum], observed: u32, increase: f64, limit: f64) -> bool {
+    let share = |it: &Stratum| f64::from(it.failing) / f64::from(it.runs);
+    let sum = |count: fn(&Stratum) -> u32| -> f64 {
+        strata.iter().map(|it| share(it) * f64::from(count(it))).sum()
+    };
+    let excess = f64::from(observed) - sum(|it| it.with_feature);
+    if excess <= increase * sum(|it| it.runs.saturating_sub(it.failing)) {
+        return false;
+    }
+
+    // Hoeffding's bound decides large samples, for which the convolution would be slow.
+    let draws = |it: &Stratum| f64::from(it.failing.min(it.runs.saturating_sub(it.failing)));
+    if (-2.0 * excess.powi(2) / strata.iter().map(draws).sum::<f64>()).exp() <= limit {
+        return true;
+    }
+
+    let mut chances = vec![1.0];
+    for stratum in strata {
+        let mut next = vec![0.0; chances.len() + stratum.failing as usize];
+        for both in 0..=stratum.failing {
+            let Some(chance) = stratum.chance_of(both) else { continue };
+            next[both as usize..]
+                .iter_mut()
+                .zip(&chances)
+                .for_each(|(sum, it)| *sum += chance * it);
+        }
+        chances = next;
+    }
+    chances.iter().skip(observed as usize).sum::<f64>() <= limit
+}
+
 /// Fisher's exact test, one-sided: whether the first share is higher than chance explains.
 pub fn fisher((with, failing): (u32, u32), (also, others): (u32, u32)) -> f64 {
-    let ln_choose = |n: u32, k: u32| -> f64 {
-        (0..k.min(n - k)).map(|it| (f64::from(n - it) / f64::from(it + 1)).ln()).sum()
-    };
     let observed = ln_choose(failing, with) + ln_choose(others, also)
         - ln_choose(failing.saturating_add(others), with + also);
 

@@ -47,6 +47,7 @@ fn a_failed_assertion_of_an_own_binary_is_replayed_and_shrunk() {
     let found = check(&verdict, "assertions");
     assert_eq!(found["reason"], "n1 failed always \"safe\" at a.go:7");
     assert_eq!(found["evidence"]["failures"][0]["details"], json!({ "term": 3 }));
+    assert_eq!(found["evidence"]["failures"][0]["time"], 0);
     scene.whitewater("replay out/latest --out again").expect(VIOLATION);
     let fixed = scene.whitewater("replay out/latest --out again --env SAFE=true").expect(UNKNOWN);
     assert!(

@@ -21,28 +21,15 @@ fn start(scene: &Scene, arguments: &str) -> Running {
     scene.spawn(shell, arguments, &[("SHELL", "sh")])
 }
 
-/// Runs the page's `logs` and `debug` commands, with the reference node's times and file names.
-fn follow_the_page(scene: &Scene) {
-    let page =
-        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/guide/failures.md"))
-            .unwrap();
+fn use_each_tool(scene: &Scene) {
     let mut output = String::new();
-    for line in page.lines().filter_map(|line| line.strip_prefix("whitewater ")) {
-        // The other commands need a failing run, so the last test in this file covers them.
-        if !line.starts_with("logs ") && !line.starts_with("debug ") {
-            continue;
-        }
-        let line = line
-            .replace(" 22.", " 1.")
-            .replace("..24.", "..2.")
-            .replace(" 24.", " 2.")
-            .replace("snap/db>", ".wal>")
-            .replace("/member/snap", "");
-        let outcome = start(scene, &line).finish().expect(VALID);
-        assert!(
-            line.starts_with("logs ") || outcome.stderr.contains("matches the recording"),
-            "{outcome:?}"
-        );
+    for flags in [
+        "--syscalls 2.13s..2.82s",
+        "--at 2.13s --before '.wal>' --ex bt",
+        "--at 2.2s --core n3.core --exec 'ls -l data'",
+    ] {
+        let outcome = start(scene, &format!("{DEBUG} --node n3 {flags}")).finish().expect(VALID);
+        assert!(outcome.stderr.contains("matches the recording"), "{outcome:?}");
         output += &outcome.stdout;
     }
     for expected in ["[pid ", ") = ", "#1 ", "node/raft/src/", "-rw"] {
@@ -65,7 +52,7 @@ fn kill_while_frozen(scene: &Scene) {
 
 #[test]
 #[ignore = "second tier"]
-fn the_how_to_works_in_both_kinds_of_lockstep() {
+fn the_tools_work_in_both_kinds_of_lockstep() {
     let scene = Scene::new("debug-how-to");
     if !["gdb", "python3"].iter().all(|it| allows_with(&scene, "traced-programs", Some(it))) {
         return;
@@ -74,7 +61,9 @@ fn the_how_to_works_in_both_kinds_of_lockstep() {
     let traced = raft(&scene, &format!("[client]\ncommand = [\"python3\", {client:?}, \"agree\"]"));
     for system in ["raft", &traced] {
         scene.whitewater(&format!("{RUN} --faults none --system {system}")).expect(VALID);
-        follow_the_page(&scene);
+        use_each_tool(&scene);
+        let continued = scene.whitewater(&format!("{DEBUG} --at 2s --ex c"));
+        continued.expect(if system == "raft" { USAGE } else { VALID });
         kill_while_frozen(&scene);
     }
 }
@@ -108,7 +97,8 @@ fn a_crashed_node_has_files_and_a_divergence_is_reported() {
 fn a_failing_run_is_explained_and_freezes_before_its_finding() {
     let scene = Scene::new("debug-finding");
     scene.whitewater("run --mode lockstep --nodes 3 --bug ack-before-write --time-limit 3s --seed 1..200 --until violation").expect(VIOLATION);
-    let explained = scene.whitewater("explain results/runs/latest --samples 4 --format json");
+    let explained =
+        scene.whitewater("explain results/runs/latest --samples 4 --jobs 1 --format json");
     assert!(explained.json().is_object(), "{explained:?}");
     let outcome = scene.whitewater(&format!("{DEBUG} --format json")).expect(VALID);
     assert!(outcome.stderr.contains("first finding"), "{outcome:?}");

@@ -42,6 +42,7 @@ mod fixes;
 mod foreign_workloads;
 mod formats;
 mod full_disk;
+mod gdb;
 mod histories;
 mod interrupted;
 mod isolation_levels;

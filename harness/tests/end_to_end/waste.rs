@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use results::exit_code::{UNKNOWN, VIOLATION};
+use results::exit_code::{UNKNOWN, USAGE, VIOLATION};
 
 use crate::fixes::{TEST, build, server};
 use crate::own_networks::allows_with;
@@ -42,6 +42,18 @@ fn later_runs_omit_the_fault_of_a_frequent_failure() {
 
     let page = std::fs::read_to_string(scene.path("out/latest/summary.md")).unwrap();
     assert!(page.contains(" omitted kill") && page.contains(" of 40, damped |"), "{page}");
+    assert!(page.contains("repeat any as in") && page.contains("--gdb --at "), "{page}");
+
+    // Had a damped run failed, the log would have kept its origin.
+    let mut run = damped[0].clone();
+    let repeat = format!("run out/latest --seed {} --out again --format json", run["seed"]);
+    scene.whitewater(&repeat).expect(USAGE);
+    let omitted = Vec::from_iter(damped[0]["omitted"].as_object().unwrap().values());
+    run["origin"] = serde_json::json!({ "seed": run["seed"], "omitted": omitted });
+    scene.file("out/latest/runs.jsonl", format!("{run}\n"));
+    let again = scene.whitewater(&repeat).json();
+    assert_eq!([&again["verdict"], &again["stats"]["ok"]], [&run["verdict"], &run["ok"]]);
+    assert!(!again["faults"].to_string().contains("kill-one"), "{again}");
 }
 
 #[test]

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use checker::families::{Family, raft};
 use memchr::memmem::Finder;
@@ -14,11 +15,12 @@ use serde_json::Value as Json;
 use super::counter::Counter;
 use super::{Coverage, DECISIONS, ELECTIONS, KINDS};
 use crate::assertions::{
-    Assertion, Assertions, CLIENT_PROGRAM, client_sdk_files, library_file, sdk_files,
+    Assertion, Assertions, CLIENT_PROGRAM, client_sdk_files, library_file, output_files, sdk_files,
 };
 use crate::checkpoints::name_within;
 use crate::lines::{self, Lines};
 use crate::manifest::AsRunManifest;
+use crate::marks::RunTimes;
 use crate::observers::{Observed, PatternMatches};
 use crate::run_dir::incarnation_of;
 use crate::trace_file::{TRACE_LINE_BYTES_MAX, family_of};
@@ -40,6 +42,8 @@ pub struct Scanned {
     pub gap: Option<String>,
     /// The files that were read or expected.
     pub files: Vec<PathBuf>,
+    /// Read at the first failure.
+    clock: OnceLock<RunTimes>,
 }
 
 /// Reads the traces of all groups and the SDK output of all incarnations.
@@ -97,6 +101,7 @@ pub fn scan(run: &RunDir, manifest: &impl AsRunManifest) -> Scanned {
         scanned.read_sdk_file(run, path, (&CLIENT_PROGRAM.into(), 0), usize::MAX);
     }
 
+    scanned.assertions.failures.sort_by_key(|it| it.time.unwrap_or(u64::MAX));
     scanned.coverage.sometimes.clone_from(&scanned.assertions.sometimes);
     scanned.coverage.always.clone_from(&scanned.assertions.always);
     scanned
@@ -136,7 +141,7 @@ impl Scanned {
         let mut seen = BTreeSet::new();
         for node in &manifest.correct_nodes() {
             for incarnation in self.traced(&run.trace_dir(node)) {
-                let count = |_: &mut Scanned, event: &Json| {
+                let count = |_: &mut Scanned, event: &Json, _| {
                     if let Some(kind) = event["ev"].as_str().and_then(|ev| kinds.get(ev)) {
                         let term = event["term"].as_u64().filter(|_| *kind != DECISIONS);
                         seen.insert((*kind, term, event["slot"].as_u64()));
@@ -175,16 +180,21 @@ impl Scanned {
                     run,
                     &path,
                     |line| is_wanted(&key, line),
-                    |scanned, event| {
+                    |scanned, event, offset| {
                         counter.push(event);
                         if event["ev"] == "assert" {
                             scanned.has_assertions = true;
-                            scanned.assertions.push(
-                                node,
-                                incarnation,
-                                group,
-                                Assertion::of_event(event)?,
-                            );
+                            let clock = || scanned.clock.get_or_init(|| RunTimes::read(run));
+                            let time = || {
+                                Some(clock().of_trace(
+                                    node,
+                                    incarnation,
+                                    offset,
+                                    event["t_ns"].as_u64()?,
+                                ))
+                            };
+                            let assertion = Assertion::of_event(event)?;
+                            scanned.assertions.push(node, incarnation, group, assertion, time);
                         }
                         Ok(())
                     },
@@ -247,11 +257,14 @@ impl Scanned {
         judged: usize,
     ) {
         let mut records = 0;
-        let take = |scanned: &mut Scanned, record: &Json| {
+        let file = output_files(&run.node_dir(node), incarnation).position(|it| it == path);
+        let take = |scanned: &mut Scanned, record: &Json, offset| {
             records += 1;
             if let Some(mut assertion) = Assertion::of_sdk(record)? {
                 assertion.holds.take_if(|holds| !*holds && records > judged);
-                scanned.assertions.push(node, incarnation, None, assertion);
+                let clock = || scanned.clock.get_or_init(|| RunTimes::read(run));
+                let time = || clock().of_sdk(node, incarnation, file?, offset);
+                scanned.assertions.push(node, incarnation, None, assertion, time);
             }
             Ok(())
         };
@@ -259,25 +272,28 @@ impl Scanned {
         self.files.push(path);
     }
 
-    /// Parses the wanted lines of a file. Any error becomes a gap, except for a torn last line.
+    /// Passes the wanted lines of a file, and their offsets, to `take`. Any
+    /// error becomes a gap, except for a torn last line.
     fn read(
         &mut self,
         run: &RunDir,
         path: &Path,
         is_wanted: impl Fn(&[u8]) -> bool,
-        mut take: impl FnMut(&mut Scanned, &Json) -> Result<(), String>,
+        mut take: impl FnMut(&mut Scanned, &Json, u64) -> Result<(), String>,
     ) {
         let mut read = || -> Result<(), Error> {
             let source = lines::open(&compressed::find(path))?.source;
             let mut lines = Lines::with_limit(source, TRACE_LINE_BYTES_MAX);
+            let mut offset = 0;
             while let Some(line) = lines.next(path)? {
                 let taken = match is_wanted(line.bytes).then(|| serde_json::from_slice(line.bytes))
                 {
                     None => Ok(()),
-                    Some(Ok(json)) => take(self, &json),
+                    Some(Ok(json)) => take(self, &json, offset),
                     Some(Err(error)) if error.is_eof() && !line.is_complete => Ok(()),
                     Some(Err(_)) => Err("invalid JSON".to_owned()),
                 };
+                offset += line.bytes.len() as u64 + 1;
                 if let Err(why) = taken {
                     self.gap.get_or_insert_with(|| {
                         format!("{}:{}: {why}", name_within(run, path), line.number)

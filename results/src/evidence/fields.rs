@@ -81,6 +81,8 @@ lenient! {
         pub nodes: Vec<NodeId>,
         /// When the harness first saw the anomaly, if no operation or event shows it.
         pub seen_ns: Option<u64>,
+        /// When the anomaly began, if it had to last until `seen_ns` to count.
+        pub onset_ns: Option<u64>,
 
         /// The operations of the counterexample, as sentences.
         pub operations: Vec<String>,
@@ -154,7 +156,7 @@ lenient! {
 
         /// The conditions of recovery that did not hold.
         pub unmet: Vec<String>,
-        /// The failed assertions.
+        /// The failed assertions. The first gives the check its time.
         pub failures: Vec<Record>,
     }
     private {
@@ -170,7 +172,7 @@ lenient! {
     pub struct Record {
         /// The node.
         pub node: Option<NodeId>,
-        /// The time of an exit or a breach, in nanoseconds of the run.
+        /// Its time, in nanoseconds of the run.
         pub time: Option<u64>,
         /// The exit status, such as `exit code 3` or `SIGSEGV`.
         pub status: String,

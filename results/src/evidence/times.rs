@@ -18,12 +18,13 @@ impl Evidence {
         self.group_index.map_or_else(|| run.clone(), |group| run.of_group(group))
     }
 
-    /// The times of all cited invocations, completions, trace events and exits, in nanoseconds of
+    /// The times of all cited invocations, completions, trace events and records, in nanoseconds of
     /// the run.
     pub fn times(&self, run: &RunDir) -> Vec<u64> {
         let mut times = line_times(run, &self.lines.iter().flatten().copied().collect());
         times.extend(event_times(&self.traces_in(run), &self.places).into_values());
         times.extend(self.records().iter().filter_map(|record| record.time));
+        times.extend(self.failures.first().and_then(|record| record.time));
         times.extend(self.seen_ns);
         times
     }
@@ -31,6 +32,11 @@ impl Evidence {
     /// The latest of [`Evidence::times`], at which the evidence was complete.
     pub fn last_time(&self, run: &RunDir) -> Option<u64> {
         self.times(run).into_iter().max()
+    }
+
+    /// When the evidence first proved a failure.
+    pub fn time(&self, run: &RunDir) -> Option<u64> {
+        self.first_record_time().or_else(|| self.last_time(run))
     }
 
     /// The earliest time in [`Evidence::records`]. Each record is a failure by itself, like each

@@ -130,16 +130,19 @@ impl Subject {
         let served = cited.iter().filter_map(|it| it.completed["node"].as_str().map(NodeId::new));
         let placed = evidence.places.iter().map(|it| &it.node).chain(&evidence.nodes);
         let nodes = placed.chain(records.flat_map(|it| &it.node)).cloned().chain(served).collect();
-        let time = evidence.first_record_time().or_else(|| evidence.last_time(run));
         let (reason, revision) = (check.reason.clone(), evidence.revision);
-        let time = time.unwrap_or(u64::MAX);
-        let onset = first_attempt(&cited, Op::all(run)).map_or(time, |it| it.min(time));
+        let time = evidence.time(run).unwrap_or(u64::MAX);
+        let onset = first_attempt(&cited, Op::all(run))
+            .or(evidence.onset_ns)
+            .map_or(time, |it| it.min(time));
         Subject { nodes, time, onset, cited, reason, revision }
     }
 
-    /// The time of a violated check's first symptom, if its evidence has one.
+    /// The time of a violated check's first symptom. A check of the whole run, such as a
+    /// threshold, has the time of the last invocation.
     pub fn onset_of(run: &RunDir, check: &Check) -> Option<u64> {
-        Some(Subject::of(run, check).onset).filter(|it| *it != u64::MAX)
+        let onset = Some(Subject::of(run, check).onset).filter(|it| *it != u64::MAX);
+        onset.or_else(|| Op::all(run).map(|it| it.time()).max())
     }
 
     /// Whether the counterexample has this operation.

@@ -6,6 +6,7 @@ use nix::unistd::Pid;
 use rustc_hash::FxHashMap;
 
 use super::code::Code;
+use super::goroutines::{Goroutine, Stacks};
 use super::registers::RegisterFile;
 use super::watchpoints::Access;
 use crate::arch::decode::{decode, memory_operand};
@@ -22,8 +23,7 @@ const SWEEP_BYTES: usize = 128;
 /// The size of the largest memory operand, of AVX-512.
 const OPERAND_BYTES_MAX: u64 = 64;
 
-/// What gdb takes for a thread. `next` and `finish` wait for the thread that began them, but a
-/// goroutine that blocks may continue on another.
+/// What gdb takes for a thread.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Identity {
     Thread(u32),
@@ -33,17 +33,10 @@ enum Identity {
 
 impl Identity {
     fn of(thread: &Thread) -> Identity {
-        // Go's internal ABI reserves R14 for the `g`, which begins with the bounds of its stack.
-        let goroutine = tracee::registers(thread.id).ok().filter(|r| {
-            tracee::read_pair(thread.id, r.r14).is_some_and(|[low, high]| {
-                let size = high.wrapping_sub(low);
-                (low..high).contains(&r.rsp)
-                    && size.is_power_of_two()
-                    && !(low..high).contains(&r.r14)
-            })
-        });
+        let goroutine =
+            tracee::registers(thread.id).ok().and_then(|it| Goroutine::of(thread.id, &it));
         goroutine
-            .map_or(Identity::Thread(thread.number), |r| Identity::Goroutine(thread.process, r.r14))
+            .map_or(Identity::Thread(thread.number), |it| Identity::Goroutine(thread.process, it.g))
     }
 }
 
@@ -65,6 +58,7 @@ struct Remembered {
 #[derive(Default)]
 pub(super) struct Inferior {
     pub(super) code: Code,
+    pub(super) stacks: Stacks,
     /// The thread that stopped comes first.
     pub(super) tasks: Vec<Task>,
     /// gdb asks for the thread that it is stepping, even if that is a parked goroutine by now.
@@ -84,11 +78,9 @@ impl Inferior {
         self.tasks.clear();
         for (at, &thread) in threads.iter().enumerate() {
             let Thread { id: tid, number, process, host, .. } = *thread;
-            let id = match (at, stepped) {
-                (0, Some(id)) => id,
-                (0, None) => self.id_of(Identity::of(thread), host),
-                _ => self.id_of(Identity::Thread(number), host),
-            };
+            let id = stepped
+                .filter(|_| at == 0)
+                .unwrap_or_else(|| self.id_of(Identity::of(thread), host));
             self.tasks.push(Task { id, tid, number, process, host });
         }
         (self.now, self.is_stepping) = (now, stepped.is_some());
@@ -150,7 +142,7 @@ impl Inferior {
         Some(self.remembered.get(&id)?.registers.clone())
     }
 
-    fn live_registers(&self, id: Tid) -> Option<RegisterFile> {
+    fn live_registers(&mut self, id: Tid) -> Option<RegisterFile> {
         let at = self.tasks.iter().position(|it| it.id == id)?;
         let Task { tid, host, .. } = self.tasks[at];
         let mut general = tracee::registers(tid).ok()?;
@@ -159,11 +151,14 @@ impl Inferior {
             general = outside_vdso(tid, general);
         }
 
+        general.rsp = Goroutine::of(tid, &general).map_or(general.rsp, |it| self.stacks.alias(it));
+
         let floats = ptrace::getregset::<NT_PRFPREG>(tid).ok()?;
         Some(RegisterFile::new(&general, &floats, host as u32 + 1, self.now))
     }
 
     pub(super) fn read(&self, task: Task, start: u64, bytes: &mut [u8]) -> Option<()> {
+        let start = self.stacks.resolve(task.tid, start);
         tracee::read_into(task.tid, start, bytes).then_some(())?;
         self.code.hide_breakpoints(start, bytes);
 

@@ -7,8 +7,10 @@
 mod cluster;
 mod code;
 mod connection;
+mod goroutines;
 mod history;
 mod inferior;
+mod procfs;
 mod registers;
 mod session;
 mod target;

@@ -59,9 +59,9 @@ impl Cause {
     fn of_thread(self, tid: Tid) -> Reason {
         match self {
             Cause::Breakpoint => Reason::SwBreak(tid),
-            Cause::Watch(Watch { address, includes_reads, .. }) => {
+            Cause::Watch(Watch { alias, includes_reads, .. }) => {
                 let kind = if includes_reads { WatchKind::ReadWrite } else { WatchKind::Write };
-                Reason::Watch { tid, kind, addr: address }
+                Reason::Watch { tid, kind, addr: alias }
             }
             Cause::Signal(signal) => Reason::SignalWithThread { tid, signal },
             Cause::NoHistory => Reason::ReplayLog { tid: Some(tid), pos: ReplayLogPosition::Begin },

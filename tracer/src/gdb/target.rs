@@ -6,14 +6,13 @@ use std::convert::Infallible;
 use gdbstub::common::{Signal, Tid};
 use gdbstub::target::ext::base::{BaseOps, multithread, reverse_exec};
 use gdbstub::target::ext::breakpoints::{self, WatchKind};
-use gdbstub::target::ext::{auxv, thread_extra_info};
+use gdbstub::target::ext::{auxv, host_io, thread_extra_info};
 use gdbstub::target::{TargetError, TargetResult};
 use nix::libc;
 
 use super::inferior::{Inferior, Task};
 use super::registers::{Amd64, RegisterFile};
 use super::watchpoints::{SLOTS, Watch};
-use crate::tracee;
 
 type Done = Result<(), Infallible>;
 
@@ -42,14 +41,16 @@ pub(super) struct Target {
     pub(super) removed: Option<u64>,
     /// The thread whose memory gdb read last. A new watchpoint belongs to its node.
     pub(super) selected: Option<Task>,
-    nodes: Vec<String>,
+    /// The file of `/proc` that gdb has opened.
+    pub(super) open_file: Vec<u8>,
+    pub(super) nodes: Vec<String>,
     note: fn(&str),
 }
 
 impl Target {
     pub(super) fn new(nodes: Vec<String>, note: fn(&str)) -> Target {
-        let (inferior, points, resume) = Default::default();
-        Target { inferior, points, resume, removed: None, selected: None, nodes, note }
+        let (inferior, points, resume, open_file) = Default::default();
+        Target { inferior, points, resume, removed: None, selected: None, open_file, nodes, note }
     }
 
     fn refuse<T>(&self, reason: &str) -> TargetResult<T, Self> {
@@ -61,21 +62,19 @@ impl Target {
         self.refuse("a replay is read-only: a write or a function call would change the run")
     }
 
-    fn selected(&self) -> Task {
+    pub(super) fn selected(&self) -> Task {
         self.selected.unwrap_or(self.inferior.tasks[0])
     }
 
-    fn watches(&self, address: u64, bytes: u64, kind: WatchKind) -> Vec<Watch> {
+    fn watches(&self, alias: u64, bytes: u64, kind: WatchKind) -> Vec<Watch> {
         // x86 cannot watch reads alone. gdb tells them from writes by the value.
         let (host, includes_reads) = (self.selected().host, kind != WatchKind::Write);
-        Watch { host, address, bytes, includes_reads }.aligned_parts().take(SLOTS + 1).collect()
+        let address = self.inferior.stacks.resolve(self.selected().tid, alias);
+        Watch { host, address, alias, bytes, includes_reads }
+            .aligned_parts()
+            .take(SLOTS + 1)
+            .collect()
     }
-}
-
-fn copy_into(buffer: &mut [u8], bytes: &[u8]) -> usize {
-    let length = bytes.len().min(buffer.len());
-    buffer[..length].copy_from_slice(&bytes[..length]);
-    length
 }
 
 impl gdbstub::target::Target for Target {
@@ -101,6 +100,10 @@ impl gdbstub::target::Target for Target {
     }
 
     fn support_breakpoints(&mut self) -> Option<breakpoints::BreakpointsOps<'_, Self>> {
+        Some(self)
+    }
+
+    fn support_host_io(&mut self) -> Option<host_io::HostIoOps<'_, Self>> {
         Some(self)
     }
 
@@ -267,28 +270,13 @@ impl breakpoints::HwWatchpoint for Target {
     ) -> TargetResult<bool, Self> {
         for part in self.watches(address, bytes, kind) {
             let watches = &mut self.points.watches;
-            if let Some(at) = watches.iter().position(|it| *it == Watch { host: it.host, ..part }) {
+            if let Some(at) = watches
+                .iter()
+                .position(|it| *it == Watch { host: it.host, address: it.address, ..part })
+            {
                 watches.remove(at);
             }
         }
         Ok(true)
-    }
-}
-
-impl auxv::Auxv for Target {
-    fn get_auxv(&self, offset: u64, length: usize, buffer: &mut [u8]) -> TargetResult<usize, Self> {
-        let auxv = std::fs::read(format!("/proc/{}/auxv", self.selected().tid))?;
-        let rest = auxv.get(offset as usize..).unwrap_or_default();
-        Ok(copy_into(buffer, &rest[..length.min(rest.len())]))
-    }
-}
-
-impl thread_extra_info::ThreadExtraInfo for Target {
-    fn thread_extra_info(&self, id: Tid, buffer: &mut [u8]) -> Result<usize, Infallible> {
-        let Some(Task { tid, host, .. }) = self.inferior.task(id) else { return Ok(0) };
-        let name = std::fs::read_to_string(format!("/proc/{tid}/comm")).unwrap_or_default();
-        let (node, tid) = (&self.nodes[host], tracee::inner_tid(tid).unwrap_or(0));
-        let text = format!("{node} {} {tid}", name.trim_end().escape_debug());
-        Ok(copy_into(buffer, text.as_bytes()))
     }
 }

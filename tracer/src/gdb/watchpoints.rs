@@ -19,6 +19,8 @@ const DR_CONTROL: usize = 7;
 pub(super) struct Watch {
     pub(super) host: usize,
     pub(super) address: u64,
+    /// The address by which gdb knows it.
+    pub(super) alias: u64,
     pub(super) bytes: u64,
     pub(super) includes_reads: bool,
 }
@@ -30,6 +32,7 @@ impl Watch {
             let fits = |bytes: &u64| *bytes <= self.bytes && self.address.is_multiple_of(*bytes);
             let part = Watch { bytes: [8, 4, 2, 1].into_iter().find(fits)?, ..self };
             self.address = self.address.wrapping_add(part.bytes);
+            self.alias = self.alias.wrapping_add(part.bytes);
             self.bytes -= part.bytes;
             Some(part)
         })
@@ -140,7 +143,10 @@ mod tests {
     #[test]
     fn aligned_parts_cover_their_range_exactly() {
         for (address, bytes) in (0..16).flat_map(|address| (0..40).map(move |it| (address, it))) {
-            let parts = || Watch { host: 0, address, bytes, includes_reads: false }.aligned_parts();
+            let parts = || {
+                Watch { host: 0, address, alias: address, bytes, includes_reads: false }
+                    .aligned_parts()
+            };
             let covered = parts().flat_map(|it| it.address..it.address + it.bytes);
             assert!(covered.eq(address..address + bytes));
             assert!(parts().all(|it| it.address % it.bytes == 0));

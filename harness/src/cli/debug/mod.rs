@@ -17,15 +17,13 @@ use tracer::inspect::{Line, Request, Sink};
 use super::scenario_flags::OverrideFlags;
 use super::terminal::Terminal;
 use super::{Format, help, output, runtime};
-use crate::debug::recording::{Finding, divergence, first_finding};
+use crate::debug::recording::divergence;
 use crate::debug::{Outcome, foreground, freeze, tools};
 use crate::driver::sim::freeze::Frozen;
 use crate::run::UsageError;
+use crate::run::symptom::Moment;
 use crate::search::frontend::usage;
 use crate::search::replay::{Difference, Replay};
-
-/// An exit is recorded at most this long after it happened.
-pub(super) const EXIT_DELAY_NS: u64 = 10_000_000;
 
 /// Flags of `debug`.
 #[derive(Args)]
@@ -134,10 +132,12 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         require_stub(&replay, "--listen")?;
     }
 
-    let finding = first_finding(&replay.recorded);
-    let index = node_index(arguments, &replay.manifest, finding.as_ref())?;
+    let findings =
+        replay.verdict().map(|it| Moment::all(&replay.recorded, &it)).unwrap_or_default();
+    let finding = findings.iter().find(|it| Some(it.at) == arguments.at).or(findings.first());
+    let index = node_index(arguments, &replay.manifest, finding)?;
     let node = &replay.manifest.nodes[index];
-    let at = moment(arguments, replay.manifest.times.end, finding.as_ref())?;
+    let at = moment(arguments, replay.manifest.times.end, finding)?;
 
     let (sender, syscalls) = mpsc::channel();
     let format = arguments.format;
@@ -150,12 +150,9 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let mut request = Request::default();
     request.at = at;
     request.before.clone_from(&arguments.before);
-    if (arguments.at, &arguments.before, &arguments.syscalls) == (None, &None, &None)
-        && let Some(exit) =
-            finding.filter(|it| it.node.as_ref() == Some(node)).and_then(|it| it.exit)
-    {
-        request.at = at.saturating_sub(EXIT_DELAY_NS);
-        request.before = tracer::check_architecture().ok().and(Some(exit));
+    if (arguments.at, &arguments.before, &arguments.syscalls) == (None, &None, &None) {
+        let own = finding.filter(|it| it.node.as_ref() == Some(node));
+        request.before = own.and_then(|it| it.exit.clone());
     }
     request.log = arguments.syscalls.clone().map(|times| (times, sink));
 
@@ -291,7 +288,7 @@ pub(super) fn has_gdb() -> bool {
 fn node_index(
     arguments: &Arguments,
     manifest: &crate::manifest::Manifest,
-    finding: Option<&Finding>,
+    finding: Option<&Moment>,
 ) -> Result<usize, UsageError> {
     let nodes = &manifest.nodes;
     let names: Vec<&str> = nodes.iter().map(NodeId::as_str).collect();
@@ -312,7 +309,7 @@ fn node_index(
 fn moment(
     arguments: &Arguments,
     end: Option<u64>,
-    finding: Option<&Finding>,
+    finding: Option<&Moment>,
 ) -> Result<u64, UsageError> {
     let Arguments { at, before, syscalls, .. } = arguments;
     let from = syscalls.as_ref().map(|times| times.start);
@@ -326,11 +323,11 @@ fn moment(
         }
         (Some(at), ..) => Ok(at),
         (_, Some(times), _) => Ok(times.end),
-        (.., Some(Finding { check, time, .. })) => {
-            output::print_progress(&format!("first finding: {check}, at {}s", seconds(*time)));
-            Ok(*time)
+        (.., Some(Moment { check, onset, at, .. })) => {
+            output::print_progress(&format!("first finding: {check}, at {}s", seconds(*onset)));
+            Ok(*at)
         }
-        _ => Err(usage("the run has no finding with a time: pass --at")),
+        _ => Err(usage("the run has no finding: pass --at")),
     }
 }
 

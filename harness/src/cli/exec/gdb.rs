@@ -12,11 +12,12 @@ use tracer::inspect::{Request, Stub};
 use super::Arguments;
 use super::seed::{self, Ran, pass_on};
 use crate::cli::debug::gdb::{report_digest, report_stop};
-use crate::cli::debug::{EXIT_DELAY_NS, seconds};
+use crate::cli::debug::seconds;
 use crate::cli::output;
 use crate::debug::foreground;
 use crate::debug::session::{self, Scope};
 use crate::exec::{End, Execution, HOSTNAME, Setup, Sink, Stop};
+use crate::run::symptom::EXIT_DELAY_NS;
 
 /// The stop point given by the flags, or else the end of the seed's earlier run.
 fn moment(arguments: &Arguments, ran: Option<&Ran>) -> Stop {

@@ -19,7 +19,7 @@ use results::{CheckVerdict, RunDir, RunVerdict, Span, exit_code};
 
 use super::terminal::Terminal;
 use super::{Format, output, text};
-use crate::debug::prints::Statement;
+use crate::debug::statement::Statement;
 use crate::manifest::Manifest;
 use crate::run::page::verdict_of;
 use crate::search::frontend::usage;

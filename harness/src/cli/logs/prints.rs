@@ -5,7 +5,8 @@ use tracer::inspect::Request;
 
 use crate::cli::debug::gdb::{self, Window};
 use crate::cli::{debug, output};
-use crate::debug::prints::{self, Hit, Statement};
+use crate::debug::prints::{self, Hit};
+use crate::debug::statement::Statement;
 use crate::search::frontend::usage;
 use crate::search::replay::Replay;
 

@@ -12,12 +12,14 @@ use super::super::text::{self, Page, plain, shortened};
 use super::super::verdict_text::{TEXT_AT, disruption, exercised, plural, shown};
 use super::super::{Format, change_text};
 use crate::host::shell::quoted;
+use crate::run::symptom::DEBUG_ADVICE;
 use crate::search::soak::acceptance::{Disuse, KnownSummary};
 use crate::search::soak::junit::{errors, is_flaky};
 use crate::search::soak::markdown::{
     faults, frequency, headline, other_needs, shrink_command, size, unchecked, versions,
 };
 use crate::search::soak::plan::Plan;
+use crate::search::soak::repeat::debug_command;
 use crate::search::soak::summary::{Example, GroupSummary, Summary};
 use crate::search::soak::tally::Tally;
 use crate::words::successes;
@@ -255,12 +257,19 @@ fn failure(page: &mut Page, summary: &Summary, group: &GroupSummary, folder: &Pa
     {
         page.item(0, (BOLD, "with"), TEXT_AT, &other.title);
     }
+    if let Some(needs) = group.shrunk.as_ref().and_then(|it| it.needs.as_ref()) {
+        page.item(0, (BOLD, "needs"), TEXT_AT, needs);
+    }
     if let Some(clue) = group.clues.first() {
         page.item(0, (BOLD, "peculiar"), TEXT_AT, &format!("{}: {}", clue.counts(), clue.text));
     }
     group.candidates.iter().for_each(|bug| page.item(0, (BOLD, "may be"), TEXT_AT, bug));
     if let Some(path) = group.issue_page(folder) {
         page.item(0, (BOLD, "issue"), TEXT_AT, &shown(path));
+    }
+    if let Some(command) = debug_command(group, folder) {
+        page.item(0, (BOLD, "debug"), TEXT_AT, DEBUG_ADVICE);
+        page.line(format!("{:TEXT_AT$}  {command}", ""));
     }
 
     let shrink_result = group.shrunk.as_ref();

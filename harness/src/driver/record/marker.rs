@@ -5,6 +5,7 @@ use std::io::{Seek as _, SeekFrom};
 use std::path::PathBuf;
 
 use protocol::NodeId;
+use results::assertions::output_files;
 use results::json_log::JsonLogWriter;
 use results::marks::{Line, Mark};
 use results::{Error, RunDir};
@@ -42,6 +43,8 @@ struct Node {
     id: NodeId,
     log: Growing,
     trace: Growing,
+    /// The output files of an assertion SDK, whose records have no timestamps.
+    sdk: Vec<Growing>,
     /// Whether the node's clock has been set, so that the timestamps in its trace need bounds.
     is_skewed: bool,
 }
@@ -56,14 +59,16 @@ pub struct Marker {
     polled: Nanos,
     /// A log has changed its length since [`Marker::take_has_logged`].
     has_logged: bool,
+    has_sdk: bool,
 }
 
 impl Marker {
-    pub fn create(run: &RunDir, nodes: &[NodeId]) -> Result<Marker, Error> {
+    pub fn create(run: &RunDir, nodes: &[NodeId], has_sdk: bool) -> Result<Marker, Error> {
         let node = |id: &NodeId| Node {
             id: id.clone(),
             log: Growing::new(run.node_log(id)),
             trace: Growing::default(),
+            sdk: Vec::new(),
             is_skewed: false,
         };
         Ok(Marker {
@@ -73,6 +78,7 @@ impl Marker {
             nodes: nodes.iter().map(node).collect(),
             polled: 0,
             has_logged: false,
+            has_sdk,
         })
     }
 
@@ -92,6 +98,8 @@ impl Marker {
         let Some(at) = self.index(node) else { return };
         self.poll_log(now, at);
         self.nodes[at].trace = Growing::new(self.run.node_trace(node, incarnation));
+        let sdk = output_files(&self.run.node_dir(node), incarnation).filter(|_| self.has_sdk);
+        self.nodes[at].sdk = sdk.map(Growing::new).collect();
         self.write(now, at, Mark::Start(incarnation));
     }
 
@@ -118,12 +126,19 @@ impl Marker {
         }
     }
 
+    /// Marks a node's log, and the output of its SDK.
     pub fn poll_log(&mut self, now: Nanos, at: usize) {
         let before = self.nodes[at].log.polled;
         if let Some((_, length)) = self.nodes[at].log.poll() {
             self.write(now, at, Mark::Log(length));
         }
         self.has_logged |= self.nodes[at].log.polled != before;
+
+        for file in 0..self.nodes[at].sdk.len() {
+            if let Some((_, length)) = self.nodes[at].sdk[file].poll() {
+                self.write(now, at, Mark::Sdk(file, length));
+            }
+        }
     }
 
     fn poll_node(&mut self, since: Nanos, now: Nanos, at: usize) {
@@ -170,7 +185,7 @@ mod tests {
         let out = tempfile::tempdir().unwrap();
         let (run, node) = (RunDir::create(out.path(), 0, || 7).unwrap(), NodeId::new("n1"));
         run.create_node_dir(&node).unwrap();
-        let mut marker = Marker::create(&run, std::slice::from_ref(&node)).unwrap();
+        let mut marker = Marker::create(&run, std::slice::from_ref(&node), false).unwrap();
         let mut has_logged = |text: &str, has_run: bool| {
             std::fs::write(run.node_log(&node), text).unwrap();
             marker.poll_active(0, 0, &[has_run]);

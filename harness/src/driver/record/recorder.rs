@@ -80,7 +80,7 @@ impl Recorder {
             checkpoints: CheckpointWriter::create(&run_dir.checkpoints())?,
             traces: BTreeMap::new(),
             logs: BTreeMap::new(),
-            marks: Marker::create(&run_dir, &manifest.logging())?,
+            marks: Marker::create(&run_dir, &manifest.logging(), manifest.antithesis)?,
             has_failed: false,
             history: HistoryWriter::create(&run_dir.history())?,
             faults: FaultLogWriter::create(&run_dir.faults())?,

@@ -1,6 +1,7 @@
 //! `log-alarms`: no node logs a line that the system file forbids, such as a panic, or reports a
 //! data race. The same scan finds the uncaught exceptions that nodes survived.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::hash::BuildHasher as _;
@@ -9,6 +10,7 @@ use std::io::{BufRead as _, BufReader, Read as _};
 use protocol::NodeId;
 use results::assertions::CLIENT_PROGRAM;
 use results::evidence::Omitted;
+use results::marks::RunTimes;
 use results::{Check, CheckVerdict, RunDir};
 use rustc_hash::{FxBuildHasher, FxHashMap};
 use serde::Serialize;
@@ -43,6 +45,11 @@ const EXCEPTIONS_MAX: usize = 3;
 struct Alarm {
     node: NodeId,
     line: u64,
+    /// The offset of the end of that line.
+    #[serde(skip)]
+    offset: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    time: Option<u64>,
     text: String,
     signature: Signature,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -69,7 +76,7 @@ struct Collector {
 }
 
 impl Collector {
-    fn alarm(&mut self, node: &NodeId, line: u64, text: &str) {
+    fn alarm(&mut self, node: &NodeId, line: u64, offset: u64, text: &str) {
         // An alarm may continue the previous crash report, such as `Caused by: …Exception`, or a
         // second panic in a deferred function.
         let is_open =
@@ -84,6 +91,8 @@ impl Collector {
         let alarm = Alarm {
             node: node.clone(),
             line,
+            offset,
+            time: None,
             text: text.chars().take(SHOWN_CHARS).collect(),
             signature: Signature::default(),
             stacks: Vec::new(),
@@ -175,6 +184,11 @@ pub fn check(run: &RunDir, manifest: &Manifest, damage: &FileDamage) -> Option<C
     if manifest.alarms.is_empty() && collector.count == 0 {
         return None;
     }
+
+    let clock = LazyCell::new(|| RunTimes::read(run));
+    collector.shown.iter_mut().for_each(|it| it.time = clock.of_log(&it.node, it.offset));
+    collector.shown.sort_by_key(|it| it.time.unwrap_or(u64::MAX));
+
     let check = |verdict, reason: String| Check::new(LOG_ALARMS, verdict, reason);
     Some(match (collector.shown.first(), unread) {
         (Some(Alarm { node, line, text, .. }), _) => {
@@ -238,7 +252,7 @@ fn scan_log(
                 && !manifest.suppressed_output.iter().any(|it| it.covers(node, end - 1))
             {
                 let from = if at < SHOWN_CHARS { 0 } else { at };
-                collector.alarm(node, number, text[from..].trim_end());
+                collector.alarm(node, number, end - 1, text[from..].trim_end());
                 reported = number;
             } else {
                 collector.follow(text.trim_end());

@@ -46,8 +46,11 @@ fn judge(faults: &[FaultEvent]) -> Option<Check> {
         Some((fault, plaintext)) => {
             let read = plural(sum(|it| it.messages_decrypted), "message");
             let reason = format!("mitm substituted {substituted}, and decrypted {read}");
-            Check::new(NAME, CheckVerdict::Violation, reason)
-                .with_evidence(json!(Details { fault, plaintext }))
+            let times = || events().filter(|it| it.id == fault).map(|it| it.time);
+            let mut check = Check::new(NAME, CheckVerdict::Violation, reason)
+                .with_evidence(json!(Details { fault, plaintext }));
+            check.add_evidence(|it| (it.onset_ns, it.seen_ns) = (times().min(), times().max()));
+            check
         }
         None if refused > 0 => {
             let reason = format!("mitm substituted {substituted}, and nodes refused {refused}");

@@ -2,10 +2,10 @@
 
 use results::evidence::Evidence;
 use results::fault_log::Cause;
-use results::timeline::{Op, Step, Subject, describe_fault};
+use results::timeline::{Op, Step, Subject, describe_fault, own_steps};
 use results::{CheckVerdict, FaultEvent, FaultOp, RunDir, RunVerdict};
 
-use super::run_checks::UNEXPECTED_EXIT;
+use super::run_checks::{LOG_ALARMS, UNEXPECTED_EXIT};
 use crate::judge::compat::reason_contains;
 use crate::judge::signature::{BEFORE_EXIT, Signature, findings};
 use crate::manifest::{Manifest, OpenBug};
@@ -20,18 +20,25 @@ pub const KNOWN_BUGS: [&str; 2] = ["known_bugs", "candidate_bugs"];
 const LISTED_MAX: usize = 8;
 /// The commands of the workload `api` that it names: the longest burst without faults.
 const COMMANDS_MAX: usize = 20;
+const OWN_STEPS_PER_KIND: usize = 2;
 
 pub fn explain(run: &RunDir, manifest: &Manifest, faults: &[FaultEvent], verdict: &mut RunVerdict) {
     let mut violated = verdict.checks.iter().filter(|it| it.verdict == CheckVerdict::Violation);
     let Some(subject) = violated.clone().next().map(|it| Subject::of(run, it)) else { return };
     let timed = |time: u64, text: &str| format!("{:.3}s {text}", time as f64 / 1e9);
+
     let mut steps = subject.lead_up(run);
     if manifest.internal.states.is_some() {
         steps.retain(|it| it.at.is_empty());
         steps.extend(last_commands(run, subject.time));
-        steps.sort_by_key(|it| it.time);
     }
+    if manifest.observed {
+        let own = own_steps(run, subject.onset, OWN_STEPS_PER_KIND).into_iter();
+        steps.extend(own.filter(|it| Some(it.time) > manifest.times.ready));
+    }
+    steps.sort_by_key(|it| it.time);
     let lead_up = steps.iter().map(|it| timed(it.time, &it.text)).collect();
+
     let until = super::power_loss::first_violation(run, verdict);
     let is_at_site = |event: &&FaultEvent| {
         let Cause::Fired { when, .. } = event.cause() else { return false };
@@ -40,13 +47,16 @@ pub fn explain(run: &RunDir, manifest: &Manifest, faults: &[FaultEvent], verdict
     let sites = faults.iter().filter(is_at_site).filter(|it| Some(it.time) <= until);
     let mut sites = Vec::from_iter(sites.map(|it| timed(it.time, &describe_fault(it))));
     sites.drain(..sites.len().saturating_sub(LISTED_MAX));
+
     let [known, candidates] = known_bugs(&manifest.internal.known_bugs, verdict);
     if violated.clone().any(|it| it.name == UNEXPECTED_EXIT)
         && let Some(first) = violated.find(|it| Evidence::of(it).last_time(run) == until)
-        && first.name != UNEXPECTED_EXIT
+        // A crash logs its alarm just before its exit.
+ && ![UNEXPECTED_EXIT, LOG_ALARMS].contains(&&*first.name)
     {
         verdict.stats.insert(BEFORE_EXIT.to_owned(), first.name.clone().into());
     }
+
     let names = [LEAD_UP, RunVerdict::SITES].into_iter().chain(KNOWN_BUGS);
     for (name, lines) in names.zip([lead_up, sites, known, candidates]) {
         if !lines.is_empty() {

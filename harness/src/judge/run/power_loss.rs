@@ -32,10 +32,7 @@ pub fn explain(run: &RunDir, faults: &[FaultEvent], verdict: &mut RunVerdict) {
 
 /// The time of the first violation; `u64::MAX` if its evidence has no time.
 pub(super) fn first_violation(run: &RunDir, verdict: &RunVerdict) -> Option<u64> {
-    let time = |check: &Check| {
-        let evidence = Evidence::of(check);
-        evidence.first_record_time().or_else(|| evidence.last_time(run)).unwrap_or(u64::MAX)
-    };
+    let time = |check: &Check| Evidence::of(check).time(run).unwrap_or(u64::MAX);
     verdict.checks.iter().filter(|it| it.verdict == CheckVerdict::Violation).map(time).min()
 }
 

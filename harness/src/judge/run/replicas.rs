@@ -116,9 +116,12 @@ fn judge(mut comparison: Json, is_settled: bool) -> Check {
     let held = first["values"].as_object().map(difference).unwrap_or_default();
 
     if has_version(first) {
+        let seen_ns = first["time"].as_u64();
         let reason =
             format!("{} diverges at version {}{others}: {held}", first["key"], first["version"]);
-        return check(CheckVerdict::Violation, reason).with_evidence(comparison).with_headline(
+        let mut check = check(CheckVerdict::Violation, reason).with_evidence(comparison);
+        check.add_evidence(|it| it.seen_ns = seen_ns);
+        return check.with_headline(
             "Replica divergence: nodes held different values for the same version of a key.",
         );
     }

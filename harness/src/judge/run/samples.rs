@@ -38,7 +38,9 @@ fn add_logs(run: &RunDir, manifest: &Manifest, damage: &FileDamage, checks: &mut
         };
         match (check.verdict, results.as_ref().map(|it| &it[at])) {
             (CheckVerdict::Violation, _) => {}
-            (_, Ok(SampledResult { violation: Some(found), .. })) => *check = of_samples(found),
+            (_, Ok(SampledResult { violation: Some(found), .. })) => {
+                *check = of_samples(run, found)
+            }
             (CheckVerdict::Skipped, Ok(SampledResult { compared, .. })) => {
                 let found = match *compared {
                     0 => format!("cover no {unit}"),
@@ -103,13 +105,13 @@ fn add_roles(run: &RunDir, manifest: &Manifest, damage: &FileDamage, checks: &mu
         let name = finding.invariant.name();
         let found = checks.iter_mut().find(|check| check.name == name);
         if let Some(check) = found.filter(|check| check.verdict != CheckVerdict::Violation) {
-            *check = of_samples(&finding);
+            *check = of_samples(run, &finding);
         }
     }
 }
 
 /// The check of a finding whose witnesses are `status` samples.
-fn of_samples(finding: &Finding) -> Check {
+fn of_samples(run: &RunDir, finding: &Finding) -> Check {
     let Outcome::Violation { why, events, .. } = &finding.outcome else {
         return of_outcome(finding.invariant.name(), &finding.outcome, &[]);
     };
@@ -122,8 +124,16 @@ fn of_samples(finding: &Finding) -> Check {
         "{why}. The only evidence is these replies (status.jsonl), so the bug may also be in how \
          the status is reported"
     );
+
+    let samples = status_log::read_status_log(&run.statuses()).unwrap_or_default();
+    let cited = events.iter().filter_map(|witness| {
+        samples.iter().filter(|it| it.node == witness.node).nth(witness.seq as usize)
+    });
+    let seen_ns = cited.map(|it| it.time).max();
+    let evidence = update!(Evidence { seen_ns, ..Evidence::of_samples(events) });
+
     let check = Check::new(finding.invariant.name(), CheckVerdict::Violation, reason);
-    check.with_evidence(Evidence::of_samples(events).into()).with_headline(headline)
+    check.with_evidence(evidence.into()).with_headline(headline)
 }
 
 #[cfg(test)]

@@ -233,9 +233,13 @@ fn parts(check: &Check) -> Vec<(Signature, Check)> {
             let signature = Signature::new(name, format!("{}, {}", it.message, it.status));
             (signature, format!("{} failed {}", it.message, ending(it)))
         }),
-        // The reason already describes every assertion.
-        ASSERTIONS => (Evidence::of(check).failures.iter())
-            .map(|failure| (Signature::new(name, text::of(&failure.message)), check.clone()))
+        // The reason already describes every assertion, but each has its own time.
+        ASSERTIONS => (Evidence::of(check).failures.iter().enumerate())
+            .map(|(at, failure)| {
+                let mut own = check.clone();
+                own.evidence["failures"].as_array_mut().into_iter().for_each(|it| it.swap(0, at));
+                (Signature::new(name, text::of(&failure.message)), own)
+            })
             .collect(),
         REPLICAS if check.evidence["anomaly"].is_null() => (replicas::parts(check).into_iter())
             .map(|(cause, own)| (Signature::new(name, cause), own))

@@ -1,6 +1,6 @@
 //! Bisects for the time at which the failure rate of branches rises.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use serde::Serialize;
@@ -9,6 +9,9 @@ use crate::triage::statistics::Rate;
 
 /// Bisection ends at an interval of this length, in ns.
 const RESOLUTION: u64 = 1_000_000;
+/// The number of times that the survey probes, and its branches at each.
+const SURVEY_PROBES: usize = 5;
+const SURVEY_SAMPLES: u32 = 2;
 
 /// The failure rate of branches at one time of the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -52,15 +55,36 @@ impl<M: FnMut(u64, Range<u32>) -> Option<Rate>> Sampler<M> {
         self.probes.iter().map(|(&time, &(rate, _))| Probe { time, rate }).collect()
     }
 
+    /// A coarse bisection comes first, so that a small budget still says something. The exact one
+    /// mostly probes the same times, and reuses these branches.
+    fn survey(&mut self, end: u64) -> Option<()> {
+        let (mut low, mut high) = (0, end.div_ceil(RESOLUTION));
+        for _ in 0..SURVEY_PROBES {
+            let middle = u64::midpoint(low, high);
+            let rate = (self.measure)(middle * RESOLUTION, 0..SURVEY_SAMPLES)?;
+            self.probes.insert(middle * RESOLUTION, (rate, SURVEY_SAMPLES));
+            *(if rate.failed < rate.runs { &mut low } else { &mut high }) = middle;
+        }
+        Some(())
+    }
+
     fn bisect(&mut self, end: u64) -> Option<()> {
+        if self.workers < self.samples {
+            self.survey(end)?;
+        }
+
         let (first, last) = (self.probe(0, None)?, self.probe(end, None)?);
         let threshold = is_clear(first, last).then(|| first.share().midpoint(last.share()))?;
         let (mut low, mut high) = (0, end.div_ceil(RESOLUTION));
+        let mut probed = BTreeSet::from([0, end]);
         while high - low > 1 {
             let middle = u64::midpoint(low, high);
+            probed.insert(middle * RESOLUTION);
             let is_below = self.probe(middle * RESOLUTION, Some(threshold))?.share() < threshold;
             *(if is_below { &mut low } else { &mut high }) = middle;
         }
+        self.probes.retain(|time, _| probed.contains(time));
+
         // A sample that was stopped early is biased. Complete the samples on which the reported
         // rise and its significance are based.
         loop {
@@ -92,6 +116,21 @@ pub fn rise(probes: &[Probe]) -> Option<(Probe, Probe)> {
     significant_rise(probes)?;
     let rises = pairs(probes).filter(|(from, to)| is_clear(from.rate, to.rate));
     rises.min_by_key(|(from, to)| to.time - from.time)
+}
+
+/// The two adjacent probes between which the pooled rates rise the most, if they rise clearly. Each
+/// has the pooled rate of its side.
+pub fn trend(probes: &[Probe]) -> Option<(Probe, Probe)> {
+    let pooled = |side: &[Probe]| side.iter().fold(Rate::default(), |sum, it| sum.and(it.rate));
+    let splits = (1..probes.len()).map(|at| {
+        let (before, after) = probes.split_at(at);
+        (
+            Probe { rate: pooled(before), ..probes[at - 1] },
+            Probe { rate: pooled(after), ..probes[at] },
+        )
+    });
+    let misfits = |(from, to): &(Probe, Probe)| from.rate.failed + to.rate.runs - to.rate.failed;
+    splits.filter(|(from, to)| is_clear(from.rate, to.rate)).min_by_key(misfits)
 }
 
 /// The significant rise with the most runs.
@@ -179,6 +218,17 @@ mod tests {
             }
         }
         assert!(rises > 100, "{rises}");
+    }
+
+    #[test]
+    fn a_budget_of_one_sample_narrows_the_time_to_an_eighth() {
+        let (step, mut left) = (END / 3, 6_usize);
+        let probes = bisect(END, 6, 1, |time, numbers| {
+            left = left.checked_sub(numbers.len())?;
+            Some(numbers.map(|_| time > step).collect())
+        });
+        let (from, to) = trend(&probes).unwrap();
+        assert!((from.time..to.time).contains(&step) && to.time - from.time <= END / 8);
     }
 
     #[test]

@@ -23,7 +23,7 @@ use crate::judge::signature::Signature;
 use crate::manifest::Manifest;
 use crate::run::RunResult;
 use crate::triage::statistics::Rate;
-pub use bisect::{Probe, is_significant};
+pub use bisect::{Probe, is_significant, trend};
 
 /// Each rerun heals its faults this long after the original violation and a client timeout.
 /// Otherwise an unrelated later occurrence of the bug would count as the same failure.
@@ -47,11 +47,12 @@ pub struct Explanation {
     pub incomplete: Option<&'static str>,
 }
 
-/// Replays the run, then bisects with up to `samples` branches per probe.
+/// Replays the run, then bisects with up to `samples` branches per probe, `jobs` at a time.
 pub fn explain(
     replay: &Replay,
     check: &Signature,
     samples: u32,
+    jobs: usize,
     launcher: &Launcher<'_>,
     frontend: &dyn Frontend,
 ) -> anyhow::Result<Explanation> {
@@ -85,9 +86,9 @@ pub fn explain(
     let question = Some(Question { failure: check, is_cancelled: launcher.should_stop });
     let launcher = &Launcher { question, ..*launcher };
     let mut inconclusive = BTreeMap::<u64, u32>::new();
-    let probes = bisect::bisect(last, samples, executor::processors() as u32, |time, numbers| {
+    let probes = bisect::bisect(last, samples, jobs as u32, |time, numbers| {
         let tried = numbers.len() as u32;
-        let rate = measure(base, time, heal_at, check, numbers, launcher);
+        let rate = measure(base, time, heal_at, check, numbers, jobs, launcher);
         let rate = rate.map_err(|error| failure = Some(error)).ok()?;
 
         let lost = inconclusive.entry(time).or_default();
@@ -127,10 +128,10 @@ pub fn explain(
     Ok(Explanation { found_at, probes, rise, before, events, after, incomplete })
 }
 
-/// The time of the last event in a check's evidence.
+/// When a check's evidence first proved a failure.
 pub fn found_at(run: &results::RunDir, verdict: &RunVerdict, check: &Signature) -> Option<u64> {
     let check = check.find(verdict)?;
-    Evidence::of(&check).last_time(run)
+    Evidence::of(&check).time(run)
 }
 
 /// Runs branches at one time. All probes use the same seeds, which reduces the variance of their
@@ -141,6 +142,7 @@ fn measure(
     heal_at: Option<Duration>,
     check: &Signature,
     numbers: Range<u32>,
+    jobs: usize,
     launcher: &Launcher<'_>,
 ) -> anyhow::Result<Rate> {
     let seeds = Stream::new(base.seed.unwrap_or(0), "explain");
@@ -161,7 +163,7 @@ fn measure(
     };
     let numbers = numbers.take_while(|_| !(launcher.should_stop)());
     let mut rate = Rate::default();
-    for fails in executor::map(numbers, executor::processors(), fails) {
+    for fails in executor::map(numbers, jobs, fails) {
         if let Some(fails) = fails? {
             rate.add(fails);
         }

@@ -1,4 +1,5 @@
-//! The section "Steps": the requests, faults and restarts up to the finding.
+//! The section "Steps": the requests, faults and restarts up to the finding, and in parentheses what
+//! the product did by itself.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -9,7 +10,7 @@ use results::fault_log::{Cause, FaultParams, MatchedEvent};
 use results::marks::RunTimes;
 use results::power_loss::PowerLoss;
 use results::timeline::{self, Op, Subject};
-use results::{FaultEvent, FaultOp, RunDir, window};
+use results::{FaultEvent, FaultOp, RunDir};
 
 use super::shell::Client;
 use super::{LINE_CHARS, seconds, setup};
@@ -22,6 +23,7 @@ use crate::words::{plural, truncate};
 
 /// A run with more random operations shows only the latest on the finding's objects.
 const OPERATIONS_MAX: usize = 50;
+const OWN_STEPS_PER_KIND: usize = 10;
 const STEPS_MAX: usize = 200;
 const REQUEST_CHARS: usize = 2_000;
 const TRIGGERS_MAX: usize = 3;
@@ -60,6 +62,9 @@ pub(super) fn section(
     let faults = timeline::fault_steps(run);
     let mut steps = events(run, manifest, &faults, !calls.is_empty());
     steps.retain(|it| it.0 <= subject.time);
+    for step in timeline::own_steps(run, subject.time, OWN_STEPS_PER_KIND) {
+        steps.push((step.time, escaped(&format!("({}.)", step.text)), Vec::new()));
+    }
     steps.extend(calls.iter().map(|it| of_call(it, subject.time)));
     let client = Client::of(run, manifest);
     if let Some(states) = &manifest.internal.states {
@@ -268,7 +273,7 @@ fn of_operation(op: &Op, client: Option<&Client>) -> Step {
     )
 }
 
-/// The faults, restarts and elections. Recorded calls replace the faults that request them.
+/// The faults and restarts. Recorded calls replace the faults that request them.
 fn events(
     run: &RunDir,
     manifest: &Manifest,
@@ -341,18 +346,6 @@ fn events(
                 _ => "an empty data directory",
             };
             steps.push((time, format!("Start {name} again, with {data}."), changes));
-        }
-    }
-
-    if results::trace_file::shown_group(run, []).1.is_none() {
-        let mut leaders = window::traces_between(run, &window::ALWAYS);
-        leaders.retain(|it| it["ev"] == "leader");
-        leaders.sort_by_key(|it| it["t_ns"].as_u64());
-        leaders.dedup_by(|next, kept| next["node"] == kept["node"] && next["term"] == kept["term"]);
-        for event in leaders.iter().filter(|_| manifest.nodes.len() > 1) {
-            let text =
-                format!("({} becomes the leader.)", event["node"].as_str().unwrap_or_default());
-            steps.push((event["t_ns"].as_u64().unwrap_or(0), escaped(&text), Vec::new()));
         }
     }
 

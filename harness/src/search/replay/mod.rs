@@ -102,10 +102,11 @@ impl Replay {
         )))
     }
 
-    /// Replays `times` times in sequence, and stops at the first error.
+    /// Replays `times` times, `jobs` at once, and stops at the first error.
     pub fn run(
         &self,
         times: u32,
+        jobs: u32,
         out: &Path,
         runtime: &Handle,
         mut take: impl FnMut(Finished) -> Result<(), UsageError>,
@@ -113,13 +114,21 @@ impl Replay {
         let launcher = Launcher::new(&self.prepared, out, runtime);
         let mut result = Ok(());
         let observe = |finished: anyhow::Result<Option<Finished>>| {
+            if result.is_err() {
+                return false;
+            }
             result = finished.and_then(|finished| {
                 let missing = || usage("cannot create a run directory for the replay");
                 Ok(take(finished.ok_or_else(missing)?)?)
             });
             result.is_ok()
         };
-        executor::for_each(0..times, 1, |_| launcher.run_on_sound_disk(&self.scenario), observe);
+        executor::for_each(
+            0..times,
+            jobs as usize,
+            |_| launcher.run_on_sound_disk(&self.scenario),
+            observe,
+        );
         result
     }
 }

@@ -1,7 +1,8 @@
 //! What sets the runs of a failure apart from the other decided runs.
 //!
 //! This is statistical debugging (Liblit et al., PLDI 2005), with the [`Features`] of a run as its
-//! predicates. Only counts are kept, so their size does not depend on the number of runs.
+//! predicates. Only counts are kept, so their size does not depend on the number of runs. One search
+//! may both cause a failure and log lines of its own, so the tests are stratified by profile.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read as _;
@@ -13,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::features::{FEATURES_MAX, Features, Kind, SIGNATURES_MAX, fault_hashes, words};
 use crate::judge::signature::Signature;
-use crate::triage::statistics::fisher;
+use crate::triage::statistics::{Stratum, fisher, is_enriched};
 
 const FILE_NAME: &str = "contrast.json.zst";
 const BYTES_MAX: u64 = 512 << 20;
@@ -21,6 +22,8 @@ const BYTES_MAX: u64 = 512 << 20;
 const SIGNIFICANCE: f64 = 0.01;
 /// The accepted chance of a spurious feature among all those of one kind (Bonferroni).
 const FAMILY_SIGNIFICANCE: f64 = 0.1;
+/// The least difference between its shares among the failing runs and among the others.
+const INCREASE_MIN: f64 = 0.25;
 const SHOWN: [(Kind, usize); 4] =
     [(Kind::Log, 5), (Kind::Function, 5), (Kind::Fault, 2), (Kind::Option, 2)];
 
@@ -36,6 +39,16 @@ pub struct Contrast {
     /// The runs without any failure, and by hash those of them that logged a line.
     #[serde(default)]
     passing: (u32, BTreeMap<u64, [u32; 1]>),
+    /// By [`Features::profile`]. An older file has none.
+    #[serde(default)]
+    profiles: BTreeMap<String, Profile>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Profile {
+    runs: u32,
+    /// By hash: the runs that had it.
+    features: BTreeMap<u64, [u32; 1]>,
 }
 
 /// The runs of one signature.
@@ -46,6 +59,9 @@ struct Failing {
     features: BTreeMap<u64, [u32; 3]>,
     /// By an earlier failure: the runs in which it had the same object, and the same key.
     follows: BTreeMap<Signature, [u32; 2]>,
+    /// Its runs in each profile.
+    #[serde(default)]
+    profiles: BTreeMap<String, [u32; 1]>,
 }
 
 /// A feature that is peculiar to the runs of a failure.
@@ -55,7 +71,7 @@ pub struct Clue {
     pub text: String,
     /// The failing runs that had it, and all of them.
     pub failing: (u32, u32),
-    /// Likewise for the other runs.
+    /// Likewise for the other runs of their profiles.
     pub others: (u32, u32),
     /// For a log line that only failing runs have, if some have other signatures: the passing runs.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -63,6 +79,11 @@ pub struct Clue {
 }
 
 impl Clue {
+    /// The kind or group of faults that it names.
+    pub fn fault(&self) -> Option<&str> {
+        self.text.split(' ').next().filter(|_| self.kind == Kind::Fault)
+    }
+
     pub fn counts(&self) -> String {
         let Clue { failing: (with, failing), others: (also, others), .. } = self;
         let passing = self.passing.map(|it| format!(", but in none of the {it} that passed"));
@@ -84,6 +105,29 @@ impl Clue {
     }
 }
 
+/// A feature that may be a clue.
+struct Candidate {
+    clue: Clue,
+    hash: u64,
+    /// That of the pooled strata.
+    p_value: f64,
+    /// Its mean time in the failing runs.
+    mean_ms: u32,
+    /// The failing runs that had it, before or after the symptom.
+    any: u32,
+    strata: Vec<Stratum>,
+}
+
+impl Candidate {
+    /// Pooled strata can show a difference that none of them has (Simpson's paradox).
+    fn is_significant(&self, limit: f64) -> bool {
+        let own_limit = if self.clue.passing.is_some() { FAMILY_SIGNIFICANCE } else { limit };
+        self.p_value <= limit
+            && (self.strata.len() == 1
+                || is_enriched(&self.strata, self.any, INCREASE_MIN, own_limit))
+    }
+}
+
 fn add_counts<K: Ord, const N: usize>(
     sums: &mut BTreeMap<K, [u32; N]>,
     more: impl IntoIterator<Item = (K, [u32; N])>,
@@ -95,7 +139,7 @@ fn add_counts<K: Ord, const N: usize>(
 }
 
 impl From<Features> for Contrast {
-    fn from(Features { by_hash, symptoms }: Features) -> Contrast {
+    fn from(Features { by_hash, symptoms, profile }: Features) -> Contrast {
         let lines = by_hash.iter().filter(|it| it.1.kind == Kind::Log && symptoms.is_empty());
         let passing = (symptoms.is_empty().into(), lines.map(|it| (*it.0, [1])).collect());
 
@@ -108,14 +152,21 @@ impl From<Features> for Contrast {
             let follows = symptom.follows.into_iter().map(|(it, is_key)| (it, [1, is_key.into()]));
             (
                 symptom.signature,
-                Failing { runs: 1, features: features.collect(), follows: follows.collect() },
+                Failing {
+                    runs: 1,
+                    features: features.collect(),
+                    follows: follows.collect(),
+                    profiles: [(profile.clone(), [1])].into(),
+                },
             )
         });
         let failures = failures.collect();
 
+        let counts = by_hash.keys().map(|it| (*it, [1])).collect();
+        let profiles = [(profile, Profile { runs: 1, features: counts })].into();
         let features =
             by_hash.into_iter().map(|(hash, it)| (hash, (it.kind, 1, it.text))).collect();
-        Contrast { runs: 1, features, failures, passing, ..Contrast::default() }
+        Contrast { runs: 1, features, failures, passing, profiles, ..Contrast::default() }
     }
 }
 
@@ -146,6 +197,16 @@ impl Contrast {
             lines.into_iter().filter(|it| self.features.contains_key(&it.0)),
         );
 
+        for (name, more) in other.profiles {
+            let own = self.profiles.entry(name).or_default();
+            let features = more.features.into_iter();
+            add_counts(
+                &mut own.features,
+                features.filter(|(hash, _)| self.features.contains_key(hash)),
+            );
+            own.runs = own.runs.saturating_add(more.runs);
+        }
+
         for (signature, more) in other.failures {
             if self.failures.len() < SIGNATURES_MAX || self.failures.contains_key(&signature) {
                 let own = self.failures.entry(signature).or_default();
@@ -153,6 +214,7 @@ impl Contrast {
                     more.features.into_iter().filter(|it| self.features.contains_key(&it.0));
                 add_counts(&mut own.features, features);
                 add_counts(&mut own.follows, more.follows);
+                add_counts(&mut own.profiles, more.profiles);
                 own.runs = own.runs.saturating_add(more.runs);
                 own.follows.retain(|_, [runs, _]| *runs == own.runs);
             }
@@ -177,9 +239,27 @@ impl Contrast {
         is_line && self.passing.0 > 0 && !self.passing.1.contains_key(&hash)
     }
 
+    /// A feature's counts in each profile that has a failure. Options are assigned regardless of the
+    /// profile, or determine it, so they have one stratum of all runs, as older files do.
+    fn strata(&self, own: &Failing, hash: u64) -> Vec<Stratum> {
+        let Some(&(kind, with_feature, _)) = self.features.get(&hash) else { return Vec::new() };
+        let of_profile = |(name, &[failing]): (&String, &[u32; 1])| {
+            let Profile { runs, features } = self.profiles.get(name)?;
+            let [with_feature] = features.get(&hash).copied().unwrap_or_default();
+            Some(Stratum { runs: *runs, failing, with_feature })
+        };
+
+        let strata = Vec::from_iter(own.profiles.iter().filter_map(of_profile));
+        let is_whole =
+            strata.iter().map(|it| u64::from(it.failing)).sum::<u64>() == u64::from(own.runs);
+        match is_whole && kind != Kind::Option {
+            true => strata,
+            false => vec![Stratum { runs: self.runs, failing: own.runs, with_feature }],
+        }
+    }
+
     fn clues_by_hash(&self, signature: &Signature) -> Vec<(u64, Clue)> {
         let Some(own) = self.failures.get(signature) else { return Vec::new() };
-        let others = self.runs.saturating_sub(own.runs);
         let message = BTreeSet::from_iter(words(
             signature.cause().trim_end_matches("[last line]").as_bytes(),
         ));
@@ -190,12 +270,17 @@ impl Contrast {
         };
 
         let candidate = |(hash, &[any, before, ms]): (&u64, &[u32; 3])| {
-            let (kind, runs, text) = self.features.get(hash)?;
-            let also = runs.checked_sub(any).filter(|it| *it < others)?;
             let is_typical = (own.runs.div_ceil(2).max(2)..=own.runs).contains(&before);
+            let (kind, _, text) = self.features.get(hash).filter(|_| is_typical)?;
+            let strata = self.strata(own, *hash);
+            let sum =
+                |count: fn(&Stratum) -> u32| strata.iter().map(count).fold(0, u32::saturating_add);
+            let others = sum(|it| it.runs).saturating_sub(own.runs);
+            let also = sum(|it| it.with_feature).checked_sub(any).filter(|it| *it < others)?;
+
             let increase =
                 f64::from(before) / f64::from(own.runs) - f64::from(also) / f64::from(others);
-            (is_typical && increase >= 0.25 && !text.is_empty() && !is_symptom(text)).then(|| {
+            (increase >= INCREASE_MIN && !text.is_empty() && !is_symptom(text)).then(|| {
                 let clue = Clue {
                     kind: *kind,
                     text: text.clone(),
@@ -203,19 +288,30 @@ impl Contrast {
                     others: (also, others),
                     passing: (also > 0 && self.only_fails(*hash)).then_some(self.passing.0),
                 };
-                (clue.p_value(), ms / before, clue, *hash)
+                Candidate {
+                    p_value: clue.p_value(),
+                    mean_ms: ms / before,
+                    clue,
+                    hash: *hash,
+                    strata,
+                    any,
+                }
             })
         };
         let mut all = Vec::from_iter(own.features.iter().filter_map(candidate));
-        all.sort_by(|a, b| a.0.total_cmp(&b.0).then((a.1, &a.2.text).cmp(&(b.1, &b.2.text))));
+        all.sort_by(|a, b| {
+            a.p_value
+                .total_cmp(&b.p_value)
+                .then((a.mean_ms, &a.clue.text).cmp(&(b.mean_ms, &b.clue.text)))
+        });
 
         let of_kind = |(kind, most)| {
             let varying =
                 self.features.values().filter(|it| it.0 == kind && (2..self.runs).contains(&it.1));
             let limit = SIGNIFICANCE.min(FAMILY_SIGNIFICANCE / varying.count() as f64);
-            all.iter().filter(move |it| it.2.kind == kind && it.0 <= limit).take(most)
+            all.iter().filter(move |it| it.clue.kind == kind && it.is_significant(limit)).take(most)
         };
-        SHOWN.into_iter().flat_map(of_kind).map(|it| (it.3, it.2.clone())).collect()
+        SHOWN.into_iter().flat_map(of_kind).map(|it| (it.hash, it.clue.clone())).collect()
     }
 
     /// For each failure that is presented under another: that one.
@@ -308,6 +404,10 @@ mod tests {
 
     /// A run that logs one line per unit of time, and fails at time 2.
     fn run(failures: &[&str], lines: &[&str]) -> Contrast {
+        run_of("random", failures, lines)
+    }
+
+    fn run_of(profile: &str, failures: &[&str], lines: &[&str]) -> Contrast {
         let symptom = |(at, name): (usize, &&str)| Symptom {
             signature: (*name).into(),
             time: 2,
@@ -316,6 +416,7 @@ mod tests {
         };
         let mut all = Features {
             symptoms: failures.iter().enumerate().map(symptom).collect(),
+            profile: profile.to_owned(),
             ..Features::default()
         };
         for (time, line) in (0..).zip(lines) {
@@ -348,6 +449,40 @@ mod tests {
         assert_eq!((&*clue.text, clue.failing, clue.others), ("drop 0", (5, 5), (0, 40)));
         assert_eq!(sum([failing(0), passed]).clues(&signature), []);
         assert_eq!(sum([failing(0), failing(1), run(&[], &[])]).clues(&signature), []);
+    }
+
+    #[test]
+    fn a_line_of_the_search_that_fails_most_is_no_clue() {
+        let runs = |count, profile, failures: &[&str], lines: &[&str]| {
+            sum((0..count).map(|_| run_of(profile, failures, lines)))
+        };
+        let clues =
+            |all: &Contrast| Vec::from_iter(all.clues(&"a".into()).into_iter().map(|it| it.text));
+
+        let mut all = sum([
+            runs(10, "episodes", &["a"], &["slow disk", "orphan"]),
+            runs(10, "episodes", &[], &["slow disk"]),
+            runs(80, "random", &[], &[]),
+        ]);
+        assert_eq!(clues(&all), ["orphan"]);
+        assert_eq!(all.clues(&"a".into())[0].others, (0, 10));
+
+        all.merge(runs(1, "random", &["a"], &["orphan"]));
+        assert_eq!(clues(&all), ["orphan"]);
+
+        all.profiles.clear();
+        assert_eq!(clues(&all), ["orphan", "slow disk"], "as in an older file");
+    }
+
+    #[test]
+    fn the_stratified_test_multiplies_the_chances_of_its_strata() {
+        let tea = Stratum { runs: 8, failing: 4, with_feature: 4 };
+        for (strata, observed, p) in
+            [(1, 3, 17.0 / 70.0), (2, 8, 1.0 / 4900.0), (2, 7, 33.0 / 4900.0)]
+        {
+            let holds = |limit| is_enriched(&vec![tea; strata], observed, 0.0, limit);
+            assert!(holds(p * 1.001) && !holds(p * 0.999), "{strata} {observed}");
+        }
     }
 
     #[test]

@@ -57,8 +57,9 @@ fn need(
 ) -> Option<String> {
     let last = group.shrink_result().and_then(|it| it.last_fault.clone());
     let kinds = Vec::from_iter(drawn.iter().flat_map(|it| [it.name, it.group_name()]));
-    let peculiar = tally.contrast.peculiar_faults(signature, &kinds);
-    let mut names = last.into_iter().chain(peculiar.into_iter().map(str::to_owned));
+    let peculiar = tally.contrast.peculiar_faults(signature, &kinds).into_iter();
+    let mut names =
+        last.into_iter().chain(peculiar.filter(|it| group.may_need(it)).map(str::to_owned));
 
     let unsteered: u64 = tally.cells.iter().map(|it| it.unsteered.runs).sum();
     names.find(|name| {

@@ -6,13 +6,14 @@ use results::code_coverage::CodeCoverage;
 use results::evidence::Evidence;
 use results::marks::RunTimes;
 use results::timeline::{self, Subject};
-use results::{FaultOp, RunDir, RunVerdict, window};
+use results::{FaultOp, RunDir, RunVerdict, Settings, window};
 use serde::{Deserialize, Serialize};
 
 use crate::host::crash_log;
 use crate::judge::REPLICAS;
 use crate::judge::signature::{Signature, causes};
 use crate::manifest::{Manifest, Start};
+use crate::nemesis::heuristics::Heuristic;
 use crate::search::issue::{OF_ALL_NODES, fault_name};
 use crate::words::truncate;
 
@@ -65,6 +66,8 @@ pub struct Symptom {
 pub struct Features {
     pub by_hash: BTreeMap<u64, Feature>,
     pub symptoms: Vec<Symptom>,
+    /// Runs are compared only if this is equal.
+    pub profile: String,
 }
 
 /// The words of a log line, without numbers and identifiers.
@@ -93,7 +96,8 @@ impl Features {
     pub fn read(run: &RunDir, verdict: &RunVerdict, cell: &str) -> Option<Features> {
         let manifest = Manifest::read(&run.manifest()).ok()?;
         let symptoms = symptoms(run, verdict, manifest.times.healed_at);
-        let mut all = Features { symptoms, ..Features::default() };
+        let mut all =
+            Features { symptoms, profile: profile(&manifest.scenario), ..Features::default() };
 
         let options = manifest.internal.changed_options.iter().map(String::as_str);
         for option in options.chain(cell.split(' ')) {
@@ -161,6 +165,24 @@ impl Features {
             self.by_hash.insert(hash, Feature { kind, time, text });
         }
     }
+}
+
+/// The choices of the search that decide most of what a run does, whether or not it fails.
+fn profile(run: &Settings) -> String {
+    let search = match (run.episodes(), &run.branch[..]) {
+        ([_, ..], _) => "episodes",
+        (_, [_, ..]) => "branch",
+        _ if run.faults == ["none"] => "no faults",
+        _ => "random",
+    };
+    let is_on = |name: &&str| run.heuristics.iter().flatten().any(|it| it == name);
+    let heuristics =
+        [Heuristic::NarrowFaults, Heuristic::Recoveries, Heuristic::Trickle].map(Heuristic::name);
+    let heuristics = Vec::from_iter(heuristics.into_iter().filter(is_on)).join(" ");
+
+    // A longer run reaches the code of slower timers.
+    let seconds = run.time_limit.0.as_secs().next_power_of_two();
+    format!("{search}, {} nodes, {seconds} s {heuristics}", run.nodes)
 }
 
 fn symptoms(run: &RunDir, verdict: &RunVerdict, healed_at: Option<u64>) -> Vec<Symptom> {

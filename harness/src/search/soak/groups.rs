@@ -6,7 +6,7 @@ use super::log::{Experiment, Record, ShrinkResult};
 use crate::judge::signature::Signature;
 use crate::search::guide::Origin;
 use crate::triage::known::Part;
-use crate::triage::needs::Steps;
+use crate::triage::needs::{Steps, supplies};
 use crate::triage::reruns::Occurrence;
 
 /// The lowest-numbered run of a set.
@@ -168,6 +168,14 @@ impl Group {
             shrunk: BTreeMap::new(),
             kept: None,
         }
+    }
+
+    /// Whether a fault or a group of faults may matter. Shrinking has tried runs without each, which
+    /// outweighs any correlation.
+    pub fn may_need(&self, fault: &str) -> bool {
+        let mut shrunk = self.shrunk.values().filter(|it| it.shrunk.is_some()).peekable();
+        let is_supplied = |need: &String| supplies(fault, need) || need.starts_with(fault);
+        shrunk.peek().is_none() || shrunk.flat_map(|it| &it.steps.faults).any(is_supplied)
     }
 
     /// Its smallest result of shrinking.

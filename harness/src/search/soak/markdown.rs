@@ -12,6 +12,7 @@ use super::causes::CauseSummary;
 use super::features::Kind;
 use super::junit::is_flaky;
 use super::log::{FaultTally, ShrinkResult};
+use super::repeat;
 use super::summary::{GroupSummary, PatternSummary, State, Summary};
 use super::tally::Rates;
 use crate::host::shell::quoted;
@@ -567,6 +568,15 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     }
     if let Some(command) = summary.command(first, folder).filter(|_| summary.is_searched) {
         let _ = writeln!(out, "- repeat it: {}", code(&command));
+    }
+    if let Some(command) = repeat::run_command(summary, group, folder).filter(|_| group.count > 1) {
+        let seeds = Vec::from_iter(group.seeds.iter().map(u64::to_string)).join(", ");
+        let more =
+            if group.count > group.seeds.len() as u64 { ", and more in `runs.jsonl`" } else { "" };
+        let _ = writeln!(out, "- its seeds are {seeds}{more}; repeat any as in {}", code(&command));
+    }
+    if let Some(command) = repeat::debug_command(group, folder) {
+        let _ = writeln!(out, "- stop just before its first symptom: {}", code(&command));
     }
 
     if group.cells.len() > 1 {

@@ -211,6 +211,8 @@ pub struct GroupSummary {
     pub rate: f64,
     pub interval_95: (f64, f64),
     pub first: Example,
+    /// The seeds of its first planned runs.
+    pub seeds: Vec<u64>,
     /// The cells in which it occurred.
     pub cells: Vec<String>,
     pub systems: BTreeMap<String, u64>,
@@ -559,6 +561,9 @@ impl Names<'_> {
         let splits =
             group.shrunk.values().filter(|it| it.shrunk.is_some() && needs.insert(&it.steps));
 
+        let planned = group.failures.range(..super::log::Record::FIRST_RETRY);
+        let clues = key.signature.iter().flat_map(|it| tally.contrast.clues(it));
+
         GroupSummary {
             splits: splits.cloned().collect(),
             objection,
@@ -580,9 +585,10 @@ impl Names<'_> {
             rate: group.all.count as f64 / runs.max(1) as f64,
             interval_95: wilson(counts(group.all.count), counts(runs)),
             first: self.example(&group.all),
+            seeds: planned.take(LISTED_MAX).map(|(run, _)| self.0.seed_of(*run)).collect(),
             cells: group.cells.keys().map(|cell| self.name(*cell)).collect(),
             systems: group.systems.clone(),
-            clues: key.signature.iter().flat_map(|it| tally.contrast.clues(it)).collect(),
+            clues: clues.filter(|it| it.fault().is_none_or(|it| group.may_need(it))).collect(),
             follows: None,
             rates: tally.rates(group),
             omitted: tally.omitted_for(key),

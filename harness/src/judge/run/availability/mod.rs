@@ -254,13 +254,14 @@ fn finding(
         None => Check::new(AVAILABILITY, CheckVerdict::Violation, what),
         Some(why) => Check::new(AVAILABILITY, CheckVerdict::Unknown, format!("{what}, but {why}")),
     };
-    let check = check.with_evidence(json!(Details {
+    let mut check = check.with_evidence(json!(Details {
         window_ns: [window.from, window.to],
         outage_ns: [outage.from, outage.to],
         faults,
         majority,
         attempts: outage.attempts,
     }));
+    check.add_evidence(|it| (it.onset_ns, it.seen_ns) = (Some(outage.from), Some(outage.to)));
 
     if window.lagging.is_some() {
         check.with_advice("Raise --fault-interval.")
