@@ -412,7 +412,7 @@ fn outline(page: &mut Page, evidence: &Json, reason: &str, indent: usize) {
             for (name, value) in fields {
                 match value {
                     Json::Null => {}
-                    Json::Object(_) | Json::Array(_) => {
+                    Json::Object(_) | Json::Array(_) if name != "key" => {
                         page.item(indent, (DIM, &format!("{name}:")), indent + 2, "");
                         outline(page, value, reason, indent + 2);
                     }

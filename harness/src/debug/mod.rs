@@ -94,22 +94,24 @@ pub fn freeze<T>(
     let run = replay.prepared.run(replay.manifest.seed, out.path(), interrupts, &mut session);
     let finished = runtime.block_on(run)?;
 
+    let ended = || {
+        let Replay { recorded, manifest, .. } = replay;
+        let was_cut_off = manifest.times.end.is_none();
+        Ok(Outcome::Ended {
+            difference: first_difference(recorded, &finished.run_dir, was_cut_off)?,
+            digest_holds: (!manifest.digest.is_empty()).then(|| finished.digest == manifest.digest),
+        })
+    };
     let is_cancelled = Debugger::is_cancelled(&session);
     match (session.result, finished.result) {
         (Some(result), _) => result.map(Outcome::Inspected),
         _ if is_cancelled => Ok(Outcome::Cancelled),
+        // The recorded run has ended in the same way.
+        (_, RunResult::NeverServed(_)) if replay.manifest.times.ready.is_none() => ended(),
         (_, RunResult::NeverServed(why) | RunResult::Unsupported(why)) => Err(usage(why).into()),
         (_, RunResult::Judged(verdict)) => match verdict.harness_failures.first() {
             Some(failure) => Err(anyhow!("the replay failed: {}", failure.reason)),
-            None => {
-                let Replay { recorded, manifest, .. } = replay;
-                let was_cut_off = manifest.times.end.is_none();
-                Ok(Outcome::Ended {
-                    difference: first_difference(recorded, &finished.run_dir, was_cut_off)?,
-                    digest_holds: (!manifest.digest.is_empty())
-                        .then(|| finished.digest == manifest.digest),
-                })
-            }
+            None => ended(),
         },
     }
 }

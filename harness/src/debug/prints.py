@@ -21,9 +21,20 @@ def emit(**record: object) -> None:
     print("\nwhitewater " + json.dumps(record))
 
 
+def evaluate(expression: str) -> gdb.Value:
+    """Go names a variable that has escaped to the heap by its pointer, `&name`."""
+    try:
+        return gdb.parse_and_eval(expression)
+    except gdb.error as error:
+        missing = re.match(r'No symbol "(\w+)"', str(error))
+        if not missing or not gdb.lookup_symbol(f"&{missing[1]}")[0]:
+            raise
+        return evaluate(re.sub(rf"""(?<![\w.$"])(?<!'&){missing[1]}\b""", f"(*'&{missing[1]}')", expression))
+
+
 def show(expression: str) -> str:
     try:
-        return str(gdb.parse_and_eval(expression))
+        return str(evaluate(expression))
     except (gdb.error, UnicodeError) as error:
         return f"<{error}>"
 
@@ -36,18 +47,19 @@ def arguments() -> list[str]:
     while block and not block.function:
         block = block.superblock
     # Go lists unnamed results as arguments.
-    return [it.name for it in block or [] if it.is_argument and not it.name.startswith("~")]
+    return [it.name.lstrip("&") for it in block or [] if it.is_argument and not it.name.startswith("~")]
 
 
 class Probe(gdb.Breakpoint):
     def __init__(self, location: str, index: int, statement: Statement) -> None:
         super().__init__(location, internal=True)
         self.index, self.statement = index, statement
+        self.remarks: list[str] = []
 
     def stop(self) -> bool:
-        condition, values = self.statement["condition"], []
+        condition, values = self.statement["condition"], self.remarks.copy()
         try:
-            if condition and not gdb.parse_and_eval(condition):
+            if condition and not evaluate(condition):
                 return False
         except gdb.error as error:
             # Omitting the hit would claim that the condition was false.
@@ -88,7 +100,7 @@ def add(index: int, statement: Statement) -> None:
     if probe.pending:
         raise gdb.error("It has no code.")
     if wanted and lines and int(wanted[1]) not in lines:
-        emit(note=f"{location} has no code of its own, so line {min(lines)} prints instead")
+        probe.remarks.append(f"(at line {min(lines)}, the next with code)")
 
 
 def run_prints(statements: list[Statement]) -> None:

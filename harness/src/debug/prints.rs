@@ -23,14 +23,12 @@ pub struct Hit {
 #[serde(rename_all = "lowercase")]
 enum Record {
     Hit(Hit),
-    Note(String),
     Refused(String),
     Complete(bool),
 }
 
 pub struct Printed {
     pub hits: Vec<Hit>,
-    pub notes: Vec<String>,
     /// False after Ctrl-C.
     pub is_complete: bool,
 }
@@ -45,11 +43,10 @@ pub fn collect(attachment: &Attachment, statements: &[Statement]) -> anyhow::Res
     gdb.arg("-nx");
     let (_, output) = foreground::capture(gdb)?;
 
-    let (mut hits, mut notes, mut is_complete) = (Vec::new(), Vec::new(), None);
+    let (mut hits, mut is_complete) = (Vec::new(), None);
     for line in output.lines().filter_map(|it| it.strip_prefix("whitewater ")) {
         match serde_json::from_str(line).context("gdb's output is damaged")? {
             Record::Hit(hit) => hits.push(hit),
-            Record::Note(note) => notes.push(note),
             Record::Refused(why) => return Err(usage(why).into()),
             Record::Complete(it) => is_complete = Some(it),
         }
@@ -58,5 +55,5 @@ pub fn collect(attachment: &Attachment, statements: &[Statement]) -> anyhow::Res
     let is_complete = if foreground::is_interrupted() { Some(false) } else { is_complete };
     let last_line = output.trim_end().lines().last().unwrap_or_default();
     let failure = || format!("gdb failed, or was built without Python: {last_line}");
-    Ok(Printed { hits, notes, is_complete: is_complete.with_context(failure)? })
+    Ok(Printed { hits, is_complete: is_complete.with_context(failure)? })
 }

@@ -15,6 +15,9 @@ class GoBytes:
         self.value = value
 
     def to_string(self) -> str:
+        if self.value["len"].is_optimized_out or self.value["array"].is_optimized_out:
+            return "<optimized out>"
+
         length = int(self.value["len"])
         shown = min(length, int(gdb.parameter("print elements") or length))
         data = gdb.selected_inferior().read_memory(int(self.value["array"]), shown) if shown > 0 else b""
@@ -22,7 +25,7 @@ class GoBytes:
 
 
 def find_go_printer(value: gdb.Value) -> GoBytes | None:
-    return GoBytes(value) if value.type.strip_typedefs().name == "[]uint8" and not value.is_optimized_out else None
+    return GoBytes(value) if value.type.strip_typedefs().name == "[]uint8" else None
 
 
 def add_go_printer(event: gdb.NewObjFileEvent) -> None:

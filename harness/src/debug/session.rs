@@ -30,6 +30,7 @@ set print thread-events off
 set remotetimeout 600
 ";
 const REVERSE_STEPS: &str = "reverse-step reverse-stepi reverse-next reverse-nexti reverse-finish";
+const NO_NATIVE_RUN: &str = "That would run the program outside the tracer. Use reverse-continue, or start whitewater again.";
 const NO_REVERSE_STEPS: &str =
     "There is no reverse stepping: set a breakpoint, and use reverse-continue.";
 
@@ -84,6 +85,7 @@ impl Attachment<'_> {
         let script = [
             SETTINGS,
             &tools::refusals(REVERSE_STEPS, NO_REVERSE_STEPS, false),
+            &tools::refusals("run start starti", NO_NATIVE_RUN, false),
             &tools::extensions(dir.as_ref(), &names)?,
             &format!("set sysroot {sysroot}\nfile {executable}\ntarget remote {dir}/socket\n"),
         ];

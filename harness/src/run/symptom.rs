@@ -1,5 +1,6 @@
 //! The moment just before a finding's first symptom, where `debug` stops.
 
+use nix::sys::signal::Signal::{self, SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV};
 use protocol::NodeId;
 use results::evidence::{Evidence, event_times};
 use results::scenario::Mode;
@@ -16,6 +17,8 @@ pub const EXIT_DELAY_NS: u64 = 10_000_000;
 const MARGIN_NS: u64 = 1_000_000;
 /// Each finding takes a pass over the history.
 const FINDINGS_MAX: usize = 16;
+
+const FAULTS: [Signal; 5] = [SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV];
 
 /// Introduces [`Moment::command`].
 pub const DEBUG_ADVICE: &str = "Stop just before the first symptom:";
@@ -81,9 +84,32 @@ impl Moment {
 
 /// The syscall or signal that gives this exit status, in strace's notation.
 fn ending(status: &str) -> Option<String> {
-    match status.split_whitespace().next()? {
-        "exit" => Some("exit_group(".to_owned()),
+    let mut words = status.split_whitespace();
+    match words.next()? {
+        "exit" => Some(match words.nth(1)?.parse::<i32>().ok()? {
+            // This may come from `exit(-1)`.
+            255 => "exit_group(".to_owned(),
+            // A wrapper script reports the signal of its child.
+            code if let Some(it) = FAULTS.iter().find(|it| 128 + **it as i32 == code) => {
+                format!("--- {it} ---")
+            }
+            code => format!("exit_group({code}"),
+        }),
         "SIGKILL" | "signal" => None,
         signal => Some(format!("--- {signal} ---")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_crash_is_not_confused_with_the_exit_of_a_child_or_of_a_wrapper() {
+        for (status, text) in [
+            ("exit code 7", "exit_group(7"),
+            ("exit code 134", "--- SIGABRT ---"),
+            ("SIGSEGV (core dumped)", "--- SIGSEGV ---"),
+        ] {
+            assert_eq!(super::ending(status).unwrap(), text);
+        }
     }
 }

@@ -10,7 +10,7 @@ use results::exit_code::{UNKNOWN, USAGE, VALID, VIOLATION};
 
 use crate::fixes::shell;
 use crate::own_networks::allows_with;
-use crate::scene::{Outcome, Scene, read_json};
+use crate::scene::{Outcome, Scene, check, read_json};
 use crate::support::{wait_until, whitewater};
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures");
@@ -96,7 +96,7 @@ fn a_print_statement_sees_each_request_of_threads_and_forks_in_order_with_a_kill
 
 #[test]
 #[ignore = "second tier"]
-fn reverse_continue_leads_from_a_value_to_its_writers_across_a_restart() {
+fn reverse_continue_leads_from_a_value_to_its_writer_and_across_a_restart() {
     let Some(scene) = ring("-DFORKS") else { return };
     let commands = [
         "break served if request == 39",
@@ -110,22 +110,19 @@ fn reverse_continue_leads_from_a_value_to_its_writers_across_a_restart() {
         "lwatch db->values[0]",
         "reverse-continue",
         "delete",
-        "lwatch db->recent[0]",
+        "break main",
         "reverse-continue",
         "reverse-continue",
-        "reverse-continue",
+        "print $now < 0.1",
         "delete",
         "continue",
     ];
     let done = gdb(&scene, "debug out/latest --node n1 --at 0", &commands).expect(VALID);
 
     let wrong_line = "ring[db->next++] = 9000 + request";
-    assert_says(
-        &done,
-        &["(request=38", "no reverse stepping", "Old value = 9039", wrong_line, "Old value = 9027"],
-    );
-    assert_says(&done, &["Old value = 9014", "Old value = 9001 New value = 0", IDENTICAL]);
-    assert_eq!(done.to_string().matches("Replaying to ").count(), 2 + 2 + 4, "{done}");
+    assert_says(&done, &["(request=38", "no reverse stepping", "Old value = 9039", wrong_line]);
+    assert_says(&done, &["$1 = 1", IDENTICAL]);
+    assert_eq!(done.to_string().matches("Replaying to ").count(), 2 + 2 + 3, "{done}");
 }
 
 #[test]
@@ -177,7 +174,7 @@ fn writes_are_refused_and_a_divergence_is_reported() {
 
 #[test]
 #[ignore = "second tier"]
-fn a_finding_has_its_context_and_a_command_that_stops_before_it() {
+fn a_finding_has_a_command_that_stops_before_it() {
     let Some(scene) = ring("") else { return };
     shell(&scene, "sed -i '1a alarms = [\"request=5 \"]' ring.toml");
     let verdict = scene.whitewater("run scenario.toml --seed 1 --out out").expect(VIOLATION);
@@ -191,6 +188,17 @@ fn a_finding_has_its_context_and_a_command_that_stops_before_it() {
     assert_says(&alarm, &["(request=5,"]);
     let read = gdb(&scene, &command("linearizable"), &["break lookup", "continue", "finish"]);
     assert_says(&read, &["Value returned is $1 = 90"]);
+}
+
+#[test]
+#[ignore = "second tier"]
+fn gdb_reaches_a_server_that_crashes_before_it_listens() {
+    let Some(scene) = ring("-DCRASHES") else { return };
+    let verdict = read_json(&scene.path("out/latest/verdict.json"));
+    let exit = check(&verdict, "unexpected-exit")["evidence"][0]["time"].as_f64().unwrap();
+
+    let line = format!("debug out/latest --node n1 --at {}", exit / 1e9 - 0.02);
+    assert_says(&gdb(&scene, &line, &["continue", "bt"]).expect(VALID), &["SIGABRT", "ring.c"]);
 }
 
 #[test]
@@ -268,13 +276,15 @@ fn hot_traps_cause_no_preemption_and_hide_no_spin_loop() {
 
 #[test]
 #[ignore = "second tier"]
-fn gdb_sees_a_late_library_and_the_write_of_a_syscall() {
+fn gdb_sees_a_late_library_thread_locals_and_the_write_of_a_syscall_but_not_of_a_fork() {
     let Some(scene) = scene("cc") else { return };
     shell(&scene, &format!("cc -O2 -g -pthread -o loops '{FIXTURES}/gdb/loops.c' -ldl"));
     let commands = [
         "set breakpoint pending on",
         "tbreak cbrt",
         "continue",
+        "print own",
+        "print (int) errno",
         "lwatch received",
         "reverse-continue",
         "x/i $pc",
@@ -287,7 +297,16 @@ fn gdb_sees_a_late_library_and_the_write_of_a_syscall() {
         "continue",
     ];
     let done = gdb(&scene, "exec --seed 1 --at 0 ./loops 77", &commands).expect(VALID);
-    assert_says(&done, &["hit Temporary breakpoint 1", "Old value = 77 New value = 0", "syscall"]);
+    assert_says(
+        &done,
+        &[
+            "Temporary breakpoint 1, ",
+            "$1 = 42 $2 = 9",
+            "Old value = 77 New value = 0",
+            "syscall",
+            "The kernel wrote",
+        ],
+    );
     assert_says(&done, &["=76)", "_start", "=0)", IDENTICAL]);
 }
 

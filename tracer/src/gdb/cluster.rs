@@ -31,8 +31,8 @@ impl<'a> Cluster<'a> {
     }
 
     /// The first thread of a host's server, as opposed to its wrapper scripts and sidecars. That is
-    /// the youngest of the processes with the most threads, among those that listen on a port and
-    /// descend from `main`, a PID in the host's namespace.
+    /// the youngest of the processes with the most threads, among those whose executable has listened on a
+    /// port and that descend from `main`, a PID in the host's namespace.
     pub(super) fn server_on(
         self,
         host: usize,
@@ -41,8 +41,7 @@ impl<'a> Cluster<'a> {
     ) -> Option<&'a Thread> {
         let processes = self.processes;
         let listens = |process: ProcessIndex| {
-            let mut lineage = self.lineage(process).map(|it| &processes[it]);
-            lineage.any(|it| it.has_listened && it.name == processes[process].name)
+            processes.on_host(host).any(|it| it.has_listened && it.name == processes[process].name)
         };
         let is_of_main = |process| {
             let is_main = |it: ProcessIndex| tracee::inner_tid(processes[it].id) == main;

@@ -14,14 +14,14 @@ use crate::arch::registers::INT3;
 use crate::fs::mappings::Mapping;
 
 /// This much of an ELF file includes its program headers and its build id.
-const HEAD_BYTES: u64 = 4_096;
+pub(super) const HEAD_BYTES: u64 = 4_096;
 
 /// Identifies a build. An inode would not, because each node mounts its image separately.
 #[derive(PartialEq, Eq)]
 pub(super) struct Executable {
     path: PathBuf,
     bytes: u64,
-    head: Vec<u8>,
+    pub(super) head: Vec<u8>,
 }
 
 impl Executable {

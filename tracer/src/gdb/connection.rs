@@ -97,6 +97,15 @@ impl Connection {
             }
             bytes => *bytes.ok()?.first()?,
         };
+        if let Some(request) = self.input.buffer().strip_prefix(b"$qGetTLSAddr:")
+            && let [arguments @ .., b'#', _, _] = request
+        {
+            // gdbstub lacks this packet.
+            let address = target.tls_address(&String::from_utf8_lossy(arguments));
+            self.input.consume(self.input.buffer().len());
+            self.send(&address.map_or("E01".to_owned(), |it| format!("{it:016x}")));
+            return Some(());
+        }
         self.input.consume(1);
 
         let next = match self.state.take()? {
@@ -118,8 +127,12 @@ impl Connection {
     /// monitor commands.
     pub(super) fn say(&mut self, line: &str) {
         let hex: String = line.bytes().chain(*b"\n").map(|it| format!("{it:02x}")).collect();
-        let checksum = hex.bytes().fold(b'O', u8::wrapping_add);
+        self.send(&format!("O{hex}"));
+    }
+
+    fn send(&mut self, packet: &str) {
+        let checksum = packet.bytes().fold(0, u8::wrapping_add);
         // The next read notices if gdb has left.
-        let _ = self.input.get_mut().write_all(format!("$O{hex}#{checksum:02x}").as_bytes());
+        let _ = self.input.get_mut().write_all(format!("${packet}#{checksum:02x}").as_bytes());
     }
 }

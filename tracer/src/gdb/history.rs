@@ -113,7 +113,8 @@ mod tests {
     use super::*;
     use crate::random::Random;
 
-    const WATCH: Watch = Watch { host: 0, address: 8, alias: 8, bytes: 8, includes_reads: false };
+    const WATCH: Watch =
+        Watch { host: 0, owner: None, address: 8, alias: 8, bytes: 8, includes_reads: false };
     const ACCESS: Access = Access { watch: WATCH, old_value: [0; 8], is_by_syscall: false };
 
     struct Instruction {

@@ -131,7 +131,8 @@ impl Inferior {
     }
 
     pub(super) fn is_alive(&self, id: Tid) -> bool {
-        self.task(id).is_some_and(|task| self.tasks.iter().any(|it| it.number == task.number))
+        // A thread in `vfork` is not listed.
+        self.task(id).is_some_and(|task| tracee::inner_tid(task.tid).is_some())
     }
 
     pub(super) fn registers(&mut self, id: Tid) -> Option<RegisterFile> {

@@ -14,6 +14,7 @@ mod procfs;
 mod registers;
 mod session;
 mod target;
+mod tls;
 mod traps;
 mod watchpoints;
 

@@ -48,7 +48,7 @@ enum Goal {
 #[derive(Clone, Copy)]
 enum Cause {
     Breakpoint,
-    Watch(Watch),
+    Watch(Access),
     Signal(Signal),
     NoHistory,
 }
@@ -59,7 +59,7 @@ impl Cause {
     fn of_thread(self, tid: Tid) -> Reason {
         match self {
             Cause::Breakpoint => Reason::SwBreak(tid),
-            Cause::Watch(Watch { alias, includes_reads, .. }) => {
+            Cause::Watch(Access { watch: Watch { alias, includes_reads, .. }, .. }) => {
                 let kind = if includes_reads { WatchKind::ReadWrite } else { WatchKind::Write };
                 Reason::Watch { tid, kind, addr: alias }
             }
@@ -83,6 +83,8 @@ struct Replay {
     hidden_stops: u64,
     /// The main process of each host that has several, as a PID in its namespace.
     main_processes: BTreeMap<usize, u32>,
+    /// The process from which gdb has read its list of libraries.
+    listed_by: Option<ProcessIndex>,
     is_abandoned: bool,
 }
 
@@ -173,6 +175,10 @@ impl Session {
         is_eligible && self.replay.traps.covers(cluster, thread, code)
     }
 
+    fn say(&mut self, line: &str) {
+        self.connection.iter_mut().for_each(|it| it.say(line));
+    }
+
     fn note_once(&mut self, text: String) {
         if !self.noted.contains(&text) {
             (self.options.note)(&text);
@@ -252,15 +258,19 @@ impl Session {
         let mut breakpoint = event.ip.filter(|it| points.breakpoints.contains(it));
         if breakpoint.is_some_and(|it| inferior.code.is_in_loader(it)) {
             // gdb would drop the libraries that a new process has not loaded yet.
-            match inferior.code.is_loaded_in(thread.id) {
-                true => inferior.code.learn(thread.id),
-                false => breakpoint = None,
+            if self.replay.listed_by == Some(thread.process)
+                || inferior.code.is_loaded_in(thread.id)
+            {
+                inferior.code.learn(thread.id);
+                self.replay.listed_by = Some(thread.process);
+            } else {
+                breakpoint = None;
             }
         }
 
         let cause = match self.watched(&event.accesses).first() {
             _ if !self.expects(thread) => return,
-            Some(access) => Cause::Watch(access.watch),
+            Some(access) => Cause::Watch(*access),
             None if has_stepped => Cause::STEP,
             None if breakpoint.is_some() => Cause::Breakpoint,
             None => return,
@@ -359,24 +369,30 @@ impl Session {
 
         let mut next = Some(cause);
         while let Some(cause) = next {
+            if matches!(cause, Cause::Watch(Access { is_by_syscall: true, .. })) {
+                self.say(
+                    "The kernel wrote this, in this syscall or in an earlier one such as mmap.",
+                );
+            }
+
             let reason = cause.of_thread(self.target.inferior.tasks[0].id);
             self.target.removed = None;
             if self.connection.as_mut().and_then(|it| it.serve(&mut self.target, reason)).is_none()
             {
                 return self.disconnect();
             }
-            next = self.resume(cluster);
+            next = self.resume(cluster, cause);
         }
     }
 
     /// Acts on gdb's order to resume. Returns the next stop, if no thread has to run for it.
-    fn resume(&mut self, cluster: Cluster) -> Option<Cause> {
+    fn resume(&mut self, cluster: Cluster, stopped_by: Cause) -> Option<Cause> {
         let Resume { is_step, is_locked, is_reverse, .. } = self.target.resume;
         match (is_reverse, is_step) {
             _ if !is_locked && self.take_interrupt() => Some(Cause::Signal(Signal::SIGINT)),
             (true, true) => Some(self.step_back()),
             (true, false) => {
-                self.go_back(cluster);
+                self.go_back(cluster, stopped_by);
                 None
             }
             (false, _) => self.redo(),

@@ -12,7 +12,12 @@ use nix::libc;
 
 use super::inferior::{Inferior, Task};
 use super::registers::{Amd64, RegisterFile};
+use super::tls;
 use super::watchpoints::{SLOTS, Watch};
+use crate::fs::mappings::Mapping;
+
+/// The kernel refuses watchpoints from `TASK_SIZE_MAX` on.
+const USER_ADDRESSES: u64 = 0x7fff_ffff_f000;
 
 type Done = Result<(), Infallible>;
 
@@ -66,11 +71,23 @@ impl Target {
         self.selected.unwrap_or(self.inferior.tasks[0])
     }
 
+    /// Answers `qGetTLSAddr:pPID.TID,OFFSET,LINK_MAP`.
+    pub(super) fn tls_address(&self, arguments: &str) -> Option<u64> {
+        let mut numbers = arguments.rsplit([',', '.']).map(|it| u64::from_str_radix(it, 16).ok());
+        let (link_map, offset, id) = (numbers.next()??, numbers.next()??, numbers.next()??);
+        let task = self.inferior.task(Tid::new(id as usize)?)?;
+        tls::block(task.tid, link_map, &self.inferior.code)?.checked_add(offset)
+    }
+
     fn watches(&self, alias: u64, bytes: u64, kind: WatchKind) -> Vec<Watch> {
+        let Task { tid, host, process, .. } = self.selected();
+        let address = self.inferior.stacks.resolve(tid, alias);
+        let is_shared = Mapping::shared_of(tid).iter().any(|it| it.addresses.contains(&address));
+        let owner = (!is_shared).then_some(process);
+
         // x86 cannot watch reads alone. gdb tells them from writes by the value.
-        let (host, includes_reads) = (self.selected().host, kind != WatchKind::Write);
-        let address = self.inferior.stacks.resolve(self.selected().tid, alias);
-        Watch { host, address, alias, bytes, includes_reads }
+        let includes_reads = kind != WatchKind::Write;
+        Watch { host, owner, address, alias, bytes, includes_reads }
             .aligned_parts()
             .take(SLOTS + 1)
             .collect()
@@ -258,6 +275,9 @@ impl breakpoints::HwWatchpoint for Target {
         if self.points.watches.len() + parts.len() > SLOTS {
             return self.refuse("the CPU watches at most four aligned ranges of 8 bytes");
         }
+        if parts.iter().any(|it| it.address >= USER_ADDRESSES) {
+            return self.refuse("that address is outside the process");
+        }
         self.points.watches.extend(parts);
         Ok(true)
     }
@@ -270,10 +290,9 @@ impl breakpoints::HwWatchpoint for Target {
     ) -> TargetResult<bool, Self> {
         for part in self.watches(address, bytes, kind) {
             let watches = &mut self.points.watches;
-            if let Some(at) = watches
-                .iter()
-                .position(|it| *it == Watch { host: it.host, address: it.address, ..part })
-            {
+            if let Some(at) = watches.iter().position(|it| {
+                *it == Watch { host: it.host, owner: it.owner, address: it.address, ..part }
+            }) {
                 watches.remove(at);
             }
         }

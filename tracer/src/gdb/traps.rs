@@ -80,7 +80,7 @@ impl Traps {
             Some(Trap::Watch(watch)) if !watches.contains(&watch) => watches.push(watch),
             _ => {}
         }
-        let is_watched = self.watchpoints.arm(thread, &watches).unwrap_or_else(|errno| {
+        let is_watched = self.watchpoints.arm(cluster, thread, &watches).unwrap_or_else(|errno| {
             self.problem =
                 Some(format!("the kernel refuses a watchpoint, which is ignored: {errno}"));
             false

@@ -5,6 +5,7 @@ use nix::sys::ptrace;
 use nix::unistd::Pid;
 use rustc_hash::FxHashMap;
 
+use super::cluster::Cluster;
 use crate::process::table::ProcessIndex;
 use crate::scheduler::thread::Thread;
 use crate::tracee;
@@ -14,10 +15,12 @@ pub(super) const SLOTS: usize = 4;
 const DR_STATUS: usize = 6;
 const DR_CONTROL: usize = 7;
 
-/// An aligned range of 1, 2, 4 or 8 bytes, in all processes of the inferior on one host.
+/// An aligned range of 1, 2, 4 or 8 bytes, on one host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Watch {
     pub(super) host: usize,
+    /// The process in which it was set; `None` for shared memory.
+    pub(super) owner: Option<ProcessIndex>,
     pub(super) address: u64,
     /// The address by which gdb knows it.
     pub(super) alias: u64,
@@ -36,6 +39,21 @@ impl Watch {
             self.bytes -= part.bytes;
             Some(part)
         })
+    }
+
+    /// Before and after its owner's life, a watch of private memory covers the server's other
+    /// incarnations. It never covers the copy in a fork.
+    fn covers(self, cluster: Cluster, thread: &Thread) -> bool {
+        let is_alive = |process| cluster.scheduler.live_threads().any(|it| it.process == process);
+        let space = cluster.address_space(thread);
+        let is_fork = || {
+            let process = &cluster.processes[space];
+            process
+                .parent
+                .is_some_and(|it| is_alive(it) && cluster.processes[it].name == process.name)
+        };
+        thread.host == self.host
+            && self.owner.is_none_or(|it| it == space || !is_alive(it) && !is_fork())
     }
 
     fn control_bits(self, slot: usize) -> u64 {
@@ -76,10 +94,15 @@ pub(super) struct Watchpoints {
 }
 
 impl Watchpoints {
-    /// Gives a thread the first [`SLOTS`] watches of its host. Returns whether it has any.
-    pub(super) fn arm(&mut self, thread: &Thread, all: &[Watch]) -> nix::Result<bool> {
+    /// Gives a thread the first [`SLOTS`] watches that cover it. Returns whether it has any.
+    pub(super) fn arm(
+        &mut self,
+        cluster: Cluster,
+        thread: &Thread,
+        all: &[Watch],
+    ) -> nix::Result<bool> {
         self.values.retain(|watch, _| all.contains(watch));
-        let wanted = all.iter().copied().filter(|it| it.host == thread.host);
+        let wanted = all.iter().copied().filter(|it| it.covers(cluster, thread));
         let wanted = Vec::from_iter(wanted.take(SLOTS));
         for watch in &wanted {
             // Memory that is not mapped yet begins as zeros.
@@ -144,8 +167,15 @@ mod tests {
     fn aligned_parts_cover_their_range_exactly() {
         for (address, bytes) in (0..16).flat_map(|address| (0..40).map(move |it| (address, it))) {
             let parts = || {
-                Watch { host: 0, address, alias: address, bytes, includes_reads: false }
-                    .aligned_parts()
+                Watch {
+                    host: 0,
+                    owner: None,
+                    address,
+                    alias: address,
+                    bytes,
+                    includes_reads: false,
+                }
+                .aligned_parts()
             };
             let covered = parts().flat_map(|it| it.address..it.address + it.bytes);
             assert!(covered.eq(address..address + bytes));

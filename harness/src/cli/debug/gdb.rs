@@ -41,7 +41,7 @@ pub fn serve<T: Send>(
     let scope = Scope {
         nodes: manifest.nodes.iter().map(ToString::to_string).collect(),
         is_one_node: window.is_one_node,
-        serving_since: manifest.times.ready.or(manifest.times.end).unwrap_or(0),
+        serving_since: manifest.times.ready.unwrap_or(0),
         until: window.until,
         note: output::print_note,
     };
@@ -104,7 +104,7 @@ pub(super) fn attach(
     report_stop(origin, node);
     report["frozen"] = json!(true);
     report["node"] = json!(node);
-    report["at"] = json!(origin.time);
+    report["at"] = json!(arguments.at.filter(|_| origin.before.is_none()).unwrap_or(origin.time));
     report["before"] = json!(origin.before);
     report["pid"] = json!(origin.pid);
     report["pids"] = json!(origin.pids);

@@ -96,16 +96,16 @@ pub fn attach(
         execution.caveats().iter().filter(|_| ran.is_none()).for_each(|it| output::print_note(it));
         let digests = std::mem::take(&mut execution.digests);
         drop(execution);
-        Ok(match ran {
-            Some(ran) => compare(ran, end, &digests),
-            None if end == End::Frozen => exit_code::VALID,
-            None => {
-                let (_, ran) = seed::run(setup, (seed, 1), false, &|| false);
-                let ran = ran?;
-                ran.print(seed, 0);
-                compare(&ran, end, &digests)
-            }
-        })
+        let plain = (ran.is_none() && end != End::Frozen).then(|| {
+            let (_, ran) = seed::run(setup, (seed, 1), false, &|| false);
+            ran
+        });
+        let plain = plain.transpose()?;
+        let Some(ran) = ran.or(plain.as_ref()) else { return Ok(exit_code::VALID) };
+
+        let (code, (status, _)) = (compare(ran, end, &digests), ran.status());
+        stub.finish(if code == exit_code::VALID { status } else { code });
+        Ok(code)
     };
 
     let (nodes, note) = (vec![HOSTNAME.to_owned()], output::print_note);

@@ -11,6 +11,7 @@ use protocol::NodeId;
 use regex_lite::Regex;
 use results::checkpoints::Lengths;
 use results::marks::RunTimes;
+use results::observers::Observed;
 use results::scenario::Overrides;
 use results::timeline::Subject;
 use results::timeline::merged::{self, Entry, Filter, Kind};
@@ -56,6 +57,9 @@ pub struct Arguments {
     /// Omit operations that do not name this key.
     #[arg(long)]
     key: Option<String>,
+    /// Show the trace events of this Raft group [default: the accused one, or else the busiest].
+    #[arg(long)]
+    group: Option<String>,
     /// Show only lines whose text matches this regular expression.
     #[arg(long, value_name = "REGEX")]
     grep: Option<Regex>,
@@ -106,23 +110,41 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     filter.key.clone_from(&arguments.key);
     filter.kinds.retain(|kind| arguments.only.is_empty() || arguments.only.contains(kind));
 
+    let run = of_group(arguments, &run, &manifest, &filter).map_err(usage)?;
+
     let printed = replay.map(|it| prints::replay(&it, &arguments.print, &filter)).transpose()?;
     let is_exact = printed.as_ref().is_none_or(|it| it.is_exact);
     show(arguments, &run, &filter, printed.map(|it| it.entries).unwrap_or_default());
     Ok(if is_exact { exit_code::VALID } else { exit_code::UNKNOWN })
 }
 
-fn show(arguments: &Arguments, run: &RunDir, filter: &Filter, printed: Vec<Entry>) {
+/// The run, restricted to the traces of one group if it has several.
+fn of_group(
+    arguments: &Arguments,
+    run: &RunDir,
+    manifest: &Manifest,
+    filter: &Filter,
+) -> Result<RunDir, String> {
+    if let Some(name) = &arguments.group {
+        let groups = Observed::read(run, &**manifest).ok().flatten().unwrap_or_default().groups;
+        let group = groups.iter().position(|it| it == name).map(|at| run.of_group(at));
+        return group.ok_or_else(|| format!("unknown group {name:?}: this run has {groups:?}"));
+    }
+
     let checks = RunVerdict::read(&run.verdict()).map(|it| it.checks).unwrap_or_default();
     let (run, group) = shown_group(run, &checks);
     if let Some(group) = group.filter(|_| filter.kinds.contains(&Kind::Trace)) {
-        output::print_note(&format!("trace events are those of Raft group {group}"));
+        output::print_note(&format!("trace events are those of Raft group {group} (--group)"));
     }
-    for file in Lengths::read(&run).ok().flatten().unwrap_or_default().shortened(&run) {
+    Ok(run)
+}
+
+fn show(arguments: &Arguments, run: &RunDir, filter: &Filter, printed: Vec<Entry>) {
+    for file in Lengths::read(run).ok().flatten().unwrap_or_default().shortened(run) {
         output::print_note(&file.to_string());
     }
 
-    let clock = RunTimes::read(&run);
+    let clock = RunTimes::read(run);
     if clock.is_estimated() {
         output::print_note(
             "this run has no time marks: times of log lines and trace events are approximate (~) \
@@ -131,8 +153,7 @@ fn show(arguments: &Arguments, run: &RunDir, filter: &Filter, printed: Vec<Entry
     }
 
     let matches = |entry: &Entry| arguments.grep.as_ref().is_none_or(|it| it.is_match(&entry.text));
-    let mut entries =
-        merged::entries_with(&run, &clock, filter, printed).filter(matches).peekable();
+    let mut entries = merged::entries_with(run, &clock, filter, printed).filter(matches).peekable();
     if entries.peek().is_none() {
         output::print_note("no record matches");
     }

@@ -43,14 +43,13 @@ pub fn replay(replay: &Replay, statements: &[Statement], filter: &Filter) -> any
 
     let node_of = |hit: &Hit| &nodes[hit.node - 1];
     printed.hits.retain(|it| filter.times.contains(&it.time) && filter.nodes.contains(node_of(it)));
-    printed.notes.iter().for_each(|it| output::print_note(it));
     if !printed.is_complete {
         output::print_note("the replay was interrupted, so later hits are missing");
     }
     for (index, Statement { location, condition, .. }) in statements.iter().enumerate() {
         if printed.is_complete && printed.hits.iter().all(|it| it.statement != index) {
             let when = if condition.is_some() { " while its condition held" } else { "" };
-            output::print_note(&format!("no thread reached {location}{when}"));
+            output::print_note(&format!("no thread of the server reached {location}{when}"));
         }
     }
 

@@ -1,7 +1,9 @@
 //! Adds to a violation the events that preceded it, and the known bugs that match it.
 
+use protocol::NodeId;
 use results::evidence::Evidence;
 use results::fault_log::Cause;
+use results::marks::RunTimes;
 use results::timeline::{Op, Step, Subject, describe_fault, own_steps};
 use results::{CheckVerdict, FaultEvent, FaultOp, RunDir, RunVerdict};
 
@@ -24,7 +26,12 @@ const OWN_STEPS_PER_KIND: usize = 2;
 
 pub fn explain(run: &RunDir, manifest: &Manifest, faults: &[FaultEvent], verdict: &mut RunVerdict) {
     let mut violated = verdict.checks.iter().filter(|it| it.verdict == CheckVerdict::Violation);
-    let Some(subject) = violated.clone().next().map(|it| Subject::of(run, it)) else { return };
+    let Some(mut subject) = violated.clone().next().map(|it| Subject::of(run, it)) else { return };
+    let until = super::power_loss::first_violation(run, verdict);
+    if subject.cited.is_empty() {
+        // A finding without an object, such as a hang, often follows from an earlier one.
+        subject.onset = subject.onset.min(until.unwrap_or(u64::MAX));
+    }
     let timed = |time: u64, text: &str| format!("{:.3}s {text}", time as f64 / 1e9);
 
     let mut steps = subject.lead_up(run);
@@ -32,6 +39,7 @@ pub fn explain(run: &RunDir, manifest: &Manifest, faults: &[FaultEvent], verdict
         steps.retain(|it| it.at.is_empty());
         steps.extend(last_commands(run, subject.time));
     }
+    steps.extend(last_restarts(run, manifest, subject.onset));
     if manifest.observed {
         let own = own_steps(run, subject.onset, OWN_STEPS_PER_KIND).into_iter();
         steps.extend(own.filter(|it| Some(it.time) > manifest.times.ready));
@@ -39,7 +47,6 @@ pub fn explain(run: &RunDir, manifest: &Manifest, faults: &[FaultEvent], verdict
     steps.sort_by_key(|it| it.time);
     let lead_up = steps.iter().map(|it| timed(it.time, &it.text)).collect();
 
-    let until = super::power_loss::first_violation(run, verdict);
     let is_at_site = |event: &&FaultEvent| {
         let Cause::Fired { when, .. } = event.cause() else { return false };
         event.op == FaultOp::Inject && when.site.is_some() && when.after.is_none()
@@ -49,10 +56,10 @@ pub fn explain(run: &RunDir, manifest: &Manifest, faults: &[FaultEvent], verdict
     sites.drain(..sites.len().saturating_sub(LISTED_MAX));
 
     let [known, candidates] = known_bugs(&manifest.internal.known_bugs, verdict);
+    // A crash logs its alarm just before its exit.
     if violated.clone().any(|it| it.name == UNEXPECTED_EXIT)
         && let Some(first) = violated.find(|it| Evidence::of(it).last_time(run) == until)
-        // A crash logs its alarm just before its exit.
- && ![UNEXPECTED_EXIT, LOG_ALARMS].contains(&&*first.name)
+        && ![UNEXPECTED_EXIT, LOG_ALARMS].contains(&&*first.name)
     {
         verdict.stats.insert(BEFORE_EXIT.to_owned(), first.name.clone().into());
     }
@@ -63,6 +70,17 @@ pub fn explain(run: &RunDir, manifest: &Manifest, faults: &[FaultEvent], verdict
             verdict.stats.insert(name.to_owned(), lines.into());
         }
     }
+}
+
+/// The latest restart of each node before a time.
+fn last_restarts(run: &RunDir, manifest: &Manifest, until: u64) -> Vec<Step> {
+    let clock = RunTimes::read(run);
+    let restart = |node: &NodeId| {
+        let starts = clock.lifetimes(node).skip(1).map(|(_, start, _)| start);
+        let time = starts.filter(|it| *it <= until).last()?;
+        Some(Step { time, at: node.to_string(), text: format!("{node} restarts") })
+    };
+    manifest.nodes.iter().filter_map(restart).collect()
 }
 
 /// The end of the last burst before a time.

@@ -157,7 +157,9 @@ mod tests {
                 applied: 0,
             });
         }
-        let checks: Vec<Check> = samples.findings().iter().map(of_samples).collect();
+        let out = tempfile::tempdir().unwrap();
+        let run = RunDir::create_unlinked(out.path(), 0, || 0).unwrap();
+        let checks: Vec<Check> = samples.findings().iter().map(|it| of_samples(&run, it)).collect();
         let nodes = Vec::from_iter(checks.iter().map(|it| Evidence::of(it).nodes));
         assert_eq!(json!(nodes), json!([["n1", "n3"], ["n3"]]));
         assert!(checks[0].reason.contains("n1 and n3 each say that they lead term 2"));

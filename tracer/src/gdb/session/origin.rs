@@ -111,6 +111,7 @@ impl Session {
     fn connect(&mut self, cluster: Cluster, thread: &Thread, before: Option<String>) {
         if self.connection.is_none() {
             self.target.inferior.code.learn(thread.id);
+            self.replay.listed_by = Some(thread.process);
             self.show(cluster, thread);
 
             let pid_of = |it: &Thread| cluster.processes[it.process].id.as_raw();

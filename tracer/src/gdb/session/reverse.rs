@@ -33,10 +33,6 @@ pub(super) struct Found {
 }
 
 impl Session {
-    fn say(&mut self, line: &str) {
-        self.connection.iter_mut().for_each(|it| it.say(line));
-    }
-
     fn is_users_breakpoint(&self, address: u64) -> bool {
         let target = &self.target;
         target.points.breakpoints.contains(&address) && !target.inferior.code.is_in_loader(address)
@@ -48,11 +44,15 @@ impl Session {
     }
 
     /// Begins a `reverse-continue`.
-    pub(super) fn go_back(&mut self, cluster: Cluster) {
+    pub(super) fn go_back(&mut self, cluster: Cluster, stopped_by: Cause) {
         let Points { breakpoints, watches } = &self.target.points;
         let can_hit =
             !watches.is_empty() || breakpoints.iter().any(|it| self.is_users_breakpoint(*it));
         let here = match self.replay.has_moved {
+            true if matches!(stopped_by, Cause::Signal(Signal::SIGINT)) => {
+                self.say("An interrupted computation has no position, so its hits are skipped.");
+                self.replay.here.clone()
+            }
             true => Position::start_of(self.replay.here.tick + 1),
             false => self.replay.here.clone(),
         };
@@ -83,7 +83,7 @@ impl Session {
         if *is_search {
             return self.go_to(cluster, hit);
         }
-        let cause = seek.to.undone.first().map_or(Cause::Breakpoint, |it| Cause::Watch(it.watch));
+        let cause = seek.to.undone.first().map_or(Cause::Breakpoint, |it| Cause::Watch(*it));
         self.replay.here.undone = std::mem::take(&mut seek.to.undone);
         self.found = Some(Found { points: self.target.points.clone(), hit });
         self.stop(cluster, thread, cause);
@@ -141,7 +141,7 @@ impl Session {
         let (id, resume) = (inferior.tasks[0].id, self.target.resume);
         let ip = inferior.registers(id)?.ip;
         match self.watched(&undone).first() {
-            Some(access) => Some(Cause::Watch(access.watch)),
+            Some(access) => Some(Cause::Watch(*access)),
             None if resume.is_step && resume.task.is_some_and(|it| it.id == id) => {
                 Some(Cause::STEP)
             }
