@@ -122,7 +122,8 @@ fn run_scenario(arguments: &Arguments, file: Option<&Path>) -> anyhow::Result<u8
             if soak.is_dir()
                 && let Some(seeds) = seeds.take_if(|it| it.end - it.start == 1) =>
         {
-            crate::search::soak::repeat::scenario(soak, seeds.start).map_err(usage)?
+            let shards = crate::search::soak::merge::find(&[soak.into()]).map_err(usage)?;
+            crate::search::soak::repeat::scenario(soak, &shards, seeds.start).map_err(usage)?
         }
         Some(soak) if soak.join("plan.json").exists() => {
             return Err(usage("name one run of this soak with --seed").into());

@@ -1,24 +1,23 @@
 //! The commands that repeat a soak's failing runs, and the scenarios behind them.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use results::{PartialSettings, RunDir, RunVerdict};
 
 use super::log::{self, Line};
-use super::merge;
 use super::plan::Plan;
 use super::summary::{GroupSummary, State, Summary};
 use crate::host::shell::quoted;
 use crate::run::symptom::Moment;
 use crate::words::shown;
 
-/// The scenario of the run with this seed, in a soak or in the shards below `folder`.
+/// The scenario of the run with this seed, in one of the `soaks` at or below `folder`.
 ///
 /// # Errors
 /// There is no such run, or its scenario is not known.
-pub fn scenario(folder: &Path, seed: u64) -> Result<PartialSettings, String> {
+pub fn scenario(folder: &Path, soaks: &[PathBuf], seed: u64) -> Result<PartialSettings, String> {
     let mut found = Vec::new();
-    for soak in merge::find(&[folder.to_owned()])? {
+    for soak in soaks {
         let plan = Plan::read(&soak.join("plan.json"))?;
         log::read(&soak.join("runs.jsonl"), |line| match line {
             Line::Run(record) if record.seed == seed && plan.has(&record) => {
