@@ -188,6 +188,9 @@ fn start_error(why: &str, recorder: &Recorder) -> String {
     for caveat in manifest.caveats.iter().chain(notes) {
         error += &format!("\ncaveat: {}", manifest.name_services(caveat, &[]));
     }
+    if manifest.caveats.iter().any(|it| it.contains("io_uring")) {
+        error += "\nif the server needs io_uring, run it in real time: --mode tcp";
+    }
     error
 }
 
