@@ -8,6 +8,7 @@ mod planning;
 mod quiet;
 mod records;
 mod respite;
+mod slow_syncs;
 mod source;
 mod stages;
 mod stalls;

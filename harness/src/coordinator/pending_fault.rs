@@ -47,6 +47,8 @@ pub struct PendingFault {
     pub postponed: Nanos,
     /// Whether it waits for a healthy cluster, in any seed.
     pub awaits_calm: bool,
+    /// The length of a disk stall that precedes this kill.
+    pub slow_sync: Option<Duration>,
     /// The event that heals it early.
     pub ends_with: Option<Condition>,
     /// Its scheduled end, if it is a stage of a script.
@@ -85,6 +87,7 @@ impl PendingFault {
             turn: due.turn,
             postponed: 0,
             awaits_calm: false,
+            slow_sync: None,
             ends_with: due.ends_with.map(|(moment, after)| condition(moment, 1, after)),
             stage_end: None,
             joins_after: due.joins_after.map(nanos),
@@ -129,6 +132,7 @@ impl PendingFault {
             turn: None,
             postponed: 0,
             awaits_calm: false,
+            slow_sync: None,
             ends_with,
             stage_end: stage.map(|lasts| nanos(script.at.0).saturating_add(nanos(lasts.0))),
             joins_after: None,

@@ -14,7 +14,10 @@ const WRITE_ERROR: &str = "disk-write-error";
 const SYNC_ERROR: &str = "disk-sync-error";
 const SHORT_WRITE: &str = "disk-short-write";
 
-const DISK_STALL: FaultKind = FaultKind {
+/// A promise to survive power loss includes stalls up to this length.
+pub const TOLERATED_STALL: std::time::Duration = std::time::Duration::from_millis(500);
+
+pub const DISK_STALL: FaultKind = FaultKind {
     name: "disk-stall",
     group: Some(Group::Disk),
     summary: "writes and syncs block, while the network works",

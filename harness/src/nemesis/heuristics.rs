@@ -42,6 +42,7 @@ heuristics! {
     Recover "recover" false,
     LongOutage "long-outage" false,
     Reread "reread" false,
+    SlowSyncs "slow-syncs" false,
     // A search selects these: see `run::profile`.
     DrawnSize "drawn-size" false,
     DrawnPace "drawn-pace" false,

@@ -12,7 +12,7 @@ mod client_links;
 pub mod clock;
 pub mod confirmation;
 mod damage;
-mod disk;
+pub mod disk;
 mod drop;
 mod due;
 mod effects;

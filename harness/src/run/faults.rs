@@ -19,7 +19,7 @@ use super::{Prepared, UsageError};
 use crate::coordinator::event::Nanos;
 use crate::judge::CheckerChoice;
 use crate::nemesis::moments::Condition;
-use crate::nemesis::{self, Assumption, FaultKind, Need, clock, operators, stall};
+use crate::nemesis::{self, Assumption, FaultKind, Need, clock, disk, operators, stall};
 use crate::programs::interned;
 use crate::system::{Options, System, model};
 
@@ -225,7 +225,12 @@ fn script(
         let bounded = bound.and_then(|bound| {
             clock::kept_within(bound.0, &script.params, script.lasts.map(|lasts| lasts.0))
         });
-        if let Some(assumption) = broken(kind, bounded.is_some(), scenario, system, describe) {
+        let is_slow_sync = kind.name == disk::DISK_STALL.name
+            && script.lasts.is_some_and(|it| it.0 <= disk::TOLERATED_STALL)
+            && system.promises.may_survive_power_loss();
+        if !is_slow_sync
+            && let Some(assumption) = broken(kind, bounded.is_some(), scenario, system, describe)
+        {
             refuse_stream(kind, assumption, system, scenario.mode)?;
             outside.push(assumption.name().to_owned());
         }

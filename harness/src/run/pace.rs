@@ -81,6 +81,12 @@ pub fn add_heuristics(system: &System, given: &PartialSettings, run: &mut Settin
         added.push(Heuristic::DrawnLoad);
     }
 
+    let has_disks = system.backend(run.mode).capabilities().disk_errors;
+    let is_listed = run.heuristics().iter().any(|it| it == Heuristic::SlowSyncs.name());
+    if has_disks && system.promises.may_survive_power_loss() && !is_listed {
+        added.push(Heuristic::SlowSyncs);
+    }
+
     // The user's changes come last, so they can switch these off.
     let names = run.heuristics.get_or_insert_default();
     added.retain(|it| {

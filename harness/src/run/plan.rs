@@ -55,6 +55,11 @@ impl Prepared {
             Schedule::Episodes(_) => self.heuristics.without(Heuristic::Rush),
             _ => self.heuristics,
         };
+        let loses_power = can.disk_errors
+            && self.promises_power_loss(seed)
+            && self.disk(seed) == protocol::launch::Disk::ForgetUnsynced;
+        let heuristics =
+            if loses_power { heuristics } else { heuristics.without(Heuristic::SlowSyncs) };
         let test_hosts = (!self.quirks.spared_test_hosts).then(|| system.test_hosts(nodes));
         let hooked_upgrade = system.upgrade.clone().filter(|_| self.client_offers("upgrade"));
 

@@ -124,6 +124,11 @@ impl Promises {
         self.power_loss.as_ref().is_some_and(|promise| promise.holds_with(options))
     }
 
+    /// Whether it survives power loss with some options.
+    pub fn may_survive_power_loss(&self) -> bool {
+        !matches!(self.power_loss, None | Some(Conditional::Fixed(false)))
+    }
+
     /// The isolation level that transactions are judged by.
     pub fn level(&self) -> Isolation {
         let strongest = match self.reads {

@@ -30,6 +30,9 @@ impl Faults {
         nodes: &mut Nodes,
         out: &mut Vec<Action>,
     ) {
+        if let Some(lasts) = pending.slow_sync.take() {
+            return self.stall_before(pending, lasts, now, nodes, out);
+        }
         if let Cause::Expired { when, .. } = &pending.cause {
             out.extend(self.unreached(pending.kind, when.site.as_deref()));
         }

@@ -7,6 +7,7 @@ use results::scenario::Branch;
 use workloads::random::Stream;
 
 use super::respite::CALM_SHARE;
+use super::slow_syncs;
 use crate::coordinator::event::{Nanos, nanos};
 use crate::coordinator::pending_fault::PendingFault;
 use crate::coordinator::{FaultPlan, Schedule};
@@ -64,12 +65,23 @@ impl Source {
         let opens =
             plan.heuristics.has(Heuristic::OpeningFault) && !plan.schedule.has_quiet_times();
         let calms = plan.heuristics.has(Heuristic::CalmActions).then(|| Stream::new(seed, "calms"));
+        let has_slow_syncs =
+            plan.heuristics.has(Heuristic::SlowSyncs) && !plan.schedule.has_quiet_times();
+        let (slow, allowed) = (Stream::new(seed, "slow-syncs"), plan.kinds.clone());
+
         drawn
             .map(move |due| match opens && due.id == 0 && due.turn.is_none() {
                 true => Due { at: Duration::ZERO, lasts: due.at + due.lasts, moment: None, ..due },
                 false => due,
             })
             .map(move |due| {
+                if has_slow_syncs
+                    && let Some(kill) =
+                        slow_syncs::draw(due, &kinds, &allowed, &mut slow.at(due.id))
+                {
+                    return kill;
+                }
+
                 let awaits_calm = calms.as_ref().is_some_and(|it| {
                     kinds[due.kind].group.is_none() && it.at(due.id).chance(CALM_SHARE)
                 });

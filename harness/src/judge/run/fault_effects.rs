@@ -8,6 +8,8 @@ use results::vacuity::count_faults;
 use results::{FaultCount, FaultEvent, FaultOp, Settings};
 
 use super::under_faults;
+use crate::nemesis::disk::DISK_STALL;
+use crate::nemesis::heuristics::Heuristic;
 use crate::nemesis::stall;
 
 /// The counts of the faults that must have had an effect.
@@ -19,8 +21,18 @@ pub fn required(scenario: &Settings, faults: &[FaultEvent]) -> Vec<FaultCount> {
     let is_rival = |it: &FaultEvent| {
         it.cause().is_episode() || stall::is_rival(&it.cause()) && !scripted.contains(&it.id)
     };
+
+    // Nor need a disk stall that only prepares a kill.
+    let has_slow_syncs = scenario.heuristics().iter().any(|it| it == Heuristic::SlowSyncs.name())
+        && !scenario.faults.iter().any(|it| DISK_STALL.is_called(it));
+    let is_prelude = |it: &FaultEvent| {
+        has_slow_syncs && it.fault == DISK_STALL.name && !scripted.contains(&it.id)
+    };
+
     let preempted = &preempted_by_recovery(faults) - &scripted;
-    count_faults(faults.iter().filter(|it| !is_rival(it) && !preempted.contains(&it.id)))
+    count_faults(
+        faults.iter().filter(|it| !is_rival(it) && !is_prelude(it) && !preempted.contains(&it.id)),
+    )
 }
 
 /// The faults without an effect that overlap a disaster recovery, which holds most nodes down.
