@@ -12,7 +12,7 @@ fn the_reference_node_passes_every_scenario_that_it_can_reach() {
     let scene = Scene::new("raft-suite");
     let report = scene.whitewater(SUITE).expect(VALID).json();
     let rows = report["rows"].as_array().unwrap();
-    assert_eq!(rows.len(), 22);
+    assert_eq!(rows.len(), 24);
     // Its leader pipelines entries, so it never sends a snapshot of a follower's prefix.
     let expected =
         |id: &serde_json::Value| if id == "snapshot-prefix" { "not-offered" } else { "pass" };

@@ -61,6 +61,10 @@ cases! {
         "A candidate needs a majority of all voters in one term, and retries after a random timeout (Raft paper, 5.2).";
     vote_restart "vote-restart" [VOTE, Durability] "a voter restarts between its vote and the reply"
         "Term and vote are persisted together, before the reply (Raft paper, figure 2).";
+    candidate_restart "candidate-restart" [VOTE, Durability] "a candidate restarts, and a rival asks for its vote"
+        "A candidate persists its term and its own vote before it asks for others (Raft paper, figure 2).";
+    leader_restart "leader-restart" [VOTE, Durability] "a new leader restarts, and a rival asks for its vote"
+        "A leader's own vote stays durable for the whole term (Raft paper, figure 2).";
     deposed_read "deposed-read" [] "a deposed leader receives a read"
         "A leader confirms its leadership with a majority before it serves a read (Raft paper, 8).";
     snapshot_conflict "snapshot-conflict" [APPEND, Snapshots(10)] "a snapshot replaces a conflicting log"

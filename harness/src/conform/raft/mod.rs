@@ -42,8 +42,14 @@ pub fn check(request: &Request, ids: &[String]) -> anyhow::Result<Vec<Row>> {
     if let Some(id) = ids.iter().find(|id| !known.contains(&id.as_str())) {
         return Err(usage(format!("no scenario `{id}`: there are {}", known.join(", "))).into());
     }
-    let suite = Suite::new(request)?;
+    let mut suite = Suite::new(request)?;
     let calm = suite.run(suite.script(0).finish(suite.base.clone()), 0)?;
+    suite.group.clone_from(&calm.record.group);
+    let absent = suite.nodes.iter().find(|it| calm.record.of(it).next().is_none());
+    if let (Some(group), Some(node)) = (&suite.group, absent) {
+        return Err(usage(format!("the suite needs the busiest Raft group on all five nodes, but {node} has no replica of {group:?}")).into());
+    }
+
     let kinds = calm.record.events.iter().map(|event| &event.kind);
     let events =
         kinds.filter(|kind| !matches!(kind, TraceKind::Other(_))).map(TraceKind::name).collect();
@@ -79,6 +85,8 @@ struct Suite<'a> {
     nodes: Vec<NodeId>,
     terms: Terms,
     may_reorder: bool,
+    /// The Raft group that the scripts steer.
+    group: Option<String>,
 }
 
 struct Attempt {
@@ -122,7 +130,7 @@ impl<'a> Suite<'a> {
             false => timeout * 10,
         };
         let terms = Terms { timing, is_durable: system.model.durable, may_repeat, patience };
-        Ok(Suite { request, base, prepared, system, nodes, terms, may_reorder })
+        Ok(Suite { request, base, prepared, system, nodes, terms, may_reorder, group: None })
     }
 
     fn lacks(&self, need: Need, events: &BTreeSet<&str>) -> Option<String> {
@@ -149,7 +157,7 @@ impl<'a> Suite<'a> {
     }
 
     fn script(&self, attempt: u64) -> Script {
-        Script::new(self.nodes.clone(), self.terms, attempt)
+        Script::new(self.nodes.clone(), self.terms, attempt).of_group(self.group.clone())
     }
 
     fn scenario(&self, case: &Case, attempt: u64) -> PartialSettings {
@@ -198,7 +206,7 @@ impl<'a> Suite<'a> {
         {
             bail!("{}: {} ({})", failure.during, failure.reason, dir.path().display());
         }
-        Ok(Attempt { record: Record::read(&dir, &self.nodes)?, dir, verdict })
+        Ok(Attempt { record: Record::read(&dir, &self.nodes, self.group.as_ref())?, dir, verdict })
     }
 
     /// Runs both variations, and further seeds until one run is conclusive.

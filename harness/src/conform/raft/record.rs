@@ -9,7 +9,8 @@ use protocol::trace::{Entry, Head, Leader, TraceEvent, TraceKind};
 use results::fault_group::Group;
 use results::fault_log::read_fault_log;
 use results::json_log::read_json_log;
-use results::trace_file::read_traces;
+use results::observers::Observed;
+use results::trace_file::{read_traces, shown_group};
 use results::{FaultEvent, FaultOp, RunDir};
 use serde::Deserialize;
 
@@ -52,6 +53,8 @@ impl View {
 #[derive(Default)]
 pub struct Record {
     pub nodes: Vec<NodeId>,
+    /// The Raft group of `events`.
+    pub group: Option<String>,
     /// The trace events. The events of each node are in order.
     pub events: Vec<TraceEvent>,
     pub faults: Vec<FaultEvent>,
@@ -61,9 +64,21 @@ pub struct Record {
 }
 
 impl Record {
-    pub fn read(run: &RunDir, nodes: &[NodeId]) -> Result<Record, results::Error> {
+    /// Reads the traces of the named Raft group, or else of the busiest.
+    pub fn read(
+        run: &RunDir,
+        nodes: &[NodeId],
+        group: Option<&String>,
+    ) -> Result<Record, results::Error> {
+        let manifest = crate::manifest::Manifest::read(&run.manifest())?;
+        let groups = Observed::read(run, &manifest)?.unwrap_or_default().groups;
+        let (traces, group) = match groups.iter().position(|it| Some(it) == group) {
+            Some(index) => (run.of_group(index), group.cloned()),
+            None => shown_group(run, []),
+        };
+
         let mut events = Vec::new();
-        read_traces(run, nodes, &BTreeMap::new(), &mut |item| {
+        read_traces(&traces, nodes, &BTreeMap::new(), &mut |item| {
             if let TraceItem::Event(mut event) = item {
                 // No case needs more of a `leader` event than its term.
                 if event.kind.name() == "leader" {
@@ -72,9 +87,11 @@ impl Record {
                 events.push(event);
             }
         })?;
-        let options = crate::manifest::Manifest::read(&run.manifest())?.scenario.options.clone();
+
+        let options = &manifest.scenario.options;
         Ok(Record {
             nodes: nodes.to_vec(),
+            group,
             events,
             faults: read_fault_log(&run.faults())?.records,
             history: read_json_log(&run.history(), "operation")?.records,

@@ -83,6 +83,7 @@ fn pairs(nodes: &[Node]) -> impl Iterator<Item = (Node, Node)> {
 /// A scenario under construction.
 pub struct Script {
     nodes: Vec<NodeId>,
+    group: Option<String>,
     pub terms: Terms,
     /// Selects the variation.
     pub attempt: u64,
@@ -97,6 +98,7 @@ impl Script {
     pub fn new(nodes: Vec<NodeId>, terms: Terms, attempt: u64) -> Script {
         Script {
             nodes,
+            group: None,
             terms,
             attempt,
             // Some transports reconnect slowly after a reset; others deliver stale data once a
@@ -106,6 +108,11 @@ impl Script {
             faults: Vec::new(),
             operations: Vec::new(),
         }
+    }
+
+    /// Lets only the events of this Raft group end a stage.
+    pub fn of_group(self, group: Option<String>) -> Script {
+        Script { group, ..self }
     }
 
     pub fn id(&self, node: Node) -> NodeId {
@@ -178,7 +185,11 @@ impl Script {
         }
     }
 
-    fn sever(&mut self, since: Duration, topology: &Topology, end: Json) {
+    fn sever(&mut self, since: Duration, topology: &Topology, mut end: Json) {
+        if let Some(group) = self.group.as_ref().filter(|_| end.is_object()) {
+            end["where"]["group"] = json!(group);
+        }
+
         let links = self.links(pairs(&ALL).filter(|pair| !topology.pairs.contains(pair)));
         if !links.is_empty() {
             let params = json!({ "links": links, "effect": self.effect, STAGE: end });

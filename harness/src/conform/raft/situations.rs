@@ -218,6 +218,31 @@ pub fn vote_restart(record: &Record) -> Reached {
     Err("no voter was killed between its vote and the arrival of the reply")
 }
 
+/// Whether node 4 asked for the term in which node 1 was killed, while node 1 was still in it.
+fn rival_after_restart(record: &Record, role: &str) -> Reached {
+    let (killed, asked) = (*record.mark(0)?.start(), *record.mark(1)?.end());
+    let (node, rival, term) = (record.id(1), record.id(4), record.at(1, killed).term);
+    let has_role = match record.leading(1, killed) {
+        Some(_) => role == "leader",
+        None => role == "candidate" && record.vote(1, term) == Some(node),
+    };
+    require(has_role, "the node was not killed in that role")?;
+
+    let has_rival = record.vote(4, term) == Some(rival) && record.at(1, asked).term <= term;
+    require(has_rival, "no rival asked for a vote in that term")?;
+    reached(format!(
+        "{node} was killed as {role} of term {term}, and restarted while {rival} needed its vote in that term"
+    ))
+}
+
+pub fn candidate_restart(record: &Record) -> Reached {
+    rival_after_restart(record, "candidate")
+}
+
+pub fn leader_restart(record: &Record) -> Reached {
+    rival_after_restart(record, "leader")
+}
+
 pub fn deposed_read(record: &Record) -> Reached {
     let operations = |phase: &'static str, f: &'static str| {
         record.history.iter().filter(move |it| it.phase == phase && it.f == f)

@@ -96,6 +96,45 @@ pub fn vote_restart(script: &mut Script, without_pre_vote: bool) {
     script.hold(star(3, &[2, 4]), 2.0);
 }
 
+/// Node 1 restarts as a candidate or leader, and node 4 needs its vote in the same term.
+fn restart_before_rival(script: &mut Script, has_pre_vote: bool, wins: bool) {
+    let campaign_and_crash = |script: &mut Script| {
+        let first =
+            if has_pre_vote { star(1, &[2, 3]) } else { only(&[1]).with(&[(1, 2), (1, 3)]) };
+        script.hold_until(first, 4.0, script.vote(1, 1));
+        if wins {
+            script.hold_until(star(1, &[2, 3]), 2.0, script.event(1, "leader", json!({})));
+        }
+        script.crash(&[1]);
+        script.mark();
+        script.hold(only(&[1]), 0.2);
+    };
+
+    script.establish(5);
+    if has_pre_vote {
+        // The rival could not win a pre-vote later, so its request must already be on its way.
+        isolate_all(script);
+        script.withholding(&[(4, 1)], |script| {
+            script.hold_until(star(4, &[3, 5]).with(&[(4, 1)]), 4.0, script.vote(4, 4));
+            script.hold(only(&[4, 5]).with(&[(4, 1)]), 0.1);
+            campaign_and_crash(script);
+        });
+    } else {
+        campaign_and_crash(script);
+        script.hold_until(only(&[4]).with(&[(4, 1), (4, 5)]), 4.0, script.vote(4, 4));
+        script.mark();
+    }
+    script.hold(star(4, &[1, 5]), 1.0);
+}
+
+pub fn candidate_restart(script: &mut Script, has_pre_vote: bool) {
+    restart_before_rival(script, has_pre_vote, false);
+}
+
+pub fn leader_restart(script: &mut Script, has_pre_vote: bool) {
+    restart_before_rival(script, has_pre_vote, true);
+}
+
 pub fn deposed_read(script: &mut Script, is_paused: bool) {
     script.establish(1);
     if is_paused {
