@@ -4,7 +4,7 @@
 //! some CI servers block scripts. A script adds the timeline of the whole run.
 //!
 //! - [`of_run`] and [`of_history`] render the page, and [`folder`] a list of runs.
-//!   [`code_coverage`] renders the functions that a run or a soak reached.
+//!   [`code_coverage`] renders the functions that a run or a soak reached, and [`logs`] state lines.
 //! - [`meaning`] explains each check, and [`diagram`] draws a counterexample for terminals.
 //! - `overview`, `cells` and `activity` collect the timeline's data. `counterexample`, `cycle` and
 //!   `sequence` draw the diagrams, and `page` assembles everything.
@@ -24,6 +24,7 @@ pub mod diagram;
 mod expected;
 pub mod folder;
 mod layout;
+pub mod logs;
 pub mod meaning;
 mod merged;
 mod missing;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::NodeId;
+use protocol::state::Quorums;
 use serde::{Deserialize, Serialize};
 
 use crate::json_file::{self, HasFormat};
@@ -59,11 +60,15 @@ pub struct Observed {
     pub groups: Vec<String>,
     /// The combinations of group, node and incarnation that have no trace. A disaster recovery
     /// starts a new cluster, and an incarnation has traces only for the groups of its own cluster.
+    /// With state lines, a group may also live on some nodes only.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub absent: BTreeSet<(Option<usize>, NodeId, u32)>,
     /// The events were derived from state lines.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub from_states: bool,
+    /// The quorums that the state lines declare, by the number of voters.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub quorums: BTreeMap<u32, Quorums>,
     /// The log patterns in use.
     pub patterns: Vec<PatternMatches>,
     /// Why observation stopped; the traces are then prefixes, all cut at the same record. Or the

@@ -5,7 +5,7 @@
 
 mod replay;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::NodeId;
 use protocol::trace::{Apply, ChainHash, TraceKind};
@@ -18,6 +18,7 @@ use super::gaps::{Gaps, describe_place};
 use super::node_log::NodeLog;
 use super::place::{Names, NodeIndex, Place};
 use super::supply::Supply;
+use super::term_starts::{Position, TermStart, TermStarts};
 
 pub(super) use super::node_state::{AppliedIndex, ElectedLog, Emitted, NodeState, Update};
 
@@ -44,6 +45,9 @@ pub(super) struct Cluster {
     pub contradictions: Gaps,
     /// A leader of each term that had one.
     led: BTreeMap<u64, NodeIndex>,
+    /// With state lines, the terms of which some log has an entry.
+    written: BTreeSet<u64>,
+    term_starts: TermStarts,
     /// The first few events that lack a chain hash, with the entry's index and term.
     without_hash: Vec<(Place, u64, u64)>,
     /// The nodes whose log replay failed, as a bit set.
@@ -103,7 +107,9 @@ impl Cluster {
     /// out of date, and is returned only if it has no entries.
     pub fn log(&self, node: NodeIndex) -> Option<&NodeLog> {
         let log = self.nodes.get(node)?.log.as_ref()?;
-        (log.base().idx == log.last() || self.emitted_by(node).append).then_some(log)
+        let is_current =
+            self.emitted_by(node).append || self.supply.from_states && self.supply.has("append");
+        (log.base().idx == log.last() || is_current).then_some(log)
     }
 
     /// The latest configuration in the node's log, if the replayed log reaches `idx`. The node must
@@ -126,6 +132,31 @@ impl Cluster {
         let past = self.nodes.get(node).into_iter().flat_map(|state| &state.past_configs);
         let past = past.filter(move |(commit, _)| *commit >= idx).map(|(_, past)| *past);
         self.in_force(node, idx).into_iter().chain(past)
+    }
+
+    /// Whether these replicas commit an entry.
+    pub fn can_commit(&self, configuration: Configuration, nodes: u64) -> bool {
+        configuration.has_quorum(nodes, |voters| Some(self.supply.quorums.get(&voters)?.commit))
+    }
+
+    /// Whether the votes of these nodes elect a leader.
+    pub fn can_elect(&self, configuration: Configuration, nodes: u64) -> bool {
+        configuration.has_quorum(nodes, |voters| Some(self.supply.quorums.get(&voters)?.election))
+    }
+
+    /// Notes that the node's present state is that of a state line.
+    pub fn note_printed(&mut self, node: NodeIndex) {
+        if let Some(place) = self.node(node).entered_term_at.take()
+            && let Some(end) = self.log(node).and_then(|log| log.end(&self.table))
+        {
+            self.term_starts.push(TermStart { term: self.nodes[node].term, end, place });
+        }
+    }
+
+    /// The state line which shows that the node left the entry's term without it.
+    pub fn moves_on_without(&self, node: NodeIndex, entry: Position) -> Option<TermStart> {
+        let is_exempt = self.replaced.contains_key(&node) || self.has_several_leaders;
+        self.term_starts.without(node, entry).filter(|_| !is_exempt)
     }
 
     /// Converts node ids to a bit set, ignoring unknown nodes.
@@ -171,7 +202,9 @@ impl Cluster {
     /// Whether a printed vote for this candidate may never have been granted. Some libraries store
     /// the winner of a term as their vote once they hear from it.
     pub fn may_be_adopted(&self, term: u64, candidate: NodeIndex) -> bool {
-        self.supply.from_states && self.led.get(&term) == Some(&candidate)
+        let may_lack_winner = self.supply.is_excerpt || self.written.contains(&term);
+        self.supply.from_states
+            && self.led.get(&term).map_or(may_lack_winner, |it| *it == candidate)
     }
 
     /// Completes the analyses that need all traces.
@@ -201,7 +234,7 @@ impl Cluster {
         };
         let held = |idx: u64| log.at(idx).and_then(|entry| self.table.get(entry));
         let matches = |idx: u64| held(idx).is_some_and(|entry| entry.ch == apply.ch);
-        if matches(apply.idx) {
+        if self.supply.from_states || matches(apply.idx) {
             return named;
         }
         let applied =

@@ -14,7 +14,11 @@
 //! from `match` still counts as a replica. Each part of the rule is skipped if the log,
 //! configuration or `match` that it needs is unknown.
 //!
-//! Cost: O(nodes) per commit. Constant memory, or one record per term for partial traces.
+//! State lines: the voters' own lines can also refute a commit (see `holders.rs`).
+//!
+//! Cost: O(nodes) per commit, and at most one record per term and configuration.
+
+mod holders;
 
 use std::collections::BTreeMap;
 
@@ -32,6 +36,7 @@ use super::rule::{AllTraces, ObservedFact, Rule, Traced};
 #[derive(Debug, Default)]
 pub(super) struct CommitSafety {
     violations: Violations,
+    holders: holders::Holders,
     faults: Gaps,
     /// For partial traces: each term's highest commit that appears to break the rule. It is not a
     /// violation if the leader inherited that commit index from an earlier term.
@@ -72,6 +77,10 @@ impl Rule for CommitSafety {
 
         let entry = cluster.log(node).and_then(|log| cluster.table.get(log.at(commit.idx)?));
         let entry = (commit.idx, entry.map(|entry| entry.term));
+        if cluster.supply.from_states && entry.1 == Some(term) {
+            self.holders.push(place, term, commit.idx, cluster);
+        }
+
         let in_force = cluster.in_force(node, commit.idx);
         self.has_counted |= in_force.is_some() && !commit.matched.is_empty();
         let check = |entry| rule_violation(node, term, entry, &commit.matched, in_force, cluster);
@@ -132,7 +141,9 @@ impl Rule for CommitSafety {
     }
 
     fn finish(&mut self, all: AllTraces<'_>) -> Outcome {
-        let AllTraces { gaps, .. } = all;
+        let AllTraces { cluster, gaps, .. } = all;
+        self.holders.judge(cluster, &mut self.violations);
+
         let mut gaps = gaps.clone();
         gaps.extend(&self.faults);
         self.violations.outcome(&gaps)
@@ -160,7 +171,7 @@ fn rule_violation(
     }
     let counted = configuration.filter(|_| !matched.is_empty());
     if let Some(configuration) = counted
-        && !configuration.is_quorum(holders)
+        && !cluster.can_commit(configuration, holders)
     {
         return Some(format!(
             "{leader}, leader of term {term}, commits index {idx} with {}, which is not a quorum \

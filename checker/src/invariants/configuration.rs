@@ -215,7 +215,15 @@ impl Voters {
 impl Configuration {
     /// Whether these nodes are a quorum.
     pub fn is_quorum(&self, nodes: u64) -> bool {
-        self.voters.has_majority(nodes) && self.old.is_none_or(|old| old.has_majority(nodes))
+        self.has_quorum(nodes, |_| None)
+    }
+
+    /// Like [`Self::is_quorum`], where `size` may give the quorum of a number of voters.
+    pub fn has_quorum(&self, nodes: u64, size: impl Fn(u32) -> Option<u32>) -> bool {
+        self.old.into_iter().chain([self.voters]).all(|voters| match size(voters.0.count_ones()) {
+            Some(size) => (voters.0 & nodes).count_ones() >= size,
+            None => voters.has_majority(nodes),
+        })
     }
 
     /// Whether these nodes include every voter.

@@ -1,6 +1,6 @@
 //! The clauses of each invariant that the traces covered.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::finding::{Invariant, Outcome, list};
 use super::node_state::Emitted;
@@ -87,6 +87,28 @@ impl Coverage {
     pub fn missing(&self, invariant: Invariant) -> Vec<&'static str> {
         let missing = CLAUSES.iter().filter(|it| it.1 == invariant && !self.0.contains(&it.0));
         missing.map(|it| it.3).collect()
+    }
+
+    /// The limitations that an observer declares by check, and the unchecked clauses of the valid
+    /// invariants.
+    pub fn limits(
+        &self,
+        valid: impl Iterator<Item = Invariant>,
+        mut declared: BTreeMap<String, String>,
+    ) -> Vec<String> {
+        for invariant in valid {
+            let mut missing = self.missing(invariant);
+            missing.retain(|clause| {
+                declared.get(invariant.name()).is_none_or(|it| !it.contains(clause))
+            });
+
+            let missing = missing.join(", ");
+            if !missing.is_empty() {
+                let limit = declared.entry(invariant.name().to_owned());
+                limit.and_modify(|own| *own = format!("{missing}, {own}")).or_insert(missing);
+            }
+        }
+        declared.iter().map(|(check, limit)| format!("{check}: {limit}")).collect()
     }
 
     /// Turns the outcome into `Skipped` if the partial traces cover no clause of the invariant, and

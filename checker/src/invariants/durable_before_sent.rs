@@ -21,7 +21,9 @@
 //! Rule 3 also needs a trace of the follower without gaps. Only rule 4 orders events across nodes.
 //!
 //! State lines: rules 2, 3 and 5 apply. Rule 3 covers only committed entries, which a follower
-//! cannot have removed between two lines, and needs a line of the follower from a later term.
+//! cannot have removed between two lines, and needs a line of the follower from a later term. An
+//! entry that arrives only in a later term is too late. Rule 5 also covers a truncation within the
+//! entry's own term.
 //!
 //! Cost: amortised O(nodes) per commit. Memory is two bounded queues per term, leader and follower.
 
@@ -38,7 +40,7 @@ use super::coverage::Coverage;
 use super::entry_table::EntryRef;
 use super::finding::{Focus, Outcome, Violations, Witness};
 use super::gaps::{Gaps, describe_place};
-use super::leader_completeness::LeaderCompleteness;
+use super::leader_completeness::{LeaderCompleteness, Lost};
 use super::leader_order::rank;
 use super::node_log::NodeLog;
 use super::place::{NodeIndex, Place};
@@ -217,7 +219,7 @@ impl DurableBeforeSent {
         }
         let others = commit.matched.iter().filter(|(id, at)| **id != commit.src && **at >= idx);
         let others = cluster.set(others.map(|(id, _)| id));
-        if cluster.in_force(node, idx).is_none_or(|configuration| configuration.is_quorum(others)) {
+        if cluster.in_force(node, idx).is_none_or(|it| cluster.can_commit(it, others)) {
             return;
         }
         let (place, term) = (Place::new(node, &event.head), event.head.term);
@@ -344,7 +346,11 @@ impl DurableBeforeSent {
         let Some((entry, place)) = pair.highest else { return };
         let Some(info) = cluster.table.get(entry) else { return };
         let covered = cluster.nodes.get(follower).map_or(0, |state| state.snapshot_ever);
-        let is_stored = info.stored & (1 << follower) != 0 || covered >= entry.idx;
+        let later =
+            cluster.moves_on_without(follower, (term, entry.idx)).filter(|_| info.term == term);
+        let is_ever_stored = info.stored & (1 << follower) != 0;
+        let is_late = later.is_some() && info.durable & (1 << follower) == 0;
+        let is_stored = is_ever_stored && !is_late || covered >= entry.idx;
         let is_traced = streams.is_complete(follower) && cluster.is_replayed(follower);
         let has_moved_on = cluster.nodes.get(follower).is_some_and(|it| it.highest_term > term)
             && !cluster.replaced.contains_key(&follower);
@@ -361,11 +367,12 @@ impl DurableBeforeSent {
             let (leader, follower) = (names.name(leader), names.name(follower));
             let why = format!(
                 "{leader}, leader of term {term}, counted {follower} for index {}, which {follower} \
-                 never persisted",
-                entry.idx
+                 never persisted{}",
+                entry.idx, if is_ever_stored { " in that term" } else { "" }
             );
             let what = format!("counts {follower} as matched up to {}", entry.idx);
-            let events = vec![Witness::new(names, place, Some(term), what)];
+            let mut events = vec![Witness::new(names, place, Some(term), what)];
+            events.extend(later.map(|it| it.witness(names)));
             Outcome::Violation { why, events, focus: Focus::idx(entry.idx).and_term(term) }
         });
     }
@@ -383,23 +390,9 @@ impl DurableBeforeSent {
             self.never_durable(key, &pair, cluster, streams);
         }
 
-        let lost = completeness.lost_and_committed(cluster);
         // The set of committed entries can be derived only if each term has one leader.
-        for (node, incarnation, entry, info) in lost.filter(|_| !cluster.has_several_leaders) {
-            let node_place = Place { node: node as u8, incarnation, seq: 0 };
-            self.entries.offer(entry.idx, node_place, || {
-                let names = &cluster.names;
-                let why = format!(
-                    "lost durable entry: {} had persisted the committed entry at index {} (term \
-                     {}), but incarnation {incarnation} starts without it",
-                    names.name(node),
-                    entry.idx,
-                    info.term
-                );
-                let what = format!("begins without index {}", entry.idx);
-                let events = vec![Witness::new(names, node_place, None, what)];
-                Outcome::Violation { why, events, focus: Focus::idx(entry.idx) }
-            });
+        for lost in completeness.lost_and_committed().filter(|_| !cluster.has_several_leaders) {
+            self.entries.offer(lost.entry.idx, lost.place, || lost_entry(lost, cluster));
         }
 
         let mut gaps = gaps.clone();
@@ -443,6 +436,26 @@ impl DurableBeforeSent {
         }
         gaps.into_outcome()
     }
+}
+
+/// A violation of rule 5.
+fn lost_entry(lost: &Lost, cluster: &Cluster) -> Outcome {
+    let (&Lost { place, term, .. }, idx, names) = (lost, lost.entry.idx, &cluster.names);
+    let (how, what) = match lost.is_truncated {
+        true => ("removes it within that term".to_owned(), "removes"),
+        false => (format!("incarnation {} starts without it", place.incarnation), "begins without"),
+    };
+
+    let why = format!(
+        "lost durable entry: {} had persisted the committed entry at index {idx} (term {term}), but {how}",
+        names.name(place.node())
+    );
+    let mut events = vec![Witness::new(names, place, None, format!("{what} index {idx}"))];
+    events.extend(
+        lost.claim
+            .map(|it| Witness::new(names, it, Some(term), format!("has committed index {idx}"))),
+    );
+    Outcome::Violation { why, events, focus: Focus::idx(idx) }
 }
 
 fn volatile_vote(

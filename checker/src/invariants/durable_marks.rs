@@ -66,3 +66,14 @@ pub(super) fn lost(before: &NodeLog, now: &NodeLog) -> Option<EntryRef> {
     }
     None
 }
+
+/// The first durable entry of `term` from index `from` on.
+pub(super) fn first_of_term(
+    log: &NodeLog,
+    from: u64,
+    term: u64,
+    table: &EntryTable,
+) -> Option<EntryRef> {
+    let mut durable = (from..=log.durable_to()).map_while(|idx| log.at(idx));
+    durable.find(|entry| table.get(*entry).is_some_and(|it| it.term == term))
+}

@@ -13,10 +13,12 @@
 //!
 //! Allowed: votes traced after their term are ignored. A voter that reports (0, 0) as the end of
 //! the candidate's log may not know it, so the candidate's own report is used. If the two report
-//! different ends, that is a tracing fault. With state lines, a vote for the term's winner is
-//! exempt (`Cluster::may_be_adopted`).
+//! different ends, that is a tracing fault. With state lines, a vote for the term's winner
+//! counts only if the winner needed it (see `winners.rs`).
 //!
 //! Cost: O(log n) per vote, and memory for each of the n candidacies.
+
+mod winners;
 
 use std::collections::BTreeMap;
 
@@ -30,6 +32,7 @@ use super::finding::{Focus, Outcome, Violations, Witness};
 use super::gaps::{Gaps, describe_place};
 use super::place::{NodeIndex, Place};
 use super::rule::ObservedFact;
+use winners::{Need, Winners};
 
 /// The end of a log: term and index of its last entry. The greater one is more up-to-date.
 type End = (u64, u64);
@@ -46,14 +49,15 @@ struct Candidacy {
     by_voters: Vec<(End, Place)>,
     /// The greatest end in the candidate's `vote` and `leader` events.
     advertised: Option<End>,
-    /// The greatest log end among the voters that reported (0, 0) for the candidate.
-    blind: Option<(End, Place)>,
+    /// The log end of each voter that reported (0, 0) for the candidate.
+    blind: BTreeMap<NodeIndex, (End, Place)>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct ElectionRestriction {
     /// By term and candidate.
     candidacies: BTreeMap<(u64, NodeIndex), Candidacy>,
+    winners: Winners,
     violations: Violations,
     /// By voter, the violations in which the candidate's log end was reported as (0, 0). They count
     /// only if the voter is in `reports_ends`.
@@ -69,6 +73,9 @@ impl ElectionRestriction {
     pub fn push(&mut self, node: NodeIndex, event: &TraceEvent, cluster: &Cluster) {
         let term = event.head.term;
         self.note_end(node, event, cluster);
+        if cluster.supply.from_states {
+            self.winners.push(node, event, cluster);
+        }
         if self.least.len() <= node {
             self.least.resize(node + 1, (0, None));
         }
@@ -107,7 +114,8 @@ impl ElectionRestriction {
         let place = Place::new(node, &event.head);
         let candidate = cluster.names.find(&vote.cand).filter(|_| end == (0, 0));
         if let Some(candidacy) = candidate.and_then(|it| self.candidacies.get_mut(&(term, it))) {
-            candidacy.blind = candidacy.blind.max(Some((least, place)));
+            let known = candidacy.blind.entry(node).or_insert((least, place));
+            *known = (*known).max((least, place));
         }
         let violations = match end {
             (0, 0) => self.with_zero_end.entry(node).or_default(),
@@ -219,18 +227,40 @@ impl ElectionRestriction {
     }
 
     /// Checks the votes without the candidate's log end against the end that it advertised.
-    pub fn judge_blind_votes(&mut self, cluster: &Cluster, coverage: &mut Coverage) {
+    pub fn judge_blind_votes(
+        &mut self,
+        cluster: &Cluster,
+        coverage: &mut Coverage,
+        gaps: &mut Gaps,
+    ) {
         let mut has_judged = None;
         for (&(term, candidate), candidacy) in &self.candidacies {
-            let Some((held, place)) = candidacy.blind else { continue };
+            let Some(&(held, place)) = candidacy.blind.values().max() else { continue };
             let advertised = candidacy.advertised.filter(|_| !cluster.supply.is_early("vote"));
             *has_judged.get_or_insert(self.reports_ends != 0) |= advertised.is_some();
 
-            let is_exempt = cluster.may_be_adopted(term, candidate) || cluster.has_several_leaders;
-            if let Some(end) = advertised.filter(|end| *end < held && !is_exempt) {
-                let candidate = (cluster.names.name(candidate), end);
-                self.violations
-                    .offer(term, place, || violation(candidate, held, term, place, cluster));
+            let Some(end) = advertised.filter(|end| *end < held && !cluster.has_several_leaders)
+            else {
+                continue;
+            };
+            let newer = candidacy.blind.iter().filter(|(_, (own, _))| end < *own);
+            let newer = newer.fold(0, |set, (voter, _)| set | 1 << voter);
+            let need = match cluster.may_be_adopted(term, candidate) {
+                true => self.winners.need(term, candidate, newer, cluster),
+                false => Need::Proven,
+            };
+
+            match (
+                need,
+                violation((cluster.names.name(candidate), end), held, term, place, cluster),
+            ) {
+                (Need::Proven, outcome) => self.violations.offer(term, place, || outcome),
+                (Need::Likely, Outcome::Violation { why, .. }) => {
+                    gaps.add(format!(
+                        "{why}: a violation, unless another node voted without printing it"
+                    ));
+                }
+                _ => {}
             }
         }
         if has_judged == Some(false) {

@@ -13,10 +13,12 @@
 //! events. A vote is traced before it is sent, so a vote in `granted_by` must be in the voter's
 //! trace, provided that the voter traces votes and its trace has no gap.
 //!
-//! State lines: every printed vote binds, but a node may replace it with the term's winner.
+//! State lines: every printed vote binds, but a node may replace it with the term's winner. A
+//! leader's own vote must be durable (see `own_votes.rs`).
 //!
 //! Cost: O(log n) per event. All n elections and votes are kept in memory.
 
+mod own_votes;
 mod tally;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,6 +52,7 @@ pub(super) struct ElectionSafety {
     /// Leaders whose `granted_by` is not a quorum.
     without_quorum: Violations,
     tally: tally::Tally,
+    own_votes: own_votes::OwnVotes,
     is_full: bool,
     faults: Gaps,
 }
@@ -63,6 +66,12 @@ impl Rule for ElectionSafety {
         let Traced { node, event, cluster } = traced;
         let term = event.head.term;
         let place = Place::new(node, &event.head);
+        let is_about_role =
+            matches!(event.kind, TraceKind::Step(_) | TraceKind::Leader(_) | TraceKind::Start(_));
+        if is_about_role && cluster.supply.from_states && cluster.supply.has("vote") {
+            self.check_own_vote(traced);
+        }
+
         match &event.kind {
             TraceKind::Leader(leader) => {
                 let in_force = cluster.in_force(node, leader.last);
@@ -147,8 +156,14 @@ impl Rule for ElectionSafety {
         if let Some(violation) = self.vote_never_given(cluster, streams, &mut gaps) {
             return violation;
         }
+        if let Some(violation) = self.own_votes.violations.first(&mut gaps) {
+            return violation;
+        }
 
         gaps.extend(&self.faults);
+        if !has_leaders && cluster.supply.may_be_idle {
+            return gaps.into_idle("no state line shows a leader", &cluster.supply);
+        }
         let expects = |event| !cluster.supply.is_partial() && cluster.supply.has(event);
         if !has_leaders && expects("leader") {
             gaps.add("no `leader` event was traced".to_string());
@@ -317,7 +332,7 @@ impl ElectionSafety {
 
             let first = candidates.values().min().copied();
             let has_one_leader = !cluster.has_several_leaders
-                && self.leaders.get(&term).is_some_and(|it| it.len() == 1);
+                && self.leaders.get(&term).is_none_or(|it| it.len() == 1);
             candidates.retain(|candidate, place| {
                 let why = match names.find(candidate) {
                     None => format!("{candidate:?} is an unknown node"),

@@ -10,6 +10,7 @@
 //! latest snapshot indexes. If the table still exceeds its cap, the lower half is evicted, and
 //! checks that need an evicted entry have an unknown outcome.
 
+use protocol::state::lacks_payload;
 use protocol::trace::ChainHash;
 use rustc_hash::FxHashMap;
 
@@ -226,7 +227,7 @@ impl EntryTable {
             }
 
             let entry = EntryRef { idx, slot };
-            if info.ch != ch {
+            if !info.may_be(term, ch) {
                 if logged.is_some() && info.logged.is_some() {
                     mismatch = mismatch.or(Some(Mismatch::Differs(entry)));
                 }
@@ -234,6 +235,9 @@ impl EntryTable {
             }
 
             let is_new = info.logged.is_none();
+            if info.ch != ch && lacks_payload(term, info.ch) {
+                (info.ch, info.logged) = (ch, logged.or(info.logged));
+            }
             if logged.is_some() {
                 info.logged = info.logged.or(logged);
                 info.holders |= holder;
@@ -319,6 +323,12 @@ impl Parent {
 }
 
 impl EntryInfo {
+    /// Whether this may be the entry with that term and hash.
+    pub fn may_be(&self, term: u64, ch: ChainHash) -> bool {
+        self.ch == ch
+            || self.term == term && (lacks_payload(term, ch) || lacks_payload(term, self.ch))
+    }
+
     /// Whether a crash undid the entry: its only holder lost it before it was durable. A trace that
     /// is read later can show another holder.
     pub fn is_undone(&self) -> bool {

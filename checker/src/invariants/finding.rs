@@ -7,6 +7,7 @@ use protocol::trace::ChainHash;
 
 use super::gaps::Gaps;
 use super::place::{Names, Place};
+use super::supply::Supply;
 
 /// Generates [`Invariant`] with its names and statements.
 macro_rules! invariants {
@@ -206,6 +207,15 @@ impl Violations {
 }
 
 impl Gaps {
+    /// The outcome for a group that did nothing which the invariant is about.
+    pub fn into_idle(mut self, why: &str, supply: &Supply) -> Outcome {
+        if supply.may_be_idle && self.count() == 0 {
+            return Outcome::Skipped { why: why.to_owned() };
+        }
+        self.add(why.to_owned());
+        self.into_outcome()
+    }
+
     /// `Valid` if there are no gaps, and otherwise `Unknown`.
     pub fn into_outcome(self) -> Outcome {
         self.describe().map_or(Outcome::Valid, |gaps| Outcome::Unknown { gaps })

@@ -29,7 +29,7 @@ use protocol::trace::{TraceEvent, TraceKind};
 use super::cluster::{Cluster, ElectedLog, Emitted, Update};
 use super::committed::Committed;
 use super::coverage::Coverage;
-use super::entry_table::{EntryInfo, EntryRef, EntryTable};
+use super::entry_table::{EntryRef, EntryTable};
 use super::finding::{Focus, Outcome, Violations, Witness, clause, list};
 use super::gaps::Gaps;
 use super::place::{NodeIndex, Place};
@@ -70,14 +70,16 @@ struct DurableRange {
     place: Place,
 }
 
-/// The first durable entry that a node lost in a restart.
+/// The first durable entry that a node lost in a restart or a truncation.
 #[derive(Clone, Copy, Debug)]
-struct Lost {
-    node: NodeIndex,
-    /// The incarnation that started without the entry.
-    incarnation: u32,
-    entry: EntryRef,
-    term: u64,
+pub(super) struct Lost {
+    pub place: Place,
+    pub is_truncated: bool,
+    pub entry: EntryRef,
+    pub term: u64,
+    /// The state line by which the entry is committed.
+    pub claim: Option<Place>,
+    is_committed: bool,
 }
 
 /// A leader at its election.
@@ -128,13 +130,23 @@ impl LeaderCompleteness {
         if update.is_contradiction {
             // The trace contradicts itself, so this incarnation's `start` may be wrong too. Discard
             // the losses that were inferred from it.
-            self.lost.retain(|lost| (lost.node, lost.incarnation) != (node, event.head.inc));
+            self.lost.retain(|lost| {
+                (lost.place.node(), lost.place.incarnation) != (node, event.head.inc)
+            });
         }
         if let Some(entry) = update.lost
             && self.lost.len() < RECORDS_MAX
         {
             let term = cluster.table.get(entry).map_or(0, |entry| entry.term);
-            self.lost.push(Lost { node, incarnation: event.head.inc, entry, term });
+            let is_truncated = matches!(event.kind, TraceKind::Trunc(_));
+            self.lost.push(Lost {
+                place,
+                is_truncated,
+                entry,
+                term,
+                claim: None,
+                is_committed: false,
+            });
         }
 
         if let (TraceKind::Leader(leader), Some(log)) = (&event.kind, update.elected) {
@@ -187,8 +199,20 @@ impl LeaderCompleteness {
         };
         committed.mark(&mut cluster.table);
 
+        for lost in self.lost.iter_mut().filter(|it| !it.is_committed) {
+            // Until an entry is committed, a node may remove it after its last state line.
+            lost.claim = self.claims.covering(lost.term, lost.entry.idx);
+            let was_safe = !cluster.supply.from_states || lost.claim.is_some();
+            lost.is_committed =
+                was_safe && cluster.table.get(lost.entry).is_some_and(|it| it.is_committed);
+        }
+
         let mut violations = std::mem::take(&mut self.violations);
         for (number, leader) in self.leaders.iter().enumerate() {
+            // After lost lines, the event's last term is only an upper bound.
+            if cluster.supply.is_excerpt && matches!(leader.log, ElectedLog::Unknown) {
+                continue;
+            }
             for head in committed.heads_before(leader.term) {
                 match holds(leader, head, &cluster.table) {
                     Holds::Yes if committed.reaches_all_before(head) => break,
@@ -199,6 +223,8 @@ impl LeaderCompleteness {
                         });
                         break;
                     }
+                    // The earlier entries lie further back among the missing lines.
+                    Holds::Unknown if cluster.supply.is_excerpt => break,
                     // No line links the entry to the snapshot, whose creator was checked instead.
                     Holds::Unknown if cluster.supply.from_states && leader.has_compacted(head) => {}
                     Holds::Unknown => self.gaps.add(format!(
@@ -247,7 +273,7 @@ impl LeaderCompleteness {
         gaps.extend(&self.gaps);
         if cluster.supply.from_states {
             if !cluster.emitted.commit || !cluster.emitted.synced {
-                gaps.add("no state line shows a committed entry".to_owned());
+                return gaps.into_idle("no state line shows a committed entry", &cluster.supply);
             }
             return gaps.into_outcome();
         }
@@ -279,24 +305,9 @@ impl LeaderCompleteness {
         gaps.into_outcome()
     }
 
-    /// The committed entries that a node persisted and then lost, with the node and the incarnation
-    /// that started without them.
-    pub fn lost_and_committed<'a>(
-        &'a self,
-        cluster: &'a Cluster,
-    ) -> impl Iterator<Item = (NodeIndex, u32, EntryRef, EntryInfo)> + 'a {
-        self.lost.iter().filter_map(|lost| {
-            let info = cluster.table.get(lost.entry)?;
-            // Until an entry is committed, a node may remove it after its last state line.
-            let was_safe =
-                !cluster.supply.from_states || self.claims.covers(info.term, lost.entry.idx);
-            (info.is_committed && was_safe).then_some((
-                lost.node,
-                lost.incarnation,
-                lost.entry,
-                *info,
-            ))
-        })
+    /// The committed entries that a node persisted and then lost.
+    pub fn lost_and_committed(&self) -> impl Iterator<Item = &Lost> {
+        self.lost.iter().filter(|it| it.is_committed)
     }
 
     fn leader_witness(&self, leader: &Elected, idx: u64, term: u64, cluster: &Cluster) -> Witness {
@@ -332,13 +343,13 @@ impl LeaderCompleteness {
             };
             let Some(range) = ranges.iter().find(covers) else { continue };
             let lost = self.lost.iter().find(|lost| {
-                lost.node == node
-                    && lost.incarnation > range.place.incarnation
+                lost.place.node() == node
+                    && lost.place.incarnation > range.place.incarnation
                     && lost.entry.idx <= idx
                     && lost.term <= term
             });
             let lost = lost.map_or(String::new(), |lost| {
-                format!("; the entry is missing in incarnation {}", lost.incarnation)
+                format!("; the entry is missing in incarnation {}", lost.place.incarnation)
             });
 
             let what = format!(

@@ -199,7 +199,7 @@ impl Rule for MembershipSafety {
             return violation;
         }
         if cluster.configs.all().all(|config| config.reported.is_empty()) {
-            gaps.add("no event names the voters".to_string());
+            return gaps.into_idle("no event names the voters", &cluster.supply);
         }
         for config in cluster.configs.all().skip(1) {
             if config.reported.len() > 1 {

@@ -70,6 +70,7 @@ mod samples;
 mod story;
 mod stream;
 mod supply;
+mod term_starts;
 #[cfg(test)]
 mod tests;
 mod timing;
@@ -308,7 +309,8 @@ impl Invariants {
     /// Declares that observers wrote the traces, and which events they supply.
     pub fn supplied(mut self, supply: Supply) -> Invariants {
         self.streams.are_partial = supply.is_partial();
-        self.streams.are_prefixes = supply.gap.is_some();
+        self.streams.are_prefixes = supply.lacks_events();
+        self.streams.may_reopen = supply.from_states;
         match &supply.gap {
             // The defect of a state line explains the other gaps, so it is reported first.
             Some(defect) if supply.from_states => self.gaps.add_cause(defect.clone()),
@@ -363,6 +365,10 @@ impl Invariants {
             self.durable_before_sent.invalidate(node, incarnation);
             self.cluster.invalidate(node);
             self.state_machine_safety.invalidate(node);
+        }
+        let ends_whole = accepted.is_end && self.cluster.supply.gap.is_none();
+        if ends_whole || fact.is_some_and(|it| it.begins_line) {
+            self.cluster.note_printed(node);
         }
         if accepted.is_end {
             self.cluster.node(node).has_ended = true;
@@ -520,7 +526,7 @@ impl Invariants {
         let monotonicity = self.monotonicity.finish(&self.cluster, &mut self.gaps, &mut coverage);
         let mut gaps = self.gaps.clone();
         self.election_restriction.distrust_votes(&self.cluster, &mut gaps);
-        self.election_restriction.judge_blind_votes(&self.cluster, &mut coverage);
+        self.election_restriction.judge_blind_votes(&self.cluster, &mut coverage, &mut gaps);
         let restriction = self.election_restriction.first(&mut gaps);
 
         let mut completeness = match is_partial {
@@ -565,7 +571,7 @@ impl Invariants {
             let outcome = self.unreadable.downgrade(invariant, outcome);
             let outcome = match is_partial {
                 true => coverage.qualify(invariant, outcome, &cluster.supply),
-                false => or_not_emitted(invariant, outcome, &cluster.emitted),
+                false => or_not_emitted(invariant, outcome, cluster),
             };
             Finding { invariant, outcome }
         };
@@ -583,7 +589,8 @@ impl Invariants {
 
 /// Downgrades a valid outcome to skipped or unknown if the invariant requires an event that no node
 /// emitted. A violation is left unchanged.
-fn or_not_emitted(invariant: Invariant, outcome: Outcome, emitted: &Emitted) -> Outcome {
+fn or_not_emitted(invariant: Invariant, outcome: Outcome, cluster: &Cluster) -> Outcome {
+    let emitted = &cluster.emitted;
     let missing: Vec<&str> = needs(invariant, emitted)
         .into_iter()
         .filter(|(_, is_there)| !is_there)
@@ -597,7 +604,7 @@ fn or_not_emitted(invariant: Invariant, outcome: Outcome, emitted: &Emitted) -> 
         Outcome::Valid => {
             // Skip the invariant only if the cluster was active. An idle cluster does not show
             // whether the system supports the event.
-            match emitted.leader || emitted.append || emitted.apply {
+            match emitted.leader || emitted.append || emitted.apply || cluster.supply.may_be_idle {
                 true => Outcome::Skipped { why: says },
                 false => Outcome::Unknown { gaps: vec![says] },
             }

@@ -216,8 +216,11 @@ impl Monotonicity {
                     place.incarnation, hard.term
                 )
             } else if cluster.supply.from_states && start.last.max(start.snap_idx) < snapshot {
-format!("{name} restarts with its commit index below its durable snapshot at index {snapshot}, which its log lacks too")
-} else if lost_vote {
+                format!(
+                    "{name} restarts with its commit index below its durable snapshot at index \
+                     {snapshot}, which its log lacks too"
+                )
+            } else if lost_vote {
                 let vote = |vote: &Option<NodeId>| {
                     vote.as_ref().map_or("nobody".to_string(), NodeId::to_string)
                 };

@@ -51,6 +51,8 @@ pub(super) struct NodeState {
     /// The configuration changes that the last event added to the log. If that event is the
     /// incarnation's last, the node never used them.
     pub new_changes: Vec<ConfigId>,
+    /// The first event of a new term, until the end of its state line.
+    pub entered_term_at: Option<Place>,
     /// The trace has ended.
     pub has_ended: bool,
 }
@@ -106,7 +108,8 @@ pub(super) struct Emitted {
 pub(super) struct Update {
     /// The index range of the current term's entries that became durable.
     pub durable: Option<(u64, u64)>,
-    /// The first durable entry that is missing after a restart.
+    /// The first durable entry that is missing after a restart, or of the current term after a
+    /// truncation.
     pub lost: Option<EntryRef>,
     /// The log with which the node was elected.
     pub elected: Option<ElectedLog>,

@@ -162,7 +162,9 @@ impl StateMachineSafety {
         // A sole voter may trace a commit before its fsync, so a crash can undo that commit.
         let from_states = cluster.supply.from_states;
         let is_alone = cluster.names.len() == 1
-            || cluster.in_force(node, idx).map_or(from_states, |it| it.is_quorum(1 << node));
+            || cluster
+                .in_force(node, idx)
+                .map_or(from_states, |it| cluster.can_commit(it, 1 << node));
         let last = if is_alone && (from_states || cluster.supply.is_early("commit")) {
             idx.min(log.durable_to())
         } else {
@@ -220,7 +222,7 @@ impl StateMachineSafety {
     fn compare(&mut self, idx: u64, applied: Applied, cluster: &mut Cluster) {
         let Applied { ch, entry_term, place, .. } = applied;
         let earlier = |info: &EntryInfo| {
-            let place = info.applied.filter(|_| info.ch != ch)?;
+            let place = info.applied.filter(|_| !info.may_be(entry_term, ch))?;
             Some(Applied { ch: info.ch, entry_term: info.term, place, term: None })
         };
         let others = cluster.table.at(idx);

@@ -29,6 +29,8 @@ pub(super) struct Streams {
     pub are_partial: bool,
     /// Any trace may be truncated.
     pub are_prefixes: bool,
+    /// A replica may start again within an incarnation.
+    pub may_reopen: bool,
 }
 
 #[derive(Debug, Default)]
@@ -97,6 +99,7 @@ impl Streams {
             return Accepted::default();
         };
 
+        let may_reopen = self.may_reopen;
         let stream = self.stream(index);
         let gaps_before = gaps.count();
         let mut accepted = Accepted { node: Some(index), ..Accepted::default() };
@@ -126,7 +129,7 @@ impl Streams {
                 }
             }
             TraceItem::Event(event) => {
-                let is_trusted = stream.validate(&event, gaps);
+                let is_trusted = stream.validate(&event, may_reopen, gaps);
                 accepted.invalidates = gaps.count() > gaps_before;
                 accepted.event = is_trusted.then_some(event);
             }
@@ -165,7 +168,7 @@ impl NodeStream {
     }
 
     /// Reports any gap before the event. Returns false if the event must be discarded.
-    fn validate(&mut self, event: &TraceEvent, gaps: &mut Gaps) -> bool {
+    fn validate(&mut self, event: &TraceEvent, may_reopen: bool, gaps: &mut Gaps) -> bool {
         let Head { v, node, inc, seq, .. } = &event.head;
         let mut gap = |what: String| gaps.add(format!("{node}, incarnation {inc}: {what}"));
         if *v != TRACE_FORMAT {
@@ -195,7 +198,7 @@ impl NodeStream {
         }
         self.follows_gap = false;
         self.next_seq = seq.saturating_add(1);
-        if is_start && *seq > 0 {
+        if is_start && *seq > 0 && !may_reopen {
             gap(format!("event {seq} is a `start` in the middle"));
             return false;
         }

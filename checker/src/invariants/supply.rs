@@ -1,6 +1,8 @@
 //! The events that a trace source supplies, and its guarantees about them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::state::Quorums;
 
 /// The guarantees of a run's traces. The default describes nodes that trace themselves.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,6 +20,13 @@ pub struct Supply {
     /// The events were derived from state lines. States between two lines are unknown, so the
     /// absence of an event proves nothing.
     pub from_states: bool,
+    /// Lines or nodes are missing, and the caller reports which. A valid outcome covers the rest.
+    pub is_excerpt: bool,
+    /// The group is one of several. If it elects or commits nothing, the invariants that need this
+    /// are skipped instead of unknown.
+    pub may_be_idle: bool,
+    /// The quorums that replace majorities, by the number of voters.
+    pub quorums: BTreeMap<u32, Quorums>,
 }
 
 impl Supply {
@@ -31,6 +40,10 @@ impl Supply {
     pub fn has(&self, event: &str) -> bool {
         self.events.as_ref().is_none_or(|events| events.contains(event))
             && !(self.is_early(event) && matches!(event, "hard" | "synced"))
+    }
+
+    pub(super) fn lacks_events(&self) -> bool {
+        self.gap.is_some() || self.is_excerpt
     }
 
     pub(super) fn is_observed(&self) -> bool {

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use checker::transactions::{Isolation, Requirement, Waivers};
 use clap::Args;
+use results::history::Content;
 use results::{BudgetLimits, HarnessFailure, Overall, RunVerdict, exit_code};
 
 use super::{Format, help, output, report, usage_error, verdict_table, verdict_text};
@@ -22,8 +23,8 @@ const STACK_BYTES: usize = 8 << 20;
 #[derive(Args)]
 #[command(after_long_help = help::check())]
 pub struct Arguments {
-    /// Run directories, history files, or directories and archives of them; - reads a history from
-    /// standard input.
+    /// Run directories, histories, logs with state lines, or directories and archives of them; -
+    /// reads standard input.
     #[arg(required = true)]
     paths: Vec<PathBuf>,
     /// Model to check history files against [default: inferred from the operations].
@@ -45,13 +46,13 @@ pub struct Arguments {
     /// unknown.
     #[arg(long, value_name = "N")]
     min_ok: Option<u64>,
-    /// Time and memory limit per path [default: the run's own, or 60s,4GiB].
+    /// Time and memory limit per path [default: the run's own, or 60s,4GiB; for logs, 24h].
     #[arg(long)]
     budget: Option<BudgetLimits>,
     /// Cross-check the result with the independent verifier.
     #[arg(long)]
     verify: bool,
-    /// Write an HTML report of the history and its anomalies.
+    /// Write an HTML report of the history or the logs, and their anomalies.
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
     /// Show all checks, including passed and skipped ones.
@@ -80,7 +81,24 @@ pub fn main(arguments: &Arguments) -> u8 {
         level: (required != Requirement::default()).then_some(required),
     };
     let mut found = Discovery::default();
-    arguments.paths.iter().for_each(|path| found.add_path(path));
+    arguments.paths.iter().for_each(|path| found.add_path_or_logs(path));
+    stop_on_signals();
+    let watch = judge::Watch::start(arguments.budget.unwrap_or_default(), 1);
+    found.join_logs(arguments.report.is_some(), &watch.for_reader());
+
+    let has_history_flags = rules.model.is_some()
+        || rules.init.is_some()
+        || rules.min_ok.is_some()
+        || rules.level.is_some();
+    if matches!(found.subjects[..], [Subject::Logs(_)])
+        && (has_history_flags || arguments.verify)
+        && watch.ended().is_none()
+    {
+        return usage_error(
+            &"logs with state lines have no model: use only --budget, --report, --verbose and --format",
+        );
+    }
+
     // An unreadable path does not prevent checking the others.
     found.errors.iter().for_each(|error| output::print_error(error));
     if let Some(note) = found.note() {
@@ -92,7 +110,6 @@ pub fn main(arguments: &Arguments) -> u8 {
     if let (Some(_), true) = (&arguments.report, found.subjects.len() > 1) {
         return usage_error(&"--report shows one history: name one file or run");
     }
-    stop_on_signals();
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let at_once = threads.min(found.subjects.len());
     let options = judge::Options {
@@ -106,6 +123,14 @@ pub fn main(arguments: &Arguments) -> u8 {
 
     for error in judged.iter().filter_map(|judged| judged.as_ref().err()) {
         output::print_error(error);
+    }
+    if let ([Subject::History(source)], [Err(_)]) = (&found.subjects[..], &judged[..])
+        && source.is_lasting()
+        && source.content() != Content::History
+    {
+        output::print_note(
+            "it has no state lines either; tests print them only with -v or --show-output",
+        );
     }
     let verdicts = || judged.iter().filter_map(|judged| judged.as_ref().ok());
     match (arguments.format, found.has_several()) {
@@ -176,6 +201,7 @@ fn judge_one(subject: &Subject, rules: &HistoryRules, options: judge::Options) -
     let judged = std::panic::catch_unwind(AssertUnwindSafe(|| match subject {
         Subject::Run(run) => judge::run_dir(run, options),
         Subject::History(source) => judge::history_file(source, rules, options),
+        Subject::Logs(logs) => logs.judge(options),
     }));
     judged.unwrap_or_else(|_| {
         let failure = HarnessFailure {
@@ -202,7 +228,7 @@ fn print_table(subjects: &[Subject], judged: &[Judged], not_looked_at: usize) {
 }
 
 /// The first termination signal cancels the checks, which then report partial results. The second
-/// exits at once. No cleanup is needed: a check creates neither files nor processes.
+/// exits at once. No cleanup is needed: a check leaves neither files nor processes.
 fn stop_on_signals() {
     let (ready, is_ready) = std::sync::mpsc::channel();
     let listen = async move {

@@ -335,6 +335,7 @@ pub fn check() -> String {
             ("whitewater check results/runs/latest", "a run, from its files"),
             ("whitewater check history.edn --model cas-register --init 0", "a Jepsen history"),
             ("whitewater check saved/ --budget 10m,2GiB", "all histories of a folder"),
+            ("whitewater check n1.log n2.log n3.log", "Raft's invariants, on state lines"),
         ],
         VERDICT_CODES,
     )

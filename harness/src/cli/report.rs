@@ -88,7 +88,7 @@ pub fn write_within(
     Ok(())
 }
 
-/// Writes the page of a run or history file.
+/// Writes the page of a subject.
 fn write(
     subject: &Subject,
     verdict: &RunVerdict,
@@ -97,6 +97,9 @@ fn write(
 ) -> Result<(), String> {
     let page = match subject {
         Subject::Run(run) => page::of_run(run, verdict, should_stop)?,
+        Subject::Logs(logs) => {
+            report::logs::page(verdict, logs.pictures.get().map_or(&[], Vec::as_slice))
+        }
         Subject::History(source) if !source.is_lasting() => {
             let why = "--report reads the history twice, which a pipe does not allow: name a file";
             return Err(why.to_owned());
@@ -105,8 +108,13 @@ fn write(
             .map_err(|error| format!("cannot generate the report: {error}"))?,
     };
     let input = match subject {
-        Subject::Run(run) => run.path(),
-        Subject::History(source) => source.name(),
+        Subject::Logs(logs) => {
+            let mut names = logs.files.iter().map(|it| it.name());
+            names
+                .find(|it| it.canonicalize().ok() == path.canonicalize().ok())
+                .unwrap_or(subject.path())
+        }
+        _ => subject.path(),
     };
     let write = |out: &mut dyn Write| out.write_all(page.as_bytes());
     output_file::write(path, input, report::FILE_NAME, write)

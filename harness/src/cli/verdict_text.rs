@@ -18,6 +18,7 @@ use super::output::{BOLD, DIM, GREEN, PLAIN, RED, YELLOW};
 use super::text::{Page, plain};
 use crate::host::cpu_meter::CPU_STAT;
 use crate::host::shell::quoted;
+use crate::judge::logs;
 use crate::judge::signature::{Finding, findings};
 use crate::judge::{
     Disruption, EXCEPTIONS, EXCLUSIONS, KNOWN_BUGS, LEAD_UP, OK_UNDER_FAULTS, unchecked_in,
@@ -55,6 +56,15 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
         Overall::Valid => valid(page, verdict),
         Overall::Violation => {
             violations(page, verdict, verbose);
+            if verdict.stats.get(logs::CLUSTERS).and_then(Json::as_u64) > Some(1) {
+                listed(
+                    page,
+                    verdict,
+                    logs::VIOLATED,
+                    "Clusters with violations",
+                    &summary(verdict),
+                );
+            }
             exclusions(page, verdict);
             listed(
                 page,
@@ -201,6 +211,14 @@ pub fn summary(verdict: &RunVerdict) -> String {
         Some(count) => plural(count, one),
         None => format!("no {one}s"),
     };
+    if verdict.stats.contains_key(logs::LINES) {
+        return format!(
+            "{} of {}",
+            count(logs::LINES, "state line"),
+            count(logs::CLUSTERS, "cluster")
+        );
+    }
+
     let mut text = count("operations", "operation");
     if verdict.stats.get("keys").and_then(Json::as_u64).is_some_and(|keys| keys > 0) {
         text += &format!(" on {}", count("keys", "key"));

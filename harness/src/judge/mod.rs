@@ -5,6 +5,7 @@
 
 pub mod compat;
 pub mod history;
+pub mod logs;
 mod run;
 pub mod signature;
 pub(super) mod subjects;

@@ -1,6 +1,7 @@
 //! Runs a system's log patterns, and its decoder or state lines, over one ordered input.
 
 mod recovery;
+mod state_names;
 mod states;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -17,7 +17,7 @@ fn scene(program: Option<&str>) -> Option<Scene> {
 }
 
 /// Starts a shell command, with `whitewater` in `PATH`.
-fn shell(scene: &Scene, line: &str) -> Running {
+pub fn shell(scene: &Scene, line: &str) -> Running {
     let folder = whitewater().parent().unwrap().display();
     let path = format!("{folder}:{}", std::env::var("PATH").unwrap());
     let mut command = Command::new("sh");

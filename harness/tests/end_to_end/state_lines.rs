@@ -134,3 +134,72 @@ fn declared_udp_ports_get_message_faults_if_the_model_allows_them() {
             .expect(USAGE);
     }
 }
+
+#[test]
+#[ignore = "second tier"]
+fn check_and_exec_judge_logs_without_a_run() {
+    let scene = Scene::new("state-logs");
+    let system = scene.file("s.toml", format!("{PRINTS}observer.state_lines = true\n{RAFT}"));
+    let run = format!(
+        "run --system {system} --nodes 3 --seed 1 --out out --mode lockstep --faults kill-one"
+    );
+    let shell = |line: &str| crate::exec::shell(&scene, line).finish();
+    let rotate = "rm -rf logs; mkdir logs; for n in n1 n2 n3; do split -n l/3 -d out/latest/nodes/$n/log logs/$n.log.; done
+                  gzip logs/*.01; tar czf logs.tgz logs
+                  for n in n1 n2 n3; do sed \"s/^/$n | /\" out/latest/nodes/$n/log; done >all";
+
+    for (bug, code) in [("", VALID), ("--bug forget-term-and-vote", VIOLATION)] {
+        scene.whitewater(&format!("{run} {bug}")).expect(code);
+        shell(rotate).expect(0);
+        for line in [
+            "whitewater check logs",
+            "whitewater check logs.tgz",
+            "cat all | whitewater check - --report page.html",
+        ] {
+            assert!(!shell(line).expect(code).words().contains("missing lines"));
+        }
+        assert!(
+            std::fs::read_to_string(scene.path("page.html"))
+                .unwrap()
+                .contains("n2 at its last line")
+        );
+        if allows_with(&scene, "traced-programs", None) {
+            assert!(
+                shell("whitewater exec --seed 1 -q -- cat all")
+                    .expect(code)
+                    .stderr
+                    .contains("state lines")
+            );
+        }
+    }
+    shell(
+        "whitewater check logs/* --report logs/n2.log.00; grep -q whitewater_state logs/n2.log.00",
+    )
+    .expect(0);
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_promise_to_survive_power_loss_adds_slow_syncs_to_kills() {
+    let scene = Scene::new("slow-syncs");
+    if !allows_with(&scene, "traced-programs", None) {
+        return;
+    }
+
+    for promises in [true, false] {
+        let system =
+            crate::own_networks::raft(&scene, &format!("promises.power_loss = {promises}"));
+        let flags = "--mode lockstep --nodes 3 --faults kill --time-limit 10s --rate 20 --min-ok 5 --seed 1 --out out";
+        scene.whitewater(&format!("run --system {system} {flags}")).expect(VALID);
+
+        let faults = results::fault_log::read_fault_log(&scene.path("out/latest/faults.jsonl"))
+            .unwrap()
+            .records;
+        let stall =
+            faults.iter().find(|it| it.fault == "disk-stall" && it.op == results::FaultOp::Heal);
+        let kill = stall.and_then(|stall| {
+            faults.iter().find(|it| it.fault.starts_with("kill") && it.time == stall.time)
+        });
+        assert_eq!([stall.is_some(), kill.is_some()], [promises; 2]);
+    }
+}

@@ -186,14 +186,55 @@ impl HistorySource {
         format.is_some_and(|format| format.is_sorted_by_time())
     }
 
+    /// Whether the first `bytes_max` bytes contain a word. Of a pipe, only the
+    /// [peeked](HistorySource::peeked) part is searched.
+    pub fn contains(&self, word: &str, bytes_max: u64, should_stop: &ShouldStop) -> bool {
+        let Some(opened) = self.open_ahead(should_stop) else { return false };
+        let (mut source, mut window) = (opened.source.take(bytes_max), Vec::new());
+        loop {
+            let read = source.by_ref().take(1 << 16).read_to_end(&mut window);
+            let is_found = memchr::memmem::find(&window, word.as_bytes()).is_some();
+            if is_found || !matches!(read, Ok(1..)) {
+                return is_found;
+            }
+            window.drain(..window.len().saturating_sub(word.len()));
+        }
+    }
+
+    /// Streams the source to `take`, decompressed and decoded to UTF-8. Returns false if it ends
+    /// within a compressed frame.
+    ///
+    /// # Errors
+    /// [`Error::Io`], also once `should_stop` holds.
+    pub fn read_text(
+        &self,
+        should_stop: &ShouldStop,
+        take: &mut dyn FnMut(&[u8]),
+    ) -> Result<bool, Error> {
+        let Opened { mut source, cut } = self.open(should_stop)?;
+        loop {
+            let bytes = source.fill_buf().map_err(Error::io("read", &self.name))?;
+            let length = bytes.len();
+            if length == 0 {
+                return Ok(!cut.load(Ordering::Relaxed));
+            }
+            take(bytes);
+            source.consume(length);
+        }
+    }
+
     fn start(&self, should_stop: &ShouldStop) -> Option<Vec<u8>> {
-        let opened = match &self.backing {
+        Some(probe::peek(self.open_ahead(should_stop)?.source).ok()?.0)
+    }
+
+    /// Opens the source without consuming a peeked pipe.
+    fn open_ahead(&self, should_stop: &ShouldStop) -> Option<Opened> {
+        match &self.backing {
             Backing::Peeked { start, .. } => {
                 lines::decompressed(io::Cursor::new(Arc::clone(start)), None).and_then(decoded).ok()
             }
             _ => self.open(should_stop).ok(),
-        };
-        Some(probe::peek(opened?.source).ok()?.0)
+        }
     }
 
     /// The path, or the name that replaces it in messages.

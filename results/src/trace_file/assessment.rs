@@ -226,44 +226,30 @@ fn judge(
     }
 
     if supply.events.is_some() && supply.has("leader") && manifest.nodes.len() > 1 {
-        require_election(&mut assessment);
+        require(&mut assessment, Invariant::ElectionSafety, "no election was observed");
     }
-    assessment.not_covered = not_covered(&assessment, &coverage, observed);
+    if supply.may_be_idle && !manifest.several_leaders_a_term {
+        require(
+            &mut assessment,
+            Invariant::LeaderCompleteness,
+            "no state line shows a committed entry",
+        );
+    }
+
+    let valid = assessment.findings.iter().filter(|it| it.finding.outcome == Outcome::Valid);
+    let declared = observed.map(|it| it.not_covered.clone()).unwrap_or_default();
+    assessment.not_covered = coverage.limits(valid.map(|it| it.finding.invariant), declared);
     Ok((assessment, reach))
 }
 
-/// Makes election safety unknown if no election was observed. A single group may well have no
-/// election, but an observer that sees none in any group may be broken.
-fn require_election(assessment: &mut Assessment) {
+/// Makes an invariant unknown if every group skipped it. A single group may well be idle, but an
+/// observer that sees nothing in any group may be broken.
+fn require(assessment: &mut Assessment, invariant: Invariant, why: &str) {
     for GroupFinding { finding, .. } in &mut assessment.findings {
-        if let (Invariant::ElectionSafety, Outcome::Skipped { .. }) =
-            (finding.invariant, &finding.outcome)
-        {
-            finding.outcome =
-                Outcome::Unknown { gaps: vec!["no election was observed".to_owned()] };
+        if finding.invariant == invariant && matches!(finding.outcome, Outcome::Skipped { .. }) {
+            finding.outcome = Outcome::Unknown { gaps: vec![why.to_owned()] };
         }
     }
-}
-
-/// The limitations that the decoder declares, and the clauses of each valid invariant that could
-/// not be checked.
-fn not_covered(
-    assessment: &Assessment,
-    coverage: &Coverage,
-    observed: Option<&Observed>,
-) -> Vec<String> {
-    let mut limits = observed.map(|it| it.not_covered.clone()).unwrap_or_default();
-    for GroupFinding { finding, .. } in &assessment.findings {
-        let (mut missing, declared) =
-            (coverage.missing(finding.invariant), limits.get(finding.invariant.name()));
-        missing.retain(|clause| declared.is_none_or(|it| !it.contains(clause)));
-        let missing = missing.join(", ");
-        if finding.outcome == Outcome::Valid && !missing.is_empty() {
-            let limit = limits.entry(finding.invariant.name().to_owned());
-            limit.and_modify(|own| *own = format!("{missing}, {own}")).or_insert(missing);
-        }
-    }
-    limits.iter().map(|(check, limit)| format!("{check}: {limit}")).collect()
 }
 
 pub(super) fn supply(observed: Option<&Observed>, manifest: &RunManifest) -> Supply {
@@ -283,6 +269,8 @@ pub(super) fn supply(observed: Option<&Observed>, manifest: &RunManifest) -> Sup
         supply.unordered.extend((is_logged || !observed.ordered).then(|| event.clone()));
     }
     (supply.gap, supply.from_states) = (observed.gap(), observed.from_states);
+    supply.may_be_idle = observed.from_states && observed.groups.len() > 1;
+    supply.quorums.clone_from(&observed.quorums);
     supply
 }
 

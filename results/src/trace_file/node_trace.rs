@@ -64,6 +64,8 @@ struct TraceFile {
     has_items: bool,
     /// Why events after its last line may be missing.
     missing: Option<String>,
+    /// The state line of the last event that was derived from one.
+    state_seq: Option<u64>,
 }
 
 impl<'a> NodeTrace<'a> {
@@ -185,7 +187,16 @@ impl<'a> NodeTrace<'a> {
         };
         let facts = usize::try_from(incarnation).ok().and_then(|at| self.known.get(at)).copied();
         let facts = facts.unwrap_or_default();
-        Ok(TraceFile { path, incarnation, facts, lines, cut, has_items: false, missing })
+        Ok(TraceFile {
+            path,
+            incarnation,
+            facts,
+            lines,
+            cut,
+            has_items: false,
+            missing,
+            state_seq: None,
+        })
     }
 }
 
@@ -233,6 +244,12 @@ impl TraceFile {
                 .inspect(|event| fact = Fact::supplementing(event, line.bytes).map(Box::new)),
         };
 
+        if let Some(seq) = state_seq(line.bytes)
+            && self.state_seq.replace(seq) != Some(seq)
+        {
+            fact.get_or_insert_default().begins_line = true;
+        }
+
         // If only an event-specific field is invalid, the gap affects only the checks that need
         // this event.
         let mut parsed = parsed.or_else(|error| {
@@ -270,6 +287,13 @@ impl TraceFile {
         self.has_items = true;
         Ok(Some(found))
     }
+}
+
+/// The field `state_seq`, which the observer of state lines writes last.
+fn state_seq(line: &[u8]) -> Option<u64> {
+    let fields = line.strip_suffix(b"}")?;
+    let (before, digits) = fields.split_at(fields.iter().rposition(|it| !it.is_ascii_digit())? + 1);
+    before.ends_with(b",\"state_seq\":").then(|| str::from_utf8(digits).ok()?.parse().ok())?
 }
 
 fn parse_untyped(line: &[u8]) -> Result<(TraceEvent, Map<String, Json>), serde_json::Error> {

@@ -4,7 +4,9 @@ use protocol::trace::{Append, Cfg, Leader, Snap, Start, TraceEvent, TraceKind};
 
 use super::Cluster;
 use crate::invariants::configuration::{ConfigId, Configuration, Voters};
-use crate::invariants::durable_marks::{lost, mark_dropped, mark_durable, mark_stored};
+use crate::invariants::durable_marks::{
+    first_of_term, lost, mark_dropped, mark_durable, mark_stored,
+};
 use crate::invariants::entry_table::{EntryRef, EntryTable};
 use crate::invariants::gaps::describe_place;
 use crate::invariants::node_log::{Configured, LogContext, NodeLog, ReplayError};
@@ -27,7 +29,7 @@ impl Cluster {
         if !matches!(event.kind, TraceKind::Start(_)) {
             self.mark_changes_used(node);
         }
-        self.node(node);
+        let enters_term = self.node(node).term != event.head.term;
         let place = Place::new(node, &event.head);
         match self.replay(place, event, &mut update) {
             Ok(()) if changes_log(&event.kind) => {
@@ -43,11 +45,18 @@ impl Cluster {
                 update.is_contradiction = true;
             }
         }
+        if enters_term && self.supply.from_states {
+            self.nodes[node].entered_term_at = Some(place);
+        }
+
         let entries = match &event.kind {
             TraceKind::Start(start) => &start.tail[..],
             TraceKind::Append(append) => &append.ents,
             _ => &[],
         };
+        if self.supply.from_states && self.written.len() < LED_MAX {
+            self.written.extend(entries.chunk_by(|a, b| a.1 == b.1).map(|run| run[0].1));
+        }
         if let Some(log) = &self.nodes[node].log {
             let changes = entries.iter().filter(|entry| entry.2 == "cfg");
             let configs =
@@ -123,6 +132,10 @@ impl Cluster {
             TraceKind::Append(append) => self.on_append(place, event, append, update)?,
             TraceKind::Trunc(trunc) => {
                 if let Some(log) = &mut state.log {
+                    // A node's own trace may truncate entries and append them again in one step.
+                    if self.supply.from_states && state.leading.is_none() {
+                        update.lost = first_of_term(log, trunc.from_idx, term, &self.table);
+                    }
                     log.truncate(trunc.from_idx)?;
                 }
             }
@@ -193,7 +206,7 @@ impl Cluster {
         let is_initial = is_named
             && !has_changes
             && !self.replaced.contains_key(&node)
-            && (!has_snapshot || is_first && place.incarnation == 0);
+            && (!has_snapshot || is_first && (place.incarnation == 0 || self.supply.from_states));
         if is_initial && let Some(voters) = Voters::new(&mut self.names, &start.cfg) {
             self.configs.report(ConfigId::ROOT, Configuration { voters, old: None });
         }

@@ -52,8 +52,11 @@ impl ElectionSafety {
         let sees_all = votes.any(|(key, to)| to.keys().any(|it| it != names.name(key.1)))
             || !self.tally.persisted.is_empty()
             || supply.from_states;
-        let can_refute =
-            sees_all && supply.has_in_order("vote") && !self.votes.is_empty() && !self.is_full;
+        let can_refute = sees_all
+            && supply.has_in_order("vote")
+            && !self.votes.is_empty()
+            && !self.is_full
+            && !supply.is_excerpt;
 
         let elections =
             self.leaders.iter().flat_map(|(term, all)| all.values().map(|it| (*term, it)));
@@ -64,7 +67,7 @@ impl ElectionSafety {
             let (leader, granted) =
                 (names.name(place.node()), self.voters_of(place, term, cluster) & !followers);
             self.tally.has_counted |= can_refute || configuration.is_quorum(1 << place.node());
-            if configuration.is_quorum(granted) || !can_refute {
+            if cluster.can_elect(configuration, granted) || !can_refute {
                 continue;
             }
 
@@ -89,7 +92,7 @@ impl ElectionSafety {
                 describe_set(granted, names),
                 configuration.describe(names)
             );
-            if configuration.is_quorum(possible) {
+            if cluster.can_elect(configuration, possible) {
                 let silent = describe_set(possible & !granted, names).replace(" and ", " or ");
                 gaps.add(format!("{why}: a violation, unless {silent} voted without recording it"));
             } else {

@@ -45,8 +45,8 @@ impl Claims {
         self.0.iter().find(|it| it.1.0 == entry).map(|(term, it)| (*term, it.1))
     }
 
-    /// Whether this index was committed in this term.
-    pub fn covers(&self, term: u64, idx: u64) -> bool {
-        self.0.get(&term).is_some_and(|it| it.0.idx >= idx)
+    /// An event which shows that this index was committed in this term.
+    pub fn covering(&self, term: u64, idx: u64) -> Option<Place> {
+        self.0.get(&term).filter(|it| it.0.idx >= idx).map(|it| it.1)
     }
 }

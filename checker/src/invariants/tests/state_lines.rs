@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use protocol::state::{Deriver, Fields, MARKER, StateLine};
-use protocol::trace::{Head, TraceEvent};
+use protocol::trace::{Fact, Head, TraceEvent};
 
 use super::testing::{is_violation, name};
 use super::{Invariant, Invariants, Outcome, Supply, TraceItem};
@@ -14,7 +14,8 @@ const ELECTED: &str = "1 0 - follower 0 -; 2 0 - follower 0 -; 3 0 - follower 0 
     1 1 1 leader 0 1; 2 1 1 follower 1 1; 1 1 1 leader 1 1";
 
 /// Judges lines of the form `NODE TERM VOTE ROLE COMMIT LOG [FIELDS]`. A log has one digit per
-/// entry, its term, or `.` for a compacted one. `NODE restarts` begins an incarnation.
+/// entry, its term, or `.` for a compacted one. A letter after the digits is the last entry's hash.
+/// `NODE restarts` begins an incarnation.
 fn judge(script: &str) -> Vec<(Invariant, Outcome)> {
     let (mut nodes, mut fields, mut events) = (BTreeMap::new(), Fields::default(), Vec::new());
     for text in format!("{ELECTED}; {script}").split(';') {
@@ -28,14 +29,17 @@ fn judge(script: &str) -> Vec<(Invariant, Outcome)> {
         };
 
         let (log, seq) = (log.trim_matches('-'), state.2.next().unwrap());
-        let entries = (1..).zip(log.chars()).filter_map(|(at, it)| Some([at, it.to_digit(10)?]));
+        let (log, hash) = log.split_at(log.find(char::is_alphabetic).unwrap_or(log.len()));
+        let hash = |at| Some(hash).filter(|it| at == log.len() && !it.is_empty());
+        let entries =
+            (1..).zip(log.chars()).filter_map(|(at, it)| Some((at, it.to_digit(10)?, hash(at))));
         let line = format!(
             r#"{MARKER} {{"seq":{seq},"term":{term},"vote":"{}","role":"{role}","commit":{commit},"last":{},
-            "snapshot_index":{},"entries":{:?},"voters":["n1","n2","n3"]{}}}"#,
+            "snapshot_index":{},"entries":{},"voters":["n1","n2","n3"]{}}}"#,
             format!("n{vote}").replace("n-", ""),
             log.len(),
             log.matches('.').count(),
-            Vec::from_iter(entries),
+            serde_json::json!(Vec::from_iter(entries)),
             String::from_iter(more.iter().map(|it| format!(",{}", it.replace('\'', "\"")))),
         );
         let (derived, defect) = state.1.push(StateLine::find(&line).unwrap().unwrap(), &mut fields);
@@ -43,18 +47,24 @@ fn judge(script: &str) -> Vec<(Invariant, Outcome)> {
 
         let (inc, term) = (state.0, term.parse().unwrap());
         let head = |seq| Head { v: 1, node: node.clone(), inc, seq, t_ns: 0, term };
-        events.extend(
-            derived
-                .into_iter()
-                .zip(&mut state.3)
-                .map(|(kind, seq)| TraceEvent { head: head(seq), kind }),
-        );
+        let event = |(kind, seq)| TraceEvent { head: head(seq), kind };
+        events.extend(derived.into_iter().zip(&mut state.3).map(event).enumerate());
     }
 
     let supplied = Some(fields.events().into_iter().map(str::to_owned).collect());
-    let supply = Supply { events: supplied, from_states: true, ..Supply::default() };
+    let supply = Supply {
+        events: supplied,
+        from_states: true,
+        quorums: fields.quorums().clone(),
+        ..Supply::default()
+    };
     let mut invariants = Invariants::expecting((1..=3).map(name)).supplied(supply);
-    events.into_iter().for_each(|event| invariants.push(TraceItem::Event(event)));
+    for (nth, event) in events {
+        let mut fact = Fact::default();
+        fact.begins_line = nth == 0;
+        invariants.push_with(TraceItem::Event(event), Some(&fact));
+    }
+    (1..=3).for_each(|it| invariants.push(TraceItem::End { node: name(it) }));
     invariants.finish().into_iter().map(|it| (it.invariant, it.outcome)).collect()
 }
 
@@ -85,6 +95,26 @@ fn lines_with_an_innocent_path_between_them_are_valid() {
         (
             "a candidate wins and is deposed between two lines",
             "3 2 3 candidate 0 -; 3 3 - leader 0 -; 1 3 2 follower 1 1; 2 3 2 leader 1 13",
+        ),
+        (
+            "a witness has no hashes",
+            "3 1 - follower 2 11; 1 1 1 leader 2 11a; 2 1 1 follower 2 11a",
+        ),
+        (
+            "an entry arrives just before the next term",
+            "1 1 1 leader 2 11 'match':{'n2':2}; 2 2 2 candidate 1 11; 3 2 - follower 0 -",
+        ),
+        (
+            "a follower drops an entry before its fsync",
+            "3 1 - follower 0 1 'synced':0; 3 1 - follower 0 -",
+        ),
+        (
+            "a leader with an entry of its term clears its vote",
+            "1 1 - leader 1 1; 1 restarts; 1 1 - follower 0 1",
+        ),
+        (
+            "one replica is a declared quorum",
+            "3 1 1 follower 0 -; 1 1 1 leader 2 11 'match':{'n2':1} 'quorums':{'commit':1,'election':3}; 2 2 2 candidate 1 1; 3 2 - follower 0 -",
         ),
         ("a voter clears its vote", "2 1 - follower 1 1; 2 restarts; 2 1 - follower 0 1"),
         (
@@ -128,6 +158,11 @@ fn printed_states_prove_violations() {
         ),
         (LeaderAppendOnly, "removes index 2", "1 1 1 leader 1 11; 1 1 1 leader 1 1"),
         (LogMatching, "not on the previous index", "2 3 - follower 1 113; 3 3 - follower 0 123"),
+        (
+            LeaderCompleteness,
+            "grants its vote",
+            "1 1 1 leader 1 11; 3 2 3 candidate 0 -; 1 2 2 follower 1 11; 2 2 2 leader 1 1",
+        ),
         (LeaderCompleteness, "does not hold it", "3 2 3 leader 0 -"),
         (LeaderCompleteness, "grants its vote", "3 2 3 candidate 0 -; 2 2 3 follower 1 1"),
         (StateMachineSafety, "different entries", "3 2 - follower 1 2"),
@@ -165,6 +200,37 @@ fn printed_states_prove_violations() {
             DurableBeforeSent,
             "never persisted",
             "1 1 1 leader 2 11 'match':{'n2':2}; 2 2 2 candidate 1 1",
+        ),
+        (
+            LogMatching,
+            "two different entries",
+            "3 1 - follower 1 11; 1 1 1 leader 1 11a; 2 1 1 follower 1 11b",
+        ),
+        (
+            DurableBeforeSent,
+            "removes it within that term",
+            "3 1 - follower 0 1; 3 1 - follower 0 -",
+        ),
+        (
+            DurableBeforeSent,
+            "never persisted in that term",
+            "1 1 1 leader 2 11 'match':{'n2':2}; 2 2 - follower 1 1; 2 2 - follower 1 11",
+        ),
+        (
+            CommitSafety,
+            "only n1 can have held it",
+            "1 1 1 leader 2 11; 2 2 - follower 1 1; 3 2 - follower 0 -; 2 2 - follower 1 11",
+        ),
+        (ElectionSafety, "not a quorum", "3 1 3 candidate 0 - 'quorums':{'commit':1,'election':3}"),
+        (
+            ElectionSafety,
+            "without a durable vote",
+            "2 2 - candidate 1 1; 3 2 2 follower 0 -; 2 2 - leader 1 1",
+        ),
+        (
+            ElectionSafety,
+            "free to vote",
+            "2 2 2 candidate 1 1; 3 2 2 follower 0 -; 2 2 - leader 1 1; 2 restarts; 2 2 - follower 0 1",
         ),
         (SnapshotMatching, "another entry", "3 2 - follower 1 . 'snapshot_term':2"),
     ] {

@@ -5,14 +5,15 @@ use std::io::Write as _;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use results::exit_code;
+use results::{Overall, RunVerdict, exit_code};
 use tracer::{Exit, Journal};
 
 use crate::cli::output;
 use crate::cli::text::plain;
-use crate::cli::verdict_text::plural;
+use crate::cli::verdict_text::{self, plural};
 use crate::exec::{End, Execution, Setup, Sink, Stall};
 use crate::host::guardian::ExitStatus;
+use crate::judge::logs::Collector;
 
 /// The exit code of timeout(1).
 const HUNG: u8 = 124;
@@ -35,11 +36,13 @@ pub struct Printed {
     bytes: usize,
     dropped: usize,
     is_mid_line: bool,
+    states: Collector,
 }
 
 impl Printed {
     fn add(&mut self, is_live: bool, is_stderr: bool, bytes: &[u8]) {
         self.hash.update(bytes);
+        self.states.write(is_stderr, bytes);
         self.is_mid_line = !bytes.ends_with(b"\n");
         if is_live {
             return pass_on(is_stderr, bytes);
@@ -70,6 +73,8 @@ pub struct Ran {
     pub notes: Vec<String>,
     /// The first difference between this run and a repetition of its seed.
     pub divergence: Option<String>,
+    /// The verdict on the state lines that it printed, if any.
+    states: Option<RunVerdict>,
     stalls: Vec<Stall>,
     stalls_before_failure: Option<usize>,
     journal: Option<Journal>,
@@ -79,6 +84,9 @@ pub type Outcome = (Printed, anyhow::Result<Ran>);
 
 fn run_once(setup: &Setup, seed: u64, is_live: bool, is_cancelled: &dyn Fn() -> bool) -> Outcome {
     let printed = Arc::<Mutex<Printed>>::default();
+    let lock = || printed.lock().unwrap_or_else(PoisonError::into_inner);
+    lock().states.begin("output".as_ref());
+
     let shared = Arc::clone(&printed);
     let sink: Sink = Arc::new(move |is_stderr, bytes| {
         shared.lock().unwrap_or_else(PoisonError::into_inner).add(is_live, is_stderr, bytes);
@@ -95,12 +103,17 @@ fn run_once(setup: &Setup, seed: u64, is_live: bool, is_cancelled: &dyn Fn() -> 
             digests,
             notes,
             divergence: None,
+            states: None,
             stalls,
             stalls_before_failure,
             journal,
         })
     });
-    (std::mem::take(&mut printed.lock().unwrap_or_else(PoisonError::into_inner)), ran)
+
+    let mut printed = std::mem::take(&mut *lock());
+    let states =
+        std::mem::take(&mut printed.states).judge(false, is_cancelled).map(|(verdict, _)| verdict);
+    (printed, ran.map(|ran| Ran { states, ..ran }))
 }
 
 /// Runs a seed `times` times, and compares the later runs with the first.
@@ -133,7 +146,21 @@ pub fn run(
 
 impl Ran {
     pub fn has_failed(&self) -> bool {
-        !matches!(self.end, End::Exited(Exit::Code(0)) | End::Frozen) && !self.is_undecided()
+        let has_passed = matches!(self.end, End::Exited(Exit::Code(0)) | End::Frozen);
+        self.states_are(Overall::Violation) || !has_passed && !self.is_undecided()
+    }
+
+    pub fn states_are(&self, verdict: Overall) -> bool {
+        self.states.as_ref().is_some_and(|it| it.verdict == verdict)
+    }
+
+    /// Prints the verdict on its state lines to standard error, beside the other results.
+    pub fn print_states(&self, verbose: bool) {
+        if let Some(verdict) = &self.states {
+            let mut page = output::results_page();
+            verdict_text::write(&mut page, verdict, verbose);
+            output::print_to_stderr(page);
+        }
     }
 
     pub fn is_undecided(&self) -> bool {
@@ -143,6 +170,9 @@ impl Ran {
     /// The exit code, and its cause.
     pub fn status(&self) -> (u8, String) {
         match self.end {
+            End::Exited(Exit::Code(0)) | End::WallLimit if self.states_are(Overall::Violation) => {
+                (exit_code::VIOLATION, "a violation in its state lines; it ended".to_owned())
+            }
             End::Exited(Exit::Code(code)) => (code as u8, ExitStatus::Code { code }.to_string()),
             End::Exited(Exit::Signal(signal)) => {
                 (128 + signal as u8, ExitStatus::Signal { signal, core: false }.to_string())

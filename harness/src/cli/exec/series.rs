@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Once;
 
-use results::exit_code;
+use results::{Overall, exit_code};
 
 use super::seed::{self, Outcome, Ran};
 use super::{Arguments, gdb};
@@ -147,11 +147,16 @@ impl Series<'_> {
         }
         let shown = if has_failed { LAST_STALLS } else { 0 };
         ran.print(seed, if self.arguments.verbose { usize::MAX } else { shown });
+        if self.passed == 0 || !ran.states_are(Overall::Valid) {
+            ran.print_states(self.arguments.verbose);
+        }
+
+        let is_decided = !ran.is_undecided() && !ran.states_are(Overall::Unknown);
         match &ran.divergence {
             Some(why) => output::print_error(&format!("seed {seed} does not repeat: {why}")),
-            None => self.passed += u64::from(!has_failed && !ran.is_undecided()),
+            None => self.passed += u64::from(!has_failed && is_decided),
         }
-        if self.failed == 0 && !ran.is_undecided() {
+        if self.failed == 0 && (has_failed || !ran.is_undecided()) {
             self.chosen = Some((seed, ran));
         }
         self.failed += u64::from(has_failed);

@@ -10,7 +10,7 @@ mod confidentiality;
 pub(super) mod context;
 pub(super) mod disruption;
 mod exits;
-mod family;
+pub(super) mod family;
 mod fault_effects;
 mod gst;
 pub(super) mod integrity;

@@ -1,13 +1,16 @@
-//! Finds the runs and histories at the paths that the user names.
+//! Finds the runs, histories and logs at the paths that the user names.
 
 mod etcd_report;
 mod folder;
+mod logs;
 
 use std::path::Path;
+use std::sync::Arc;
 
 use results::history::{self, Content, HistorySource};
 use results::{RunDir, shown};
 
+use super::logs::Logs;
 use etcd_report::is_client_file;
 use folder::{Entries, Entry, Location};
 
@@ -42,6 +45,8 @@ pub enum Subject {
     Run(RunDir),
     /// A standalone history.
     History(HistorySource),
+    /// Logs with state lines.
+    Logs(Logs),
 }
 
 impl Subject {
@@ -49,6 +54,7 @@ impl Subject {
         match self {
             Subject::Run(run) => run.path(),
             Subject::History(source) => source.name(),
+            Subject::Logs(logs) => logs.files[0].name(),
         }
     }
 
@@ -72,9 +78,31 @@ pub struct Discovery {
     pub errors: Vec<String>,
     /// A directory of histories or runs was named.
     has_directory: bool,
+    /// Whether files are searched for state lines, and those that have some.
+    seeks_logs: bool,
+    logs: Vec<HistorySource>,
 }
 
 impl Discovery {
+    /// Like [`Discovery::add_path`], but a directory or archive without runs and histories is
+    /// searched for logs. [`Discovery::join_logs`] must follow.
+    pub fn add_path_or_logs(&mut self, path: &Path) {
+        let (subjects, errors, skipped) =
+            (self.subjects.len(), self.errors.len(), self.skipped.len());
+        self.add_path(path);
+        if self.subjects.len() > subjects {
+            return;
+        }
+
+        let mut again = Discovery { seeks_logs: true, ..Discovery::default() };
+        again.add_path(path);
+        if !again.logs.is_empty() {
+            self.errors.splice(errors.., again.errors);
+            self.skipped.splice(skipped.., again.skipped);
+            self.logs.append(&mut again.logs);
+        }
+    }
+
     /// Searches a path, and records an error if it holds nothing to judge. Archives, and
     /// directories other than runs, are searched recursively.
     pub fn add_path(&mut self, path: &Path) {
@@ -92,10 +120,10 @@ impl Discovery {
             // fails later.
             self.subjects.push(Subject::History(HistorySource::path(path)));
         }
-        if before == (self.subjects.len(), self.errors.len()) {
+        if before == (self.subjects.len(), self.errors.len()) && !self.seeks_logs {
             self.errors.push(format!(
                 "nothing to judge in {}: neither a run directory (with run.json) nor histories \
-                 ({})",
+                 ({}), nor logs with state lines",
                 shown(path),
                 HISTORY_SUFFIXES.join(", ")
             ));
@@ -127,7 +155,9 @@ impl Discovery {
             Some(report) => report,
             None => named,
         };
-        let is_wanted = |name: &Path| name.starts_with(inner) && is_named_like_history(name);
+        let is_wanted = |name: &Path| {
+            name.starts_with(inner) && (self.seeks_logs || is_named_like_history(name))
+        };
         let unpacked = match history::unpack(archive, &is_wanted) {
             Ok(unpacked) => unpacked,
             Err(error) => {
@@ -233,6 +263,13 @@ impl Discovery {
     }
 
     fn file(&mut self, path: &Path, source: Option<HistorySource>) {
+        let may_be_log = self.seeks_logs && !is_named_like_archive(path);
+        if let Some(log) =
+            source.as_ref().filter(|it| may_be_log && logs::is_log(it, &(Arc::new(|| false) as _)))
+        {
+            return self.logs.push(log.clone());
+        }
+
         let source = source.filter(|_| has_history_suffix(path));
         match source.map(|source| (source.content(), source)) {
             None if is_named_like_archive(path) => {

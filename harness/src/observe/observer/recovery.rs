@@ -24,6 +24,11 @@ impl Recoveries {
         ));
     }
 
+    /// Each incarnation that has started.
+    pub fn incarnations(&self) -> impl Iterator<Item = (&NodeId, u32)> {
+        self.starts.iter().map(|(node, incarnation, _)| (node, *incarnation))
+    }
+
     /// The name of an event's group in the current cluster.
     pub fn group(&self, name: Option<&str>) -> Option<String> {
         match (self.groups.len(), name) {

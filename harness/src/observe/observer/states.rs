@@ -3,7 +3,7 @@
 //! A defective line does not end the observation, because the other lines can still prove a
 //! violation. It rules out a valid outcome.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use protocol::NodeId;
 use protocol::state::{Deriver, Fields, MARKER, StateLine};
@@ -11,15 +11,39 @@ use protocol::trace::TraceKind;
 use results::observers::Durability;
 use serde_json::json;
 
+use super::state_names::Aliases;
 use super::{Observer, TraceId};
+
+/// This many lines of a replica wait for its peers to print their ids.
+const WAITING_MAX: usize = 10_000;
+
+/// A Raft group and a node.
+type ReplicaId = (Option<usize>, NodeId);
+
+/// The latest incarnation of a replica.
+struct Replica {
+    incarnation: u32,
+    instance: Option<String>,
+    deriver: Deriver,
+    /// The voters of its last line.
+    voters: Vec<NodeId>,
+}
+
+struct Printed {
+    time: u64,
+    is_armed: bool,
+    incarnation: u32,
+    line: StateLine,
+}
 
 #[derive(Default)]
 pub(super) struct States {
     is_optional: bool,
     has_lines: bool,
     has_torn_line: bool,
-    /// For each Raft group and node, its latest incarnation.
-    derivers: BTreeMap<(Option<usize>, NodeId), (u32, Deriver)>,
+    replicas: BTreeMap<ReplicaId, Replica>,
+    aliases: Aliases,
+    waiting: BTreeMap<ReplicaId, VecDeque<Printed>>,
     fields: Fields,
     /// The nodes that printed a non-empty log.
     with_log: BTreeSet<NodeId>,
@@ -34,6 +58,10 @@ impl States {
         States { is_optional, ..States::default() }
     }
 
+    fn note_defect(&mut self, node: &NodeId, incarnation: u32, why: &str) {
+        self.defect.get_or_insert_with(|| format!("{node}, incarnation {incarnation}: {why}"));
+    }
+
     /// Whether the observer must leave no file, because the nodes do not print state lines.
     pub fn is_dormant(&self) -> bool {
         self.is_optional && !self.has_lines
@@ -46,6 +74,7 @@ impl Observer {
         let events = self.states.fields.events().into_iter();
         self.state.supplies = events.map(|it| (it.to_owned(), Durability::Durable)).collect();
         self.state.not_covered = self.states.fields.not_covered();
+        self.state.quorums.clone_from(self.states.fields.quorums());
         (self.state.from_states, self.state.ordered, self.is_saved) = (true, true, false);
     }
 
@@ -58,63 +87,79 @@ impl Observer {
     ) {
         let Some(&inc) = self.incarnations.get(&node) else { return };
         self.states.has_lines = true;
-        let derived = line.and_then(|mut line| {
-            self.resolve_names(&mut line).inspect_err(|_| self.states.fields.distrust())?;
+        let queued = line.and_then(|mut line| {
+            line.group = match (line.cluster.take(), line.group.take()) {
+                (Some(cluster), Some(group)) => Some(format!("{group} of {cluster}")),
+                (cluster, group) => cluster.or(group),
+            };
+            self.states.aliases.learn(&line, &node);
+
             let group = self.recoveries.group(line.group.as_deref());
-            let group = group.map(|name| self.group(&name)).transpose()?;
-            self.derive(time, is_armed, &(group, node.clone(), inc), *line)
+            let id = (group.map(|name| self.group(&name)).transpose()?, node.clone());
+            let printed = Printed { time, is_armed, incarnation: inc, line: *line };
+            self.states.waiting.entry(id.clone()).or_default().push_back(printed);
+            Ok(id)
         });
 
-        if let Err(why) = derived {
-            self.states.defect.get_or_insert(format!("{node}, incarnation {inc}: {why}"));
+        match queued {
+            Ok(id) => self.derive_waiting(&id, WAITING_MAX),
+            Err(why) => self.states.note_defect(&node, inc, &why),
         }
-        if self.states.fields.events().len() != self.state.supplies.len() {
+        let fields = &self.states.fields;
+        if fields.events().len() != self.state.supplies.len()
+            || *fields.quorums() != self.state.quorums
+        {
             self.declare_states();
         }
     }
 
-    /// Replaces addresses with node ids.
-    fn resolve_names(&self, line: &mut StateLine) -> Result<(), String> {
-        let resolve = |name: &NodeId| {
-            let by_address = || self.node_at(name.as_str().split(':').next()?);
-            self.nodes.iter().find(|it| *it == name).or_else(by_address).cloned().ok_or_else(|| {
-                let (name, example) = (name.as_str(), &self.nodes[0]);
-                format!("a state line names `{name:.100}`, which is no node id such as `{example}`")
-            })
-        };
+    /// Derives a replica's lines, until one names an id that a peer may still print as its `node`.
+    fn derive_waiting(&mut self, id: &ReplicaId, waiting_max: usize) {
+        let (mut waiting, node) = (self.states.waiting.remove(id).unwrap_or_default(), &id.1);
+        while let Some(mut printed) = waiting.pop_front() {
+            let resolved = self.resolve_names(&self.states.aliases, &mut printed.line, node);
+            if resolved.is_err() && printed.line.node.is_some() && waiting.len() < waiting_max {
+                waiting.push_front(printed);
+                self.states.waiting.insert(id.clone(), waiting);
+                return;
+            }
 
-        for name in line.vote.iter_mut().chain(&mut line.voters).chain(&mut line.voters_old) {
-            *name = resolve(name)?;
+            let trace = (id.0, node.clone(), printed.incarnation);
+            let resolved = resolved.inspect_err(|_| self.states.fields.distrust());
+            if let Err(why) = resolved.and_then(|()| self.derive(&trace, printed)) {
+                self.states.note_defect(node, trace.2, &why);
+            }
         }
-        let matched = line.matched.iter().map(|(name, index)| Ok((resolve(name)?, *index)));
-        line.matched = matched.collect::<Result<_, String>>()?;
-        Ok(())
     }
 
-    fn derive(
-        &mut self,
-        time: u64,
-        is_armed: bool,
-        id: &TraceId,
-        line: StateLine,
-    ) -> Result<(), String> {
+    fn derive(&mut self, id: &TraceId, printed: Printed) -> Result<(), String> {
+        let Printed { time, is_armed, incarnation, line } = printed;
         let (key, node, term, seq) = ((id.0, id.1.clone()), &id.1, line.term, line.seq);
-        let new = || (id.2, Deriver::new(node.clone(), id.2));
-        let latest = self.states.derivers.entry(key.clone()).or_insert_with(new);
-        if latest.0 != id.2 {
-            *latest = new();
+        let new = |earlier_starts| {
+            let deriver = Deriver::new(node.clone(), earlier_starts);
+            Replica { incarnation, instance: line.instance.clone(), deriver, voters: Vec::new() }
+        };
+        let replica = self.states.replicas.entry(key.clone()).or_insert_with(|| new(0));
+        if replica.incarnation != incarnation || seq == 0 && replica.instance != line.instance {
+            *replica = new(1);
+        }
+        // A closed instance may keep printing beside its successor.
+        if replica.instance != line.instance {
+            return Ok(());
         }
 
-        self.states.has_commit |= line.commit > 0 && line.voters.len() != 1;
-        if line.last > 0 && !self.states.with_log.contains(node) {
+        replica.voters.clone_from(&line.voters);
+        let is_fresh = line.fresh;
+        self.states.has_commit |= line.commit.cast_signed() > 0 && line.voters.len() != 1;
+        if line.last.cast_signed() > 0 && !self.states.with_log.contains(node) {
             self.states.with_log.insert(node.clone());
         }
 
-        let (events, defect) = latest.1.push(line, &mut self.states.fields);
+        let (events, defect) = replica.deriver.push(line, &mut self.states.fields);
         for kind in events {
             let event = match kind {
                 TraceKind::Start(start)
-                    if self.wiped.remove(&key) || self.damaged.contains(node) =>
+                    if self.wiped.remove(&key) || self.damaged.contains(node) || is_fresh =>
                 {
                     let mut event = json!(start).as_object().cloned().unwrap_or_default();
                     let more =
@@ -124,8 +169,14 @@ impl Observer {
                 }
                 kind => self.traces.push_typed(id, time, (term, seq), kind),
             };
-            let event = is_armed.then(|| serde_json::from_str(&event).ok()).flatten();
-            self.seen.extend(event.map(|event| (node.clone(), time, event)));
+
+            if is_armed && let Ok(mut event) = serde_json::from_str::<serde_json::Map<_, _>>(&event)
+            {
+                event.extend(
+                    id.0.map(|group| ("group".to_owned(), json!(self.state.groups[group]))),
+                );
+                self.seen.push((node.clone(), time, event.into()));
+            }
         }
         defect.map_or(Ok(()), Err)
     }
@@ -142,10 +193,53 @@ impl Observer {
         }
     }
 
+    /// Records the incarnations that had no replica of a group. A voter that printed no line for
+    /// any group remains a gap.
+    fn note_placement(&mut self) {
+        let groups = || (0..self.groups.len()).map(Some).chain([None]);
+        let replicas = &self.states.replicas;
+        let mut silent_voters = BTreeSet::new();
+        for ((group, _), replica) in replicas {
+            silent_voters.extend(
+                replica
+                    .voters
+                    .iter()
+                    .filter(|it| !replicas.contains_key(&(*group, (*it).clone())))
+                    .map(NodeId::as_str),
+            );
+        }
+
+        for (node, incarnation) in self.recoveries.incarnations() {
+            let traces = groups().map(|group| (group, node.clone(), incarnation));
+            let (absent, printed): (Vec<_>, Vec<_>) =
+                traces.partition(|it| self.traces.term(it).is_none());
+            let may_be_voter =
+                || replicas.values().any(|it| it.voters.is_empty() || it.voters.contains(node));
+            if !printed.is_empty() || !may_be_voter() {
+                self.state.absent.extend(absent);
+            }
+        }
+
+        if !silent_voters.is_empty() {
+            let nodes = Vec::from_iter(silent_voters).join(", ");
+            self.state.not_covered.insert(
+                "observers".to_owned(),
+                format!("voters on {nodes} that printed no line of their group"),
+            );
+        }
+    }
+
     pub(super) fn finish_states(&mut self) {
         if self.state.from_states {
             (0..self.nodes.len()).for_each(|at| self.discard_partial(at));
+            for id in Vec::from_iter(self.states.waiting.keys().cloned()) {
+                self.derive_waiting(&id, 0);
+            }
             self.declare_states();
+            if !self.groups.is_empty() {
+                self.note_placement();
+            }
+
             let none = || format!("no node printed a state line, `{MARKER} {{…}}`, to its log");
             let defect = self.states.defect.take().or((!self.states.has_lines).then(none));
             let is_alone =

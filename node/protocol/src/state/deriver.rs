@@ -36,6 +36,9 @@ pub struct Deriver {
     previous: Option<StateLine>,
     /// The index and term of the snapshot's last entry.
     base: (u64, u64),
+    /// No line has listed the entries up to `base`, although no snapshot covers them. The term of
+    /// `base` is then only an upper bound.
+    is_base_unlisted: bool,
     log: VecDeque<Entry>,
     synced: u64,
     commit: u64,
@@ -58,6 +61,7 @@ impl Deriver {
             is_behind: false,
             previous: None,
             base: (0, 0),
+            is_base_unlisted: false,
             log: VecDeque::new(),
             synced: 0,
             commit: 0,
@@ -68,13 +72,32 @@ impl Deriver {
         }
     }
 
+    /// Makes it await the line `seq`, because the earlier ones are lost. The log is then known from
+    /// the first listed entry on. A `start` event of a line whose `seq` is not 0 says nothing about
+    /// a restart, and must not be compared with earlier events.
+    #[must_use]
+    pub fn resuming_at(self, seq: u64) -> Deriver {
+        Deriver { next_seq: seq, is_base_unlisted: seq > 0, ..self }
+    }
+
     /// The events that lead to the next line, all in that line's term, and its defect, if any. With
-    /// a defect, the events still prove a violation, but not its absence.
+    /// a defect, the events still prove a violation, but not its absence. A further line with `seq`
+    /// 0 reopens the replica, and gives another `start`.
     pub fn push(
         &mut self,
-        line: StateLine,
+        mut line: StateLine,
         fields: &mut Fields,
     ) -> (Vec<TraceKind>, Option<String>) {
+        // A wrapper that never counts its lines must not pass for a series of restarts.
+        let has_changed = |it: &StateLine| (it.term, &it.role) != (line.term, &line.role);
+        let is_uncounted = self.next_seq == 1
+            && line.role == "leader"
+            && self.previous.as_ref().is_some_and(has_changed);
+        if line.seq == 0 && self.next_seq > 0 && !is_uncounted {
+            *self = Deriver::new(self.node.clone(), 1);
+        }
+
+        let converted = fields.numbering.convert(&mut line);
         let (seq, expected) = (line.seq, self.next_seq);
         let mut defect = (seq != expected).then(|| format!("came where `seq` {expected} was due"));
         if line.commit > line.last.max(line.snapshot_index) {
@@ -84,7 +107,7 @@ impl Deriver {
         self.is_behind |= seq != expected;
         if seq >= expected {
             self.next_seq = seq.saturating_add(1);
-            if let Err(why) = self.accept(line, fields) {
+            if let Err(why) = converted.and_then(|()| self.accept(line, fields)) {
                 fields.distrust();
                 (self.is_behind, defect) = (true, Some(why));
             }
@@ -94,9 +117,14 @@ impl Deriver {
 
     fn accept(&mut self, mut line: StateLine, fields: &mut Fields) -> Result<(), String> {
         line.validate()?;
+        if self.is_base_unlisted && self.previous.is_some() && line.first() <= self.base.0 {
+            *self = Deriver::new(self.node.clone(), 1).resuming_at(self.next_seq);
+        }
+
+        let resumes = self.is_base_unlisted && self.previous.is_none();
         let known = if self.is_behind { self.commit.min(self.last()) } else { self.last() };
         let (next, first) = (known.max(line.snapshot_index) + 1, line.first());
-        match first > next {
+        match first > next && !resumes {
             true if self.is_behind => return Ok(()),
             true => {
                 return Err(format!(
@@ -120,10 +148,16 @@ impl Deriver {
     /// Emits the durable part of the first line as the recovered state, and returns that part.
     fn start(&mut self, line: &StateLine) -> StateLine {
         self.base = (line.snapshot_index, line.snapshot_term.unwrap_or(0));
+        self.is_base_unlisted = line.first() > self.base.0 + 1;
+        let (snap_idx, snap_term) = if self.is_base_unlisted { (0, 0) } else { self.base };
+        if self.is_base_unlisted {
+            self.base = (line.first() - 1, line.term);
+        }
+
         let durable = self.base.0 + 1..=line.synced.unwrap_or(u64::MAX);
         self.log =
             line.entries.iter().filter(|it| durable.contains(&it.index)).map(traced).collect();
-        (self.synced, self.commit, self.applied) = (self.last(), self.base.0, self.base.0);
+        (self.synced, self.commit, self.applied) = (self.last(), snap_idx, snap_idx);
         // A recovered candidacy may have advertised another log.
         self.campaigned = line.vote.is_some().then_some(line.term);
 
@@ -138,13 +172,17 @@ impl Deriver {
             last_term,
             commit: self.commit,
             applied: self.applied,
-            snap_idx: self.base.0,
-            snap_term: self.base.1,
+            snap_idx,
+            snap_term,
             tail: self.log.clone().into(),
             cfg: voters(is_initial || !self.is_first_incarnation),
         });
 
-        let (term, vote, role) = (line.term, line.vote.clone(), "follower".to_owned());
+        // After lost lines, a leader without its own vote may be one of an earlier term.
+        let may_be_deposed =
+            line.seq > 0 && line.role == "leader" && line.vote.as_ref() != Some(&self.node);
+        let role = if may_be_deposed { "leader" } else { "follower" }.to_owned();
+        let (term, vote) = (line.term, line.vote.clone());
         StateLine { term, vote, role, voters: voters(is_initial), ..StateLine::default() }
     }
 
@@ -194,7 +232,7 @@ impl Deriver {
     }
 
     fn rebase(&mut self, op: &str, (idx, snap_term): (u64, u64)) {
-        self.base = (idx, snap_term);
+        (self.base, self.is_base_unlisted) = ((idx, snap_term), false);
         let (op, ch) = (op.to_owned(), ChainHash::UNSAID);
         self.emit(Snap { op, idx, snap_term, ch, sm_hash: Json::Null, cfg: Vec::new() });
     }
@@ -203,8 +241,10 @@ impl Deriver {
     fn truncate(&mut self, line: &StateLine, mut new: Vec<Entry>) -> Vec<Entry> {
         let floor = self.base.0.max(line.snapshot_index);
         let is_known = |entry: &&StateEntry| {
-            let is_same =
-                |it: &Entry| it.3 == hash(entry) || it.1 == entry.term && entry.hash.is_none();
+            let is_same = |&Entry(_, term, _, ch): &Entry| {
+                term == entry.term
+                    && (ch == hash(entry) || entry.hash.is_none() || lacks_payload(term, ch))
+            };
             entry.index <= floor || self.at(entry.index).is_some_and(is_same)
         };
         new.extend(line.entries.iter().skip_while(is_known).map(traced));
@@ -315,8 +355,19 @@ fn traced(entry: &StateEntry) -> Entry {
     Entry(entry.index, entry.term, kind, hash(entry))
 }
 
-/// Equal payloads of different terms get different hashes, because the factor is odd.
+/// A payload's hash of 0 is replaced, so that it differs from an absent one.
 fn hash(entry: &StateEntry) -> ChainHash {
-    let term = entry.term.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    ChainHash(entry.hash.map_or(0, |hash| hash.0) ^ term)
+    let payload = entry.hash.map_or(0, |hash| if hash.0 == 0 { 1 << 63 } else { hash.0 });
+    ChainHash(payload ^ hash_of_term(entry.term))
+}
+
+/// Equal payloads of different terms get different hashes, because the factor is odd.
+fn hash_of_term(term: u64) -> u64 {
+    term.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+}
+
+/// Whether this is the hash of a derived entry whose line gave none. Its payload is unknown, and
+/// may equal any other.
+pub fn lacks_payload(term: u64, ch: ChainHash) -> bool {
+    ch.0 == hash_of_term(term)
 }

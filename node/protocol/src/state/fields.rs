@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::StateLine;
+use super::numbering::Numbering;
+use super::{Quorums, StateLine};
 use crate::NodeId;
 
 /// The evidence that the state lines of a run have supplied so far.
@@ -20,6 +21,8 @@ pub struct Fields {
     /// The voters changed, and no `cfg` entry explains it.
     pub(super) has_unplaced_change: bool,
     is_distrusted: bool,
+    pub(super) numbering: Numbering,
+    quorums: BTreeMap<u32, Quorums>,
 }
 
 impl Fields {
@@ -33,11 +36,33 @@ impl Fields {
         self.matched |= !line.matched.is_empty();
         self.own_match |= line.matched.contains_key(node);
 
+        if let Some(new) = line.quorums.filter(|_| !line.voters.is_empty()) {
+            let least = self.quorums.entry(line.voters.len() as u32).or_insert(new);
+            least.commit = least.commit.min(new.commit);
+            least.election = least.election.min(new.election);
+        }
+
         if !line.voters.is_empty() && line.config_index.unwrap_or(0) == 0 {
             let initial = self.initial.entry(line.group.clone());
             let initial = initial.or_insert_with(|| line.voters.clone());
             self.has_unplaced_change |= *initial != line.voters || !line.voters_old.is_empty();
         }
+    }
+
+    /// The smallest declared quorums, by the number of voters.
+    pub fn quorums(&self) -> &BTreeMap<u32, Quorums> {
+        &self.quorums
+    }
+
+    /// Learns from a line whether indexes begin at 0, before any line is derived.
+    pub fn preview(&mut self, line: &StateLine) {
+        // A conflict is reported when the line is derived.
+        let _ = self.numbering.learn(line);
+    }
+
+    /// Whether the lines' indexes begin at 0. Those of the derived events are then higher by 1.
+    pub fn count_from_zero(&self) -> bool {
+        self.numbering.begins_at_zero
     }
 
     /// Notes an impossible log or node. The wrapper's other logs and votes may then be wrong too.
@@ -64,11 +89,12 @@ impl Fields {
             false => (self.voters, "`voters`"),
         };
         let (vote, matched) = ((self.votes, "`vote`"), (self.matched, "`match`"));
-        let clauses: [(&str, &str, &[_]); 7] = [
+        let clauses: [(&str, &str, &[_]); 8] = [
             ("election-safety", "double votes, votes across a crash", &[vote]),
             ("election-safety", "election quorums", &[vote, voters]),
             ("log-matching", "the payloads of entries", &[(self.hashes, "hashes")]),
             ("leader-completeness", "the election restriction", &[vote]),
+            ("leader-completeness", "votes for an outdated winner", &[vote, voters]),
             ("state-machine-safety", "applied entries", &[(self.applied, "`applied`")]),
             (
                 "commit-safety",

@@ -59,6 +59,9 @@ pub struct Fact {
     pub mode: Option<String>,
     pub op: Option<String>,
     pub role: Option<String>,
+    /// The event is the first of its state line, so the state before it was printed.
+    #[serde(skip)]
+    pub begins_line: bool,
 }
 
 /// Accepts a name or a number, because a log pattern may capture a product's numeric member id.
@@ -94,7 +97,9 @@ impl Fact {
         let parse = || serde_json::from_slice::<Fact>(line).ok();
         match event.kind.name() {
             "ack" => parse(),
-            "start" if event.head.inc > 0 => parse().filter(|fact| fact.fresh),
+            "start" if event.head.inc > 0 || event.head.seq > 0 => {
+                parse().filter(|fact| fact.fresh)
+            }
             _ => None,
         }
     }

@@ -1,0 +1,80 @@
+//! What leading a term implies about the durable vote in state lines (Figure 2 of the Raft paper).
+//!
+//! A leader has counted its own vote. Unless that vote is durable, or an entry of the term makes
+//! every rival's log outdated, the node can restart and elect a second leader of the term.
+//!
+//! The other roles imply no more than the other rules check. A candidate without a vote may be
+//! asking for pre-votes, and a follower may store entries before their term.
+
+use std::collections::BTreeMap;
+
+use protocol::trace::TraceKind;
+
+use super::ElectionSafety;
+use crate::invariants::finding::{Focus, Outcome, Violations, Witness};
+use crate::invariants::place::{NodeIndex, Place};
+use crate::invariants::rule::Traced;
+
+#[derive(Debug, Default)]
+pub(super) struct OwnVotes {
+    /// The term and event of each node's latest candidacy since its start.
+    candidacies: BTreeMap<NodeIndex, (u64, Place)>,
+    pub violations: Violations,
+}
+
+impl ElectionSafety {
+    pub(super) fn check_own_vote(&mut self, Traced { node, event, cluster }: Traced<'_>) {
+        let (name, term, place) =
+            (&event.head.node, event.head.term, Place::new(node, &event.head));
+        let witness =
+            |place, what: &str| Witness::new(&cluster.names, place, Some(term), what.to_owned());
+
+        let (why, events) = match &event.kind {
+            TraceKind::Step(step) if step.role == "candidate" => {
+                self.own_votes.candidacies.insert(node, (term, place));
+                return;
+            }
+
+            TraceKind::Leader(leader) => {
+                let Some(&(since, candidacy)) = self.own_votes.candidacies.get(&node) else {
+                    return;
+                };
+                let is_alone = cluster.names.len() == 1
+                    || cluster
+                        .in_force(node, leader.last)
+                        .is_some_and(|it| it.is_quorum(1 << node));
+                if since != term || is_alone || self.votes.contains_key(&(term, node)) {
+                    return;
+                }
+                let why = format!("{name} wins term {term} without a durable vote for itself");
+                (why, vec![witness(candidacy, "campaigns without a vote"), witness(place, "leads")])
+            }
+
+            TraceKind::Start(start) => {
+                self.own_votes.candidacies.remove(&node);
+                let Some(won) = self.leaders.get(&term).and_then(|it| it.get(&node)) else {
+                    return;
+                };
+                // Monotonicity reports a vote that the restart itself has lost.
+                let was_cleared =
+                    cluster.nodes[node].hard.as_ref().is_some_and(|it| it.vote.is_none());
+                let is_free = was_cleared && start.vote.is_none() && start.last_term < term;
+                if !is_free || !cluster.facts.is_same_member(won.place, place) {
+                    return;
+                }
+                let why = format!("{name} has led term {term}, but restarts free to vote in it");
+                (
+                    why,
+                    vec![
+                        witness(won.place, "leads"),
+                        witness(place, "has no vote and no entry of the term"),
+                    ],
+                )
+            }
+            _ => return,
+        };
+
+        let focus = Focus::term(term);
+        self.own_votes.violations.offer(term, place, || Outcome::Violation { why, events, focus });
+    }
+}

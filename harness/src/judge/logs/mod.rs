@@ -1,0 +1,79 @@
+//! Raft's invariants, judged on the state lines in logs that were written without whitewater.
+//!
+//! The [`Collector`] reads each file once, and sorts its lines into `segments`. Those form
+//! `clusters`, whose `replay` feeds the same deriver and checker as a run's observer. Timestamps
+//! and the order of different nodes' lines are never used.
+
+mod citations;
+mod clusters;
+mod collector;
+mod envelopes;
+mod file;
+mod invariants;
+mod limits;
+mod names;
+mod replay;
+mod sections;
+mod segments;
+mod spool;
+#[cfg(test)]
+mod tests;
+mod verdict;
+
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use protocol::state::MARKER;
+use report::logs::Picture;
+use results::history::HistorySource;
+use results::{BudgetLimits, RunVerdict};
+
+pub use collector::Collector;
+pub use verdict::{CLUSTERS, LINES, VIOLATED};
+
+use super::watch::Watch;
+use super::{JudgeError, Options};
+
+/// The default budget. A pipe lasts as long as its tests, and the check itself is linear.
+const TIME_MAX: Duration = Duration::from_hours(24);
+
+/// Logs that are judged together.
+#[derive(Default)]
+pub struct Logs {
+    pub files: Vec<HistorySource>,
+    /// Whether logs without a violation need a picture too.
+    pub is_drawn: bool,
+    /// Set by [`Logs::judge`].
+    pub pictures: OnceLock<Vec<Picture>>,
+}
+
+impl Logs {
+    /// # Errors
+    /// A file cannot be read, or none has a state line.
+    pub fn judge(&self, options: Options) -> Result<RunVerdict, JudgeError> {
+        let limits =
+            options.limits.unwrap_or(BudgetLimits { time: TIME_MAX, ..BudgetLimits::default() });
+        let (watch, mut collector) = (Watch::start(limits, options.at_once), Collector::default());
+        for file in &self.files {
+            collector.begin(file.name());
+            match (
+                file.read_text(&watch.for_reader(), &mut |bytes| collector.write(false, bytes)),
+                watch.ended(),
+            ) {
+                (_, Some(ended)) => collector.failure = Some(ended.words().to_owned()),
+                (read, None) => {
+                    collector.files.last_mut().expect("one has begun").is_truncated = !read?
+                }
+            }
+        }
+
+        let judged = collector.judge(self.is_drawn, &|| watch.should_stop());
+        let (mut verdict, pictures) = judged.ok_or_else(|| JudgeError::History {
+            path: self.files[0].name().to_owned(),
+            problem: format!("neither a history nor a log with state lines, `{MARKER} {{…}}`"),
+        })?;
+        self.pictures.get_or_init(|| pictures);
+        super::add_duration(&mut verdict, watch.began().elapsed());
+        Ok(verdict)
+    }
+}

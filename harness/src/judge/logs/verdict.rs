@@ -1,0 +1,218 @@
+//! Combines the findings of all clusters.
+
+use std::io;
+
+use checker::invariants::{Finding, Focus, Invariant, NODES_MAX, Outcome};
+use report::logs::Picture;
+use results::{Check, CheckVerdict, RunVerdict};
+
+use super::citations::{Citations, cite};
+use super::clusters::{self, Cluster};
+use super::collector::Collector;
+use super::file::LogFile;
+use super::invariants;
+use super::limits::Limits;
+use super::replay::Replay;
+use crate::judge::run::family::of_outcome;
+use crate::judge::signature::anomaly;
+
+/// The stats that count state lines and clusters, and list the clusters with a violation.
+pub const LINES: &str = "state_lines";
+pub const CLUSTERS: &str = "clusters";
+pub const VIOLATED: &str = "violated_clusters";
+
+/// The check that is unknown if lines cannot be used.
+const UNUSABLE: &str = "state-lines";
+
+/// Each invariant's violations are quoted for this many clusters.
+const CITED_MAX: usize = 10;
+
+/// Each file may end within a line. Beyond those, one line in this many may be torn.
+const LINES_PER_TORN: u64 = 100;
+
+const TO_DO: &str = "Compare the lines with \"State lines\" in PROTOCOL.md.";
+
+const FORGED: &str =
+    "If this test forges states or messages, skip it. If it deletes a node's data, print `fresh`.";
+
+struct Judge<'a> {
+    files: &'a [LogFile],
+    replay: Replay,
+    /// By invariant: its violations, or else the result that says most.
+    checks: [Vec<Check>; Invariant::ALL.len()],
+    violated: Vec<String>,
+    pictures: Vec<Picture>,
+    limits: Limits,
+    problems: Vec<String>,
+}
+
+impl Collector {
+    /// The verdict and a picture for each violation; `None` without state lines. With `is_drawn`,
+    /// logs without a violation get a picture of their longest cluster.
+    pub fn judge(
+        mut self,
+        is_drawn: bool,
+        should_stop: &dyn Fn() -> bool,
+    ) -> Option<(RunVerdict, Vec<Picture>)> {
+        self.end_file();
+        if self.count == 0 && self.failure.is_none() {
+            return None;
+        }
+
+        let usable = if self.failure.is_none() { &self.segments[..] } else { &[] };
+        let clusters = clusters::of(usable, &self.files);
+        let mut judge = Judge {
+            files: &self.files,
+            replay: Replay {
+                spool: self.spool,
+                has_late_lines: usable.iter().any(|it| it.late_lines > 0),
+            },
+            checks: Default::default(),
+            violated: Vec::new(),
+            pictures: Vec::new(),
+            limits: Limits::default(),
+            problems: self.failure.into_iter().chain(self.defect).collect(),
+        };
+
+        for file in self.files.iter().filter(|it| it.is_truncated) {
+            judge.limits.note("the rest of truncated files", 1, || results::shown(&file.path));
+        }
+        let torn_max = if usable.is_empty() {
+            0
+        } else {
+            self.files.len() as u64 + self.count / LINES_PER_TORN
+        };
+        match self.first_torn {
+            Some(torn) if self.torn_count > torn_max => judge.problems.push(torn),
+            Some(torn) => judge.limits.note("torn lines", self.torn_count, || torn),
+            None => {}
+        }
+
+        let judged = clusters.iter().try_for_each(|it| judge.add(it, should_stop));
+        match judged.and_then(|()| if is_drawn { judge.draw_longest(&clusters) } else { Ok(()) }) {
+            Err(_) if should_stop() => {
+                judge.problems.push("the check was interrupted, or its budget ran out".to_owned())
+            }
+            Err(error) => judge.problems.push(format!("cannot read a temporary file: {error}")),
+            Ok(()) => {}
+        }
+
+        let pictures = std::mem::take(&mut judge.pictures);
+        let mut verdict = judge.finish();
+        verdict.stats.insert(LINES.to_owned(), self.count.into());
+        verdict.stats.insert(CLUSTERS.to_owned(), clusters.len().into());
+        Some((verdict, pictures))
+    }
+}
+
+impl Judge<'_> {
+    fn add(&mut self, cluster: &Cluster<'_>, should_stop: &dyn Fn() -> bool) -> io::Result<()> {
+        let is_too_large = cluster.nodes.len() + cluster.silent.len() > NODES_MAX;
+        let too_large =
+            || is_too_large.then(|| format!("the state lines name more than {NODES_MAX} nodes"));
+        if let Some(why) = too_large().or_else(|| cluster.mixture(self.files)) {
+            self.problems.push(cluster.about(&why));
+            return Ok(());
+        }
+
+        let checked = invariants::check(cluster, &mut self.replay, self.files, should_stop)?;
+        self.limits.add(cluster, &checked, self.files);
+
+        let violated =
+            checked.findings.iter().filter(|it| matches!(it.outcome, Outcome::Violation { .. }));
+        let names = Vec::from_iter(violated.map(|it| it.invariant.name()));
+        self.violated.extend((!names.is_empty()).then(|| cluster.about(&names.join(", "))));
+
+        let is_shifted = checked.fields.count_from_zero();
+        checked.findings.iter().try_for_each(|it| self.add_finding(cluster, it, is_shifted))
+    }
+
+    fn add_finding(
+        &mut self,
+        cluster: &Cluster<'_>,
+        finding: &Finding,
+        is_shifted: bool,
+    ) -> io::Result<()> {
+        let mut check = of_outcome(finding.invariant.name(), &finding.outcome, &[]);
+        let known = &mut self.checks[finding.invariant as usize];
+        known.retain(|it| severity(it) >= severity(&check));
+
+        match &finding.outcome {
+            Outcome::Violation { why, events, focus } if known.len() < CITED_MAX => {
+                let Citations { sentences, picture } =
+                    cite(cluster, events, *focus, &mut self.replay, self.files)?;
+                let shift = if is_shifted { " (indexes are counted from 1 here)" } else { "" };
+                check = Check::new(&check.name, check.verdict, cluster.about(why) + shift);
+                let is_test = cluster.parts().any(|it| it.segment.section.begins > 0);
+                check.add_evidence(|it| {
+                    (it.events, it.to_do) = (sentences, is_test.then(|| FORGED.to_owned()))
+                });
+                self.pictures.push(update!(Picture { finding: Some(check.clone()), ..picture }));
+            }
+            _ if !known.is_empty() => return Ok(()),
+            Outcome::Unknown { .. } => {
+                check.reason = cluster.about(&check.reason);
+                check.add_evidence(|it| it.to_do = Some(TO_DO.to_owned()));
+            }
+            _ => {}
+        }
+        known.push(check);
+        Ok(())
+    }
+
+    fn draw_longest(&mut self, clusters: &[Cluster<'_>]) -> io::Result<()> {
+        let longest =
+            clusters.iter().max_by_key(|it| it.parts().map(|it| it.segment.length).sum::<u64>());
+        if let Some(cluster) =
+            longest.filter(|it| self.pictures.is_empty() && it.nodes.len() <= NODES_MAX)
+        {
+            self.pictures
+                .push(cite(cluster, &[], Focus::default(), &mut self.replay, self.files)?.picture);
+        }
+        Ok(())
+    }
+
+    fn finish(mut self) -> RunVerdict {
+        let mut checks = Vec::new();
+        for mut all in self.checks.into_iter().filter(|it| !it.is_empty()) {
+            let mut first = all.remove(0);
+            anomaly::add(&mut first, all);
+            checks.push(first);
+        }
+
+        let of_paper = checks.get(..=Invariant::StateMachineSafety as usize).unwrap_or_default();
+        if self.problems.is_empty() && of_paper.iter().all(|it| it.verdict == CheckVerdict::Skipped)
+        {
+            self.problems.extend(of_paper.first().map(|it| it.reason.clone()));
+        }
+
+        let valid = Invariant::ALL
+            .into_iter()
+            .zip(&checks)
+            .filter(|(_, it)| it.verdict == CheckVerdict::Valid);
+        let limits = self.limits.sentences(valid.map(|(invariant, _)| invariant));
+        if !self.problems.is_empty() {
+            let more = self.problems.len() - 1;
+            let mut check = of_outcome(UNUSABLE, &Outcome::Unknown { gaps: self.problems }, &[]);
+            check
+                .reason
+                .extend((more > 0).then(|| format!(" (and {more} more: see --format json)")));
+            checks.push(check);
+        }
+        checks.extend(Check::not_covered(&limits));
+
+        let mut verdict =
+            RunVerdict::new(&self.files[0].path.display().to_string(), checks, Vec::new());
+        verdict.stats.insert(VIOLATED.to_owned(), self.violated.into());
+        verdict
+    }
+}
+
+fn severity(check: &Check) -> u8 {
+    match check.verdict {
+        CheckVerdict::Skipped => 0,
+        CheckVerdict::Valid => 1,
+        CheckVerdict::Unknown => 2,
+        CheckVerdict::Violation => 3,
+    }
+}
