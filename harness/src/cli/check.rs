@@ -129,7 +129,7 @@ pub fn main(arguments: &Arguments) -> u8 {
         && source.content() != Content::History
     {
         output::print_note(
-            "it has no state lines either; tests print them only with -v or --show-output",
+            "no state lines were found either; tests print them only with -v or --show-output",
         );
     }
     let verdicts = || judged.iter().filter_map(|judged| judged.as_ref().ok());

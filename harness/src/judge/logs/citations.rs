@@ -57,10 +57,12 @@ pub fn cite(
                 && step.events.iter().any(|it| (it.head.inc, it.head.seq) == (*incarnation, *seq))
             {
                 let place = files[step.file].place(step.number);
-                *sentence =
-                    format!("{place}: {node}: {what}: {}", truncate(step.json, QUOTE_CHARS_MAX));
+                *sentence = format!(
+                    "{place}: node {node}: {what}: {}",
+                    truncate(step.json, QUOTE_CHARS_MAX)
+                );
                 cited.push(update!(LogRow {
-                    title: format!("{node} at {place}"),
+                    title: format!("node {node} at {place}"),
                     ..view.row.clone()
                 }));
             }
@@ -71,7 +73,9 @@ pub fn cite(
     let mut picture =
         update!(Picture { title: cluster.name.clone(), focus, logs: cited, ..Picture::default() });
     for (node, View { row, terms }) in views {
-        picture.logs.push(update!(LogRow { title: format!("{node} at its last line"), ..row }));
+        picture
+            .logs
+            .push(update!(LogRow { title: format!("node {node} at its last line"), ..row }));
         picture.terms.insert(node, terms);
     }
     Ok(Citations { sentences, picture })

@@ -44,7 +44,7 @@ impl Discovery {
 
         self.subjects.retain(|subject| {
             let is_other = matches!(subject, Subject::History(it) if it.is_lasting() && it.content() != Content::History);
-            self.skipped.extend(is_other.then(|| format!("{} (no state lines)", results::shown(subject.path()))));
+            self.skipped.extend(is_other.then(|| format!("{} (no state lines found)", results::shown(subject.path()))));
             !is_other
         });
         files.sort_by(|a, b| a.name().cmp(b.name()));

@@ -404,7 +404,7 @@ mod tests {
 
     /// A run that logs one line per unit of time, and fails at time 2.
     fn run(failures: &[&str], lines: &[&str]) -> Contrast {
-        run_of("random", failures, lines)
+        run_of("", failures, lines)
     }
 
     fn run_of(profile: &str, failures: &[&str], lines: &[&str]) -> Contrast {
