@@ -218,6 +218,13 @@ const MEANINGS: &[Meaning] = &[
         remedy: Remedy::WholeRun,
     },
     Meaning {
+        name: "state-lines",
+        question: "whether the invariants held: the state lines do not show it",
+        expected: "",
+        violated: "",
+        remedy: Remedy::Protocol,
+    },
+    Meaning {
         name: "observers",
         question: "whether the invariants held: an observer missed part of the run",
         expected: "",

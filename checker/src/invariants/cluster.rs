@@ -116,7 +116,14 @@ impl Cluster {
     /// have traced that configuration itself, because some systems activate a change only on apply.
     pub fn in_force(&self, node: NodeIndex, idx: u64) -> Option<Configuration> {
         let state = self.nodes.get(node)?;
-        let config = self.log(node).filter(|log| idx <= log.last())?.config(&self.table);
+        // A first state line may show an election or a commit from before its log's last change.
+        let is_followed = |log: &&NodeLog| {
+            log.base().idx == log.last()
+                || self.emitted_by(node).append
+                || log.config(&self.table) == ConfigId::ROOT
+        };
+        let config =
+            self.log(node).filter(is_followed).filter(|log| idx <= log.last())?.config(&self.table);
         let is_traced = config == ConfigId::ROOT || state.traced_configs.contains(&config);
         // A snapshot in a state line may hide any number of changes.
         let is_hidden = self.supply.from_states && config == ConfigId::UNKNOWN;

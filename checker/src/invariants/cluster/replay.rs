@@ -199,14 +199,14 @@ impl Cluster {
 
         // The event's `cfg` field is the initial configuration, unless the log or a snapshot may
         // contain a change. A snapshot at the first start is taken to be the bootstrap snapshot,
-        // which has no change.
+        // which has no change. One of several groups may begin in a later incarnation.
         let has_changes = start.tail.iter().any(|entry| entry.2 == "cfg");
         let has_snapshot = start.first != 1 || start.snap_idx != 0;
         let is_named = !self.supply.from_states || self.supply.has("cfg") && !start.cfg.is_empty();
         let is_initial = is_named
             && !has_changes
             && !self.replaced.contains_key(&node)
-            && (!has_snapshot || is_first && (place.incarnation == 0 || self.supply.from_states));
+            && (!has_snapshot || is_first && (place.incarnation == 0 || self.supply.may_be_idle));
         if is_initial && let Some(voters) = Voters::new(&mut self.names, &start.cfg) {
             self.configs.report(ConfigId::ROOT, Configuration { voters, old: None });
         }

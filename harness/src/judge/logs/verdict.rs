@@ -197,6 +197,10 @@ impl Judge<'_> {
             check
                 .reason
                 .extend((more > 0).then(|| format!(" (and {more} more: see --format json)")));
+            check.add_evidence(|it| {
+                it.to_do =
+                    Some("See \"Logs with state lines\" in docs/reference/commands.md.".to_owned())
+            });
             checks.push(check);
         }
         checks.extend(Check::not_covered(&limits));
