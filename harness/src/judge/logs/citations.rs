@@ -120,8 +120,8 @@ impl View {
         term.votes.extend(vote);
         row.entries
             .extend(added.iter().filter(|it| indexes.contains(&it.0)).map(|it| (it.0, it.1)));
-        row.hashes
-            .extend(added.iter().filter(|it| it.0 == indexes.end() - AFTER).map(|it| (it.0, it.3)));
+        let hashes = added.iter().map(|&Entry(index, .., hash)| (index, hash));
+        row.hashes.extend(hashes.filter(|(index, _)| *index == indexes.end() - AFTER));
         keep_last(&mut row.entries);
         keep_last(&mut self.terms);
     }

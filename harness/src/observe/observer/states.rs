@@ -124,10 +124,11 @@ impl Observer {
                 return;
             }
 
-            let trace = (id.0, node.clone(), printed.incarnation);
+            let incarnation = printed.incarnation;
+            let trace = (id.0, node.clone(), incarnation);
             let resolved = resolved.inspect_err(|_| self.states.fields.distrust());
             if let Err(why) = resolved.and_then(|()| self.derive(&trace, printed)) {
-                self.states.note_defect(node, trace.2, &why);
+                self.states.note_defect(node, incarnation, &why);
             }
         }
     }

@@ -119,7 +119,7 @@ impl Session {
             let pids = Vec::from_iter(BTreeSet::from_iter(on_host.map(pid_of)));
             let time = cluster.scheduler.now();
             let origin = Origin { time, host: thread.host, pid: pid_of(thread), pids, before };
-            // If nobody listens, the session has been cancelled.
+            // If the channel is closed, the session has been cancelled.
             let _ = self.options.origin.send(origin);
 
             let cancelled = Arc::clone(&self.options.cancelled);
