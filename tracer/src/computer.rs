@@ -11,6 +11,10 @@ use serde::{Deserialize, Serialize};
 pub(crate) const OPEN_FILES: u64 = 1 << 17;
 const MAXSYMLINKS: u32 = 40;
 
+pub const NSSWITCH: &str = "/etc/nsswitch.conf";
+/// The nodes' names are in `/etc/hosts`, and a service such as `resolve` may end a lookup before it.
+const HOSTS: &str = "hosts: files dns\n";
+
 /// The soft and hard limit of each resource, by its number in getrlimit(2).
 pub type Limits = [[u64; 2]; 16];
 
@@ -25,6 +29,30 @@ pub struct Computer {
     pub kernel: [String; 2],
     /// The system-wide files of `/proc` that programs have read.
     pub procfs: BTreeMap<String, String>,
+    /// The content of nsswitch.conf(5).
+    #[serde(default = "unrecorded_nsswitch")]
+    pub nsswitch: String,
+}
+
+/// What programs saw before the file was recorded.
+fn unrecorded_nsswitch() -> String {
+    format!("passwd: files sss systemd\ngroup: files sss systemd\n{HOSTS}")
+}
+
+/// This host's nsswitch.conf(5), with a constant line for `hosts`.
+pub fn nsswitch() -> String {
+    with_constant_hosts(&String::from_utf8_lossy(&std::fs::read(NSSWITCH).unwrap_or_default()))
+}
+
+/// Also drops comments, and lines that would make glibc load a module by a path.
+pub(crate) fn with_constant_hosts(nsswitch: &str) -> String {
+    let entry = |line: &str| {
+        let entry = line.split('#').next().filter(|it| !it.contains('/'))?;
+        let (database, services) = entry.split_once(':')?;
+        let (database, services) = (database.trim(), Vec::from_iter(services.split_whitespace()));
+        (database != "hosts").then(|| format!("{database}: {}\n", services.join(" ")))
+    };
+    String::from_iter(nsswitch.lines().filter_map(entry)) + HOSTS
 }
 
 impl Computer {
@@ -48,6 +76,7 @@ impl Computer {
             kernel: ["sys/kernel/osrelease", "sys/kernel/version"]
                 .map(|it| read(it).trim().to_owned()),
             procfs: BTreeMap::new(),
+            nsswitch: nsswitch(),
         }
     }
 
@@ -56,6 +85,13 @@ impl Computer {
         let kernel = ["5.15.0", "#1 SMP"].map(str::to_owned);
         let mut computer = Computer { umask: 0o022, kernel, ..Computer::current() };
         computer.limits[libc::RLIMIT_STACK as usize] = [8 << 20, libc::RLIM_INFINITY];
+
+        // Only an account in a directory service needs the host's modules.
+        let (accounts, uid) =
+            (std::fs::read_to_string("/etc/passwd").unwrap_or_default(), geteuid().to_string());
+        if accounts.lines().any(|it| it.split(':').nth(2) == Some(&uid)) {
+            computer.nsswitch = with_constant_hosts("passwd: files\ngroup: files");
+        }
         computer
     }
 }
@@ -108,5 +144,23 @@ pub fn resolve(root: &Path, path: &Path, visit: &mut impl FnMut(&Path)) -> Optio
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => parts.collect(),
             Err(_) => return None,
         };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_lookup_of_hosts_is_constant() {
+        let host =
+            "# a: b\npasswd:\tfiles  ldap # c\nhosts: resolve [!UNAVAIL=return] files\nrpc: x/../y";
+        assert_eq!(with_constant_hosts(host), "passwd: files ldap\nhosts: files dns\n");
+    }
+
+    #[test]
+    fn a_stored_run_keeps_the_modules_that_it_saw() {
+        let stored = "passwd: files sss systemd\ngroup: files sss systemd\nhosts: files dns\n";
+        assert_eq!(with_constant_hosts(&unrecorded_nsswitch()), stored);
     }
 }

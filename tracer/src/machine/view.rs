@@ -49,7 +49,7 @@ impl Machine {
         mounts: Vec<(PathBuf, PathBuf)>,
     ) -> std::io::Result<()> {
         let view = &mut self.kernel.view;
-        view.mounts = [mounts, etc::write(&self.folder)?].concat();
+        view.mounts = [mounts, etc::write(&self.folder, &computer.nsswitch)?].concat();
         (view.computer, view.root) = (Some(computer), root);
         self.kernel.inodes.merge_devices();
         Ok(())

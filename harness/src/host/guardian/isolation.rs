@@ -1,4 +1,4 @@
-//! The namespaces of a node: its own `/dev/shm`, System V IPC, host name and `/etc/hosts`.
+//! The namespaces of a node: its own `/dev/shm`, System V IPC, host name and name lookups.
 
 use std::ffi::OsString;
 use std::io;
@@ -9,12 +9,13 @@ use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::unistd::sethostname;
+use tracer::computer::{NSSWITCH, nsswitch};
 use tracer::mounts::{NamedPaths, make_private, mount_private_shm, provide_sdk_library};
 
 use super::message::StartNode;
 
 const HOSTS: &str = "/etc/hosts";
-/// A tmpfs is briefly mounted here, to hold the generated hosts file.
+/// A tmpfs is briefly mounted here, to hold a generated file.
 const STAGING: &str = "/dev";
 const NONE: Option<&str> = None;
 
@@ -51,7 +52,7 @@ impl Isolation {
         if let Some((network, hosts)) = &self.network {
             setns(network, CloneFlags::CLONE_NEWNET)?;
             unshare_mounts()?;
-            match bind_hosts(hosts) {
+            match bind(hosts, HOSTS) {
                 // The host has no `/etc/hosts`. Node names will not resolve, but addresses work.
                 Ok(()) | Err(Errno::ENOENT) => {}
                 Err(errno) => return Err(errno.into()),
@@ -61,6 +62,10 @@ impl Isolation {
         if self.network.is_none() && (self.hostname.is_none() || unshare_mounts().is_err()) {
             return Ok(());
         }
+
+        // Without the file, or the right to mount it, the host's order of lookups applies.
+        let _ = replace(NSSWITCH, nsswitch().as_bytes());
+
         self.sdk_library.as_deref().map_or(Ok(()), provide_sdk_library)?;
         let Some(hostname) = &self.hostname else { return Ok(()) };
         // Runtimes resolve their own host name, so it must be in the hosts file.
@@ -81,17 +86,21 @@ impl Isolation {
     }
 }
 
-fn bind_hosts(file: &Path) -> nix::Result<()> {
-    mount(Some(file), HOSTS, NONE, MsFlags::MS_BIND, NONE)
+fn bind(file: &Path, target: &str) -> nix::Result<()> {
+    mount(Some(file), target, NONE, MsFlags::MS_BIND, NONE)
 }
 
 /// Replaces `/etc/hosts` with a copy in which `hostname` is a loopback address.
 fn add_to_hosts(hostname: &str) -> io::Result<()> {
     let mut hosts = std::fs::read(HOSTS)?;
     hosts.extend(format!("\n127.0.0.1 {hostname}\n").bytes());
-    mount(Some("hosts"), STAGING, Some("tmpfs"), MsFlags::empty(), NONE)?;
-    let copy = Path::new(STAGING).join("hosts");
-    let bound = std::fs::write(&copy, hosts).and_then(|()| Ok(bind_hosts(&copy)?));
+    replace(HOSTS, &hosts)
+}
+
+fn replace(target: &str, content: &[u8]) -> io::Result<()> {
+    mount(Some("etc"), STAGING, Some("tmpfs"), MsFlags::empty(), NONE)?;
+    let copy = Path::new(STAGING).join("copy");
+    let bound = std::fs::write(&copy, content).and_then(|()| Ok(bind(&copy, target)?));
     umount2(STAGING, MntFlags::MNT_DETACH)?;
     bound
 }
