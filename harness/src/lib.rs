@@ -29,6 +29,7 @@ mod pack;
 pub mod programs;
 pub mod run;
 pub mod search;
+mod secrets;
 mod system;
 mod time;
 mod triage;

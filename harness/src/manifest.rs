@@ -12,7 +12,7 @@ mod states;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use protocol::NodeId;
 use results::{CheckVerdict, Error, RunManifest, Span};
@@ -21,13 +21,13 @@ use serde_json::{Map, Value as Json};
 use workloads::Keys;
 
 pub use breach::BreachKind;
-pub use host::{Entry, Host, Listing};
+pub use host::{Entry, Host, Interface, Listing};
 pub use quirks::Quirks;
 pub use service::{
     Absences, BlindSpot, LivenessFailure, NodeAnswers, Outcomes, Periods, Response, Responses,
     Service, Unhealthy,
 };
-pub use start::{SECRET_BYTES_MIN, Start, suggests_secret};
+pub use start::{OMITTED, Start, suggests_secret};
 pub use states::{
     ActionResults, DifferingField, Divergence, FinalState, StateResults, Unrestored, record_attempt,
 };
@@ -221,6 +221,9 @@ pub struct Internal {
     /// Why the cluster did not serve yet, if the run was interrupted during its start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub obstacle: Option<String>,
+    /// In a run of a pack: the recorded name of each copy that the scenario refers to.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub originals: BTreeMap<String, String>,
     /// Fields of newer versions.
     #[serde(flatten)]
     unknown: Map<String, Json>,
@@ -517,6 +520,18 @@ pub struct Input {
     pub executable: bool,
     /// Why the file was not copied into the run directory.
     pub omitted: Option<String>,
+}
+
+impl Bundle {
+    /// The directory of the copies of a run's bundle, by the bundle's index.
+    pub fn directory(at: usize) -> PathBuf {
+        format!("inputs/{at}").into()
+    }
+}
+
+impl Input {
+    /// One of the reasons for omitting a file.
+    pub const SECRET: &str = "may hold a secret";
 }
 
 #[cfg(test)]

@@ -1,6 +1,11 @@
 //! Paths, counts and long values in messages.
 
+pub mod markdown;
+mod numbers;
+
 use std::path::Path;
+
+pub use numbers::without_numbers;
 
 /// The path relative to the working directory if it lies below it, else unchanged.
 pub fn shown(path: impl AsRef<Path>) -> String {

@@ -25,6 +25,8 @@ mod expected;
 pub mod folder;
 mod layout;
 pub mod logs;
+#[doc(hidden)]
+pub mod masking;
 pub mod meaning;
 mod merged;
 mod missing;

@@ -20,7 +20,7 @@ use crate::records::records;
 use crate::shown::{Lines, Shown, json as script_json, seconds, truncate};
 use crate::{Command, code_coverage, counterexample, cycle, expected, merged, sequence, story};
 
-const SCRIPTS: [&str; 2] =
+pub const SCRIPTS: [&str; 2] =
     [include_str!("../assets/whole.js"), include_str!("../assets/report.js")];
 
 /// The name of the placeholder check of a run in progress.

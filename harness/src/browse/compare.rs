@@ -69,6 +69,7 @@ impl Comparison {
         let text = |error: results::Error| error.to_string();
         let open = |path: &Path| -> Result<(RunDir, Manifest, Option<RunVerdict>), String> {
             let run = RunDir::open(path).map_err(text)?;
+            crate::secrets::seen::add_run(&run);
             let manifest = Manifest::read(&run.manifest()).map_err(text)?;
             let verdict = run.verdict().exists().then(|| RunVerdict::read(&run.verdict()));
             Ok((run, manifest, verdict.transpose().map_err(text)?))

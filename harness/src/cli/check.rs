@@ -23,7 +23,7 @@ const STACK_BYTES: usize = 8 << 20;
 #[derive(Args)]
 #[command(after_long_help = help::check())]
 pub struct Arguments {
-    /// Run directories, histories, logs with state lines, or directories and archives of them; -
+    /// Run directories, packs, histories, logs with state lines, or directories and archives of them; -
     /// reads standard input.
     #[arg(required = true)]
     paths: Vec<PathBuf>,
@@ -81,10 +81,16 @@ pub fn main(arguments: &Arguments) -> u8 {
         level: (required != Requirement::default()).then_some(required),
     };
     let mut found = Discovery::default();
-    arguments.paths.iter().for_each(|path| found.add_path_or_logs(path));
+    for path in &arguments.paths {
+        match crate::pack::records_at(path) {
+            Ok(path) => found.add_path_or_logs(&path),
+            Err(why) => found.errors.push(why),
+        }
+    }
+
     stop_on_signals();
     let watch = judge::Watch::start(arguments.budget.unwrap_or_default(), 1);
-    found.join_logs(arguments.report.is_some(), &watch.for_reader());
+    found.join_logs(arguments.report.is_some(), &watch);
 
     let has_history_flags = rules.model.is_some()
         || rules.init.is_some()
@@ -199,7 +205,10 @@ fn judge_all(subjects: &[Subject], rules: &HistoryRules, options: judge::Options
 fn judge_one(subject: &Subject, rules: &HistoryRules, options: judge::Options) -> Judged {
     let before = panics::count();
     let judged = std::panic::catch_unwind(AssertUnwindSafe(|| match subject {
-        Subject::Run(run) => judge::run_dir(run, options),
+        Subject::Run(run) => {
+            crate::secrets::seen::add_run(run);
+            judge::run_dir(run, options)
+        }
         Subject::History(source) => judge::history_file(source, rules, options),
         Subject::Logs(logs) => logs.judge(options),
     }));

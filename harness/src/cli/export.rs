@@ -15,16 +15,16 @@ use crate::browse::export::{self, Format};
 use crate::host::output_file;
 use crate::host::scratch::Scratch;
 use crate::judge::signature::Signature;
-use crate::manifest::{Entry, Listing, Manifest};
-use crate::run::inputs::SECRET;
+use crate::manifest::{Entry, Input, Listing, Manifest};
 use crate::run::page::verdict_of;
 use crate::search::executor;
 use crate::search::frontend::Frontend as _;
 use crate::search::issue::trials::{FEW_SEEDS, Trials};
-use crate::search::issue::{Issue, first_cause};
+use crate::search::issue::{FirstCause, Issue, first_cause};
 use crate::search::launcher::Launcher;
 use crate::search::replay::Replay;
 use crate::search::shrink::explicit;
+use crate::secrets::Secrets;
 
 /// Flags of `export`.
 #[derive(Args)]
@@ -63,11 +63,23 @@ fn export(arguments: &Arguments) -> Result<(), String> {
         Format::Perfetto | Format::Edn => String::new(),
         Format::Pack => return write_pack(&run, &manifest, arguments.out.as_deref()),
     };
-    let write = |out: &mut dyn Write| match arguments.format {
+    let render = |out: &mut dyn Write| match arguments.format {
         Format::Perfetto => export::perfetto::write(&run, &manifest, out),
         Format::Edn => export::edn::write(&run, out),
         _ => out.write_all(text.as_bytes()),
     };
+
+    // Without secrets, a large export is streamed.
+    let mask = Secrets::of_run(&run).mask();
+    let write = |out: &mut dyn Write| {
+        if mask.is_empty() || !text.is_empty() {
+            return render(out);
+        }
+        let mut bytes = Vec::new();
+        render(&mut bytes)?;
+        out.write_all(mask.text(&String::from_utf8_lossy(&bytes)).as_bytes())
+    };
+
     let Some(path) = &arguments.out else {
         let mut out = BufWriter::new(std::io::stdout().lock());
         output::note_loss(write(&mut out).and_then(|()| out.flush()));
@@ -100,7 +112,7 @@ fn write_pack(run: &RunDir, manifest: &Manifest, out: Option<&Path>) -> Result<(
     for (path, why) in listing.omitted() {
         output::print_note(&format!("omitted {path:?}, which {}", why.escape_debug()));
     }
-    if listing.omitted().any(|(_, why)| why == SECRET) {
+    if listing.omitted().any(|(_, why)| why == Input::SECRET) {
         output::print_note(
             "a replay elsewhere needs its own copy of each omitted file. To pack one that is no \
              secret, make it readable for all (chmod o+r) or rename it, and record the run again",
@@ -111,8 +123,10 @@ fn write_pack(run: &RunDir, manifest: &Manifest, out: Option<&Path>) -> Result<(
             "the run was not traced, so a replay also needs its interpreters and shared libraries",
         );
     }
-    for name in manifest.scenario.env.keys().filter(|it| crate::manifest::suggests_secret(it)) {
-        output::print_note(&format!("the run's records hold the value of --env {name:?}"));
+    if let Some(names) = Secrets::of_run(run).names() {
+        output::print_note(&format!(
+            "a replay needs exact records, so the pack does not mask the values of {names}"
+        ));
     }
     output::print_note(&format!(
         "packed the run and these {count} files ({} MiB) into {}; whoever gets it can read them all",
@@ -125,10 +139,10 @@ fn write_pack(run: &RunDir, manifest: &Manifest, out: Option<&Path>) -> Result<(
 /// The bug report of the run's first cause.
 fn issue(run: &RunDir, manifest: &Manifest, budget: Span) -> Result<String, String> {
     let verdict = verdict_of(run);
-    let (signature, check) = first_cause(&verdict)
+    let FirstCause { pattern, check } = first_cause(&verdict)
         .ok_or_else(|| format!("run {} violates nothing: there is no bug to report", run.id()))?;
     let issue = Issue::of(run, &verdict, &check).map_err(|error| error.to_string())?;
-    let trials = (!budget.0.is_zero()).then(|| trials(run, &signature, budget)).transpose();
+    let trials = (!budget.0.is_zero()).then(|| trials(run, &pattern, budget)).transpose();
     let trials = trials.inspect_err(|why| output::print_note(&format!("nothing was run: {why}")));
     let scenario = update!(Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() });
     Ok(issue.page(&trials.ok().flatten().unwrap_or_default(), &scenario))

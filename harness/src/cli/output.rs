@@ -14,6 +14,7 @@ use results::is_control;
 use serde::Serialize;
 
 use super::text::{self, Page};
+use crate::secrets::seen;
 
 pub const PLAIN: Style = Style::new();
 pub const BOLD: Style = Style::new().effects(Effects::BOLD);
@@ -72,8 +73,13 @@ pub fn when_reader_leaves(then: impl FnOnce() + Send + 'static) {
 /// Prints human-readable results.
 pub fn print(page: Page) {
     let mut out = anstream::stdout().lock();
-    let text = without_commands(page.into_text());
+    let text = finished(page);
     note_loss(out.write_all(text.as_bytes()).and_then(|()| out.flush()));
+}
+
+/// A CI job publishes what it prints, so the terminal gets no secrets either.
+fn finished(page: Page) -> String {
+    without_commands(seen::masked(&page.into_text()))
 }
 
 /// Prints bytes unchanged.
@@ -97,13 +103,13 @@ pub fn results_page() -> Page {
 /// Prints a page to standard error.
 pub fn print_to_stderr(page: Page) {
     // A write error on standard error cannot be reported.
-    let text = without_commands(page.into_text());
+    let text = finished(page);
     let _ = anstream::stderr().lock().write_all(text.as_bytes());
 }
 
 /// Prints a GitHub Actions workflow command, unescaped.
 pub fn print_command(line: &str) {
-    let _ = writeln!(std::io::stderr().lock(), "{line}");
+    let _ = writeln!(std::io::stderr().lock(), "{}", seen::masked(line));
 }
 
 /// Whether this process runs in GitHub Actions.

@@ -76,17 +76,18 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     if arguments.run.exists() {
         arguments.flags.refuse_for_run()?;
     }
-    let replay = Replay::open(
-        &arguments.run,
-        arguments.flags.scenario.system_file(),
-        &arguments.flags.scenario.overrides.get(),
-        &Terminal,
-    )?;
+
+    // Variations are for checking a fix, so they do not stay in the pack that a run replayed.
+    let overrides = arguments.flags.scenario.overrides.get();
+    let checks_fix = arguments.variants.is_some() && !overrides.trust_embedded;
+    let fixed = checks_fix.then(|| replay::fixed_in_place(&arguments.run)).flatten();
+    let system = arguments.flags.scenario.system_file().or(fixed.as_deref());
+
+    let replay = Replay::open(&arguments.run, system, &overrides, &Terminal)?;
     if let Some(count) = arguments.variants {
-        let trust_embedded = arguments.flags.scenario.overrides.get().trust_embedded;
         let only = arguments.same_failure.clone();
         let jobs = arguments.jobs.map_or_else(processors, |it| it as usize);
-        return variants::rate(replay, count, jobs, only, trust_embedded, out, *format);
+        return variants::rate(replay, count, jobs, only, overrides.trust_embedded, out, *format);
     }
     if let Some(branch) = arguments.branch {
         return variants::branch(replay, branch, out, *verbose, *format);

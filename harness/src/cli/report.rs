@@ -14,6 +14,7 @@ use crate::host::output_file;
 use crate::judge::Watch;
 use crate::judge::subjects::Subject;
 use crate::manifest::Manifest;
+use crate::pack;
 use crate::run::page;
 
 /// The minimum time for rendering a page, even if the check has used up its budget.
@@ -22,10 +23,10 @@ const PAGE_TIME_MIN: Duration = Duration::from_secs(1);
 /// Flags of `report`.
 #[derive(Args)]
 pub struct Arguments {
-    /// The directory of a run or a soak. For a history file, use `check FILE --report PAGE`.
+    /// The directory of a run or a soak, or a pack. For a history file, use `check FILE --report PAGE`.
     #[arg(default_value = "results/runs/latest")]
     run: PathBuf,
-    /// Output file [default: report.html in a run directory, coverage.html in a soak's].
+    /// Output file [default: report.html in a run directory, coverage.html in a soak's, PACK.html].
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
 }
@@ -46,9 +47,15 @@ pub fn main(arguments: &Arguments) -> u8 {
 }
 
 fn write_run(arguments: &Arguments) -> Result<PathBuf, String> {
-    let run = RunDir::open(&arguments.run).map_err(|error| error.to_string())?;
+    let run =
+        RunDir::open(&pack::records_at(&arguments.run)?).map_err(|error| error.to_string())?;
     let verdict = page::verdict_of(&run);
-    let path = arguments.out.clone().unwrap_or_else(|| run.path().join(report::FILE_NAME));
+
+    let default = match pack::is_archive(&arguments.run) {
+        true => arguments.run.with_added_extension("html"),
+        false => run.path().join(report::FILE_NAME),
+    };
+    let path = arguments.out.clone().unwrap_or(default);
     write(&Subject::Run(run), &verdict, &path, &(Arc::new(|| false) as _)).map(|()| path)
 }
 
@@ -107,6 +114,10 @@ fn write(
         Subject::History(source) => report::of_history_until(source, verdict, should_stop)
             .map_err(|error| format!("cannot generate the report: {error}"))?,
     };
+    if pack::is_archive(path) {
+        return Err(format!("{} is a pack: choose another output file", results::shown(path)));
+    }
+
     let input = match subject {
         Subject::Logs(logs) => {
             let mut names = logs.files.iter().map(|it| it.name());

@@ -40,6 +40,7 @@ impl Frontend for Terminal {
         let mut progress = Progress::new();
         let prepared = Prepared::new_watched(scenario, &mut |line| progress.show(line))?;
         crate::search::launcher::require_privileges(&prepared)?;
+        prepared.pack_note().iter().for_each(|it| output::print_note(it));
         Ok(prepared)
     }
 }

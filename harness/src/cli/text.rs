@@ -136,6 +136,9 @@ impl Page {
 
     /// Writes wrapped text and ends the line. The cursor is at `at`; further lines begin at `hang`.
     fn flow(&mut self, at: usize, hang: usize, text: &str) {
+        // A line break within a secret would hide it from the mask of the whole page.
+        let text = crate::secrets::seen::masked(text);
+
         let mut at = at;
         for (number, paragraph) in text.trim_end().split('\n').enumerate() {
             if number > 0 {

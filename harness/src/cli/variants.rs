@@ -198,7 +198,8 @@ fn earlier_rate(
     launcher: Launcher<'_>,
     known: &mut BTreeSet<Signature>,
 ) -> anyhow::Result<Rate> {
-    Terminal.step("measuring how often the recorded build fails");
+    let source = if faulty.prepared.is_packed() { ", with the packed programs" } else { "" };
+    Terminal.step(&format!("measuring how often the recorded build fails{source}"));
     let mut variations = Variations::of(&faulty.scenario, &faulty.recorded, None)?;
     variations.unbranched = u32::MAX;
 

@@ -100,6 +100,9 @@ pub fn check(request: &Request) -> Result<Vec<Row>> {
                 let faults = read_fault_log(&dir.faults())?.records;
                 let recovery = Manifest::read(&dir.manifest())?.recovery.clone();
                 let is_busy = recovery.is_some_and(|it| it.late_probes > 0);
+
+                // The harness did the damage itself, so the data explains nothing.
+                crate::driver::tidy_containers(&dir, &Manifest::read(&dir.manifest())?.nodes, true);
                 (
                     verdict.map_or_else(
                         |why| (Status::NotReached, why),

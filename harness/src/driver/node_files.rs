@@ -297,7 +297,7 @@ impl Launcher {
             env: env.clone(),
             files,
         }
-        .without_secrets(container.is_some())
+        .without_secrets(container.is_some(), crate::secrets::seen::masked)
         .append_to(&self.run_dir)?;
 
         env = self.base_env().into_iter().chain(env).collect();

@@ -1,10 +1,8 @@
 //! `starts.jsonl`: the command line, variables and files with which each node was started.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
 
 use protocol::NodeId;
 use results::json_log::{FormatOne, read_json_log};
@@ -12,12 +10,8 @@ use results::{Error, RunDir};
 use serde::{Deserialize, Serialize};
 
 const FILE: &str = "starts.jsonl";
-const OMITTED: &str = "OMITTED";
-/// Shorter values, such as `1` and `true`, occur in any log.
-pub const SECRET_BYTES_MIN: usize = 6;
-
-/// The values that this process has omitted, longest first. No file may hold them.
-static SECRETS: Mutex<BTreeSet<(Reverse<usize>, String)>> = Mutex::new(BTreeSet::new());
+/// Stands for a secret.
+pub const OMITTED: &str = "OMITTED";
 
 /// The start of one incarnation.
 #[derive(Debug, Serialize, Deserialize)]
@@ -37,7 +31,7 @@ pub struct Start {
     pub files: BTreeMap<PathBuf, String>,
 }
 
-/// Whether the name of a file, a variable or a flag suggests credentials.
+/// Whether the name of a file suggests credentials.
 pub fn suggests_secret(name: &str) -> bool {
     const SUFFIXES: [&str; 9] =
         ["key", "keyfile", "token", ".env", ".p12", ".pfx", ".jks", ".creds", ".keytab"];
@@ -49,51 +43,30 @@ pub fn suggests_secret(name: &str) -> bool {
         || PARTS.iter().any(|it| name.contains(it))
 }
 
-fn omit(text: &mut String) {
-    let values = text.lines().flat_map(|it| [it, it.split_once('=').unwrap_or_default().1]);
-    let values = values
-        .map(|it| it.trim_matches([' ', '"', '\'']))
-        .filter(|it| it.len() >= SECRET_BYTES_MIN);
-    let mut secrets = SECRETS.lock().unwrap_or_else(PoisonError::into_inner);
-    secrets.extend(values.map(|it| (Reverse(it.len()), it.to_owned())));
-
-    OMITTED.clone_into(text);
-}
-
 impl Start {
-    /// A node's output, without the values that this process has omitted from any start.
-    pub fn masked(text: &str) -> String {
-        Start::omitted().iter().fold(text.to_owned(), |text, it| text.replace(it, OMITTED))
-    }
-
-    /// The values that this process has omitted, longest first.
-    pub fn omitted() -> Vec<String> {
-        let secrets = SECRETS.lock().unwrap_or_else(PoisonError::into_inner);
-        secrets.iter().map(|it| it.1.clone()).collect()
-    }
-
-    /// Replaces what may be a secret. An image's variables and arguments may come from the user's
-    /// `.env` file, so it loses all of the former, and the values of flags such as `--requirepass`.
+    /// Masks its secrets. An image's variables may come from the user's `.env` file under any name,
+    /// so it loses them all.
     #[must_use]
-    pub fn without_secrets(mut self, has_image: bool) -> Start {
-        self.env.extract_if(.., |_, _| has_image).for_each(|(_, mut text)| omit(&mut text));
-        let files = self.files.iter_mut().map(|(path, text)| (path.to_string_lossy(), text));
-        for (name, text) in self.env.iter_mut().map(|(name, text)| (name.into(), text)).chain(files)
-        {
-            if name.split('/').any(suggests_secret) || text.contains("PRIVATE KEY") {
-                omit(text);
-            }
+    pub fn without_secrets(mut self, has_image: bool, masked: impl Fn(&str) -> String) -> Start {
+        // A short value is recognised only after its name.
+        let after = |name: &str, value: &str| {
+            let text = masked(&format!("{name} {value}"));
+            text.strip_prefix(&format!("{name} ")).map_or_else(|| masked(value), str::to_owned)
+        };
+
+        self.env.retain(|_, _| !has_image);
+        for (name, value) in &mut self.env {
+            *value = after(name, value);
         }
-        let mut is_value = false;
-        for word in self.command.iter_mut().filter(|_| has_image) {
-            let name = word.split('=').next().unwrap_or_default().to_owned();
-            let is_flag = name.starts_with('-')
-                && (suggests_secret(&name) || name.ends_with("pass") || name.ends_with("auth"));
-            if std::mem::replace(&mut is_value, is_flag && name == *word) {
-                omit(word);
-            } else if is_flag && name != *word {
-                omit(&mut word.split_off(name.len() + 1));
-                *word += OMITTED;
+
+        for (path, text) in &mut self.files {
+            let is_private = path.iter().any(|it| suggests_secret(&it.to_string_lossy()));
+            *text = if is_private { OMITTED.to_owned() } else { masked(text) };
+        }
+
+        for command in self.init.iter_mut().chain([&mut self.command]) {
+            for at in 1..command.len() {
+                command[at] = after(&command[at - 1], &command[at]);
             }
         }
         self
@@ -127,20 +100,20 @@ mod tests {
 
     #[test]
     fn possible_secrets_are_omitted() {
+        let masked = |it: &str| it.replace("pass s1", "pass X").replace("TOKEN s4", "TOKEN X");
         let text = |has_image| {
             let start = serde_json::json!({
                 "node": "n1", "incarnation": 0, "address": "", "has_empty_data": true, "init": [],
-                "command": ["db", "--requirepass", "s1", "--password=s2", "--port", "70"],
-                "env": { "TLS": "-----BEGIN PRIVATE KEY-----s3", "API_TOKEN": "s4", "MODE": "fast" },
+                "command": ["db", "--requirepass", "s1", "--port", "70"],
+                "env": { "API_TOKEN": "s4", "MODE": "fast" },
                 "files": { "secrets/a": "s5", "db.conf": "size 9" },
             });
             let start: Start = serde_json::from_value(start).unwrap();
-            serde_json::to_string(&start.without_secrets(has_image)).unwrap()
+            serde_json::to_string(&start.without_secrets(has_image, masked)).unwrap()
         };
-        let kept = |text: String| {
-            ["s1", "s2", "s3", "s4", "s5", "70", "fast", "size 9"].map(|it| text.contains(it))
-        };
-        assert_eq!(kept(text(true)), [false, false, false, false, false, true, false, true]);
-        assert_eq!(kept(text(false)), [true, true, false, false, false, true, true, true]);
+        let kept =
+            |text: String| ["s1", "s4", "s5", "70", "fast", "size 9"].map(|it| text.contains(it));
+        assert_eq!(kept(text(true)), [false, false, false, true, false, true]);
+        assert_eq!(kept(text(false)), [false, false, false, true, true, true]);
     }
 }

@@ -10,7 +10,7 @@ use nix::sys::stat::futimens;
 use nix::sys::time::TimeSpec;
 
 use super::{TOP, content_name};
-use crate::manifest::{Entry, Listing, Manifest};
+use crate::manifest::{Entry, Interface, Listing, Manifest};
 use crate::run::inputs;
 use crate::system::Unpacked;
 use crate::system::image::{self, Node, Tree, children};
@@ -32,20 +32,29 @@ pub fn is_archive(path: &Path) -> bool {
         && (path.extension().is_some_and(|it| it == "pack") || begins_right().unwrap_or(false))
 }
 
+/// The run directory of an archive, and any other path as it is. No program is unpacked or run.
+pub fn records_at(path: &Path) -> Result<PathBuf, String> {
+    if !is_archive(path) {
+        return Ok(path.to_owned());
+    }
+    open_archive(path).map_err(|error| {
+        let why = format!("{error:#}").replace(char::is_control, " ");
+        format!("cannot open the pack {}: {why}", results::shown(path))
+    })
+}
+
 /// Extracts an archive, and returns its run directory.
-pub fn open_archive(path: &Path) -> Result<PathBuf> {
+fn open_archive(path: &Path) -> Result<PathBuf> {
     let root = publish(&inputs::digest(path).context("it cannot be read")?, |tree| {
         image::apply(tree, File::open(path)?)?;
 
         // Commands write into the run directory, and must not follow a link out of it.
-        let mut pending = vec![tree.root.clone()];
-        while let Some(path) = pending.pop() {
+        for path in descendants(&tree.root) {
             let (file, name) = (path.symlink_metadata()?, path.strip_prefix(&tree.root)?);
             ensure!(
                 file.is_dir() || file.is_file(),
                 "{name:?} is neither a regular file nor a directory"
             );
-            pending.extend(children(&path).unwrap_or_default());
         }
         Ok(())
     })?;
@@ -56,7 +65,17 @@ pub fn open_archive(path: &Path) -> Result<PathBuf> {
 }
 
 /// Rebuilds the files of the recording host from the `contents` of a pack.
-pub fn unpack(listing: Listing, manifest: &Manifest, contents: &Path) -> Result<Unpacked> {
+pub fn unpack(mut listing: Listing, manifest: &Manifest, contents: &Path) -> Result<Unpacked> {
+    let unstated =
+        if manifest.quirks().no_node_surveys { Interface::FIRST } else { Interface::RECHECKS };
+    let interface = *listing.interface.get_or_insert(unstated);
+    ensure!(
+        interface <= Interface::CURRENT,
+        "its helper programs have interface {interface}, and this version knows up to {}: use whitewater {} or later",
+        Interface::CURRENT,
+        manifest.versions.whitewater.escape_debug()
+    );
+
     let programs = manifest.internal.inputs.clone().unwrap_or_default().programs;
     let pack =
         Unpacked { root: PathBuf::new(), listing, host: manifest.internal.host.clone(), programs };
@@ -71,7 +90,8 @@ pub fn unpack(listing: Listing, manifest: &Manifest, contents: &Path) -> Result<
             })?;
         }
 
-        let mounted = pack.host.iter().flat_map(|it| &it.mounts).map(|it| it.0.as_path());
+        let mounted =
+            pack.host.iter().flat_map(|it| &it.mounts).map(|(source, _)| source.as_path());
         for path in mounted.chain(DIRECTORIES.map(Path::new)) {
             tree.add(path, Node::Directory, 0o755, 0)?;
         }
@@ -84,7 +104,7 @@ pub fn unpack(listing: Listing, manifest: &Manifest, contents: &Path) -> Result<
 }
 
 fn add(tree: &mut Tree, path: &Path, entry: &Entry, contents: &Path) -> Result<()> {
-    let (mode, size, mtime, digest) = match entry {
+    let (mode, size, (seconds, nanos), digest) = match entry {
         Entry::Directory => return tree.add(path, Node::Directory, 0o755, 0),
         Entry::Link(target) => return tree.add(path, Node::Symlink(target.clone()), 0, 0),
         Entry::Omitted(_) => return Ok(()),
@@ -103,7 +123,7 @@ fn add(tree: &mut Tree, path: &Path, entry: &Entry, contents: &Path) -> Result<(
     tree.add(path, Node::File(&mut data, size, vec![(0, length)]), mode, 0)
         .context("cannot extract its copy")?;
 
-    let (copy, mtime) = (image::resolve(&tree.root, path)?, TimeSpec::new(mtime.0, mtime.1));
+    let (copy, mtime) = (image::resolve(&tree.root, path)?, TimeSpec::new(seconds, nanos));
     fs::set_permissions(&copy, PermissionsExt::from_mode(mode & 0o777 | 0o400))?;
     futimens(File::open(&copy)?, &mtime, &mtime)?;
     ensure!(digest.is_none() || inputs::digest(&copy).as_deref() == digest, "its copy is damaged");
@@ -120,13 +140,31 @@ fn publish(digest: &str, fill: impl FnOnce(&mut Tree) -> Result<()>) -> Result<P
 
     let [folder, work] = [&digest[..16], "unpacking"].map(|it| store.join(it));
     let _ = fs::remove_dir_all(&work);
-    if folder.join(Unpacked::CHANGED).exists() {
+    if folder.join(Unpacked::CHANGED).exists() || Unpacked::has_lost_files(&folder) {
         fs::rename(&folder, &work).and_then(|()| fs::remove_dir_all(&work))?;
     }
     if !folder.exists() {
-        fill(&mut Tree::create(&work)?).inspect_err(|_| drop(fs::remove_dir_all(&work)))?;
+        let filled = fill(&mut Tree::create(&work)?).and_then(|()| write_index(&work));
+        filled.inspect_err(|_| drop(fs::remove_dir_all(&work)))?;
         nix::unistd::syncfs(&lock)?;
         fs::rename(work, &folder)?;
     }
     Ok(folder.join("root").canonicalize()?)
+}
+
+fn write_index(folder: &Path) -> Result<()> {
+    let paths = descendants(folder);
+    let names = paths.iter().filter_map(|it| it.strip_prefix(folder).ok()?.to_str());
+    Ok(fs::write(folder.join(Unpacked::INDEX), Vec::from_iter(names).join("\0"))?)
+}
+
+/// Everything below a directory. Symbolic links are not followed.
+fn descendants(root: &Path) -> Vec<PathBuf> {
+    let (mut all, mut pending) = (Vec::new(), vec![root.to_owned()]);
+    while let Some(directory) = pending.pop() {
+        let found = children(&directory).unwrap_or_default();
+        pending.extend(found.iter().filter(|it| !it.is_symlink() && it.is_dir()).cloned());
+        all.extend(found);
+    }
+    all
 }

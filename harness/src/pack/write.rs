@@ -13,11 +13,14 @@ use crate::host::scratch::Scratch;
 use crate::host::supervisor;
 use crate::manifest::{Entry, Listing, Manifest};
 use crate::programs::runner;
+use crate::run::inputs;
 use crate::run::inputs::listing::{Lister, looks_secret};
-use crate::run::inputs::{self, SECRET};
 use crate::system::image::children;
 
-/// Which of the used files a pack has. It never has possible secrets.
+/// Why a file in a node's directory is omitted.
+const SECRET_OUTPUT: &str = "may hold a secret; a replay writes it again";
+
+/// Which of the used files a pack has. It never has one that looks like a key or a password file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Scope {
     None,
@@ -69,30 +72,32 @@ pub fn archive(run: &RunDir, out: &mut dyn Write) -> Result<Listing> {
     }
 
     // The nodes' directories may hold copies of a volume's secrets.
-    let secrets =
-        BTreeSet::from_iter(listing.omitted().filter_map(|it| Some(it.0.file_name()?.to_owned())));
+    let secrets = BTreeSet::from_iter(
+        listing.omitted().filter_map(|(path, _)| Some(path.file_name()?.to_owned())),
+    );
     let mut pending = Vec::from_iter(children(run.path())?);
     while let Some(path) = pending.pop() {
         let (name, file) = (path.strip_prefix(run.path())?, path.symlink_metadata()?);
         let last =
             PathBuf::from(name.to_string_lossy().rsplit(['/', '%']).next().unwrap_or_default());
         // Each run writes these again, and they may hold the values of a `.env` file.
-        if last.ends_with(runner::SPEC)
-            || name.ends_with(Path::new(supervisor::DIRECTORY).join(supervisor::SPEC))
-        {
-            continue;
-        }
+        let is_spec = last.ends_with(runner::SPEC)
+            || name.ends_with(Path::new(supervisor::DIRECTORY).join(supervisor::SPEC));
+        let is_record = name != Listing::PACKED && !name.to_string_lossy().starts_with('.');
+        let may_be_secret = || {
+            let is_nested = name != last;
+            is_nested
+                && file.len() > 0
+                && (looks_secret(&path) || secrets.contains(last.as_os_str()))
+        };
+
         if file.is_dir() {
             pending.extend(children(&path).with_context(|| format!("cannot read {path:?}"))?);
-        } else if file.is_file()
-            && name != last
-            && (looks_secret(&path) || secrets.contains(last.as_os_str()))
-        {
-            listing.files.insert(path, Entry::Omitted(SECRET.into()));
-        } else if file.is_file()
-            && name != Listing::PACKED
-            && !name.to_string_lossy().starts_with('.')
-        {
+        } else if !file.is_file() || is_spec || !is_record {
+            continue;
+        } else if may_be_secret() {
+            listing.files.insert(path, Entry::Omitted(SECRET_OUTPUT.into()));
+        } else {
             tar.append_path_with_name(&path, own.join(name))?;
         }
     }
@@ -127,7 +132,7 @@ fn listing(run: &RunDir, scope: Scope) -> Result<Listing> {
         bundles.flat_map(|it| it.files.iter().map(|file| Path::new(&it.root).join(&file.path))),
     );
     for (path, entry) in
-        recorded.files.into_iter().filter(|it| scope != Scope::All && !named.contains(&it.0))
+        recorded.files.into_iter().filter(|(path, _)| scope != Scope::All && !named.contains(path))
     {
         if matches!(entry, Entry::File { mode, digest: Some(_), .. } if !lister.is_software(&path, mode))
         {
@@ -140,12 +145,14 @@ fn listing(run: &RunDir, scope: Scope) -> Result<Listing> {
 /// Compresses the files that `contents` lacks into `staging`. Returns their size and the listing's.
 fn copy(listing: &Listing, contents: &Path, staging: &Path, room: u64) -> Result<u64> {
     let mut bytes = listing.to_json().len() as u64;
-    for (path, digest) in listing.files.iter().filter_map(|it| Some((it.0, it.1.digest()?))) {
+    for (path, digest) in
+        listing.files.iter().filter_map(|(path, entry)| Some((path, entry.digest()?)))
+    {
         let name = content_name(digest)?;
         if !contents.join(&name).exists() && !staging.join(&name).exists() {
             ensure!(
                 inputs::digest(path).as_deref() == Some(digest),
-                "{path:?} is missing, or has changed since the run"
+                "{path:?} is missing, or has changed since the run: replay the run, and if it still fails, export the replay"
             );
             let mut out = encoder(File::create(staging.join(name))?)?;
             io::copy(&mut File::open(path)?, &mut out)?;

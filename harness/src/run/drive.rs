@@ -111,6 +111,7 @@ impl Prepared {
         let snapshot = self.snapshot();
         snapshot.write(run_dir)?;
         manifest.internal.inputs = Some(snapshot.inputs.clone());
+        crate::secrets::seen::add(&manifest.scenario, Some(&snapshot.inputs), None);
         Recorder::create(run_dir.clone(), manifest)
     }
 

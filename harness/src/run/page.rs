@@ -8,6 +8,7 @@ use serde::Deserialize as _;
 use super::symptom::{DEBUG_ADVICE, Moment};
 use crate::host::shell::quoted;
 use crate::judge;
+use crate::secrets::Secrets;
 
 /// The field of a verdict's `stats` in which a soak stores the threshold checks of a run that it
 /// keeps.
@@ -74,7 +75,8 @@ pub fn render(
         next,
         should_stop,
     );
-    page.map_err(|error| format!("cannot generate the report: {error}"))
+    let page = page.map_err(|error| format!("cannot generate the report: {error}"))?;
+    Ok(Secrets::of_run(run).mask().html(page))
 }
 
 /// The verdict with the checks of [`THRESHOLDS_STAT`] added; `None` if it has none.

@@ -50,13 +50,20 @@ impl Prepared {
     /// # Errors
     /// As for [`Prepared::new`].
     pub fn new_watched(scenario: Settings, watch: Watch) -> Result<Prepared, SetupError> {
+        crate::secrets::seen::add(&scenario, None, None);
+
+        super::recorded::check_pack(&scenario)?;
+
         // Most mistakes are reported before the build, which may take minutes.
         let built = Built::new(&scenario, watch, |system| {
             let scenario = service_names::resolve(scenario.clone(), system)?;
             let workloads = check(&scenario, system)?;
             faults::operations(&scenario, workloads.has_own()).map(drop)
         })?;
-        Ok(Prepared::with_system(scenario, built)?)
+        let prepared = Prepared::with_system(scenario, built)?;
+
+        crate::secrets::seen::add(&prepared.scenario, Some(&prepared.snapshot().inputs), None);
+        Ok(prepared.with_packed_helpers())
     }
 
     fn with_system(scenario: Settings, built: Built) -> Result<Prepared, UsageError> {

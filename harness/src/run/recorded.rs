@@ -1,12 +1,48 @@
 //! Makes new runs behave like a recorded run, which an earlier version may have made.
 
+use results::Settings;
 use workloads::Keys;
 
-use super::Prepared;
-use crate::manifest::{Manifest, Quirks};
+use super::{Prepared, UsageError};
+use crate::manifest::{Interface, Manifest, Quirks};
 use crate::nemesis::stall;
+use crate::system::Unpacked;
+
+/// Refuses a scenario that its pack cannot run.
+pub(super) fn check_pack(scenario: &Settings) -> Result<(), UsageError> {
+    let Some(pack) = Unpacked::of(scenario.system.as_ref()) else { return Ok(()) };
+    let is_outside = |path: &String| !std::path::Path::new(path).starts_with(&pack.root);
+
+    let problem = if Unpacked::has_lost_files(&pack.root.with_file_name("")) {
+        "the pack's copy in the cache has lost files: replay the pack itself, which extracts it again"
+    } else if pack.host.is_some() && scenario.binary.as_ref().is_some_and(is_outside) {
+        "the system file is a pack's, whose programs cannot see your --binary: name your own with --system"
+    } else {
+        return Ok(());
+    };
+    Err(UsageError(problem.to_owned()))
+}
 
 impl Prepared {
+    /// Expects no more of the whitewater in a pack than its version of the interface offers.
+    pub(super) fn with_packed_helpers(mut self) -> Prepared {
+        if let Some(pack) = self.built.places.relocation.traced_pack() {
+            self.quirks.no_node_surveys |= pack.listing.interface < Some(Interface::RECHECKS);
+        }
+        self
+    }
+
+    /// Tells the user that packed programs run, if they do.
+    pub fn pack_note(&self) -> Option<String> {
+        let changed = self.built.places.relocation.pack.as_ref()?.changed_file();
+        let changed = changed
+            .map(|it| format!("; your {it:?} differs from the packed file, and is not tested"));
+        Some(format!(
+            "running the packed programs with your rights{}; --system or --binary selects your own build",
+            changed.unwrap_or_default()
+        ))
+    }
+
     /// Makes runs repeat a recorded run, with all its quirks and interruptions.
     #[must_use]
     pub fn repeating(self, recorded: &Manifest) -> Prepared {

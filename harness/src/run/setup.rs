@@ -216,6 +216,10 @@ impl Prepared {
             manifest.internal.hides_computer = !self.quirks.host_mounts;
         }
 
+        if self.is_packed() {
+            manifest.internal.originals = system::originals::of(&self.scenario);
+        }
+
         manifest.internal.awaits_events = !self.quirks.busy_polls;
         manifest.internal.surveys_nodes = !self.quirks.no_node_surveys;
         manifest.internal.awaits_replicas = !self.quirks.short_comparison;

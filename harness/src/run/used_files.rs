@@ -12,9 +12,9 @@ use super::Prepared;
 use super::inputs::listing::{Lister, is_changed_since};
 use crate::driver::LIBRARIES;
 use crate::host::environment;
-use crate::manifest::{Entry, Listing};
+use crate::manifest::{Entry, Interface, Listing};
 use crate::programs::packed;
-use crate::system::{Unpacked, cache, fill};
+use crate::system::{Unpacked, built_in_text, cache, fill, split_version};
 
 impl Prepared {
     /// What is costly to list is listed only for a run that has failed.
@@ -53,6 +53,7 @@ impl Prepared {
             })
             .unzip();
 
+        let (name, _) = split_version(self.system_name());
         let listing = Listing {
             decoder,
             directory: std::env::current_dir().unwrap_or_default(),
@@ -61,6 +62,8 @@ impl Prepared {
             libraries: if system.has_images() { LIBRARIES.clone() } else { Vec::new() },
             description: json!((&self.built.describe, self.built.described_timeouts)),
             account: json!(system.user.as_ref().and_then(|it| it.account().ok())),
+            system_file: built_in_text(name).map(str::to_owned),
+            interface: Some(Interface::CURRENT),
             ..Listing::default()
         };
         let all = used.iter().chain(of_decoder.into_iter().flatten());

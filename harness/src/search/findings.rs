@@ -8,8 +8,8 @@ use results::timeline::Op;
 use results::{Check, CheckVerdict, FaultOp, RunDir, RunVerdict};
 
 use crate::judge::signature::{self, Finding, Signature};
-use crate::manifest::Start;
 use crate::run::Prepared;
+use crate::secrets::seen;
 use crate::triage::finding::Cause;
 use crate::triage::known::Known;
 use crate::triage::needs::{Need, Steps};
@@ -43,7 +43,7 @@ pub fn read(verdict: &RunVerdict, run: Option<&RunDir>) -> Vec<Cause> {
 
 /// The reason without its secrets, if it has any.
 pub fn masked(reason: &str) -> Option<String> {
-    Some(Start::masked(reason)).filter(|it| it != reason)
+    Some(seen::masked(reason)).filter(|it| it != reason)
 }
 
 /// The question whether runs of this build have one of these failures.

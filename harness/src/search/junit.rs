@@ -58,12 +58,13 @@ impl Counts {
 pub fn document(suites: &[Suite]) -> String {
     let Counts { tests, failures, errors, .. } = Counts::of(suites);
     let suites: String = suites.iter().map(Suite::element).collect();
-    format!(
+    let page = format!(
         r#"<?xml version="1.0" encoding="UTF-8"?>
 <testsuites name="whitewater" tests="{tests}" failures="{failures}" errors="{errors}">
 {suites}</testsuites>
 "#
-    )
+    );
+    crate::secrets::seen::masked(&page)
 }
 
 impl Suite {

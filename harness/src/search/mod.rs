@@ -17,7 +17,6 @@ pub(crate) mod issue;
 pub(crate) mod junit;
 pub(crate) mod known_file;
 pub(crate) mod launcher;
-mod markdown;
 pub(crate) mod regressions;
 pub(crate) mod replay;
 pub(crate) mod reproduce;

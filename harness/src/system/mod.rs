@@ -320,6 +320,12 @@ pub fn split_version(name: &str) -> (&str, Option<&str>) {
     }
 }
 
+/// The name or path in `NAME@VERSION`.
+pub fn without_version(name: &str) -> &str {
+    let (name, _) = split_version(name);
+    name
+}
+
 /// Whether the path is an executable file without the extension `.toml`.
 fn is_program(path: &Path) -> bool {
     let is_toml = path.extension().is_some_and(|ending| ending == "toml");

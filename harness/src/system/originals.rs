@@ -27,19 +27,21 @@ pub fn remember(copy: &str, original: &str) {
     store(&file(copy), original);
 }
 
+/// The original name of each copy that a scenario refers to.
+pub fn of(scenario: &Settings) -> BTreeMap<String, String> {
+    let (system, _) = split_version(&scenario.system);
+    let binaries = scenario.binary.iter().chain(&scenario.upgrade_to).map(String::as_str);
+    let names = binaries.chain([system]).chain(scenario.workload.split(','));
+    names.filter_map(|it| Some((it.to_owned(), std::fs::read_to_string(file(it)).ok()?))).collect()
+}
+
 /// Replaces the scenario's copies in a text about it. `build` is that of its `[expect.evidence]`.
 pub fn restore(mut text: String, scenario: &Settings, build: &BTreeMap<String, String>) -> String {
-    let binaries = scenario.binary.iter().chain(&scenario.upgrade_to).map(String::as_str);
-    for copy in
-        binaries.chain([split_version(&scenario.system).0]).chain(scenario.workload.split(','))
-    {
-        // The name must be valid in any kind of TOML string.
-        let is_plain =
-            |it: &String| !it.contains(|it: char| it.is_control() || "\"'\\".contains(it));
-        if let Some(original) = std::fs::read_to_string(file(copy)).ok().filter(is_plain) {
-            store(&file((&original, build)), copy);
-            text = text.replace(copy, &original);
-        }
+    // The name must be valid in any kind of TOML string.
+    let is_plain = |name: &str| !name.contains(|it: char| it.is_control() || "\"'\\".contains(it));
+    for (copy, original) in of(scenario).iter().rev().filter(|(_, it)| is_plain(it)) {
+        store(&file((original, build)), copy);
+        text = text.replace(copy, original);
     }
     text
 }

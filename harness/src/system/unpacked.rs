@@ -26,6 +26,14 @@ impl Unpacked {
     pub const FILE: &str = "unpacked.json";
     /// A file beside it, which says that a run has written to the root.
     pub const CHANGED: &str = "changed";
+    /// A file beside it, which lists the extracted paths, separated by NUL.
+    pub const INDEX: &str = "index";
+
+    /// Whether something was deleted from an entry of the store, as a cleaner of caches may do.
+    pub fn has_lost_files(folder: &Path) -> bool {
+        let index = std::fs::read_to_string(folder.join(Unpacked::INDEX)).unwrap_or_default();
+        index.split_terminator('\0').any(|it| folder.join(it).symlink_metadata().is_err())
+    }
 
     pub fn store() -> PathBuf {
         cache::folder("packs", "1")
@@ -43,6 +51,24 @@ impl Unpacked {
             serde_json::from_slice(&std::fs::read(root.with_file_name(Unpacked::FILE)).ok()?)
                 .ok()?;
         Some(Unpacked { root: root.to_owned(), ..read })
+    }
+
+    /// A file of the user's project that differs from its packed copy, as after a fix.
+    pub fn changed_file(&self) -> Option<PathBuf> {
+        let Listing { files, directory, places, cache, .. } = &self.listing;
+        let own = ["system_dir", "binary"].map(|it| places.get(it));
+        let is_of_project = |path: &Path| {
+            let is_ours =
+                path.starts_with(cache) || places.get("whitewater").is_some_and(|it| it == path);
+            let checkout = directory.parent().map(|_| directory);
+            !is_ours && own.into_iter().chain([checkout]).flatten().any(|it| path.starts_with(it))
+        };
+
+        files.iter().filter(|(path, _)| is_of_project(path)).find_map(|(path, entry)| {
+            let (packed, local) = (entry.digest()?, path.strip_prefix(directory).unwrap_or(path));
+            local.metadata().ok().filter(|it| it.is_file() && it.len() > 0)?;
+            (results::manifest::file_digest(local).ok()? != packed).then(|| local.to_owned())
+        })
     }
 
     /// The copy of a path of the recording host.

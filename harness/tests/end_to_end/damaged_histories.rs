@@ -219,5 +219,5 @@ fn a_budget_that_ends_before_the_model_is_known_is_no_usage_error() {
     let scene = Scene::new("budget-with-level");
     let write = |n| compact(&events((n, &format!(r#"txn [["w",1,{n}]] [["w",1,{n}]]"#))));
     scene.file("history", Vec::from_iter((0..2000).flat_map(write)).join("\n"));
-    scene.whitewater("check history --consistency serializable --budget 1MiB").expect(UNKNOWN);
+    scene.whitewater("check history --consistency serializable --budget 1ns").expect(UNKNOWN);
 }

@@ -68,6 +68,7 @@ mod reproducing;
 mod run_evidence;
 mod runs;
 mod search;
+mod secrets;
 mod shrinking;
 #[cfg(target_arch = "x86_64")]
 mod sites;

@@ -1,6 +1,6 @@
 //! A failure on its way to another machine. These tests are skipped without the tracer.
 
-use results::exit_code::{USAGE, VALID, VIOLATION};
+use results::exit_code::{UNKNOWN, USAGE, VALID, VIOLATION};
 
 use crate::fixes::shell;
 use crate::own_networks::allows_with;
@@ -25,7 +25,7 @@ DELAY_US=$(echo "$seen" | cksum | cut -c 1-5) exec ./shards
 "#;
 const RUN: &str = "run --system ci/system.toml --seed 1 --out out";
 
-fn project() -> Option<Scene> {
+pub fn project() -> Option<Scene> {
     let scene =
         Some(Scene::new("packs")).filter(|it| allows_with(it, "traced-programs", Some("cc")))?;
     shell(&scene, "mkdir -p ci/data; echo 1 >ci/data/a:b; echo 2 >ci/data/settings");
@@ -50,7 +50,7 @@ fn add_decoder(scene: &Scene) {
 }
 
 /// Runs a shell line with a cache of its own, and checks the last command's exit code and output.
-fn expect(scene: &Scene, line: &str, code: u8, text: &str) -> String {
+pub fn expect(scene: &Scene, line: &str, code: u8, text: &str) -> String {
     let line =
         format!("export WHITEWATER_CACHE=$PWD/cache; set +e; {{ {line}; }} 2>&1; echo exit $?");
     let words = Vec::from_iter(shell(scene, &line).split_whitespace()).join(" ");
@@ -144,4 +144,116 @@ fn a_soak_packs_software_but_no_secrets_and_unpacking_is_confined() {
         expect(&scene, &replay, code, text);
         assert!(!scene.path("escaped").exists());
     }
+}
+
+/// A project whose failure is in the file `bug.pack`.
+fn packed() -> Option<Scene> {
+    let scene = project()?;
+    scene.file("ci/start", "#!/bin/sh\n: >data/.touch\nexec \"${0%/*}/shards\"");
+    scene.whitewater(RUN).expect(VIOLATION);
+
+    let words = expect(
+        &scene,
+        "whitewater export out/latest --format pack --out bug.pack",
+        VALID,
+        "packed",
+    );
+    assert!(!words.contains(".touch"), "{words}");
+    Some(scene)
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_fix_is_tested_after_the_replay_of_a_pack() {
+    let Some(scene) = packed() else { return };
+    let replay = "whitewater replay bug.pack --trust-embedded --out replayed";
+    expect(&scene, replay, VIOLATION, "running the packed programs");
+
+    let again = "whitewater replay replayed/latest";
+    let variants = format!("{again} --variants 10");
+    shell(&scene, "cc -o mended shards.c -DFIXED");
+    expect(&scene, &format!("{variants} --binary ./mended"), VALID, "gone");
+
+    shell(&scene, "cp mended ci/shards");
+    expect(&scene, again, VIOLATION, "ci/shards\" differs from the packed file, and is not tested");
+    expect(&scene, &variants, VALID, "gone");
+
+    shell(&scene, "find cache/packs-1 -name shards -delete -o -name '*.zst' -delete");
+    expect(&scene, again, USAGE, "has lost files");
+    expect(&scene, replay, VIOLATION, "identical");
+
+    // The run itself names the original system.
+    expect(&scene, &format!("rm -r cache; {again} --variants 1"), UNKNOWN, "system ci/system.toml");
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_pack_is_read_without_trust_and_refused_by_an_older_harness() {
+    let Some(scene) = packed() else { return };
+    expect(&scene, "rm -r ci out; whitewater check bug.pack", VIOLATION, "CORRUPT index");
+    expect(&scene, "whitewater logs bug.pack", VALID, "CORRUPT index");
+    expect(&scene, "whitewater report bug.pack --out bug.pack", USAGE, "is a pack");
+    expect(&scene, "whitewater report bug.pack && grep -c CORRUPT bug.pack.html", VALID, "");
+    assert_eq!(shell(&scene, "find cache -name shards"), "");
+
+    let with_interface = |number: u32| {
+        let edit = format!(r#"s/"interface":[0-9]*/"interface":{number}/"#);
+        format!(
+            "sed -i '{edit}' cache/packs-1/*/root/*/*/pack.json; whitewater replay bug.pack --trust-embedded"
+        )
+    };
+    expect(&scene, &with_interface(999), USAGE, "have interface 999");
+
+    // New runs do not wait for the second health check of a supervisor that makes none.
+    expect(&scene, &with_interface(1), VIOLATION, "identical");
+    let run =
+        "whitewater run --system $(find $PWD/cache -path '*/ci/system.toml') --seed 1 --out new";
+    expect(&scene, run, VIOLATION, "running the packed programs");
+    assert!(read_json(&scene.path("new/latest/run.json"))["surveys_nodes"].is_null());
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_pack_has_the_file_of_its_built_in_system() {
+    let scene = Scene::new("packed-built-in");
+    shell(&scene, r#"printf '#!/bin/sh\nexec whitewater "$@"' >node; chmod +x node"#);
+    let run =
+        "whitewater run --binary ./node --mode lockstep --nodes 3 --faults none --time-limit 2s";
+    expect(&scene, &format!("{run} && whitewater export --format pack --out a.pack"), VALID, "");
+
+    let edit = r#"sed -i 's/name = ."raft/&-of-then/' cache/packs-1/*/root/*/*/pack.json"#;
+    let replay = "whitewater replay a.pack --trust-embedded --out again";
+    expect(
+        &scene,
+        &format!("rm node; whitewater check a.pack; {edit}; {replay}"),
+        VALID,
+        "identical",
+    );
+    assert_eq!(read_json(&scene.path("again/latest/run.json"))["system_name"], "raft-of-then");
+}
+
+#[test]
+#[ignore = "second tier"]
+fn nodes_see_the_hosts_name_services_except_for_hosts() {
+    let Some(scene) = project().filter(|it| allows_with(it, "network-namespace", Some("unshare")))
+    else {
+        return;
+    };
+    scene.file("ci/start", "#!/bin/sh\ncat /etc/nsswitch.conf >&2\nexec \"${0%/*}/shards\"");
+    scene.file("nsswitch.conf", "passwd: files own\nhosts: absent [UNAVAIL=return] files\n");
+    let has_seen = |out: &str| {
+        let log = shell(&scene, &format!("cat {out}/latest/nodes/n1/*.log"));
+        assert!(log.contains("passwd: files own\nhosts: files dns\n"), "{log}");
+    };
+
+    for mode in ["tcp", "lockstep"] {
+        let line = format!(
+            "mount --bind nsswitch.conf /etc/nsswitch.conf && whitewater {RUN} --mode {mode}"
+        );
+        expect(&scene, &format!("unshare -rm sh -c '{line}'"), VIOLATION, "CORRUPT");
+        has_seen("out");
+    }
+
+    expect(&scene, "whitewater replay out/latest --out again", VIOLATION, "CORRUPT");
+    has_seen("again");
 }

@@ -44,6 +44,7 @@ const LAYERS: &[&str] = &[
     "words",
     "difference",
     "manifest",
+    "secrets",
     "host",
     "net",
     "system",

@@ -15,6 +15,7 @@ use super::table::{Condition, Table};
 use super::{Page, Server};
 use crate::manifest::Manifest;
 use crate::run::page;
+use crate::secrets::seen;
 
 /// Runs per page.
 const PAGE_SIZE: usize = 100;
@@ -165,7 +166,7 @@ impl Server {
         };
         let soak = table.soaks.first().map_or("", String::as_str);
         let summary = self.summary(soak).unwrap_or_default();
-        Page::of(StatusCode::OK, folder::page_after_soak(&list, soak, &summary))
+        Page::of(StatusCode::OK, seen::mask().html(folder::page_after_soak(&list, soak, &summary)))
     }
 
     fn summary(&self, soak: &str) -> Option<serde_json::Value> {
@@ -182,6 +183,11 @@ impl Server {
         };
         let why = [checks.replace(',', ", "), value("reason").to_owned()];
         let why: Vec<String> = why.into_iter().filter(|part| !part.is_empty()).collect();
+
+        let path = table.path(run, &self.folder).filter(|_| !why.is_empty());
+        path.iter()
+            .flat_map(|it| RunDir::open(&self.folder.join(it)))
+            .for_each(|it| seen::add_run(&it));
         Run {
             address: table.path(run, &self.folder).map(|path| address(RUN, path)),
             cells: SHOWN.iter().map(|column| value(column).to_owned()).collect(),

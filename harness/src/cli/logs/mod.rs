@@ -101,8 +101,9 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         update!(Overrides { trust_embedded: arguments.trust_embedded, ..Overrides::default() });
     let open = || Replay::open(&arguments.run, None, &overrides, &Terminal);
     let replay = (!arguments.print.is_empty()).then(open).transpose()?;
-    let run = RunDir::open(replay.as_ref().map_or(&arguments.run, |it| it.recorded.path()))
-        .map_err(usage)?;
+    let run =
+        RunDir::open(&crate::pack::records_at(&arguments.run).map_err(usage)?).map_err(usage)?;
+    crate::secrets::seen::add_run(&run);
 
     let manifest = Manifest::read(&run.manifest()).map_err(usage)?;
     let nodes = nodes(arguments, &manifest).map_err(usage)?;

@@ -100,8 +100,14 @@ fn describe(
         Some(all) => format!("{runs} of {all} runs"),
         None => plural(runs, "run"),
     };
-    line += &format!(", {per_second:.1}/s");
-    if let Some(left) = left {
+    let are_runs_over =
+        plan.shard_runs().is_some_and(|all| runs >= all) || left == Some(Duration::ZERO);
+    line += &match are_runs_over && !tally.groups.is_empty() {
+        true => format!(", shrinking and examining failures at {}", seconds(elapsed)),
+        false if per_second < 1.0 => format!(", {:.1}/min", per_second * 60.0),
+        false => format!(", {per_second:.1}/s"),
+    };
+    if let Some(left) = left.filter(|_| !are_runs_over) {
         line += &format!(", {} left", seconds(left));
     }
     if plan.cells.len() > 1 {
@@ -131,6 +137,13 @@ pub fn print(summary: &Summary, folder: &Path, format: Format) {
         Format::Text => output::print(result(summary, folder)),
     }
     annotate(summary, folder);
+
+    if let Some(names) = crate::secrets::seen::all().names() {
+        output::print_note(&format!(
+            "the reports omit the values of {names}. The soak's scenarios, JSON files and kept \
+             runs hold them for replays: review those before you upload the directory"
+        ));
+    }
 }
 
 /// The outcome, followed by the failures, the totals and the path of the report.

@@ -23,15 +23,15 @@ pub fn keep_data(from: &Path, to: &Path) -> std::io::Result<()> {
 }
 
 /// Removes the files of containers that a finished run does not need: the runner's sockets and
-/// script, and, after a valid run, layers and volumes that are too large to be kept.
-pub fn tidy_containers(run: &RunDir, nodes: &[NodeId], is_valid: bool) {
+/// script, and, if its data `is_dispensable`, layers and volumes that are too large to be kept.
+pub fn tidy_containers(run: &RunDir, nodes: &[NodeId], is_dispensable: bool) {
     let entries = std::fs::read_dir(run.path().join(READY)).into_iter().flatten().flatten();
     for entry in entries.filter(|it| it.file_name().as_encoded_bytes().starts_with(b".")) {
         let _ = std::fs::remove_file(entry.path());
     }
     let storages =
         nodes.iter().map(|it| run.node_data(it)).chain([run.path().join(runner::DIRECTORY)]);
-    for storage in storages.filter(|it| is_valid && it.join("layer").exists()) {
+    for storage in storages.filter(|it| is_dispensable && it.join("layer").exists()) {
         let parts = [storage.join("layer"), storage.join("volumes"), storage.with_extension("ro")];
         if parts.iter().map(|it| size_of_tree(it)).sum::<u64>() > DATA_KEPT_BYTES_MAX {
             parts.iter().for_each(|it| drop(std::fs::remove_dir_all(it)));

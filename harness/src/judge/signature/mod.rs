@@ -28,7 +28,8 @@ use super::run::replicas::{self, REPLICAS};
 use super::run::run_checks::{LOG_ALARMS, UNEXPECTED_EXIT};
 use super::{AVAILABILITY, CheckerChoice, LIVENESS, REGRESSION};
 use crate::host::crash_log;
-use crate::manifest::{Crash, SECRET_BYTES_MIN, Start};
+use crate::manifest::{Crash, OMITTED};
+use crate::secrets::seen;
 
 /// The check name in the signature of a crash, which `unexpected-exit` or `log-alarms` reports.
 const CRASH: &str = "crash";
@@ -387,15 +388,13 @@ impl Signature {
         line.parse().ok()
     }
 
-    /// The pattern that reports show: a wildcard replaces each value that a start omits.
+    /// The pattern that reports show: a wildcard replaces each secret.
     #[must_use]
     pub fn masked(&self) -> Signature {
-        let values = Start::omitted().into_iter().filter(|_| self.is_message());
-        let values = values.map(|it| text::of(&it)).filter(|it| it.len() >= SECRET_BYTES_MIN);
-        Signature::new(
-            &self.check,
-            values.fold(self.cause.clone(), |all, it| all.replace(&it, "*")),
-        )
+        match self.is_message() {
+            true => Signature::new(&self.check, seen::masked(&self.cause).replace(OMITTED, "*")),
+            false => self.clone(),
+        }
     }
 
     /// Whether two failures of one check share at least half of the words of the shorter.

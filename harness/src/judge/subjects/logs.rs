@@ -1,11 +1,14 @@
 //! Tells logs with state lines from histories.
 
+use std::sync::Arc;
+
 use protocol::state::MARKER;
 use results::ShouldStop;
 use results::history::{Content, HistorySource};
 
 use super::{Discovery, Subject};
 use crate::judge::logs::Logs;
+use crate::judge::watch::{Ended, Watch};
 
 /// A JSON log can begin like a history, so this much of a history is searched for state lines.
 const HISTORY_START_BYTES: u64 = 1 << 20;
@@ -24,7 +27,8 @@ pub fn is_log(source: &HistorySource, should_stop: &ShouldStop) -> bool {
 impl Discovery {
     /// Makes one subject of all logs. Files beside them that are no histories are logs too, such as
     /// a rotated part without state lines.
-    pub fn join_logs(&mut self, is_drawn: bool, should_stop: &ShouldStop) {
+    pub fn join_logs(&mut self, is_drawn: bool, watch: &Arc<Watch>) {
+        let should_stop = &watch.for_reader();
         let mut files = std::mem::take(&mut self.logs);
         self.subjects.retain_mut(|subject| {
             let Subject::History(source) = subject else { return true };
@@ -33,6 +37,11 @@ impl Discovery {
             // Tests that fail to build leave their pipe empty, which is no valid history.
             let is_empty_pipe = !source.is_lasting() && peeked.is_empty();
             *source = peeked;
+
+            // An interrupt may precede a pipe's first byte, and then says nothing about its content.
+            if watch.ended() == Some(Ended::Interrupt) && source.is_empty() {
+                return true;
+            }
 
             let is_log = is_empty_pipe || is_log(source, should_stop);
             files.extend(is_log.then(|| source.clone()));

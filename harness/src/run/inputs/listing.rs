@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 
 use tracer::computer::{Computer, Use, resolve};
 
-use super::{FILE_BYTES_MAX, SECRET, digest, is_in_secret_directory, is_secret};
+use super::{FILE_BYTES_MAX, Input, digest, is_in_secret_directory, is_secret};
 use crate::manifest::{Entry, Listing};
 use crate::system::image::children;
 
@@ -154,7 +154,7 @@ impl Lister {
             Use::Status if is_new => return None,
             Use::Status => None,
             Use::Content if self.may_be_secret(path, file) => {
-                return Some(Entry::Omitted(SECRET.into()));
+                return Some(Entry::Omitted(Input::SECRET.into()));
             }
             // The harness extracts its own files when it needs them, and a decoder may cache bytecode.
             Use::Content if is_new && !path.starts_with(&self.listing.cache) && !is_code(path) => {

@@ -21,11 +21,6 @@ pub const FILE_BYTES_MAX: u64 = 256 << 10;
 const TOTAL_BYTES_MAX: u64 = 1 << 20;
 pub const FILES_MAX: usize = 64;
 
-/// The directory of a bundle's copies, relative to the run directory.
-pub fn directory(bundle: usize) -> PathBuf {
-    format!("inputs/{bundle}").into()
-}
-
 /// Inputs in memory, shared by runs until a file changes.
 #[derive(Default)]
 pub struct Snapshot {
@@ -70,12 +65,12 @@ impl Snapshot {
             let is_restricted = file.mode() & 0o044 == 0 && main_file.mode() & 0o044 != 0;
             let is_private = is_restricted || is_in_secret_directory(&path, base);
             let content = match path != main && (is_secret(&path) || is_private && !executable) {
-                true => Err(SECRET),
+                true => Err(Input::SECRET),
                 false => self.read(&path, &file),
             };
             let digest = match &content {
                 Ok(text) => Some(blake3::hash(text.as_bytes()).to_hex().to_string()),
-                Err(SECRET) => None,
+                Err(Input::SECRET) => None,
                 Err(_) => digest(&path),
             };
             let omitted = content.as_ref().err().map(|why| (*why).to_owned());
@@ -104,7 +99,7 @@ impl Snapshot {
 
         let relative = |path: &Path| path.strip_prefix(&root).unwrap_or(path).to_owned();
         for (path, ..) in &mut self.copies[first_copy..] {
-            *path = directory(self.inputs.bundles.len()).join(relative(path));
+            *path = Bundle::directory(self.inputs.bundles.len()).join(relative(path));
         }
         for file in &mut files {
             file.path = relative(Path::new(&file.path)).display().to_string();
@@ -125,7 +120,7 @@ impl Snapshot {
             return Err("over the size limit");
         }
         match fs::read_to_string(path) {
-            Ok(text) if text.contains("PRIVATE KEY") => Err(SECRET),
+            Ok(text) if text.contains("PRIVATE KEY") => Err(Input::SECRET),
             Ok(text) => Ok(text),
             Err(_) => Err("not readable as text"),
         }
@@ -194,8 +189,6 @@ pub(super) fn stamp(path: &Path) -> Option<(u64, SystemTime)> {
     let file = path.metadata().ok()?;
     Some((file.len(), file.modified().ok()?))
 }
-
-pub const SECRET: &str = "may hold a secret";
 
 /// Whether the name of a file, or of a link's target, suggests credentials.
 fn is_secret(path: &Path) -> bool {

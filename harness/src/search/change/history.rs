@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use results::RunDir;
 use results::timeline::Op;
 
-use crate::manifest::Start;
 use crate::search::findings::key_of;
+use crate::secrets::seen;
 use crate::words::truncate;
 
 const SHOWN_CHARS: usize = 200;
@@ -74,7 +74,7 @@ impl History {
         self.entries.get(at).or(base.entries.get(at))?;
 
         let text =
-            |it: &History| Start::masked(it.entries.get(at).map_or("no operation", |it| &it.text));
+            |it: &History| seen::masked(it.entries.get(at).map_or("no operation", |it| &it.text));
         let (candidate, base) = (text(self), text(base));
         let common =
             candidate.chars().zip(base.chars()).take_while(|(own, its)| own == its).count();

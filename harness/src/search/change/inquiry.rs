@@ -12,13 +12,13 @@ use super::history::Difference;
 use super::pairs::{Builds, Compared, find};
 use super::ratchet::{Reduction, reduce};
 use super::series::{Measured, Series};
-use crate::manifest::Start;
 use crate::search::frontend::Silent;
 use crate::search::issue;
 use crate::search::launcher::Launcher;
 use crate::search::shrink::explicit;
 use crate::search::shrink::job::{Job, Target};
 use crate::search::shrink::outcome::{Confirmation, Shrunk, size};
+use crate::secrets::seen;
 use crate::triage::attribution::{Attribution, Rates, Standard, Trials};
 use crate::triage::pair::{Gap, Instance, Symptom};
 use crate::words::truncate;
@@ -224,7 +224,7 @@ impl Inquiry<'_> {
         let found_at = Subject::of(&shown.run, &violation).time;
         all.retain(|it| it.time <= Some(found_at));
 
-        let text = |text: &str| truncate(&Start::masked(text), STEP_CHARS);
+        let text = |text: &str| truncate(&seen::masked(text), STEP_CHARS);
         let earlier = all.len().saturating_sub(STEPS_MAX);
         let omitted = (earlier > 0).then(|| format!("({earlier} earlier steps)"));
         Ok(Conclusion {

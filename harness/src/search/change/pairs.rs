@@ -9,10 +9,11 @@ use results::{Check, CheckVerdict, RunDir, RunVerdict, Settings};
 use super::base::Base;
 use super::history::{Difference, History};
 use crate::judge::signature::{Finding, every_cause};
-use crate::manifest::{Manifest, Start};
+use crate::manifest::Manifest;
 use crate::run::{Finished, RunResult};
 use crate::search::findings::{Circumstances, circumstances};
 use crate::search::launcher::Launcher;
+use crate::secrets::seen;
 use crate::triage::pair::{Instance, Onset, Pair, Side, Symptom};
 use crate::words::truncate;
 
@@ -91,7 +92,7 @@ impl Builds<'_> {
             read
         });
         let (base, difference) = of_base.unwrap_or_else(|why| {
-            let why = truncate(&Start::masked(&why), PROBLEM_CHARS);
+            let why = truncate(&seen::masked(&why), PROBLEM_CHARS);
             (Side { problem: Some(format!("it does not start: {why}")), ..Side::default() }, None)
         });
 
@@ -158,7 +159,7 @@ fn side(run: &RunDir, verdict: &RunVerdict, history: &History) -> Side {
         unsupported_triggers: Manifest::read(&run.manifest())
             .map_or(0, |it| it.unsupported_triggers.len()),
         detects_races: false,
-        problem: problem.map(|it| truncate(&Start::masked(it), PROBLEM_CHARS)),
+        problem: problem.map(|it| truncate(&seen::masked(it), PROBLEM_CHARS)),
     }
 }
 

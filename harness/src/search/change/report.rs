@@ -6,8 +6,8 @@ use std::path::Path;
 use super::inquiry::Conclusion;
 use crate::host::shell::quoted;
 use crate::search::issue;
-use crate::search::markdown::{block, code, escaped};
 use crate::triage::attribution::{Attribution, Rates};
+use crate::words::markdown::{block, code, escaped};
 use crate::words::shown;
 
 pub struct Report<'a> {

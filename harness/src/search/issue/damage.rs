@@ -73,18 +73,24 @@ const TERMS: &[(&str, &str, &str)] = &[
     ),
 ];
 
-/// The damage and the expected behaviour. Either may be empty.
-pub fn of(check: &str, reason: &str) -> (&'static str, &'static str) {
+/// Either may be empty.
+pub struct Terms {
+    pub damage: &'static str,
+    pub expected: &'static str,
+}
+
+pub fn of(check: &str, reason: &str) -> Terms {
     let anomaly = reason.split([' ', ':']).next().unwrap_or_default();
-    let terms = TERMS.iter().find(|it| it.0 == anomaly || it.0 == check);
+    let terms = TERMS.iter().find(|(name, ..)| [anomaly, check].contains(name));
     let general = report::meaning::meaning(check).map_or("", |it| it.expected);
-    terms.map_or(("", general), |it| (it.1, it.2))
+    let unlisted = Terms { damage: "", expected: general };
+    terms.map_or(unlisted, |&(_, damage, expected)| Terms { damage, expected })
 }
 
 /// The first sentence of a finding. Its damage replaces the name of the anomaly.
 pub fn headline(check: &str, reason: &str) -> String {
     let first = reason.split(". ").next().unwrap_or_default();
-    match (of(check, reason).0, first.split_once(": ")) {
+    match (of(check, reason).damage, first.split_once(": ")) {
         ("", _) | (_, None) => first.to_owned(),
         // The detail would only name the check's own probe.
         (damage, _) if first.starts_with("unavailable-") => damage.to_owned(),

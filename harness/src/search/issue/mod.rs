@@ -1,7 +1,7 @@
 //! The bug report of a failing run: one page of Markdown for a reader who does not know whitewater.
 //!
 //! [`setup`] and [`steps`] say how to reproduce the failure with the product alone, and [`trials`]
-//! measures how readily it occurs. All text from the run goes through [`super::markdown`].
+//! measures how readily it occurs. All text from the run goes through [`crate::words::markdown`].
 
 pub mod damage;
 mod setup;
@@ -20,11 +20,12 @@ use results::marks::RunTimes;
 use results::timeline::Subject;
 use results::{Check, RunDir, RunVerdict, Settings};
 
-use super::markdown::{block, code, escaped};
 use crate::driver::container::NODE_FOLDER;
 use crate::judge::KNOWN_BUGS;
 use crate::judge::signature::{Signature, causes};
-use crate::manifest::{Manifest, Start};
+use crate::manifest::Manifest;
+use crate::secrets::Secrets;
+use crate::words::markdown::{block, code, escaped};
 use crate::words::truncate;
 use trials::Trials;
 
@@ -56,6 +57,7 @@ pub struct Issue {
     /// The faults before the first symptom, if they are few.
     pub trigger: Option<String>,
     repeats_with: Option<String>,
+    secrets: Secrets,
 }
 
 impl Issue {
@@ -68,10 +70,10 @@ impl Issue {
         let subject = Subject::of(run, check);
 
         // Advice on the system file means nothing to the product's maintainers.
-        let reason = Start::masked(&check.reason);
+        let reason = &check.reason;
         let sentences = reason.split(". ").enumerate();
         let sentences = sentences.filter(|(at, text)| *at == 0 || !text.contains("`promises."));
-        let sentences = Vec::from_iter(sentences.map(|it| it.1));
+        let sentences = Vec::from_iter(sentences.map(|(_, text)| text));
         let trigger = steps::trigger(run, &manifest, subject.onset);
         let after = trigger
             .as_ref()
@@ -81,7 +83,7 @@ impl Issue {
         let title = format!(
             "{}: {}{after}",
             setup::product(&manifest),
-            truncate(&damage::headline(&check.name, &reason), TITLE_CHARS)
+            truncate(&damage::headline(&check.name, reason), TITLE_CHARS)
         );
 
         let mut text = format!(
@@ -105,7 +107,7 @@ impl Issue {
         text += &steps::section(run, &manifest, &seen, &check.reason);
 
         text += "\n## What happened\n\n";
-        let (_, expected) = damage::of(&check.name, &check.reason);
+        let expected = damage::of(&check.name, &check.reason).expected;
         if !expected.is_empty() {
             let _ = writeln!(text, "Expected: {expected}.\n");
         }
@@ -126,24 +128,17 @@ impl Issue {
         let cited = cited.chain(evidence.summaries.iter().cloned()).chain(replicas);
         list(&mut text, "These observations show it", cited);
         let others = causes(verdict).into_iter().filter(|it| it.check.reason != check.reason);
-        list(
-            &mut text,
-            "The same run also showed",
-            others.map(|it| Start::masked(&it.check.reason)),
-        );
+        list(&mut text, "The same run also showed", others.map(|it| it.check.reason.clone()));
 
         if let Some(log) =
             evidence.records().first().map(|it| &it.log_tail).filter(|it| !it.is_empty())
         {
             let from = log.iter().position(|it| severity(it) == Some(0)).unwrap_or(0);
-            let crash = Vec::from_iter(
-                log[from..].iter().map(|it| truncate(&Start::masked(it), 4 * LINE_CHARS)),
-            );
+            let crash = Vec::from_iter(log[from..].iter().map(|it| truncate(it, 4 * LINE_CHARS)));
             let _ = write!(text, "\nThe log ends with:\n\n{}", block("text", &crash));
         }
         if let Some(race) = evidence.records().first().filter(|it| !it.stacks.is_empty()) {
-            let stacks = Vec::from_iter(race.stacks.iter().map(|it| Start::masked(it)));
-            let _ = write!(text, "\nThe two accesses are:\n\n{}", block("text", &stacks));
+            let _ = write!(text, "\nThe two accesses are:\n\n{}", block("text", &race.stacks));
         }
         list(
             &mut text,
@@ -161,7 +156,8 @@ impl Issue {
 
         // The tracer mounts each node's working directory there.
         let text = text.replace(NODE_FOLDER, ".");
-        Ok(Issue { text, trigger, repeats_with: manifest.internal.repeats_with })
+        let (repeats_with, secrets) = (manifest.internal.repeats_with, Secrets::of_run(run));
+        Ok(Issue { text, trigger, repeats_with, secrets })
     }
 
     /// The whole page. It embeds `scenario`, which repeats the run.
@@ -169,34 +165,44 @@ impl Issue {
         let toml = scenario.to_toml_for(&[], &crate::run::resolve);
         let terms =
             self.repeats_with.as_ref().map(|it| format!(" It repeats exactly {}.", escaped(it)));
-        let system = crate::system::split_version(&scenario.system).0;
+        let system = crate::system::without_version(&scenario.system);
         let beside = match Path::new(system).is_file() {
             true => format!(" It needs the file {}, which this page lacks.", code(system)),
             false => String::new(),
         };
-        format!(
-            "{}\n## How often\n\n{}\n\nWith whitewater {}, save the scenario below as `bug.toml`, and run {}.{beside}{}\n\n\
+        let omitted = self.secrets.held_by(scenario).names().map(|names| {
+            format!(" First supply your own values for {}, which this page omits.", code(&names))
+        });
+
+        let page = format!(
+            "{}\n## How often\n\n{}\n\nWith whitewater {}, save the scenario below as `bug.toml`, and run {}.{beside}{}{}\n\n\
              <details><summary>bug.toml</summary>\n\n{}\n</details>\n",
             self.text,
             trials.sentences(),
             crate::host::release::name(),
             code("whitewater run bug.toml"),
+            omitted.unwrap_or_default(),
             terms.unwrap_or_default(),
             block("toml", &[toml]),
-        )
+        );
+        self.secrets.mask().text(&page)
     }
 }
 
-/// The check of a verdict's first cause, and the pattern by which trials recognise the failure. If
-/// clients saw anything, that is any violation of their check: the first broken invariant and the
-/// kind of anomaly vary with the seed.
-pub fn first_cause(verdict: &RunVerdict) -> Option<(Signature, Check)> {
+pub struct FirstCause {
+    pub check: Check,
+    /// How trials recognise the failure. If clients saw anything, that is any violation of their
+    /// check: the first broken invariant and the kind of anomaly vary with the seed.
+    pub pattern: Signature,
+}
+
+pub fn first_cause(verdict: &RunVerdict) -> Option<FirstCause> {
     let all = causes(verdict);
     let (first, seen) =
         (all.first()?, all.iter().find(|it| !Evidence::of(&it.check).lines.is_empty()));
     let pattern =
         seen.map_or_else(|| first.signature.recurrence(), |it| it.check.name.as_str().into());
-    Some((pattern, first.check.clone().into_owned()))
+    Some(FirstCause { pattern, check: first.check.clone().into_owned() })
 }
 
 /// The name of the page of a cause that is not its run's first.
@@ -239,27 +245,46 @@ fn severity(line: &str) -> Option<usize> {
     SEVERITIES.iter().position(|marks| marks.iter().any(|it| start.contains(it)))
 }
 
+/// Log lines that differ only in their values. The gravest and rarest kind sorts first.
+#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
+struct LineKind {
+    is_routine: bool,
+    severity: usize,
+    count: u64,
+    latest: TimedLine,
+}
+
+#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
+struct TimedLine {
+    time: u64,
+    text: String,
+}
+
 /// The latest line of each of the rarest kinds of error and warning, in time order. Kinds that also
 /// occurred while the cluster started are routine, and are omitted.
 fn log_lines(run: &RunDir, manifest: &Manifest, subject: &Subject) -> Vec<String> {
     let (clock, ready) = (RunTimes::read(run), manifest.times.ready.unwrap_or(0));
-    // For each kind: whether it is routine, its severity, its count, and its latest line.
-    let mut kinds: BTreeMap<String, (bool, usize, u64, (u64, String))> = BTreeMap::new();
+    let mut kinds: BTreeMap<String, LineKind> = BTreeMap::new();
     for node in &manifest.nodes {
         for (time, line) in clock.log(run, node, 0..=subject.time) {
             let line = String::from_utf8_lossy(&line);
             let Some(severity) = severity(&line) else { continue };
-            let line = truncate(&Start::masked(line.trim_end()), LINE_CHARS);
+            let line = truncate(line.trim_end(), LINE_CHARS);
             let words = line.split(|it: char| !it.is_alphanumeric());
             let kind = words.filter(|it| it.chars().all(char::is_lowercase)).take(24).collect();
+
             let seen = kinds.entry(kind).or_default();
-            let latest = (time, format!("{} {node}: {line}", seconds(time)));
-            *seen = (seen.0 || time < ready, severity, seen.2 + 1, latest.max(seen.3.clone()));
+            let line = TimedLine { time, text: format!("{} {node}: {line}", seconds(time)) };
+            seen.is_routine |= time < ready;
+            seen.severity = severity;
+            seen.count += 1;
+            seen.latest = line.max(std::mem::take(&mut seen.latest));
         }
     }
-    let mut kinds = Vec::from_iter(kinds.into_values().filter(|it| !it.0));
+
+    let mut kinds = Vec::from_iter(kinds.into_values().filter(|it| !it.is_routine));
     kinds.sort();
-    let mut lines = Vec::from_iter(kinds.into_iter().take(LOG_LINES).map(|it| it.3));
+    let mut lines = Vec::from_iter(kinds.into_iter().take(LOG_LINES).map(|it| it.latest));
     lines.sort();
-    lines.into_iter().map(|it| it.1).collect()
+    lines.into_iter().map(|it| it.text).collect()
 }

@@ -9,15 +9,15 @@ use results::marks::RunTimes;
 use super::list;
 use crate::host::shell::quoted;
 use crate::manifest::{Manifest, Start};
-use crate::search::markdown::{block, escaped};
-use crate::system::split_version;
+use crate::system::without_version;
+use crate::words::markdown::{block, escaped};
 use crate::words::{plural, truncate};
 
 const FILE_CHARS: usize = 4_000;
 
 /// The product's name and version.
 pub(super) fn product(manifest: &Manifest) -> String {
-    let name = Path::new(split_version(&manifest.scenario.system).0);
+    let name = Path::new(without_version(&manifest.scenario.system));
     let is_generic = |it: &&std::ffi::OsStr| ["system", "compose"].iter().any(|name| it == name);
     let declared = manifest.internal.system_name.as_ref().map(std::ffi::OsStr::new);
     let own = declared.into_iter().chain(name.file_stem()).find(|it| !is_generic(it));
@@ -64,7 +64,8 @@ pub(super) fn changes(start: &Start, other: &Start) -> Vec<String> {
 fn logged_versions(run: &RunDir, manifest: &Manifest) -> Vec<String> {
     let (clock, ready) = (RunTimes::read(run), manifest.times.ready.unwrap_or(u64::MAX));
     let log = manifest.nodes.iter().take(1).flat_map(|it| clock.log(run, it, 0..=ready));
-    let lines = log.take(200).map(|it| String::from_utf8_lossy(it.1.trim_ascii()).into_owned());
+    let lines =
+        log.take(200).map(|(_, line)| String::from_utf8_lossy(line.trim_ascii()).into_owned());
     let version =
         regex_lite::Regex::new(r"(?i)(version|starting)\D{0,40}\d+\.\d+").expect("a constant");
     lines.filter(|it| version.is_match(it)).take(3).collect()
@@ -76,7 +77,7 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest) -> String {
     let described = manifest.nodes.iter().map(|node| {
         let start = starts.iter().find(|it| it.node == *node && !it.address.is_empty());
         let host =
-            start.and_then(|it| it.address.rsplit_once(':')).map(|it| format!(" at {}", it.0));
+            start.and_then(|it| it.address.rsplit_once(':')).map(|(ip, _)| format!(" at {ip}"));
         manifest.label(node) + &host.unwrap_or_default()
     });
 

@@ -9,7 +9,6 @@ use serde_json::{Value as Json, json};
 use crate::host::shell;
 use crate::manifest::{Manifest, Start};
 use crate::programs::request_loop::fill;
-use crate::run::inputs;
 use crate::system::Exchange;
 use crate::system::api::{FENCE, Tool};
 
@@ -24,8 +23,11 @@ pub(super) struct Client {
 impl Client {
     pub(super) fn of(run: &RunDir, manifest: &Manifest) -> Option<Client> {
         let mut bundles = manifest.internal.inputs.as_ref()?.bundles.iter().enumerate();
-        let (at, bundle) = bundles.find(|it| it.1.name == manifest.scenario.system)?;
-        let copy = run.path().join(inputs::directory(at)).join(&bundle.files.first()?.path);
+        let (at, bundle) = bundles.find(|(_, it)| it.name == manifest.scenario.system)?;
+        let copy = run
+            .path()
+            .join(crate::manifest::Bundle::directory(at))
+            .join(&bundle.files.first()?.path);
         // A Compose project has these tables in the file beside it.
         let parse = |path| std::fs::read_to_string(path).ok()?.parse().ok();
         let system =
@@ -75,7 +77,7 @@ impl Client {
         let (argv, input) = tool.invocation(&command).ok()?;
         let line =
             shell::pipeline(&Vec::from_iter(argv.iter().map(|it| filled(it))), &filled(&input));
-        Some(Start::masked(&if tool.inside { format!("{line} # on {node}") } else { line }))
+        Some(if tool.inside { format!("{line} # on {node}") } else { line })
     }
 
     /// `None` if a program of its own served the operation.

@@ -17,8 +17,8 @@ use super::{LINE_CHARS, seconds, setup};
 use crate::manifest::{DifferingField, Divergence, Manifest, Start};
 use crate::nemesis::HALT_KEYS;
 use crate::programs::api::Completion;
-use crate::search::markdown::{code, escaped};
 use crate::system::api;
+use crate::words::markdown::{code, escaped};
 use crate::words::{plural, truncate};
 
 /// A run with more random operations shows only the latest on the finding's objects.
@@ -39,7 +39,7 @@ pub(super) fn section(
     subject: &Subject,
     reason: &str,
 ) -> String {
-    let (ops, omitted) = operations(run, manifest, subject);
+    let Operations { shown: ops, omitted } = operations(run, manifest, subject);
     let ApiCalls { about, mut calls, .. } = ApiCalls::read(run, |call| match call.is_operator {
         true => !call.is_read_only && call.time <= subject.time,
         // A write's own lookups explain nothing, unless that write shows the failure.
@@ -61,7 +61,7 @@ pub(super) fn section(
 
     let faults = timeline::fault_steps(run);
     let mut steps = events(run, manifest, &faults, !calls.is_empty());
-    steps.retain(|it| it.0 <= subject.time);
+    steps.retain(|(time, ..)| *time <= subject.time);
     for step in timeline::own_steps(run, subject.time, OWN_STEPS_PER_KIND) {
         steps.push((step.time, escaped(&format!("({}.)", step.text)), Vec::new()));
     }
@@ -74,7 +74,7 @@ pub(super) fn section(
     } else if calls.iter().all(|it| it.is_operator) {
         steps.extend(ops.iter().map(|it| of_operation(it, client.as_ref())));
     }
-    steps.sort_by_key(|it| it.0);
+    steps.sort_by_key(|(time, ..)| *time);
 
     let mut text = "\n## Steps\n\nTimes count from the start of the servers.".to_owned();
     if calls.is_empty() && !ops.is_empty() && manifest.internal.states.is_none() {
@@ -105,7 +105,7 @@ pub(super) fn section(
 
 /// `action-update, then kill of all nodes`: the faults up to a time, unless there are many.
 pub(super) fn trigger(run: &RunDir, manifest: &Manifest, until: u64) -> Option<String> {
-    let faults = timeline::fault_steps(run).into_iter().map(|it| it.0);
+    let faults = timeline::fault_steps(run).into_iter().map(|(event, _)| event);
     let faults = faults.filter(|it| it.op == FaultOp::Inject && it.time <= until);
     let mut names = Vec::from_iter(faults.map(|it| fault_name(&it, manifest)));
     names.dedup();
@@ -121,15 +121,23 @@ pub fn fault_name(event: &FaultEvent, manifest: &Manifest) -> String {
     event.fault.clone() + if is_total && !is_implied { OF_ALL_NODES } else { "" }
 }
 
-/// The operations to show, and the number of others before the finding. Reads after the last heal
-/// only look for the failure, so they are shown if the finding cites them, or cites nothing.
-fn operations(run: &RunDir, manifest: &Manifest, subject: &Subject) -> (Vec<Op>, usize) {
+/// The operations before the finding.
+struct Operations {
+    shown: Vec<Op>,
+    omitted: usize,
+}
+
+/// Reads after the last heal only look for the failure, so they are shown if the finding cites them,
+/// or cites nothing.
+fn operations(run: &RunDir, manifest: &Manifest, subject: &Subject) -> Operations {
     let healed = manifest.times.healed_at.unwrap_or(u64::MAX);
-    let scripted = manifest.scenario.op.iter().map(|it| (it.f.as_str(), it.key.as_ref()));
     let is_scripted = |op: &Op| {
-        scripted.clone().any(|it| {
-            op.invoked["f"] == it.0 && op.invoked.get("key").filter(|it| !it.is_null()) == it.1
-        })
+        let key = op.invoked.get("key").filter(|it| !it.is_null());
+        manifest
+            .scenario
+            .op
+            .iter()
+            .any(|it| op.invoked["f"] == it.f.as_str() && key == it.key.as_ref())
     };
     let is_step = |it: &Op| {
         it.time() < healed
@@ -171,7 +179,7 @@ fn operations(run: &RunDir, manifest: &Manifest, subject: &Subject) -> (Vec<Op>,
         all.retain(|it| subject.cites(it) || latest.contains(&it.line));
     }
     let omitted = count - all.len();
-    (all, omitted)
+    Operations { shown: all, omitted }
 }
 
 /// Whether the client program may have made the call for this operation.
@@ -189,7 +197,7 @@ fn is_part(call: &ApiCall, op: &Op) -> bool {
 fn of_call(call: &ApiCall, until: u64) -> Step {
     let request = format!("{} {}", call.name, truncate(&call.request, REQUEST_CHARS));
     let (request, node) = (code(request.trim_end()), escaped(call.node.as_str()));
-    let step = match (call.shell.as_deref().map(|it| code(&Start::masked(it))), call.is_operator) {
+    let step = match (call.shell.as_deref().map(code), call.is_operator) {
         (Some(command), true) => format!("As the operator, run {command}."),
         (Some(command), false) => format!("Run {command}."),
         (None, true) => format!("As the operator, send {request} to {node}."),
@@ -197,7 +205,8 @@ fn of_call(call: &ApiCall, until: u64) -> Step {
     };
 
     let mut below = Vec::new();
-    for (time, result) in call.results.iter().filter(|it| it.0 <= until || call.results.len() == 1)
+    for (time, result) in
+        call.results.iter().filter(|(time, _)| *time <= until || call.results.len() == 1)
     {
         let is_late = time.saturating_sub(call.time) > 50_000_000;
         let when = if is_late { format!(" at {}", seconds(*time)) } else { String::new() };
@@ -323,9 +332,8 @@ fn events(
         let mut previous_exit = None;
         for (number, time, exit) in clock.lifetimes(node) {
             let Some(exited) = std::mem::replace(&mut previous_exit, exit) else { continue };
-            let is_fault =
-                |it: &(FaultEvent, String)| it.0.time == exited && it.0.targets.contains(node);
-            let event = faults.iter().find(|it| is_fault(it)).map(|it| &it.0);
+            let is_fault = |it: &&FaultEvent| it.time == exited && it.targets.contains(node);
+            let event = faults.iter().map(|(event, _)| event).find(is_fault);
             let cause = event.map(|it| Group::of_fault(&it.fault));
             match cause.zip(event.map(|it| it.op)) {
                 None => steps.push((exited, format!("({name} has stopped.)"), Vec::new())),

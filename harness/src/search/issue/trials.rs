@@ -9,8 +9,8 @@ use crate::judge::signature::Signature;
 use crate::search::early_stop::Question;
 use crate::search::executor;
 use crate::search::launcher::Launcher;
-use crate::search::markdown::escaped;
 use crate::triage::statistics::Rate;
+use crate::words::markdown::escaped;
 
 /// The seeds that are tried before real time, which is enough for a bug report.
 pub const FEW_SEEDS: u32 = 8;

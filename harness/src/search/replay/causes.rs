@@ -22,14 +22,15 @@ pub fn causes(recorded: &RunDir, replayed: &RunDir) -> Vec<String> {
     let hosts = then.internal.host.as_deref().zip(now.internal.host.as_deref());
     let [old, new] =
         [recorded, replayed].map(|it| Listing::read(&it.path().join(Listing::RECORDED)).ok());
-    let [changed, missing, added, touched] =
-        old.as_ref().zip(new.as_ref()).map(files).unwrap_or_default();
+    let Files { changed, missing, added, touched } =
+        old.as_ref().zip(new.as_ref()).map(|(then, now)| files(then, now)).unwrap_or_default();
     let pack = Unpacked::of(now.scenario.system.as_ref());
     let omitted =
         pack.as_ref().map(|it| &it.listing).or(old.as_ref()).into_iter().flat_map(Listing::omitted);
 
-    let overridden = now.scenario.env.iter().filter(|it| then.scenario.env.get(it.0) != Some(it.1));
-    let mut all = Vec::from_iter(sentence("--env changes", overridden.map(|it| it.0)));
+    let overridden =
+        now.scenario.env.iter().filter(|(name, value)| then.scenario.env.get(*name) != Some(value));
+    let mut all = Vec::from_iter(sentence("--env changes", overridden.map(|(name, _)| name)));
     if then.binaries.get("node") != now.binaries.get("node") && pack.is_none() && changed.is_empty()
     {
         all.push("the nodes run another binary".to_owned());
@@ -40,16 +41,19 @@ pub fn causes(recorded: &RunDir, replayed: &RunDir) -> Vec<String> {
         [&then, &now].map(|it| it.internal.inputs.clone().unwrap_or_default().programs);
     let variables = before
         .iter()
-        .filter(|it| after.get(it.0) != Some(it.1))
-        .filter_map(|it| it.0.strip_prefix("variable "));
+        .filter(|(name, digest)| after.get(*name) != Some(digest))
+        .filter_map(|(name, _)| name.strip_prefix("variable "));
     all.extend(sentence("the environment has other values for", variables));
-    all.extend(hosts.into_iter().flat_map(settings));
-    all.extend(sentence("these files were neither compared nor copied", omitted.map(|it| it.0)));
+    all.extend(hosts.into_iter().flat_map(|(then, now)| settings(then, now)));
+    all.extend(sentence(
+        "these files were neither compared nor copied",
+        omitted.map(|(path, _)| path),
+    ));
     if then.binaries.get("whitewater") != now.binaries.get("whitewater") {
         all.push("this is another build of whitewater".to_owned());
     }
 
-    all.extend(hosts.into_iter().flat_map(processors));
+    all.extend(hosts.into_iter().flat_map(|(then, now)| processors(then, now)));
     if then.machine.kernel != now.machine.kernel {
         all.push(format!(
             "the kernel was {:?}, and is {:?}",
@@ -72,9 +76,17 @@ fn sentence(what: &str, names: impl IntoIterator<Item = impl std::fmt::Debug>) -
     (!names.is_empty()).then(|| format!("{what}: {}", names.join(", ")))
 }
 
-/// The files that have changed, are missing, are new, and have other attributes. A file that has
-/// only moved keeps its digest.
-fn files<'a>((then, now): (&'a Listing, &'a Listing)) -> [Vec<&'a PathBuf>; 4] {
+#[derive(Default)]
+struct Files<'a> {
+    changed: Vec<&'a PathBuf>,
+    missing: Vec<&'a PathBuf>,
+    added: Vec<&'a PathBuf>,
+    /// Those that only have other attributes.
+    touched: Vec<&'a PathBuf>,
+}
+
+/// A file that has only moved keeps its digest.
+fn files<'a>(then: &'a Listing, now: &'a Listing) -> Files<'a> {
     let only_in = |one: &'a Listing, other: &'a Listing| {
         let digests = BTreeSet::from_iter(other.files.values().filter_map(Entry::digest));
         let names = BTreeSet::from_iter(other.files.keys().map(|it| it.file_name()));
@@ -82,7 +94,7 @@ fn files<'a>((then, now): (&'a Listing, &'a Listing)) -> [Vec<&'a PathBuf>; 4] {
             Some(digest) => !digests.contains(digest),
             None => **entry != Entry::Directory && !names.contains(&path.file_name()),
         };
-        Vec::from_iter(one.files.iter().filter(is_own).map(|it| it.0))
+        Vec::from_iter(one.files.iter().filter(is_own).map(|(path, _)| path))
     };
     let (mut gone, new) = (only_in(then, now), only_in(now, then));
 
@@ -94,20 +106,22 @@ fn files<'a>((then, now): (&'a Listing, &'a Listing)) -> [Vec<&'a PathBuf>; 4] {
     let is_touched = |(path, old): &(&PathBuf, &Entry)| {
         now.files.get(*path).is_some_and(|it| it != *old && it.digest() == old.digest())
     };
-    [changed, gone, added, then.files.iter().filter(is_touched).map(|it| it.0).collect()]
+    let touched = then.files.iter().filter(is_touched).map(|(path, _)| path).collect();
+    Files { changed, missing: gone, added, touched }
 }
 
-fn settings((then, now): (&Host, &Host)) -> Vec<String> {
+fn settings(then: &Host, now: &Host) -> Vec<String> {
     let value = |host: &Host, name: &str| {
         let found = host.env.get(name).map(PathBuf::from).or(host.paths.get(name).cloned());
         found.map_or("unset".to_owned(), |it| format!("{it:?}"))
     };
     let names = BASIC.into_iter().chain(["system_dir", "binary", "cache_dir", "whitewater"]);
-    let differing = names.map(|it| (it, value(then, it), value(now, it))).filter(|it| it.1 != it.2);
+    let differing =
+        names.map(|it| (it, value(then, it), value(now, it))).filter(|(_, then, now)| then != now);
     differing.map(|(name, then, now)| format!("{name} was {then}, and is {now}")).collect()
 }
 
-fn processors((then, now): (&Host, &Host)) -> Vec<String> {
+fn processors(then: &Host, now: &Host) -> Vec<String> {
     let [then, now] = [then, now].map(|it| BTreeSet::from_iter(it.cpu.split(' ')));
     let side = |(what, features): (_, BTreeSet<&str>)| {
         let mut features = Vec::from_iter(features);
@@ -148,7 +162,8 @@ mod tests {
             ("conf", "4", 9),
         ]);
 
-        let names = files((&then, &now))
+        let Files { changed, missing, added, touched } = files(&then, &now);
+        let names = [changed, missing, added, touched]
             .map(|all| String::from_iter(all.iter().map(|it| it.display().to_string())));
         assert_eq!(names, ["b/libc.so", "a/gone", "b/new", "conf"]);
     }

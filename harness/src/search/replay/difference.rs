@@ -138,8 +138,8 @@ fn messages(run: &RunDir) -> Result<Vec<String>, Error> {
     Ok(log.records.iter().map(text).collect())
 }
 
-/// The traces of a run, each as a label and a path below `nodes`.
-fn traces(run: &RunDir) -> Result<Vec<(String, std::path::PathBuf)>, Error> {
+/// The traces of a run by label, as paths below `nodes`.
+fn traces(run: &RunDir) -> Result<BTreeMap<String, std::path::PathBuf>, Error> {
     let nodes = run.nodes_dir();
     let list = |path: &Path| -> Result<Vec<std::ffi::OsString>, Error> {
         let fail = |source| Error::Io { doing: "read", path: path.to_path_buf(), source };
@@ -163,7 +163,7 @@ fn traces(run: &RunDir) -> Result<Vec<(String, std::path::PathBuf)>, Error> {
             }
         }
     }
-    Ok(traces)
+    Ok(traces.into_iter().collect())
 }
 
 #[cfg(test)]

@@ -12,7 +12,9 @@ use crate::programs::OwnWorkload;
 use crate::run::inputs::{self, Bundle, Input};
 use crate::run::{Prepared, UsageError, make_absolute};
 use crate::search::frontend::{Frontend, usage};
-use crate::system::{built_in_names, cache, maelstrom, originals, split_version};
+use crate::system::{
+    Unpacked, built_in_names, cache, maelstrom, originals, split_version, without_version,
+};
 
 /// The recorded scenario with local paths, the recorded version and the user's overrides.
 /// Nothing is executed.
@@ -23,11 +25,13 @@ pub fn locate(
     overrides: &Overrides,
     frontend: &dyn Frontend,
 ) -> Result<Settings, UsageError> {
+    crate::secrets::seen::add_run(run);
     crate::judge::damaged_side_files(run).iter().for_each(|damage| frontend.note(damage));
+
+    let is_own_build =
+        system.is_some() || overrides.binary.is_some() || overrides.upgrade_to.is_some();
     if overrides.trust_embedded
-        && system.is_none()
-        && overrides.binary.is_none()
-        && overrides.upgrade_to.is_none()
+        && !is_own_build
         && let Some(mut scenario) = packed::scenario(run, manifest, frontend)
             .map_err(|it| usage(format!("cannot unpack the run's files: {it:#}")))?
     {
@@ -35,6 +39,11 @@ pub fn locate(
         scenario.system = with_recorded_version(&scenario.system, manifest);
         return Ok(scenario);
     }
+
+    // The replay of a pack names copies in the cache. Another build cannot run among those.
+    let leaves_pack = is_own_build || Unpacked::of(manifest.scenario.system.as_ref()).is_none();
+    let unpacked = leaves_pack.then(|| packed::with_originals(manifest)).flatten();
+    let manifest = unpacked.as_ref().unwrap_or(manifest);
 
     manifest.internal.inputs.iter().for_each(|it| crate::system::recall_images(&it.programs));
     let bundles = manifest.internal.inputs.clone().unwrap_or_default().bundles;
@@ -154,7 +163,7 @@ impl Locator<'_> {
         let (name, version) = if is_path { (recorded, None) } else { split_version(recorded) };
         if let Some(given) = given {
             if let Some(bundle) = self.bundles.iter().find(|it| it.name == name) {
-                self.compare(bundle, Path::new(split_version(given).0));
+                self.compare(bundle, Path::new(without_version(given)));
             }
             return given.to_owned();
         }
@@ -163,7 +172,7 @@ impl Locator<'_> {
             false => self.file("system file", name, "give its path with --system"),
         };
         let found = version.map_or_else(|| found.clone(), |version| format!("{found}@{version}"));
-        self.guard("system file", split_version(&found).0);
+        self.guard("system file", without_version(&found));
         found
     }
 
@@ -171,7 +180,7 @@ impl Locator<'_> {
         if !OwnWorkload::is_path(name.trim()) {
             return name.to_owned();
         }
-        let found = match cache::relocate(split_version(system).0, Path::new(name.trim())) {
+        let found = match cache::relocate(without_version(system), Path::new(name.trim())) {
             Some(path) => path.display().to_string(),
             None => self.file("workload file", name.trim(), "restore it"),
         };
@@ -190,12 +199,12 @@ impl Locator<'_> {
         };
 
         let bundle = &self.bundles[at];
-        let (main, copies) = (&bundle.files[0], self.run.join(inputs::directory(at)));
-        let originals = [name.into(), Path::new(&bundle.root).join(&main.path)];
-        let mut found = originals.into_iter().find(|it| it.is_file());
-        let is_outdated = |path: &PathBuf| {
-            differences(bundle, path).iter().any(|(file, _)| file.omitted.is_none())
-        };
+        let (main, copies) = (&bundle.files[0], self.run.join(Bundle::directory(at)));
+        let absolute =
+            Some(Path::new(&bundle.root).join(&main.path)).filter(|it| Unpacked::of(it).is_none());
+        let mut found = [name.into()].into_iter().chain(absolute).find(|it| it.is_file());
+        let is_outdated =
+            |path: &PathBuf| differences(bundle, path).iter().any(|it| it.file.omitted.is_none());
 
         if let Some(why) = &main.omitted {
             missing = format!("{missing} (not embedded: {})", why.escape_debug());
@@ -227,7 +236,7 @@ impl Locator<'_> {
     }
 
     fn compare(&self, bundle: &Bundle, main: &Path) {
-        for (file, path) in differences(bundle, main) {
+        for Located { file, path } in differences(bundle, main) {
             let state = if path.exists() { "differs from the recorded file" } else { "is missing" };
             self.frontend.note(&describe(file, &path, state));
         }
@@ -240,12 +249,15 @@ impl Locator<'_> {
             value.clone().filter(|_| given.is_none())
         };
         let mut values = vec![("binary".to_owned(), recorded(&scenario.binary, &overrides.binary))];
-        let env = scenario.env.iter().filter(|it| !overrides.env.contains_key(it.0));
+        let env = scenario.env.iter().filter(|(name, _)| !overrides.env.contains_key(*name));
         values.extend(env.map(|(name, value)| (format!("env.{name}"), Some(value.clone()))));
         values
             .push(("upgrade_to".to_owned(), recorded(&scenario.upgrade_to, &overrides.upgrade_to)));
         values.extend(
-            scenario.options.iter().map(|it| (it.0.clone(), it.1.as_str().map(Into::into))),
+            scenario
+                .options
+                .iter()
+                .map(|(name, value)| (name.clone(), value.as_str().map(Into::into))),
         );
         for (name, value) in &values {
             let Some(value) = value.as_deref() else { continue };
@@ -267,7 +279,7 @@ impl Locator<'_> {
             return;
         }
         let what = format!("the recorded run starts {system:?} with {args:?}");
-        match !self.is_trusted && maelstrom::runs_installed_program(split_version(system).0, args) {
+        match !self.is_trusted && maelstrom::runs_installed_program(without_version(system), args) {
             true => self.problems.push(format!("{what}: review that and pass --trust-embedded")),
             false => self.frontend.note(&what),
         }
@@ -311,16 +323,22 @@ fn describe(file: &Input, path: &Path, state: &str) -> String {
     format!("{} {state} ({copy})", path.to_string_lossy().escape_debug())
 }
 
+/// A recorded file, and its path on this machine.
+struct Located<'a> {
+    file: &'a Input,
+    path: PathBuf,
+}
+
 /// The missing and changed files of a bundle whose first file is now at `main`.
-fn differences<'a>(bundle: &'a Bundle, main: &Path) -> Vec<(&'a Input, PathBuf)> {
+fn differences<'a>(bundle: &'a Bundle, main: &Path) -> Vec<Located<'a>> {
     let (Some((first, rest)), Ok(main)) = (bundle.files.split_first(), main.canonicalize()) else {
         return Vec::new();
     };
     let depth = Path::new(&first.path).components().count();
     let root = main.ancestors().nth(depth).unwrap_or(Path::new("/"));
-    let mut files = vec![(first, main.clone())];
-    files.extend(rest.iter().map(|file| (file, root.join(&file.path))));
-    files.retain(|(file, path)| {
+    let mut files = vec![Located { file: first, path: main.clone() }];
+    files.extend(rest.iter().map(|file| Located { file, path: root.join(&file.path) }));
+    files.retain(|Located { file, path }| {
         !path.exists() || (file.digest.is_some() && file.digest != inputs::digest(path))
     });
     files

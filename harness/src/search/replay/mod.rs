@@ -29,7 +29,7 @@ use crate::system::{System, split_version};
 pub use causes::causes;
 pub use difference::{Difference, first_difference};
 pub use locate::{locate, restore_host};
-pub use packed::extracted;
+pub use packed::{extracted, fixed_in_place};
 
 /// A recorded run, ready to be replayed.
 pub struct Replay {
@@ -136,7 +136,8 @@ impl Replay {
 /// Pins the recorded version if `name` has none, and the system's default has changed.
 fn with_recorded_version(name: &str, manifest: &Manifest) -> String {
     let default = System::load(name).ok().and_then(|system| system.version);
-    match (split_version(name).1, default, manifest.system_version.clone()) {
+    let (_, given) = split_version(name);
+    match (given, default, manifest.system_version.clone()) {
         (None, Some(default), Some(recorded)) if default != recorded => {
             format!("{name}@{recorded}")
         }

@@ -10,17 +10,59 @@ use crate::manifest::{Entry, Listing, Manifest};
 use crate::pack;
 use crate::run::{UsageError, inputs};
 use crate::search::frontend::{Frontend, usage};
-use crate::system::{built_in_text, cache, originals, split_version};
+use crate::system::{Unpacked, built_in_text, cache, originals, split_version};
 
 /// The run directory of an archive; any other path as it is.
 pub fn extracted(path: &Path, overrides: &Overrides) -> Result<PathBuf, UsageError> {
-    let failed =
-        |why: String| usage(format!("cannot open the pack {}: {why}", results::shown(path)));
-    match pack::is_archive(path) {
-        false => Ok(path.to_owned()),
-        true if overrides.trust_embedded => pack::open_archive(path).map_err(|it| failed(format!("{it:#}").replace(char::is_control, " "))),
-        true => Err(failed("it holds programs, which would run with your rights; if you trust its source, pass --trust-embedded".into())),
+    if pack::is_archive(path) && !overrides.trust_embedded {
+        return Err(usage(format!(
+            "cannot run the pack {}: it holds programs, which would run with your rights; if you \
+             trust its source, pass --trust-embedded. `check`, `logs` and `report` only read it",
+            results::shown(path)
+        )));
     }
+    pack::records_at(path).map_err(usage)
+}
+
+/// The manifest of a pack's replay, with the names of the original files. `None` for another run.
+pub fn with_originals(manifest: &Manifest) -> Option<Manifest> {
+    let mut originals = manifest.internal.originals.clone();
+    if originals.is_empty() {
+        // Earlier versions noted them only in the cache.
+        Unpacked::of(manifest.scenario.system.as_ref())?;
+        originals = originals::of(&manifest.scenario);
+    }
+
+    let mut manifest = manifest.clone();
+    let original = |name: &str| match name
+        .rsplit_once('@')
+        .filter(|(copy, _)| originals.contains_key(*copy))
+    {
+        Some((copy, version)) => format!("{}@{version}", originals[copy]),
+        None => originals.get(name).map_or(name, String::as_str).to_owned(),
+    };
+    let rename = |name: &mut String| *name = original(name);
+
+    let Settings { system, workload, binary, upgrade_to, .. } = &mut manifest.scenario;
+    *workload = Vec::from_iter(workload.split(',').map(original)).join(",");
+    [system].into_iter().chain(binary).chain(upgrade_to).for_each(rename);
+
+    if let Some(inputs) = &mut manifest.internal.inputs {
+        inputs.bundles.iter_mut().for_each(|it| rename(&mut it.name));
+    }
+    Some(manifest)
+}
+
+/// The user's own system, if `run` replayed a pack and they have changed one of its files since.
+pub fn fixed_in_place(run: &Path) -> Option<String> {
+    let manifest = Manifest::read(&RunDir::open(run).ok()?.manifest()).ok()?;
+    Unpacked::of(manifest.scenario.system.as_ref())?.changed_file()?;
+
+    // A link in the cache is this machine's own record, whereas the manifest may be anyone's.
+    let (copy, _) = split_version(&manifest.scenario.system);
+    let original = originals::of(&manifest.scenario).remove(copy)?;
+    let exists = built_in_text(&original).is_some() || Path::new(&original).is_file();
+    exists.then(|| manifest.scenario.system.replacen(copy, &original, 1))
 }
 
 /// The scenario that runs from the pack. `None` if the run has none, or this host serves it better.
@@ -31,10 +73,11 @@ pub fn scenario(
 ) -> anyhow::Result<Option<Settings>> {
     let Some(contents) = pack::contents_of(run.path()) else { return Ok(None) };
     let listing = Listing::read(&run.path().join(Listing::PACKED)).map_err(|it| anyhow!(it))?;
-    let differs = |(path, entry): &(&PathBuf, &Entry)| {
+    let differs = |(path, entry): (&PathBuf, &Entry)| {
         entry.digest().is_some_and(|it| inputs::digest(path).as_deref() != Some(it))
     };
-    let differing = Vec::from_iter(listing.files.iter().filter(differs).map(|it| it.0.clone()));
+    let is_recording_host =
+        std::env::current_dir()? == listing.directory && !listing.files.iter().any(differs);
 
     // A container cannot take an omitted file from this host, and an untraced program may use unlisted ones.
     let has_images = manifest
@@ -45,25 +88,15 @@ pub fn scenario(
         .any(|it| it.starts_with("image "));
     let is_partial =
         has_images && listing.omitted().next().is_some() || manifest.internal.host.is_none();
-    if listing.files.is_empty()
-        || is_partial && differing.is_empty() && std::env::current_dir()? == listing.directory
-    {
+    if listing.files.is_empty() || is_partial && is_recording_host {
         return Ok(None);
     }
 
     let pack = pack::unpack(listing, manifest, &contents)?;
-    frontend.note(
-        "running the packed programs with your rights; --system or --binary selects your own build",
-    );
     if manifest.internal.host.is_none() {
         frontend.note("the run was not traced, so it uses this host's libraries, and the programs in its PATH");
     }
-    if let Some(path) =
-        differing.iter().find(|it| it.starts_with(&pack.listing.directory) && it.exists())
-    {
-        frontend.note(&format!("your {path:?} differs from the packed file, and is not tested"));
-    }
-    for (path, why) in pack.listing.omitted().filter(|it| !pack.copy_of(it.0).exists()) {
+    for (path, why) in pack.listing.omitted().filter(|(path, _)| !pack.copy_of(path).exists()) {
         let variables =
             Vec::from_iter(pack.programs.keys().filter_map(|it| it.strip_prefix("variable ")));
         let remedy = if path.ends_with(".env") && !variables.is_empty() {
@@ -98,7 +131,10 @@ pub fn scenario(
         }
     };
 
-    let file = match built_in_text(system) {
+    // Old packs lack the file of their built-in system. The name becomes part of a path.
+    let is_name = system.chars().all(|it| it.is_ascii_alphanumeric() || it == '-');
+    let packed_text = pack.listing.system_file.as_deref().filter(|_| is_name);
+    let file = match packed_text.or(built_in_text(system)) {
         Some(text) => {
             let file = pack.root.with_file_name(format!("{system}.toml")).display().to_string();
             results::write_atomically(file.as_ref(), text.as_bytes())?;

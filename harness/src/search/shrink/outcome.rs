@@ -16,6 +16,7 @@ use crate::search::findings::steps_before;
 use crate::search::issue::trials::Trials;
 use crate::search::issue::{self, Issue};
 use crate::search::launcher::{Launcher, shows_failure};
+use crate::secrets::seen;
 use crate::system::originals;
 use crate::triage::needs::Steps;
 use crate::triage::recurrence::needed;
@@ -156,9 +157,16 @@ impl Shrunk {
         comments.extend(self.confirmation.steps.iter().map(Step::to_string));
         let rate = self.trials.other_seeds.unwrap_or(self.confirmation.rate);
         let text =
-            render(job, self.scenario.clone(), (self.violated(), &self.check), rate, &comments);
+            render(job, self.scenario.clone(), self.violated(), &self.check, rate, &comments);
         results::write_atomically(job.out, text.as_bytes())
             .map_err(|error| Unsaved { error, text })?;
+
+        if let Some(names) = seen::all().held_by(&self.scenario).names() {
+            job.frontend.note(&format!(
+                "{} holds the values of {names}, which its runs need: review it before you commit it",
+                results::shown(job.out)
+            ));
+        }
 
         if let Some(issue) = &self.confirmation.issue {
             let page = issue.page(
@@ -292,20 +300,22 @@ pub struct Unsaved {
 fn render(
     job: &Job<'_>,
     scenario: Settings,
-    (violated, check): (&str, &Signature),
+    violated: &str,
+    check: &Signature,
     Rate { failed, runs }: Rate,
     comments: &[String],
 ) -> String {
-    let signature = (!check.cause().is_empty()).then(|| check.to_string());
+    let signature = (!check.cause().is_empty()).then(|| check.masked().to_string());
     let (schedule, binaries) = (job.prepared.schedule_version(), job.prepared.build());
     let mut expect = Expectation::new(violated.to_owned(), signature);
     expect.evidence =
         Some(update!(FailureEvidence { failed, runs, schedule, binaries, ..Default::default() }));
 
     let expect = Some(expect);
+    let comments = Vec::from_iter(comments.iter().map(|it| seen::masked(it)));
     let scenario = update!(Settings { expect, ..scenario });
     originals::restore(
-        scenario.to_toml_for(comments, &crate::run::resolve),
+        scenario.to_toml_for(&comments, &crate::run::resolve),
         &scenario,
         &job.prepared.build(),
     )
@@ -318,7 +328,7 @@ pub fn checkpoint(job: &Job<'_>, best: &Settings, check: &Signature, rate: Rate)
         format!("It failed in {} of {} runs.", rate.failed, rate.runs),
     ];
     let unmeasured = Rate::default();
-    let text = render(job, job.marked(best), (check.check(), check), unmeasured, &comments);
+    let text = render(job, job.marked(best), check.check(), check, unmeasured, &comments);
     if let Err(error) = results::write_atomically(job.out, text.as_bytes()) {
         job.frontend.note(&error.to_string());
     }

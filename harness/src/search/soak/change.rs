@@ -16,8 +16,8 @@ use crate::search::change::functions::Reach;
 use crate::search::change::inquiry::Conclusion;
 use crate::search::change::report::Report;
 use crate::search::junit::{Status, Suite};
-use crate::search::markdown::{code, escaped};
 use crate::triage::attribution::Attribution;
+use crate::words::markdown::{code, escaped};
 use crate::words::plural;
 
 /// The most functions that a report lists, and the most failures that it describes. `summary.json`

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use results::code_coverage::{Binary, Report, Totals};
 
 use super::summary::State;
-use crate::search::markdown::escaped;
+use crate::words::markdown::escaped;
 
 /// The maximum number of packages, and of files, listed per binary.
 const COVERAGE_ROWS_MAX: usize = 20;

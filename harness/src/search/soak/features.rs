@@ -12,9 +12,10 @@ use serde::{Deserialize, Serialize};
 use crate::host::crash_log;
 use crate::judge::REPLICAS;
 use crate::judge::signature::{Signature, causes};
-use crate::manifest::{Manifest, Start};
+use crate::manifest::Manifest;
 use crate::nemesis::heuristics::Heuristic;
 use crate::search::issue::{OF_ALL_NODES, fault_name};
+use crate::secrets::seen;
 use crate::words::truncate;
 
 /// The most features of a run, and of a soak.
@@ -101,7 +102,7 @@ impl Features {
 
         let options = manifest.internal.changed_options.iter().map(String::as_str);
         for option in options.chain(cell.split(' ')) {
-            all.add(Kind::Option, [option.as_bytes()], 0, || Start::masked(option));
+            all.add(Kind::Option, [option.as_bytes()], 0, || seen::masked(option));
         }
 
         for (event, _) in timeline::fault_steps(run).iter().filter(|it| it.0.op == FaultOp::Inject)
@@ -143,7 +144,7 @@ impl Features {
             }
 
             let time = if time < report_end { u64::MAX } else { time };
-            let text = || Start::masked(String::from_utf8_lossy(&line).trim());
+            let text = || seen::masked(String::from_utf8_lossy(&line).trim());
             self.add(Kind::Log, words(&line).take(WORDS_MAX), time, text);
         }
     }

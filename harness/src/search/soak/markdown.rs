@@ -18,9 +18,9 @@ use super::tally::Rates;
 use crate::host::shell::quoted;
 use crate::judge::unchecked_text;
 use crate::manifest::Listing;
-use crate::search::markdown::{code, escaped};
 use crate::triage::comparison::Status;
 use crate::triage::known::utc;
+use crate::words::markdown::{code, escaped};
 use crate::words::{plural, successes, truncate};
 
 /// The maximum number of cells listed. `summary.json` has all of them.

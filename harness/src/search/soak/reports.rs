@@ -4,11 +4,12 @@ use std::fs;
 use std::path::Path;
 
 use results::run_dir::link_latest;
-use results::{Error, RunId, write_atomically};
+use results::{Error, RunDir, RunId, write_atomically};
 
 use super::plan::Plan;
 use super::summary::{State, Summary, scenario_of};
 use super::{code_coverage, junit, markdown};
+use crate::secrets::seen;
 
 pub(super) fn io(doing: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> Error {
     let path = path.to_path_buf();
@@ -23,6 +24,8 @@ pub fn write_scenarios(folder: &Path, plan: &Plan) -> Result<(), Error> {
     let cells = folder.join("cells");
     fs::create_dir_all(&cells).map_err(io("create the directory", &cells))?;
     for (at, cell) in plan.cells.iter().enumerate() {
+        seen::add(&plan.scenario(at), None, None);
+
         let comments = [format!("Runs of a soak: {}.", cell.name)];
         let text = plan.scenario(at).to_toml_for(&comments, &crate::run::resolve);
         write_atomically(&folder.join(scenario_of(at)), text.as_bytes())?;
@@ -52,10 +55,16 @@ pub fn write_reports(folder: &Path, summary: &Summary) -> Result<(), Error> {
     // that no report says `passed` if they fill the disk.
     let report = summary.code_coverage.as_ref().filter(|_| summary.state != State::Running);
     code_coverage::export(folder, report.map(|report| (&*summary.functions, report)))?;
+
+    // A merge has made none of its runs itself.
+    let kept = summary.groups.iter().filter_map(|it| it.kept.as_ref());
+    kept.flat_map(|it| RunDir::open(&folder.join(it))).for_each(|it| seen::add_run(&it));
+
     // The report's commands are meant to be run from the soak's working directory.
     let here = std::env::current_dir().unwrap_or_default();
     let shown = folder.strip_prefix(&here).unwrap_or(folder);
-    write_atomically(&folder.join("summary.md"), markdown::page(summary, shown).as_bytes())?;
+    let page = seen::masked(&markdown::page(summary, shown));
+    write_atomically(&folder.join("summary.md"), page.as_bytes())?;
     write_atomically(&folder.join("junit.xml"), junit::xml(summary, shown).as_bytes())?;
     // Written last, because its `state` marks the soak as reported.
     write_atomically(&folder.join("summary.json"), summary.to_json().as_bytes())

@@ -1,0 +1,359 @@
+//! Recognises secrets in variables, command lines, URLs and configuration files, by their names.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::LazyLock;
+
+use percent_encoding::percent_decode_str;
+use regex_lite::{Captures, Regex};
+use serde_json::Value as Json;
+
+use super::Secret;
+use super::mask::BYTES_MIN;
+use crate::manifest::{Input, suggests_secret};
+
+const NAME_PARTS: [&str; 4] = ["passw", "passphrase", "secret", "credential"];
+const NAME_ENDINGS: [&str; 8] =
+    ["pass", "pw", "pwd", "token", "auth", "authorization", "cookie", "key"];
+/// A name with one of these endings is about a secret, or is a key of a table.
+const HARMLESS_ENDINGS: &str = "file path dir method type policy plugin encryption timeout ttl length \
+    name bypass primarykey partitionkey routingkey sortkey shardkey publickey";
+
+/// Values that switch a feature.
+const SWITCHES: &str = "true false yes no on off none null nil trust md5 scram-sha-256 simple";
+/// Passwords of examples. As words, they also occur in paths and logs.
+const COMMON: &str = "password secret example postgres mongodb rabbitmq default whitewater 123456";
+/// A word of at least this length in a private file is taken for a token.
+const TOKEN_BYTES_MIN: usize = 12;
+
+/// The short flags that take a password, by the start of the program's name.
+const TOOLS: [(&str, &str); 8] = [
+    ("redis-", "-a"),
+    ("valkey-", "-a"),
+    ("keydb-", "-a"),
+    ("mysql", "-p"),
+    ("mariadb", "-p"),
+    ("mongo", "-p"),
+    ("cqlsh", "-p"),
+    ("ldap", "-w"),
+];
+
+const QUOTED: &str = r#""(?:[^"\\\n]|\\.)*"|'[^'\n]*'"#;
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Syntax {
+    Settings,
+    /// Source code, in which a value without quotes is an expression.
+    Code,
+    /// A file that may hold a token or a key without a name.
+    Private,
+}
+
+impl Syntax {
+    pub fn of(file: &Input) -> Syntax {
+        match Path::new(&file.path).extension().and_then(|it| it.to_str()) {
+            Some("py" | "js" | "ts" | "rb" | "go" | "rs" | "c" | "java" | "lua") => Syntax::Code,
+            _ if file.omitted.as_deref() == Some(Input::SECRET) => Syntax::Private,
+            _ => Syntax::Settings,
+        }
+    }
+}
+
+#[derive(Default)]
+pub struct Scanner {
+    /// The values of options and variables.
+    defined: BTreeMap<String, String>,
+    /// The values that were found, by name.
+    found: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl Scanner {
+    /// Later values may refer to it as `{NAME}`, `${NAME}` or `$NAME`.
+    pub fn define(&mut self, name: String, value: String) {
+        self.defined.insert(name, value);
+    }
+
+    /// `system` is the name or path of the system, which most pages show.
+    pub fn finish(self, system: &str) -> BTreeSet<Secret> {
+        let secret = |name: &String, value: &String| {
+            let is_word = |text: &str| text.to_lowercase().contains(&value.to_lowercase());
+            let is_common = is_listed(COMMON, value) || is_word(name) || is_word(system);
+            let needs_name = value.len() < BYTES_MIN || is_common;
+            Secret { name: name.clone(), value: value.clone(), needs_name }
+        };
+        self.found.iter().flat_map(|(name, all)| all.iter().map(|it| secret(name, it))).collect()
+    }
+
+    pub fn named(&mut self, name: &str, value: &str) {
+        if is_secret_name(name) {
+            value.lines().for_each(|line| self.add(name, line));
+        }
+        self.text(value, Syntax::Settings);
+    }
+
+    /// A value from a private source, which is secret under any name if it looks like a token.
+    pub fn opaque(&mut self, name: &str, value: &str) {
+        if value.len() >= TOKEN_BYTES_MIN && !value.contains([' ', '/', ':', ',']) {
+            self.add(name, value);
+        }
+        self.named(name, value);
+    }
+
+    pub fn file(&mut self, path: &str, text: &str, syntax: Syntax) {
+        let text = text.trim_start_matches('\u{feff}');
+        if path.ends_with(".toml")
+            && let Ok(tree) = toml::from_str(text)
+        {
+            return self.tree("", &tree);
+        }
+
+        if syntax == Syntax::Private {
+            let is_one_line = text.trim().lines().count() == 1;
+            for line in text.lines().map(str::trim) {
+                let is_token = line.len() >= TOKEN_BYTES_MIN && is_base64(line);
+                match assignment(line) {
+                    Some((name, value)) => self.opaque(&name, &value),
+                    None if is_one_line || is_token => self.add(path, line),
+                    None => {}
+                }
+            }
+        }
+        self.text(text, syntax);
+    }
+
+    /// A value of a TOML file, and its key.
+    fn tree(&mut self, name: &str, value: &Json) {
+        match value {
+            // The key of a template is its path.
+            Json::String(text) if name.contains(['/', '.']) => {
+                let is_private = name.split('/').any(suggests_secret);
+                self.file(name, text, if is_private { Syntax::Private } else { Syntax::Settings });
+            }
+            Json::String(text) => self.named(name, text),
+            Json::Array(items) => {
+                let words = items.iter().filter_map(Json::as_str).map(str::to_owned);
+                self.flags(&Vec::from_iter(words));
+                items.iter().for_each(|it| self.tree(name, it));
+            }
+            Json::Object(table) => {
+                for (key, value) in table {
+                    // These keys hold the value of an option or of a template.
+                    let is_own_value = ["default", "draw", "text"].contains(&key.as_str());
+                    self.tree(if is_own_value { name } else { key }, value);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    pub fn arguments(&mut self, words: &[String]) {
+        self.flags(words);
+        words.iter().for_each(|it| self.text(it, Syntax::Settings));
+    }
+
+    fn flags(&mut self, words: &[String]) {
+        let mut short = None;
+        for (at, word) in words.iter().enumerate() {
+            let program = word.rsplit('/').next().unwrap_or_default();
+            let tool = TOOLS.iter().find(|(start, _)| program.starts_with(start));
+            short = tool.map(|(_, flag)| *flag).or(short);
+
+            let next = words.get(at + 1).filter(|it| !it.starts_with('-')).map_or("", |it| it);
+            let (flag, value) = word.split_once('=').unwrap_or((word, next));
+            if let Some(short) = short
+                && let Some(attached) = word.strip_prefix(short)
+            {
+                self.add(short, if attached.is_empty() { next } else { attached });
+            } else if let ("-u" | "--user", Some((user, password))) = (flag, value.split_once(':'))
+            {
+                self.add(&format!("{user}:"), password);
+            } else if flag.starts_with('-') && is_secret_name(flag) {
+                self.add(flag, value);
+            }
+        }
+    }
+
+    fn text(&mut self, text: &str, syntax: Syntax) {
+        static URL: LazyLock<Regex> =
+            LazyLock::new(|| regex(r#"(://(?:\$\{[^}\s]*\}|[^\s/@:"'])*:)([^\s/"]+)@"#));
+        static CONTINUATION: LazyLock<Regex> = LazyLock::new(|| regex(r"[\\,]\r?\n|\n[ \t]*- "));
+
+        for url in URL.captures_iter(text) {
+            self.add(&url[1], &url[2]);
+            self.add(&url[1], &percent_decode_str(&url[2]).decode_utf8_lossy());
+        }
+
+        for key in text.split("PRIVATE KEY-----").skip(1).step_by(2) {
+            let body = key.split("-----END").next().unwrap_or_default();
+            body.split_whitespace().for_each(|line| self.add("PRIVATE KEY", line));
+        }
+
+        text.lines().for_each(|line| self.settings(line, syntax));
+        CONTINUATION.replace_all(text, " ").lines().for_each(|line| self.command_line(line));
+    }
+
+    fn command_line(&mut self, line: &str) {
+        static WORD: LazyLock<Regex> =
+            LazyLock::new(|| regex(&format!(r#"{QUOTED}|[^\s"',\[\]][^\s"']*"#)));
+
+        let mut words = Vec::new();
+        for word in WORD.find_iter(line).map(|it| it.as_str()) {
+            // The argument of `sh -c` is a command line too.
+            if word.starts_with(['"', '\'']) && word.contains(" -") {
+                self.command_line(&unquoted(word));
+            }
+            words.push(unquoted(word.trim_end_matches([',', ']', ';'])));
+        }
+        self.flags(&words);
+    }
+
+    /// Finds `name = value`, `name: value`, `name value` and `<name>value`.
+    fn settings(&mut self, line: &str, syntax: Syntax) {
+        let mut at = 0;
+        while let Some(skipped) = line[at..].find(is_name_char) {
+            let (before, rest) = line.split_at(at + skipped);
+            let (name, after) =
+                rest.split_at(rest.find(|it| !is_name_char(it)).unwrap_or(rest.len()));
+            at = line.len() - after.len();
+
+            if is_secret_name(name)
+                && let Some(value) = value_between(before, after)
+                && (syntax != Syntax::Code || value.starts_with(['"', '\'']))
+            {
+                self.add(name, &unquoted(value));
+                at = line.ceil_char_boundary(at + value.len());
+            }
+        }
+    }
+
+    /// Adds a value's literal parts, and the options and variables in it.
+    fn add(&mut self, name: &str, value: &str) {
+        static REFERENCE: LazyLock<Regex> = LazyLock::new(|| {
+            regex(
+                r"\$+\{(\w+)(?::?-([^}]*)|:?[?+][^}]*)?\}|^\$+([A-Z_][A-Z_0-9]*)$|\{([a-z][\w.-]*)\}",
+            )
+        });
+        let schemes = ["Bearer ", "Basic ", "Token "];
+        let value = schemes.iter().find_map(|it| value.strip_prefix(it)).unwrap_or(value).trim();
+        if is_path(value) || value.starts_with("$(") {
+            return;
+        }
+
+        let references: Vec<Captures<'_>> = REFERENCE.captures_iter(value).collect();
+        for reference in &references {
+            let target =
+                [1, 3, 4].iter().find_map(|it| reference.get(*it)).map_or("", |it| it.as_str());
+            let default = reference.get(2).map(|it| it.as_str().to_owned());
+            for value in self.defined.get(target).cloned().into_iter().chain(default) {
+                self.add_literal(name, &value);
+                self.add_literal(target.trim_start_matches("options."), &value);
+            }
+        }
+
+        let is_significant = |part: &&str| references.is_empty() || part.len() >= BYTES_MIN;
+        REFERENCE.split(value).filter(is_significant).for_each(|it| self.add_literal(name, it));
+
+        // Braces may also be part of a password.
+        if references.first().is_some_and(|it| it[0].len() < value.len()) {
+            self.add_literal(name, value);
+        }
+    }
+
+    fn add_literal(&mut self, name: &str, value: &str) {
+        let is_small_number = value.len() < 4 && value.parse::<i16>().is_ok();
+        let is_syntax = value.len() < 3 && !value.contains(char::is_alphanumeric);
+        let is_setting =
+            is_small_number || is_syntax || is_listed(SWITCHES, value) || is_path(value);
+        if !is_setting && !name.is_empty() {
+            self.found.entry(name.to_owned()).or_default().insert(value.to_owned());
+        }
+    }
+}
+
+/// The value of the name that stands between two parts of a line, with its quotes.
+fn value_between<'a>(before: &str, after: &'a str) -> Option<&'a str> {
+    static STRING: LazyLock<Regex> = LazyLock::new(|| regex(&format!("^(?:{QUOTED})")));
+    let until = |text: &'a str, ends: &[char]| text.split(ends).next();
+    if before.ends_with('<') {
+        return until(after.strip_prefix('>')?, &['<']);
+    }
+
+    let opening = before.chars().next_back().filter(|it| ['"', '\''].contains(it));
+    let closed = opening.and_then(|it| after.strip_prefix(it));
+    let rest = closed.unwrap_or(after).trim_start();
+    let assigned = rest.strip_prefix(['=', ':']).filter(|it| !it.starts_with(['=', ':']));
+    let value = assigned.or(after.strip_prefix([' ', '\t']))?.trim_start();
+
+    // The whole setting may be in quotes, as in `-H "Authorization: Bearer x"`.
+    if let Some(quote) = opening.filter(|_| closed.is_none()) {
+        return assigned.and(until(value, &[quote]));
+    }
+    if let Some(string) = STRING.find(value) {
+        return Some(string.as_str());
+    }
+
+    let indented = before.trim_end_matches([' ', '\t', '#', '-']);
+    let whole = || value.split(" #").next().map(|it| it.trim_end_matches([' ', ',', ';']));
+    match assigned {
+        Some(joined) if after.starts_with('=') && before.ends_with(['?', '&', ';']) => {
+            until(joined, &['&', ';', ' ', '"', '\''])
+        }
+        Some(joined) if after.starts_with('=') => until(joined, &[' ', '"', '\'']),
+        Some(_) if indented.is_empty() => whole(),
+        Some(_) if indented.ends_with(['{', ',']) => until(value, &[' ', ',', '}']),
+        None if before.trim_end().is_empty() => whole().filter(|it| !it.contains(' ')),
+        _ => None,
+    }
+}
+
+/// A line `NAME=value` of an environment file.
+pub fn assignment(line: &str) -> Option<(String, String)> {
+    let (name, value) = line.trim_start_matches('\u{feff}').trim().split_once('=')?;
+    let (name, value) = (name.trim_start_matches("export ").trim(), value.trim());
+    let value = if value.ends_with(['"', '\'']) { value } else { value.split(" #").next()? };
+
+    let is_padding = value.chars().all(|it| it == '=');
+    (name.chars().all(is_name_char) && !is_padding)
+        .then(|| (name.to_owned(), unquoted(value.trim())))
+}
+
+fn is_secret_name(name: &str) -> bool {
+    let letters = name.to_lowercase().replace(|it: char| !it.is_alphabetic(), "");
+    let is_suggestive = NAME_PARTS.iter().any(|it| letters.contains(it))
+        || NAME_ENDINGS.iter().any(|it| letters.ends_with(it));
+
+    // Stores have keys, and Compose files list the names of their secrets.
+    let is_harmless = name != "KEY" && ["key", "secrets"].contains(&letters.as_str())
+        || HARMLESS_ENDINGS.split_whitespace().any(|it| letters.ends_with(it));
+    is_suggestive && !is_harmless && name.chars().all(is_name_char)
+}
+
+fn is_name_char(char: char) -> bool {
+    char.is_ascii_alphanumeric() || "_-.".contains(char)
+}
+
+/// A key in base64 may begin with a slash too, but has capitals and no dot.
+fn is_path(value: &str) -> bool {
+    let is_absolute =
+        value.starts_with('/') && (value.contains('.') || !value.contains(char::is_uppercase));
+    let is_relative = ["./", "../"].iter().any(|it| value.starts_with(it));
+    let is_key_file = [".pem", ".key", ".crt"].iter().any(|it| value.ends_with(it));
+    is_absolute || is_relative || is_key_file || value.contains("dir}/")
+}
+
+fn is_base64(text: &str) -> bool {
+    text.chars().all(|it| it.is_ascii_alphanumeric() || "+/=-_".contains(it))
+}
+
+fn is_listed(words: &str, word: &str) -> bool {
+    words.split_whitespace().any(|it| it.eq_ignore_ascii_case(word))
+}
+
+fn unquoted(word: &str) -> String {
+    let inner = ['"', '\''].iter().find_map(|it| word.strip_prefix(*it)?.strip_suffix(*it));
+    serde_json::from_str(word).unwrap_or_else(|_| inner.unwrap_or(word).to_owned())
+}
+
+fn regex(pattern: &str) -> Regex {
+    Regex::new(pattern).expect("a constant pattern")
+}

@@ -1,0 +1,115 @@
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+
+use super::*;
+use crate::words::{markdown, truncate};
+
+fn found_in(path: &str, text: &str, syntax: Syntax) -> Secrets {
+    let mut scanner = Scanner::default();
+    scanner.define("options.word".into(), "Xy7-q9z".into());
+    scanner.define("WORD".into(), "Xy7-q9z".into());
+    scanner.file(path, text, syntax);
+    Secrets(scanner.finish("ci/mariadb.toml"))
+}
+
+fn values(secrets: &Secrets) -> BTreeSet<&str> {
+    secrets.0.iter().map(|it| it.value.as_str()).collect()
+}
+
+fn mask_of(name: &str, value: &str) -> Mask {
+    let mut scanner = Scanner::default();
+    scanner.named(name, value);
+    Secrets(scanner.finish("ci/mariadb.toml")).mask()
+}
+
+#[test]
+fn each_way_to_write_a_secret_is_found() {
+    let settings = [
+        "MYSQL_PWD=@@ mysql -e 'select 1'",
+        "export DB_PASS='@@'",
+        "      - REPLICATION_TOKEN=@@",
+        "  POSTGRES_PASSWORD: @@ # for tests\r\n",
+        "  POSTGRES_PASSWORD: ${WORD:?}",
+        "  POSTGRES_PASSWORD: ${UNSET:-@@}",
+        "\u{feff}requirepass @@",
+        "default_pass = @@",
+        "users: [{user: a, password: @@}]",
+        r#"{"apiKey": "@@", "size": 5}"#,
+        "<password>@@</password>",
+        "CREATE USER a WITH PASSWORD '@@';",
+        "primary_conninfo = 'host=n1 password=@@'",
+        "url: amqp://guest:@@@n1:5672/",
+        "url: postgres://${USER:-a}:${WORD}@n1/",
+        "jdbc:postgresql://n1/db?password=@@&ssl=true",
+        r#"curl -H "Authorization: Bearer @@" n1"#,
+        "etcdctl --user root:@@ get a",
+        "command:\n  - --masterauth\n  - @@\n",
+        r#"test: ["CMD-SHELL", "redis-cli -a @@ ping"]"#,
+        "mysql -uroot -p@@",
+        "-----BEGIN PRIVATE KEY-----\n@@\n-----END PRIVATE KEY-----\nport 1",
+    ];
+    let systems = [
+        "command = ['db', '--password=@@']",
+        "roles.a.args = ['--requirepass', '{options.word}']",
+        "options.admin_token.default = '@@'",
+        "files.'secrets/db' = '@@'",
+        "files.'db.conf' = { text = 'password = \"@@\"' }",
+    ];
+
+    let all = [("conf", &settings[..]), ("system.toml", &systems[..])];
+    for (path, text) in all.iter().flat_map(|(path, all)| all.iter().map(move |it| (path, it))) {
+        let found = found_in(path, &text.replace("@@", "Xy7-q9z"), Syntax::Settings);
+        assert_eq!(values(&found), ["Xy7-q9z"].into(), "{text}");
+    }
+}
+
+#[test]
+fn settings_about_secrets_and_keys_of_stores_are_no_secrets() {
+    for text in [
+        "POSTGRES_PASSWORD_FILE: db-password\nALLOW_EMPTY_PASSWORD=yes",
+        "db --tls-key {system_dir}/tls/a --password-stdin --port 7000 --key {key}",
+        "key = user:1234567\nprimary_key: account_id\nsecrets: [db_password]",
+        "# The password is in the vault\necho bad token: mismatch",
+        "mkdir -p /var/lib/mysql && PGPASSWORD=$(cat f) psql http://n1:80/a@b",
+    ] {
+        assert_eq!(values(&found_in("conf", text, Syntax::Settings)), [].into(), "{text}");
+    }
+
+    let code = found_in("a.py", "token = response.token\nlogin(password='Xy7-q9z')", Syntax::Code);
+    assert_eq!(values(&code), ["Xy7-q9z"].into());
+}
+
+#[test]
+fn a_short_or_common_value_is_masked_only_after_its_name() {
+    for value in ["abc", "postgres", "mariadb"] {
+        let text = format!("/bin/{value}: DB_PASS = &quot;{value}&quot; DB\\_PASS={value}");
+        let expected = format!("/bin/{value}: DB_PASS = &quot;OMITTED&quot; DB\\_PASS=OMITTED");
+        assert_eq!(mask_of("DB_PASS", value).text(&text), expected);
+    }
+    assert_eq!(mask_of("PIN_PW", "770011").text("770011 at 17700112"), "OMITTED at 17700112");
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 96, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    #[test]
+    fn no_escape_or_cut_reveals_a_secret(middle in "[ -~é]{0,12}", cut in 6..12_usize) {
+        let value = format!("QQQQQQ{middle}ZZ");
+        let mask = mask_of("TOKEN", &value);
+
+        let (json, shell) = (serde_json::json!(value).to_string(), crate::host::shell::quoted(&value));
+        let toml = toml::Value::from(value.as_str()).to_string();
+        for text in [&value, &json, &*shell, &toml, &truncate(&value, cut)] {
+            for page in [markdown::escaped(text), markdown::code(text), format!("{text:?}")] {
+                let masked = mask.text(&page);
+                prop_assert!(!masked.contains(['Q', 'Z']), "{page} became {masked}");
+            }
+        }
+    }
+
+    #[test]
+    fn any_file_is_masked_at_character_boundaries(text in r#"(pass|token|://|[ -/:-@é…\n\\{}a-c]){0,40}"#) {
+        let found = found_in("conf", &text, Syntax::Private).mask().find(text.as_bytes());
+        prop_assert!(found.into_iter().all(|it| text.get(it).is_some()));
+    }
+}

@@ -1,0 +1,86 @@
+//! Plants a secret in each source, and searches every output. Skipped without the tracer.
+
+use results::exit_code::{VALID, VIOLATION};
+
+use crate::fixes::shell;
+use crate::packs::{expect, project};
+
+/// Part of every secret.
+const MARK: &str = "hush";
+
+const SYSTEM: &str = r#"
+name = "shards"
+command = [
+  "{system_dir}/start", "{system_dir}/db.conf", "{system_dir}/api.token", "--password=flag_hush<1>",
+  "--requirepass", "{options.word}", "--peer", "db://me:url%40hush@n1/",
+]
+env = { MYSQL_PWD = "it's \"hush\" & more", UNUSED_PASS = "hush" }
+options = { word.default = "default-hush", admin_token.default = "none" }
+files."node.ini" = "size = 7\nauth_token = template*hush"
+ports = { client = 7000 }
+timing = { election_timeout_ms_min = 100, election_timeout_ms_max = 200 }
+defaults = { mode = "lockstep", nodes = 1, time_limit = "1s", recovery_limit = "1s", faults = [], workload = "commands" }
+model = { family = "none", durable = true, retry_safe = false, peer_delivery = "fifo" }
+alarms = ["CORRUPT "]
+commands.during = [["{system_dir}/shards", "ask", "--token", "client-hush"]]
+"#;
+
+/// The finding itself has a secret, and the log has the others.
+const START: &str = r#"#!/bin/sh
+for value in "$@" "$MYSQL_PWD" url@hush $(cat node.ini "$1" "$2"); do echo "warning: $value" >&2; done
+echo "CORRUPT login with $DB_PASSWORD" >&2
+exec "${0%/*}/shards"
+"#;
+
+const FLAGS: &str = "--system ci/system.toml --seed 1 --env DB_PASSWORD=variable-hush-42 \
+    --option word=option-hush --option admin_token=named-hush";
+
+#[test]
+#[ignore = "second tier"]
+fn no_page_shows_a_secret_and_files_for_replays_say_that_they_do() {
+    let Some(scene) = project() else { return };
+    scene.file("ci/system.toml", SYSTEM);
+    scene.file("ci/start", START);
+    scene.file("ci/db.conf", "masterauth config-hush\n");
+    scene.file("ci/api.token", "private-hush\n");
+    shell(&scene, "cc -o ci/shards shards.c -DFIXED");
+
+    let soak = format!("soak {FLAGS} --runs 1 --shrink 0s --out soaks");
+    for (command, code, text) in [
+        (&*format!("run {FLAGS}"), VIOLATION, "login with OMITTED"),
+        ("check results/runs/latest --report check.html --format json", VIOLATION, "OMITTED"),
+        ("logs", VALID, "me:OMITTED@n1"),
+        ("runs", VALID, "violation"),
+        ("export --format issue --budget 0s", VALID, "supply your own values"),
+        ("export --format perfetto", VALID, ""),
+        ("export --format pack --out bug.pack", VALID, "does not mask the values of"),
+        ("report bug.pack", VALID, ""),
+        ("replay bug.pack --trust-embedded --out replays", VIOLATION, "identical"),
+        ("shrink results/runs/latest --budget 2s --out small.toml", VALID, "holds the values of"),
+        ("run small.toml --out again", VIOLATION, "OMITTED"),
+        (&soak, VIOLATION, "hold them for replays"),
+        ("soak merge soaks --out merged", VIOLATION, "OMITTED"),
+    ] {
+        let words =
+            expect(&scene, &format!("GITHUB_ACTIONS=true whitewater {command}"), code, text);
+        assert!(!words.contains(MARK), "{command}: {words}");
+    }
+
+    let pages = shell(
+        &scene,
+        r"find . -name '*.html' -o -name '*.md' -o -name '*.xml' -o -name starts.jsonl",
+    );
+    for kind in ["report.html", "/issue.md", "small.issue.md", "merged/summary.md", "junit.xml"] {
+        assert!(pages.contains(kind), "{pages}");
+    }
+    for page in pages.lines() {
+        let text = std::fs::read_to_string(scene.path(page)).unwrap();
+        let leak = text
+            .match_indices(MARK)
+            .map(|(at, _)| &text[text.floor_char_boundary(at - 20)..at])
+            .next();
+        assert_eq!(leak, None, "{page}");
+    }
+
+    shell(&scene, "grep -q variable-hush-42 small.toml; grep -q 'size = 7' small.issue.md");
+}
