@@ -30,8 +30,18 @@ const TRIGGERS_MAX: usize = 3;
 pub const OF_ALL_NODES: &str = " of all nodes";
 const THEN: &str = ", then ";
 
-/// A time, the step as Markdown, and the lines below it.
-type Step = (u64, String, Vec<String>);
+/// A numbered step, and the lines below it, in Markdown.
+struct Step {
+    time: u64,
+    text: String,
+    below: Vec<String>,
+}
+
+impl Step {
+    fn new(time: u64, text: String) -> Step {
+        Step { time, text, below: Vec::new() }
+    }
+}
 
 pub(super) fn section(
     run: &RunDir,
@@ -61,20 +71,20 @@ pub(super) fn section(
 
     let faults = timeline::fault_steps(run);
     let mut steps = events(run, manifest, &faults, !calls.is_empty());
-    steps.retain(|(time, ..)| *time <= subject.time);
+    steps.retain(|it| it.time <= subject.time);
     for step in timeline::own_steps(run, subject.time, OWN_STEPS_PER_KIND) {
-        steps.push((step.time, escaped(&format!("({}.)", step.text)), Vec::new()));
+        steps.push(Step::new(step.time, escaped(&format!("({}.)", step.text))));
     }
     steps.extend(calls.iter().map(|it| of_call(it, subject.time)));
     let client = Client::of(run, manifest);
     if let Some(states) = &manifest.internal.states {
         steps.extend(ops.iter().map(|it| of_command(it, client.as_ref())));
         let reads = states.divergence.iter().flat_map(|it| of_reads(it, reason, client.as_ref()));
-        steps.extend(reads.filter(|(time, ..)| *time <= subject.time));
+        steps.extend(reads.filter(|it| it.time <= subject.time));
     } else if calls.iter().all(|it| it.is_operator) {
         steps.extend(ops.iter().map(|it| of_operation(it, client.as_ref())));
     }
-    steps.sort_by_key(|(time, ..)| *time);
+    steps.sort_by_key(|it| it.time);
 
     let mut text = "\n## Steps\n\nTimes count from the start of the servers.".to_owned();
     if calls.is_empty() && !ops.is_empty() && manifest.internal.states.is_none() {
@@ -96,7 +106,7 @@ pub(super) fn section(
     }
 
     text += "\n\n";
-    for (number, (time, step, below)) in (1..).zip(&steps[early..]) {
+    for (number, Step { time, text: step, below }) in (1..).zip(&steps[early..]) {
         let _ = writeln!(text, "{number}. {}: {step}", seconds(*time));
         below.iter().for_each(|line| _ = writeln!(text, "     - {line}"));
     }
@@ -217,7 +227,7 @@ fn of_call(call: &ApiCall, until: u64) -> Step {
         });
     }
     below.extend(below.is_empty().then(|| "No reply arrives.".to_owned()));
-    (call.time, step, below)
+    Step { time: call.time, text: step, below }
 }
 
 fn send(command: &str, node: &str, client: Option<&Client>) -> String {
@@ -239,11 +249,8 @@ fn of_command(op: &Op, client: Option<&Client>) -> Step {
     let command =
         sent.or_else(|| value.as_str().map(str::to_owned).or_else(|| client?.fence(value)));
     let step = send(&command.unwrap_or(op.request()), node.as_str().unwrap_or_default(), client);
-    (
-        op.time(),
-        step,
-        Vec::from_iter((!reply.is_empty()).then(|| format!("Reply: {}", code(&reply)))),
-    )
+    let below = Vec::from_iter((!reply.is_empty()).then(|| format!("Reply: {}", code(&reply))));
+    Step { time: op.time(), text: step, below }
 }
 
 /// The two reads that show the field which a reason names.
@@ -257,7 +264,7 @@ fn of_reads(divergence: &Divergence, reason: &str, client: Option<&Client>) -> V
     let field = if pointer.is_empty() { "Reply".to_owned() } else { code(pointer) };
     let step = |at: usize| {
         let below = vec![format!("{field}: {}", code(&values[at]))];
-        (divergence.times[at], send(read, nodes[at].as_str(), client), below)
+        Step { time: divergence.times[at], text: send(read, nodes[at].as_str(), client), below }
     };
     vec![step(0), step(1)]
 }
@@ -275,11 +282,8 @@ fn of_operation(op: &Op, client: Option<&Client>) -> Step {
     let end = op.completed["time"].as_u64().map(|it| format!(" at {}", seconds(it)));
     let result = code(&truncate(&op.outcome(), LINE_CHARS));
     let below = client.and_then(|it| it.shell_line(op)).map(|it| code(&it)).into_iter();
-    (
-        op.time(),
-        step,
-        below.chain([format!("Result{}: {result}", end.unwrap_or_default())]).collect(),
-    )
+    let below = below.chain([format!("Result{}: {result}", end.unwrap_or_default())]).collect();
+    Step { time: op.time(), text: step, below }
 }
 
 /// The faults and restarts. Recorded calls replace the faults that request them.
@@ -322,7 +326,11 @@ fn events(
             (Some(Group::Pause), FaultOp::Inject) => escaped(&format!("{text} (SIGSTOP).")),
             _ => escaped(&format!("{text}.")),
         };
-        steps.push((event.time, text, lost.iter().map(|it| code(it)).collect()));
+        steps.push(Step {
+            time: event.time,
+            text,
+            below: lost.iter().map(|it| code(it)).collect(),
+        });
     }
 
     let (clock, starts) = (RunTimes::read(run), Start::all(run).unwrap_or_default());
@@ -336,10 +344,10 @@ fn events(
             let event = faults.iter().map(|(event, _)| event).find(is_fault);
             let cause = event.map(|it| Group::of_fault(&it.fault));
             match cause.zip(event.map(|it| it.op)) {
-                None => steps.push((exited, format!("({name} has stopped.)"), Vec::new())),
+                None => steps.push(Step::new(exited, format!("({name} has stopped.)"))),
                 // A node whose disk has failed is restarted when the disk is healed.
                 Some((Some(Group::Disk), FaultOp::Heal)) => {
-                    steps.push((exited, format!("Kill {name} (SIGKILL)."), Vec::new()));
+                    steps.push(Step::new(exited, format!("Kill {name} (SIGKILL).")));
                 }
                 Some(_) => {}
             }
@@ -353,7 +361,11 @@ fn events(
                 Some(Some(Group::Kill)) => "its data directory, in which it has saved nothing",
                 _ => "an empty data directory",
             };
-            steps.push((time, format!("Start {name} again, with {data}."), changes));
+            steps.push(Step {
+                time,
+                text: format!("Start {name} again, with {data}."),
+                below: changes,
+            });
         }
     }
 
