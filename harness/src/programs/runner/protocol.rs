@@ -214,3 +214,25 @@ pub struct Survey {
     /// The outcomes in the history so far, by kind of operation.
     pub history: BTreeMap<String, Outcomes>,
 }
+
+#[cfg(test)]
+mod tests {
+    use serde::de::DeserializeOwned;
+
+    use super::*;
+
+    fn assert_unchanged<T: Serialize + DeserializeOwned>(text: &str) {
+        let written = serde_json::to_string_pretty(&serde_json::from_str::<T>(text).unwrap());
+        assert_eq!(written.unwrap(), text, "packs have old helpers: see `manifest::Interface`");
+    }
+
+    #[test]
+    fn the_helpers_in_a_pack_of_interface_1_get_the_specs_that_they_know() {
+        assert_unchanged::<Spec>(include_str!(
+            "../../../tests/fixtures/released/interface-1/runner.json"
+        ));
+        assert_unchanged::<crate::host::supervisor::Spec>(include_str!(
+            "../../../tests/fixtures/released/interface-1/supervisor.json"
+        ));
+    }
+}
