@@ -59,9 +59,12 @@ fn masked_stream(stream: &str, find: Find<'_>) -> Option<String> {
     let (gzip, mut bytes) =
         (base64::engine::general_purpose::STANDARD.decode(stream).ok()?, Vec::new());
     GzDecoder::new(&gzip[..]).read_to_end(&mut bytes).ok()?;
-    for range in find(&bytes) {
-        bytes[range].fill(b'*');
+
+    let found = find(&bytes);
+    if found.is_empty() {
+        return Some(stream.to_owned());
     }
+    found.into_iter().for_each(|it| bytes[it].fill(b'*'));
 
     let mut packer = Packer::default();
     packer.bytes(&bytes);

@@ -11,6 +11,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::sync::LazyLock;
 
 use results::{RunDir, Settings};
 
@@ -21,6 +22,15 @@ use scan::{Scanner, Syntax};
 /// Larger input files are not searched.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 const NAMES_SHOWN: usize = 8;
+
+/// The secrets in this process's environment, such as a CI job's token. Nodes may inherit and log them.
+static INHERITED: LazyLock<Vec<Secret>> = LazyLock::new(|| {
+    let mut scanner = Scanner::default();
+    for (name, value) in std::env::vars_os() {
+        scanner.named(&name.to_string_lossy(), &value.to_string_lossy());
+    }
+    scanner.finish("").into_iter().filter(|it| !it.needs_name).collect()
+});
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Secret {
@@ -88,7 +98,7 @@ impl Secrets {
     }
 
     pub fn mask(&self) -> Mask {
-        Mask::new(&self.0)
+        Mask::new(self.0.iter().chain(&*INHERITED))
     }
 }
 

@@ -27,7 +27,7 @@ commands.during = [["{system_dir}/shards", "ask", "--token", "client-hush"]]
 
 /// The finding itself has a secret, and the log has the others.
 const START: &str = r#"#!/bin/sh
-for value in "$@" "$MYSQL_PWD" url@hush $(cat node.ini "$1" "$2"); do echo "warning: $value" >&2; done
+for value in "$@" "$MYSQL_PWD" url@hush job-hush $(cat node.ini "$1" "$2"); do echo "warning: $value" >&2; done
 echo "CORRUPT login with $DB_PASSWORD" >&2
 exec "${0%/*}/shards"
 "#;
@@ -61,8 +61,12 @@ fn no_page_shows_a_secret_and_files_for_replays_say_that_they_do() {
         (&soak, VIOLATION, "hold them for replays"),
         ("soak merge soaks --out merged", VIOLATION, "OMITTED"),
     ] {
-        let words =
-            expect(&scene, &format!("GITHUB_ACTIONS=true whitewater {command}"), code, text);
+        let words = expect(
+            &scene,
+            &format!("GITHUB_ACTIONS=true JOB_TOKEN=job-hush whitewater {command}"),
+            code,
+            text,
+        );
         assert!(!words.contains(MARK), "{command}: {words}");
     }
 
