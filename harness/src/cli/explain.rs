@@ -19,7 +19,7 @@ use super::{Format, help, output, runtime};
 use crate::host::scratch::Scratch;
 use crate::judge::signature::Signature;
 use crate::search::executor::processors;
-use crate::search::explain::{Explanation, Probe, explain, is_significant, trend};
+use crate::search::explain::{Explanation, Probe, Rise, explain, is_significant, trend};
 use crate::search::frontend::usage;
 use crate::search::launcher::{Launcher, recurrences};
 use crate::search::replay::Replay;
@@ -93,7 +93,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         Format::Json => output::print_json(&json!({
             "of": replay.recorded.id(), "check": name, "signature": check, "found_at": found.found_at,
             "probes": found.probes,
-            "rise": found.rise.map(|(from, to)| json!({ "from": from, "to": to, "significant": is_significant(from.rate, to.rate) })),
+            "rise": found.rise.map(|Rise { from, to }| json!({ "from": from, "to": to, "significant": is_significant(from.rate, to.rate) })),
             "before": to_json(&found.before), "events": to_json(&found.events),
             "after": to_json(&found.after), "incomplete": found.incomplete,
         })),
@@ -125,7 +125,7 @@ fn print(found: &Explanation, check: &str) {
     let is_common =
         found.probes.first().is_some_and(|first| first.time == 0 && first.rate.share() >= 0.5);
     let summary = match found.rise {
-        Some((from, to)) => format!(
+        Some(Rise { from, to }) => format!(
             "The failure became likely between {} and {}: its rate rose from {:.0}% to {:.0}%.",
             seconds(from.time),
             seconds(to.time),
@@ -134,7 +134,7 @@ fn print(found: &Explanation, check: &str) {
         ),
         None if is_common => "The failure is likely from the start: it needs no rare event.".into(),
         None if found.incomplete.is_some() => match trend(&found.probes) {
-            Some((from, to)) => format!(
+            Some(Rise { from, to }) => format!(
                 "So far, {} of {} branches up to {} fail, and {} of {} from {} on. {MORE_TIME}",
                 from.rate.failed,
                 from.rate.runs,
@@ -149,7 +149,7 @@ fn print(found: &Explanation, check: &str) {
     };
     let seen = found.found_at.map_or(String::new(), |it| format!(" It showed at {}.", seconds(it)));
     page.paragraph(0, &(summary + &seen));
-    if found.rise.is_some_and(|(from, to)| !is_significant(from.rate, to.rate)) {
+    if found.rise.is_some_and(|Rise { from, to }| !is_significant(from.rate, to.rate)) {
         page.paragraph(0, "This step alone is not significant: confirm it with a higher --repeat.");
     }
 
@@ -162,7 +162,7 @@ fn print(found: &Explanation, check: &str) {
         page.gap();
         page.item(0, (YELLOW, "incomplete"), TEXT_AT, &format!("bisection ended early: {why}"));
     }
-    if let Some((from, _)) = found.rise {
+    if let Some(Rise { from, .. }) = found.rise {
         page.gap();
         let at = from.time / 1_000_000;
         page.item(

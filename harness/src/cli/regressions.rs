@@ -8,7 +8,7 @@ use super::output::{BOLD, GREEN, RED};
 use super::terminal::Terminal;
 use super::verdict_text::{TEXT_AT, cpu_time, plural, shown};
 use super::{Format, output};
-use crate::search::regressions::{Request, Row, WEAK_EVIDENCE, run};
+use crate::search::regressions::{Report, Request, Row, WEAK_EVIDENCE, run};
 
 /// The default directory of regression tests.
 pub const DEFAULT_DIR: &str = "results/corpus";
@@ -16,7 +16,7 @@ pub const DEFAULT_DIR: &str = "results/corpus";
 /// Runs the regression tests and returns the exit code.
 pub fn main(request: Request<'_>, format: Format) -> anyhow::Result<u8> {
     let runtime = super::runtime()?;
-    let (rows, cpu) = run(request, runtime.handle(), &Terminal)?;
+    let Report { rows, cpu } = run(request, runtime.handle(), &Terminal)?;
 
     let weak = Vec::from_iter(rows.iter().filter(|it| it.lacks_evidence).map(|it| &*it.name));
     if !weak.is_empty() {

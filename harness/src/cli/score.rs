@@ -20,7 +20,7 @@ use crate::search::guide::{self, Search};
 use crate::search::interrupts::Interrupts;
 use crate::search::score::list::List;
 use crate::search::score::table::{Row, Total, totals};
-use crate::search::score::{Arm, DEFAULT, Score};
+use crate::search::score::{Arm, DEFAULT, Score, Scores};
 use crate::search::soak::plan::Shard;
 use crate::words::{plural, shown};
 
@@ -114,7 +114,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         interrupts: &Interrupts::listen(runtime.handle(), &Terminal),
         frontend: &Terminal,
     };
-    let (rows, missing) = score.run()?;
+    let Scores { rows, missing } = score.run()?;
     let totals = totals(&rows);
     match arguments.format {
         Format::Text => print(&score, &rows, &totals, missing),

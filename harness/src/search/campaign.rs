@@ -40,7 +40,10 @@ pub struct Campaign<'a> {
 }
 
 /// A seed and its result.
-type Outcome = (u64, Result<Repeated, Failure>);
+struct Outcome {
+    seed: u64,
+    repeated: Result<Repeated, Failure>,
+}
 
 impl Campaign<'_> {
     /// Runs the seeds and passes their results to `take` in seed order, until `take` asks to stop
@@ -60,7 +63,7 @@ impl Campaign<'_> {
             let interrupts = || self.interrupts.receiver(seed);
             let runs =
                 self.prepared.repeat(seed, self.repeat, self.out, interrupts, watcher.as_mut());
-            (seed, caught(|| runtime.block_on(runs)))
+            Outcome { seed, repeated: caught(|| runtime.block_on(runs)) }
         });
         range.finish();
     }
@@ -121,7 +124,7 @@ impl<F: FnMut(u64, Result<Repeated, Failure>) -> bool> Strategy for SeedRange<'_
         if is_wanted { self.seeds.next() } else { None }
     }
 
-    fn observe(&mut self, (seed, repeated): Outcome) {
+    fn observe(&mut self, Outcome { seed, repeated }: Outcome) {
         let Campaign { interrupts, out, until_violation, .. } = *self.campaign;
         if storage_problem(repeated.as_ref().ok(), out).is_some() {
             self.seeds.end = self.seeds.start;
@@ -190,7 +193,8 @@ mod tests {
             transcript: None,
             digest: BTreeMap::new(),
         };
-        (seed, Ok(Repeated { runs: vec![finished], difference: None, is_alike: true }))
+        let repeated = Ok(Repeated { runs: vec![finished], difference: None, is_alike: true });
+        Outcome { seed, repeated }
     }
 
     /// The seeds that are reported if runs finish in this order, and `take` stops at any seed in

@@ -61,6 +61,13 @@ impl Machine {
     }
 }
 
+/// The clock ticks of all CPUs since boot.
+#[derive(Debug)]
+struct Ticks {
+    busy: f64,
+    total: f64,
+}
+
 /// Measures the resource usage of runs.
 #[derive(Debug)]
 pub struct Gauge {
@@ -68,7 +75,7 @@ pub struct Gauge {
     /// The CPU time of this process and its reaped descendants at the start.
     processor_time: Duration,
     /// The busy and total ticks of all CPUs at the start.
-    machine: Option<(f64, f64)>,
+    machine: Option<Ticks>,
 }
 
 impl Gauge {
@@ -81,8 +88,9 @@ impl Gauge {
     pub fn stop(self, runs: usize, nodes: u32) -> Need {
         let spent = own_and_reaped().saturating_sub(self.processor_time).as_secs_f64();
         let wall = self.began.elapsed().as_secs_f64().max(1e-3);
-        let busy = self.machine.zip(ticks()).map(|((busy, all), (busy_now, all_now))| {
-            (busy_now - busy) / (all_now - all).max(1.0) * Machine::here().processors as f64
+        let busy = self.machine.zip(ticks()).map(|(start, now)| {
+            let share = (now.busy - start.busy) / (now.total - start.total).max(1.0);
+            share * Machine::here().processors as f64
         });
         let largest = getrusage(UsageWho::RUSAGE_CHILDREN).map_or(0, |usage| usage.max_rss());
         Need {
@@ -94,12 +102,12 @@ impl Gauge {
 }
 
 /// The first line of `/proc/stat`: user, nice, system, idle, iowait, irq, softirq, steal, …
-fn ticks() -> Option<(f64, f64)> {
+fn ticks() -> Option<Ticks> {
     let stat = std::fs::read_to_string("/proc/stat").ok()?;
     let line = stat.lines().next()?.strip_prefix("cpu ")?;
     let ticks: Vec<f64> = line.split_whitespace().take(8).map_while(|n| n.parse().ok()).collect();
-    let (all, idle) = (ticks.iter().sum::<f64>(), ticks.get(3)? + ticks.get(4)?);
-    Some((all - idle, all))
+    let (total, idle) = (ticks.iter().sum::<f64>(), ticks.get(3)? + ticks.get(4)?);
+    Some(Ticks { busy: total - idle, total })
 }
 
 #[cfg(test)]

@@ -56,11 +56,16 @@ pub struct Interrupts {
     state: Arc<Mutex<State>>,
 }
 
+struct Listener {
+    seed: u64,
+    sender: mpsc::Sender<()>,
+}
+
 #[derive(Default)]
 struct State {
     was_signalled: bool,
     /// The seed and the interrupt channel of each run in progress.
-    listeners: Vec<(u64, mpsc::Sender<()>)>,
+    listeners: Vec<Listener>,
     /// Runs with this seed or a later one are cancelled.
     unwanted_from: Option<u64>,
     /// The exit code of the runs so far.
@@ -98,7 +103,7 @@ impl Interrupts {
         state.was_signalled = true;
         // A run in progress is stopped and then judged in full. Judging is interrupted only if the
         // signal arrives during it.
-        let notified = state.listeners.iter().filter(|(_, run)| run.try_send(()).is_ok()).count();
+        let notified = state.listeners.iter().filter(|run| run.sender.try_send(()).is_ok()).count();
         if notified == 0 {
             judge::interrupt();
         }
@@ -112,8 +117,8 @@ impl Interrupts {
         if state.was_signalled || state.unwanted_from.is_some_and(|from| seed >= from) {
             let _ = sender.try_send(());
         }
-        state.listeners.retain(|(_, run)| !run.is_closed());
-        state.listeners.push((seed, sender));
+        state.listeners.retain(|run| !run.sender.is_closed());
+        state.listeners.push(Listener { seed, sender });
         receiver
     }
 
@@ -121,8 +126,8 @@ impl Interrupts {
     pub fn end_runs_from(&self, seed: u64) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.unwanted_from = Some(state.unwanted_from.map_or(seed, |from| from.min(seed)));
-        for (_, run) in state.listeners.iter().filter(|(of, _)| *of >= seed) {
-            let _ = run.try_send(());
+        for run in state.listeners.iter().filter(|run| run.seed >= seed) {
+            let _ = run.sender.try_send(());
         }
     }
 

@@ -24,6 +24,7 @@ mod roles;
 pub(crate) mod score;
 pub(crate) mod shrink;
 pub(crate) mod soak;
+mod stored;
 pub(crate) mod tradeoff;
 mod undecided;
 pub(crate) mod variants;

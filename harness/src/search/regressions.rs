@@ -86,6 +86,7 @@ pub fn read(folder: &Path) -> Result<Vec<RegressionTest>, UsageError> {
     if paths.is_empty() {
         return Err(fail("no scenario file (*.toml)".to_owned()));
     }
+
     paths
         .iter()
         .map(|path| {
@@ -122,7 +123,14 @@ pub struct Request<'a> {
     pub out: &'a Path,
 }
 
-/// Runs all scenarios. Returns their results and their total CPU time.
+/// The results of all scenarios.
+pub struct Report {
+    pub rows: Vec<Row>,
+    /// Their total CPU time.
+    pub cpu: Duration,
+}
+
+/// Runs all scenarios.
 ///
 /// # Errors
 /// [`UsageError`] as for [`read`], or a system cannot be prepared.
@@ -130,7 +138,7 @@ pub fn run(
     request: Request<'_>,
     runtime: &Handle,
     frontend: &dyn Frontend,
-) -> Result<(Vec<Row>, Duration), UsageError> {
+) -> Result<Report, UsageError> {
     let Request { folder, system, overrides, known, times, jobs, budget, out } = request;
     let known = accepted(known, frontend)?;
     let mut scenarios = read(folder)?;
@@ -183,7 +191,7 @@ pub fn run(
         let row = series.run();
         Row { run: row.run.and_then(|it| keep(it, out, frontend)), ..row }
     });
-    Ok((rows, cpu.elapsed()))
+    Ok(Report { rows, cpu: cpu.elapsed() })
 }
 
 /// The entries of `--known` that have not expired.

@@ -12,10 +12,16 @@ use results::{Error, RunDir, Settings, Span, fault_log};
 use crate::manifest::Manifest;
 use crate::nemesis::stall;
 
+/// A change of leader or term.
+struct Election {
+    /// Since the start of the workload.
+    at: Duration,
+    leader: NodeId,
+}
+
 /// Who led during a run, and what its faults hit.
 pub struct Casting {
-    /// Each change of leader or term, with its time since the start of the workload.
-    elections: Vec<(Duration, NodeId)>,
+    elections: Vec<Election>,
     /// The injected faults, with their roles, and timeouts for their triggers.
     pub faults: Vec<ScriptedFault>,
 }
@@ -34,7 +40,9 @@ impl Casting {
             claims.dedup_by(|next, kept| {
                 next.term < kept.term || (next.term, &next.node) == (kept.term, &kept.node)
             });
-            casting.elections.extend(claims.into_iter().map(|it| (since_ready(it.time), it.node)));
+            casting.elections.extend(
+                claims.into_iter().map(|it| Election { at: since_ready(it.time), leader: it.node }),
+            );
         }
 
         let mut events = fault_log::read_fault_log(&run.faults())?.records;
@@ -46,12 +54,12 @@ impl Casting {
         Ok(casting)
     }
 
-    fn election_before(&self, time: Duration) -> Option<&(Duration, NodeId)> {
-        self.elections[..self.elections.partition_point(|it| it.0 <= time)].last()
+    fn election_before(&self, time: Duration) -> Option<&Election> {
+        self.elections[..self.elections.partition_point(|it| it.at <= time)].last()
     }
 
     fn leader_at(&self, time: Duration) -> Option<NodeId> {
-        self.election_before(time).map(|it| it.1.clone())
+        self.election_before(time).map(|it| it.leader.clone())
     }
 
     /// Gives the faults of the run's script their roles, which mostly leaves that run unchanged.
@@ -85,12 +93,12 @@ impl Casting {
         let mut previous = Span::default();
         for fault in &mut scenario.fault {
             let armed = std::mem::replace(&mut previous, fault.at);
-            if let Some((elected, _)) = self.election_before(fault.at.0)
-                && *elected > armed.0
+            if let Some(election) = self.election_before(fault.at.0)
+                && election.at > armed.0
                 && fault.when.is_none()
             {
                 let (moment, after) =
-                    (Some("leader-elected".into()), Some(Span(fault.at.0 - *elected)));
+                    (Some("leader-elected".into()), Some(Span(fault.at.0 - election.at)));
                 fault.when =
                     Some(update!(EventTrigger { moment, after, ..EventTrigger::default() }));
                 (fault.at, fault.patience) = (armed, Some(Span(fault.at.0 - armed.0 + timeout)));

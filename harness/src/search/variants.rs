@@ -84,19 +84,20 @@ impl Variations {
     }
 
     /// The variation with this number. Number 0 is the scenario itself.
-    pub fn get(&self, number: u32) -> (Kind, Settings) {
+    pub fn get(&self, number: u32) -> Variation {
         let mut draw = Stream::new(self.base.seed.unwrap_or(0), "variants").at(number.into());
         let seed = draw.below(1 << 32);
         let is_lockstep = self.base.mode == Mode::Lockstep;
         if number == 0 || self.is_test && !is_lockstep {
-            (Kind::Unchanged, self.base.clone())
+            Variation { kind: Kind::Unchanged, scenario: self.base.clone() }
         } else if is_lockstep && number >= self.unbranched && number % 2 == 1 {
             let at = Duration::from_micros(draw.below(self.horizon / 1_000 + 1));
             let mut branch = Branch::new(Span(at), seed);
             branch.keep_faults = true;
-            (Kind::Branch, self.base.branched(branch))
+            Variation { kind: Kind::Branch, scenario: self.base.branched(branch) }
         } else {
-            (Kind::OtherSeed, update!(Settings { seed: Some(seed), ..self.with_roles.clone() }))
+            let scenario = update!(Settings { seed: Some(seed), ..self.with_roles.clone() });
+            Variation { kind: Kind::OtherSeed, scenario }
         }
     }
 
@@ -116,7 +117,7 @@ impl Variations {
         let launcher = Launcher { optional_sites: !scripts_sites(&self.base), ..*launcher };
 
         let run = |number| {
-            let (kind, scenario) = self.get(number);
+            let Variation { kind, scenario } = self.get(number);
             (number, kind, scenario.seed, launcher.run(&scenario))
         };
         let numbers = numbers.take_while(|_| !(launcher.should_stop)());
@@ -196,6 +197,12 @@ pub struct Judged<'a> {
 pub struct FailedRun {
     pub seed: Option<u64>,
     pub path: PathBuf,
+}
+
+/// A varied scenario, and how it differs from the original.
+pub struct Variation {
+    pub kind: Kind,
+    pub scenario: Settings,
 }
 
 /// The results of variations.

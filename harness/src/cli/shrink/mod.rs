@@ -22,7 +22,7 @@ use crate::judge::signature::Signature;
 use crate::search::frontend::{Frontend as _, usage};
 use crate::search::launcher::Launcher;
 use crate::search::replay::{extracted, filled_in, locate, restore_host};
-use crate::search::shrink::job::{Job, target};
+use crate::search::shrink::job::{Job, RecordedRun, target};
 use crate::search::shrink::minimize;
 use crate::search::shrink::outcome::Unsaved;
 use crate::words::shown;
@@ -77,7 +77,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
 
     let (system, overrides) = (arguments.system.as_deref(), arguments.overrides.get());
     let mut target = target(&extracted(&path, &overrides)?).map_err(usage)?;
-    if let Some((run, manifest, _)) = &mut target.run {
+    if let Some(RecordedRun { run, manifest, .. }) = &mut target.run {
         manifest.scenario = locate(run, manifest, system, &overrides, &Terminal)?;
         target.scenario =
             update!(Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() });
@@ -89,12 +89,12 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         }
         target.scenario.apply(&overrides);
     }
-    if let Some(note) = target.run.as_ref().and_then(|(run, ..)| filled_in(run)) {
+    if let Some(note) = target.run.as_ref().and_then(|it| filled_in(&it.run)) {
         output::print_note(&note);
     }
 
     let mut prepared = Terminal.prepare(target.scenario.clone())?;
-    if let Some((_, manifest, _)) = &target.run {
+    if let Some(RecordedRun { manifest, .. }) = &target.run {
         prepared = prepared.with_draws_of(manifest);
         restore_host(manifest, &mut prepared, system, &overrides, &Terminal)?;
     }

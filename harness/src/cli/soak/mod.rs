@@ -239,7 +239,7 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
     // Build before the soak's clock starts.
     let prepared = systems(&cells, &Terminal)?;
     let built = arguments.base.as_ref().map(|name| bases(name, &prepared, &Terminal));
-    let (bases, base) = built.transpose()?.unzip();
+    let (bases, base) = built.transpose()?.map(|it| (it.by_cell, it.planned)).unzip();
 
     let varied = arguments.vary.iter().map(|it| it.key.as_str());
     let given = Vec::from_iter(scenario.keys().into_iter().chain(varied));

@@ -57,8 +57,10 @@ impl Base {
             }
         })?;
 
-        let [own, its] =
-            [&prepared, candidate].map(|it| (split_version(it.system_name()).0, it.product()));
+        let [own, its] = [&prepared, candidate].map(|it| {
+            let (system, _version) = split_version(it.system_name());
+            (system, it.product())
+        });
         let is_same = own == its && prepared.place("cache_dir") == candidate.place("cache_dir");
         match candidate.binary() {
             None if is_same => {

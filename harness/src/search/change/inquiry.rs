@@ -16,7 +16,7 @@ use crate::search::frontend::Silent;
 use crate::search::issue;
 use crate::search::launcher::Launcher;
 use crate::search::shrink::explicit;
-use crate::search::shrink::job::{Job, Target};
+use crate::search::shrink::job::{Job, RecordedRun, Target};
 use crate::search::shrink::outcome::{Confirmation, Shrunk, size};
 use crate::secrets::seen;
 use crate::triage::attribution::{Attribution, Rates, Standard, Trials};
@@ -102,7 +102,11 @@ impl Inquiry<'_> {
 
         let target = Target {
             scenario: original.scenario.clone(),
-            run: Some((original.run.clone(), original.manifest.clone(), original.verdict.clone())),
+            run: Some(RecordedRun {
+                run: original.run.clone(),
+                manifest: original.manifest.clone(),
+                verdict: original.verdict.clone(),
+            }),
             violated: Vec::new(),
         };
         let is_over = || {
@@ -127,6 +131,7 @@ impl Inquiry<'_> {
             budget: Some(self.shrinking),
             is_interrupted: &is_over,
         };
+
         self.examine(&job, original, finding)
     }
 
@@ -220,6 +225,7 @@ impl Inquiry<'_> {
             trials: issue::trials::Trials { other_seeds, real_time: None },
             original: job.target.scripted(),
         };
+
         let mut all = shrunk.save(job)?.confirmation.steps;
         let found_at = Subject::of(&shown.run, &violation).time;
         all.retain(|it| it.time <= Some(found_at));

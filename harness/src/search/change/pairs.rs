@@ -114,18 +114,22 @@ impl Builds<'_> {
 
 /// The first finding of a run with this symptom, or else with its signature.
 pub fn find(run: &RunDir, verdict: &RunVerdict, wanted: &Symptom) -> Option<Check> {
-    let all = findings(run, verdict).filter(|(it, _)| it.signature == wanted.signature);
-    let (finding, _) = all.min_by_key(|(it, around)| symptom(it, around) != *wanted)?;
+    let all = findings(run, verdict).filter(|it| it.finding.signature == wanted.signature);
+    let Located { finding, .. } =
+        all.min_by_key(|it| symptom(&it.finding, &it.around) != *wanted)?;
     Some(finding.check.into_owned())
 }
 
-fn findings<'a>(
-    run: &RunDir,
-    verdict: &'a RunVerdict,
-) -> impl Iterator<Item = (Finding<'a>, Circumstances)> {
+/// A finding, and its circumstances in the run.
+struct Located<'a> {
+    finding: Finding<'a>,
+    around: Circumstances,
+}
+
+fn findings<'a>(run: &RunDir, verdict: &'a RunVerdict) -> impl Iterator<Item = Located<'a>> {
     let all = every_cause(verdict);
     let around = circumstances(run, &Vec::from_iter(all.iter().map(|it| &*it.check)));
-    all.into_iter().zip(around)
+    all.into_iter().zip(around).map(|(finding, around)| Located { finding, around })
 }
 
 fn symptom(finding: &Finding<'_>, Circumstances { keys, .. }: &Circumstances) -> Symptom {
@@ -134,7 +138,7 @@ fn symptom(finding: &Finding<'_>, Circumstances { keys, .. }: &Circumstances) ->
 }
 
 fn side(run: &RunDir, verdict: &RunVerdict, history: &History) -> Side {
-    let instance = |(finding, around): (Finding<'_>, Circumstances)| Instance {
+    let instance = |Located { finding, around }| Instance {
         symptom: symptom(&finding, &around),
         context: context(&finding, &around, history),
         onset: around.keys.is_empty().then(|| Onset {

@@ -21,12 +21,27 @@ pub struct Probe {
     pub rate: Rate,
 }
 
+/// A probe and a later one, between which the failure rate may rise.
+#[derive(Clone, Copy, Debug)]
+pub struct Rise {
+    pub from: Probe,
+    pub to: Probe,
+}
+
+/// The branches of one probe.
+#[derive(Clone, Copy, Default)]
+struct Sample {
+    rate: Rate,
+    /// Includes the inconclusive branches, which `rate` omits.
+    tried: u32,
+}
+
 /// The probes so far, each with the number of branches that it has tried.
 struct Sampler<M> {
     samples: u32,
     workers: u32,
     measure: M,
-    probes: BTreeMap<u64, (Rate, u32)>,
+    probes: BTreeMap<u64, Sample>,
 }
 
 impl<M: FnMut(u64, Range<u32>) -> Option<Rate>> Sampler<M> {
@@ -34,7 +49,7 @@ impl<M: FnMut(u64, Range<u32>) -> Option<Rate>> Sampler<M> {
     /// stops once the remaining branches cannot move the rate across it.
     fn probe(&mut self, time: u64, threshold: Option<f64>) -> Option<Rate> {
         loop {
-            let (rate, tried) = self.probes.get(&time).copied().unwrap_or_default();
+            let Sample { rate, tried } = self.probes.get(&time).copied().unwrap_or_default();
             let left = self.samples - tried;
             let needed = threshold.map_or(left, |threshold| {
                 let most = rate.runs + left;
@@ -47,12 +62,12 @@ impl<M: FnMut(u64, Range<u32>) -> Option<Rate>> Sampler<M> {
                 return Some(rate);
             }
             let rate = rate.and((self.measure)(time, tried..end)?);
-            self.probes.insert(time, (rate, end));
+            self.probes.insert(time, Sample { rate, tried: end });
         }
     }
 
     fn probes(&self) -> Vec<Probe> {
-        self.probes.iter().map(|(&time, &(rate, _))| Probe { time, rate }).collect()
+        self.probes.iter().map(|(&time, &Sample { rate, .. })| Probe { time, rate }).collect()
     }
 
     /// A coarse bisection comes first, so that a small budget still says something. The exact one
@@ -62,7 +77,7 @@ impl<M: FnMut(u64, Range<u32>) -> Option<Rate>> Sampler<M> {
         for _ in 0..SURVEY_PROBES {
             let middle = u64::midpoint(low, high);
             let rate = (self.measure)(middle * RESOLUTION, 0..SURVEY_SAMPLES)?;
-            self.probes.insert(middle * RESOLUTION, (rate, SURVEY_SAMPLES));
+            self.probes.insert(middle * RESOLUTION, Sample { rate, tried: SURVEY_SAMPLES });
             *(if rate.failed < rate.runs { &mut low } else { &mut high }) = middle;
         }
         Some(())
@@ -90,8 +105,8 @@ impl<M: FnMut(u64, Range<u32>) -> Option<Rate>> Sampler<M> {
         loop {
             let probes = self.probes();
             let cited = [rise(&probes)?, significant_rise(&probes)?];
-            let mut times = cited.into_iter().flat_map(|(from, to)| [from.time, to.time]);
-            self.probe(times.find(|time| self.probes[time].1 < self.samples)?, None)?;
+            let mut times = cited.into_iter().flat_map(|Rise { from, to }| [from.time, to.time]);
+            self.probe(times.find(|time| self.probes[time].tried < self.samples)?, None)?;
         }
     }
 }
@@ -112,37 +127,38 @@ pub fn bisect(
 }
 
 /// The closest two probes with a clear rise between them, if any rise is significant.
-pub fn rise(probes: &[Probe]) -> Option<(Probe, Probe)> {
+pub fn rise(probes: &[Probe]) -> Option<Rise> {
     significant_rise(probes)?;
-    let rises = pairs(probes).filter(|(from, to)| is_clear(from.rate, to.rate));
-    rises.min_by_key(|(from, to)| to.time - from.time)
+    let rises = pairs(probes).filter(|Rise { from, to }| is_clear(from.rate, to.rate));
+    rises.min_by_key(|Rise { from, to }| to.time - from.time)
 }
 
 /// The two adjacent probes between which the pooled rates rise the most, if they rise clearly. Each
 /// has the pooled rate of its side.
-pub fn trend(probes: &[Probe]) -> Option<(Probe, Probe)> {
+pub fn trend(probes: &[Probe]) -> Option<Rise> {
     let pooled = |side: &[Probe]| side.iter().fold(Rate::default(), |sum, it| sum.and(it.rate));
     let splits = (1..probes.len()).map(|at| {
         let (before, after) = probes.split_at(at);
-        (
-            Probe { rate: pooled(before), ..probes[at - 1] },
-            Probe { rate: pooled(after), ..probes[at] },
-        )
+        Rise {
+            from: Probe { rate: pooled(before), ..probes[at - 1] },
+            to: Probe { rate: pooled(after), ..probes[at] },
+        }
     });
-    let misfits = |(from, to): &(Probe, Probe)| from.rate.failed + to.rate.runs - to.rate.failed;
-    splits.filter(|(from, to)| is_clear(from.rate, to.rate)).min_by_key(misfits)
+    let misfits = |Rise { from, to }: &Rise| from.rate.failed + to.rate.runs - to.rate.failed;
+    splits.filter(|Rise { from, to }| is_clear(from.rate, to.rate)).min_by_key(misfits)
 }
 
 /// The significant rise with the most runs.
-fn significant_rise(probes: &[Probe]) -> Option<(Probe, Probe)> {
-    let rises = pairs(probes).filter(|(from, to)| is_significant(from.rate, to.rate));
-    rises.max_by_key(|(from, to)| from.rate.runs + to.rate.runs)
+fn significant_rise(probes: &[Probe]) -> Option<Rise> {
+    let rises = pairs(probes).filter(|Rise { from, to }| is_significant(from.rate, to.rate));
+    rises.max_by_key(|Rise { from, to }| from.rate.runs + to.rate.runs)
 }
 
 /// All pairs of a probe and a later probe.
-fn pairs(probes: &[Probe]) -> impl Iterator<Item = (Probe, Probe)> {
-    let all = probes.iter().flat_map(|from| probes.iter().map(move |to| (*from, *to)));
-    all.filter(|(from, to)| from.time < to.time)
+fn pairs(probes: &[Probe]) -> impl Iterator<Item = Rise> {
+    let all =
+        probes.iter().flat_map(|from| probes.iter().map(move |to| Rise { from: *from, to: *to }));
+    all.filter(|Rise { from, to }| from.time < to.time)
 }
 
 /// Whether a rise is significant or at least 50 percentage points. The second condition is needed
@@ -153,7 +169,9 @@ fn is_clear(low: Rate, high: Rate) -> bool {
 
 /// Whether the 95 % confidence intervals are disjoint.
 pub fn is_significant(low: Rate, high: Rate) -> bool {
-    low.interval().1 < high.interval().0
+    let (_, upper_bound) = low.interval();
+    let (lower_bound, _) = high.interval();
+    upper_bound < lower_bound
 }
 
 #[cfg(test)]
@@ -164,7 +182,7 @@ mod tests {
 
     const END: u64 = 5_000_000_000;
 
-    fn found(seed: u64, probability: impl Fn(u64) -> f64) -> Option<(Probe, Probe)> {
+    fn found(seed: u64, probability: impl Fn(u64) -> f64) -> Option<Rise> {
         let mut draw = Stream::new(seed, "branches").at(0);
         rise(&bisect(END, 16, 2, |time, numbers| {
             Some(numbers.map(|_| draw.chance(probability(time))).collect())
@@ -175,7 +193,8 @@ mod tests {
     fn a_noisy_step_is_located() {
         for seed in 0..100 {
             let step = Stream::new(seed, "step").at(0).below(END);
-            let (from, to) = found(seed, |time| if time > step { 0.95 } else { 0.05 }).unwrap();
+            let Rise { from, to } =
+                found(seed, |time| if time > step { 0.95 } else { 0.05 }).unwrap();
             assert!((from.time..to.time).contains(&step), "seed {seed}");
             assert!(to.time - from.time <= 4 * RESOLUTION, "seed {seed}");
         }
@@ -198,7 +217,7 @@ mod tests {
                 "seed {seed}"
             );
             assert!(curtailed.iter().any(|it| it.rate.runs < 12), "seed {seed}");
-            let (from, to) = rise(&curtailed).unwrap();
+            let Rise { from, to } = rise(&curtailed).unwrap();
             assert!(whole.contains(&from) && whole.contains(&to), "seed {seed}");
         }
     }
@@ -227,7 +246,7 @@ mod tests {
             left = left.checked_sub(numbers.len())?;
             Some(numbers.map(|_| time > step).collect())
         });
-        let (from, to) = trend(&probes).unwrap();
+        let Rise { from, to } = trend(&probes).unwrap();
         assert!((from.time..to.time).contains(&step) && to.time - from.time <= END / 8);
     }
 

@@ -23,7 +23,7 @@ use crate::judge::signature::Signature;
 use crate::manifest::Manifest;
 use crate::run::RunResult;
 use crate::triage::statistics::Rate;
-pub use bisect::{Probe, is_significant, trend};
+pub use bisect::{Probe, Rise, is_significant, trend};
 
 /// Each rerun heals its faults this long after the original violation and a client timeout.
 /// Otherwise an unrelated later occurrence of the bug would count as the same failure.
@@ -37,7 +37,7 @@ pub struct Explanation {
     /// The time of the finding, if its evidence has one.
     pub found_at: Option<u64>,
     pub probes: Vec<Probe>,
-    pub rise: Option<(Probe, Probe)>,
+    pub rise: Option<Rise>,
     /// The faults, restarts and elections before the rise.
     pub before: Vec<Step>,
     /// The events during the rise.
@@ -112,7 +112,7 @@ pub fn explain(
 
     let rise = bisect::rise(&probes);
     let (mut before, mut events, mut after) = (Vec::new(), Vec::new(), Vec::new());
-    if let Some((from, to)) = rise {
+    if let Some(Rise { from, to }) = rise {
         let finding = check.find(verdict);
         let run = &finding.map_or_else(|| run.clone(), |it| Evidence::of(&it).traces_in(run));
         before = timeline::outline_between(run, &(0..=from.time.saturating_sub(1)));
@@ -161,6 +161,7 @@ fn measure(
         Ok(shows_failure(&verdict, check)
             .filter(|fails| *fails || !verdict.checks.iter().any(is_undecided)))
     };
+
     let numbers = numbers.take_while(|_| !(launcher.should_stop)());
     let mut rate = Rate::default();
     for fails in executor::map(numbers, jobs, fails) {

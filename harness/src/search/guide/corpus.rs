@@ -86,6 +86,22 @@ pub(super) struct Pick {
     run: u64,
 }
 
+/// The start of the next branch.
+pub(super) struct BranchPoint {
+    pub pick: Pick,
+    pub site: Site,
+    /// The run that reached the site.
+    pub parent: Origin,
+}
+
+/// A state that a run reached.
+pub(super) struct Visit<'a> {
+    pub signal: Signal,
+    pub name: &'a str,
+    /// `None` if no branch may start there.
+    pub site: Option<Site>,
+}
+
 /// The states that the guided search has reached in one scenario, and the ledger of its episodes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Corpus {
@@ -119,12 +135,13 @@ impl Corpus {
     pub(super) fn add<'a>(
         &mut self,
         origin: &Origin,
-        states: impl Iterator<Item = (Signal, &'a str, Option<Site>)>,
+        states: impl Iterator<Item = Visit<'a>>,
     ) -> u64 {
         let digest = blake3::hash(&serde_json::to_vec(origin).expect("an origin is JSON"));
         let run = u64::from_le_bytes(*digest.as_bytes().first_chunk().expect("it has 32 bytes"));
         let (mut counted, mut new) = (BTreeSet::new(), 0);
-        for (signal, name, site) in states.filter(|it| counted.insert((it.0, it.1))) {
+        for Visit { signal, name, site } in states.filter(|it| counted.insert((it.signal, it.name)))
+        {
             let known = self.states.entry(signal).or_default();
             if !known.contains_key(name) && known.len() < STATES_MAX {
                 known.insert(name.to_owned(), State::default());
@@ -150,7 +167,7 @@ impl Corpus {
 
     /// Chooses a site to branch from. The signal is drawn first, so that a signal with many states
     /// cannot dominate. `overhead` is the cost of a branch apart from its prefix, in virtual ns.
-    pub(super) fn pick(&mut self, overhead: u64, draw: &mut Draw) -> Option<(Pick, Site, Origin)> {
+    pub(super) fn pick(&mut self, overhead: u64, draw: &mut Draw) -> Option<BranchPoint> {
         let crash_points = self.states.get(&Signal::CrashPoint).into_iter().flatten();
         let untried = crash_points.filter(|(_, it)| it.picks == 0 && !it.sites.is_empty());
         let rarest = untried.min_by_key(|(_, it)| it.runs).filter(|_| draw.chance(UNTRIED_SHARE));
@@ -159,18 +176,21 @@ impl Corpus {
             None => {
                 let has_sites =
                     |it: &BTreeMap<_, State>| it.values().any(|it| !it.sites.is_empty());
-                let signals =
-                    self.states.iter().filter(|it| it.0.weight() > 0.0 && has_sites(it.1));
+                let signals = self
+                    .states
+                    .iter()
+                    .filter(|(signal, it)| signal.weight() > 0.0 && has_sites(it));
                 let (signal, states) = weighted(signals, |(signal, _)| signal.weight(), draw)?;
-                let state = weighted(states.iter(), |(_, it)| it.weight(*signal, overhead), draw)?;
-                (*signal, state.0.clone())
+                let (name, _) =
+                    weighted(states.iter(), |(_, it)| it.weight(*signal, overhead), draw)?;
+                (*signal, name.clone())
             }
         };
         let state = self.states.get_mut(&signal)?.get_mut(&name)?;
         state.picks = state.picks.saturating_add(1);
         let site = *weighted(state.sites.iter(), |it| it.weight(overhead), draw)?;
         let pick = Pick { signal, state: name, time: site.time, run: site.run };
-        Some((pick, site, self.runs.get(&site.run)?.clone()))
+        Some(BranchPoint { pick, site, parent: self.runs.get(&site.run)?.clone() })
     }
 
     /// Removes a site. If `is_missed`, the branch did not reach the state, and does not count as a

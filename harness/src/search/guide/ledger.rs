@@ -241,11 +241,13 @@ impl Ledger {
             report.pairs =
                 [report.pairs[0] + covered.min(all) as u64, report.pairs[1] + all as u64];
         };
+
         let mut at_point = BTreeMap::<&String, BTreeSet<String>>::new();
         let mut after_rival = BTreeMap::<&String, BTreeSet<Aftermath>>::new();
         let none = BTreeMap::new();
         for subject in self.subject_names() {
-            let disturbed = self.points_of(subject).filter(|it| !it.1.rivals.is_empty()).count();
+            let disturbed =
+                self.points_of(subject).filter(|(_, point)| !point.rivals.is_empty()).count();
             let points = [disturbed, self.points_of(subject).count()].map(|it| it as u64);
             report.subjects.insert(subject.clone(), points);
             for (name, point) in self.points_of(subject) {
@@ -264,6 +266,7 @@ impl Ledger {
                     .extend((!met.contains_key(rival)).then(|| (subject.clone(), rival.clone())));
             }
         }
+
         at_point.values().for_each(|it| pairs(offered(it), rivals));
         after_rival.values().for_each(|it| pairs(it.len(), aftermaths));
         Coverage { points: at_point.len() as u64, ..report }

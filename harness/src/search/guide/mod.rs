@@ -14,6 +14,7 @@ mod source;
 mod tests;
 mod weighted;
 
+use std::ops::Range;
 use std::time::Duration;
 
 use results::scenario::{Branch, Episode, SiteName};
@@ -26,9 +27,9 @@ use crate::nemesis::heuristics::{Heuristic, Heuristics, OFF};
 use crate::run::{Backend, Finished, Prepared, RunResult};
 pub use crate::triage::origin::Origin;
 pub use corpus::Corpus;
-use corpus::{Pick, Site};
+use corpus::{BranchPoint, Pick, Site, Visit};
 use ledger::sequences;
-use signals::Reached;
+use signals::{EpisodeRun, Reached};
 use source::Signal;
 
 /// Share of runs that start from a fresh seed, which also draws new node options and fault kinds.
@@ -43,7 +44,7 @@ const BEFORE_SHARE: f64 = 0.3;
 const AFTER_SHARE: f64 = 0.2;
 /// The range of a branch's length, in multiples of the mean fault interval plus duration. A short
 /// branch is cheap, and exposes a stuck node before later faults or snapshots repair it.
-const SUFFIX_PACES: (f64, f64) = (0.25, 4.0);
+const SUFFIX_PACES: Range<f64> = 0.25..4.0;
 /// A branch lasts long enough for this multiple of `min_ok` operations, so that it is not vacuous.
 const MIN_OK_MARGIN: f64 = 4.0;
 /// A run with this many branches is not branched again.
@@ -238,7 +239,7 @@ impl Guide {
         let fresh_share = FRESH_SHARE.max(1.0 - self.corpus.breadth() as f64 / WARM_RUNS);
         let picked =
             (!draw.chance(fresh_share)).then(|| self.corpus.pick(nanos(self.pace), &mut draw));
-        let Some((pick, site, parent)) = picked.flatten() else {
+        let Some(BranchPoint { pick, site, parent }) = picked.flatten() else {
             return Origin::fresh(seed).into();
         };
         let name = (pick.signal == Signal::Site).then(|| SiteName::new(&pick.state));
@@ -279,7 +280,7 @@ impl Guide {
         };
         let at = at.max(site.ready.saturating_add(1));
         let paces = |count: f64| Duration::from_nanos((nanos(self.pace) as f64 * count) as u64);
-        let suffix = log_uniform(paces(SUFFIX_PACES.0), paces(SUFFIX_PACES.1), draw);
+        let suffix = log_uniform(paces(SUFFIX_PACES.start), paces(SUFFIX_PACES.end), draw);
         // A branch with a stall must last long enough for the stall to end and show its effect.
         let suffix = suffix.max(if name.is_some() { self.pace } else { Duration::ZERO });
         let end = at.saturating_add(nanos(suffix)).max(site.ready.saturating_add(self.shortest));
@@ -295,7 +296,7 @@ impl Guide {
     pub fn learn(&mut self, proposal: &Proposal, reached: Option<&Reached>) -> Option<u64> {
         if self.search != Search::Guided {
             match reached.and_then(|it| it.episodes.as_deref()) {
-                Some((log, nodes)) => {
+                Some(EpisodeRun { log, nodes }) => {
                     self.corpus.ledger.add(log, *nodes > 1 || *nodes == self.nodes)
                 }
                 None if proposal.origin.episodes.is_empty() => {}
@@ -321,7 +322,8 @@ impl Guide {
         let is_shallow = proposal.origin.branches.len() < DEPTH_MAX;
         let own = states.iter().filter(|it| it.time > branched_at).map(|it| {
             let site = Site::new(it, *ready);
-            (it.signal, it.name.as_str(), (is_shallow && it.time <= latest).then_some(site))
+            let may_branch = is_shallow && it.time <= latest;
+            Visit { signal: it.signal, name: &it.name, site: may_branch.then_some(site) }
         });
         Some(self.corpus.add(&proposal.origin, own))
     }

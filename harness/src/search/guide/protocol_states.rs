@@ -91,12 +91,25 @@ impl Event {
     }
 }
 
+/// The first entry of a term in a log.
+#[derive(Clone)]
+struct TermStart {
+    index: u64,
+    term: u64,
+}
+
+#[derive(Clone)]
+struct PastEvent {
+    label: String,
+    time: u64,
+}
+
 #[derive(Clone, Default)]
 struct Node {
     role: String,
     term: u64,
     /// The first index of each term in the node's log.
-    terms: Vec<(u64, u64)>,
+    terms: Vec<TermStart>,
     last: u64,
     synced: u64,
     commit: u64,
@@ -106,17 +119,17 @@ struct Node {
     voters: Vec<String>,
     is_joint: bool,
     /// The node's previous event, and its time.
-    previous: Option<(String, u64)>,
+    previous: Option<PastEvent>,
 }
 
 impl Node {
     fn term_at(&self, index: u64) -> Option<u64> {
-        let run = self.terms.iter().rev().find(|(first, _)| *first <= index);
-        run.filter(|_| index <= self.last).map(|(_, term)| *term)
+        let run = self.terms.iter().rev().find(|start| start.index <= index);
+        run.filter(|_| index <= self.last).map(|start| start.term)
     }
 
     fn truncate(&mut self, from: u64) {
-        self.terms.retain(|(first, _)| *first < from);
+        self.terms.retain(|start| start.index < from);
         self.last = self.last.min(from.saturating_sub(1));
         self.synced = self.synced.min(self.last);
     }
@@ -125,8 +138,8 @@ impl Node {
         if index <= self.last {
             self.truncate(index);
         }
-        if self.terms.last().is_none_or(|(_, last)| *last != term) {
-            self.terms.push((index, term));
+        if self.terms.last().is_none_or(|last| last.term != term) {
+            self.terms.push(TermStart { index, term });
         }
         self.last = index;
     }
@@ -177,6 +190,21 @@ impl Node {
     }
 }
 
+/// An abstract state.
+pub(super) struct State {
+    pub signal: Signal,
+    pub name: String,
+}
+
+/// An event with all its conditions.
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Combination {
+    label: String,
+    conditions: Vec<&'static str>,
+    /// The label of the node's previous event, if that is recent.
+    recent: Option<String>,
+}
+
 /// Follows the nodes of a run.
 pub(super) struct Cluster {
     names: Vec<String>,
@@ -185,7 +213,7 @@ pub(super) struct Cluster {
     leader: Node,
     /// The combinations of an event and all its conditions that were already reported. A repeated
     /// event then costs only one lookup.
-    reported: HashSet<(String, Vec<&'static str>, Option<String>)>,
+    reported: HashSet<Combination>,
 }
 
 impl Cluster {
@@ -201,55 +229,58 @@ impl Cluster {
 
     /// Applies an event of a node. Returns the resulting states, unless the event has already
     /// occurred under the same conditions.
-    pub fn step(&mut self, time: u64, at: usize, mut event: Event) -> Vec<(Signal, String)> {
+    pub fn step(&mut self, time: u64, at: usize, mut event: Event) -> Vec<State> {
         let changes_role = event.role.as_ref().is_some_and(|it| *it != self.nodes[at].role);
         if event.ev == "status" && changes_role {
             event.ev = "step".to_owned();
         }
         let label = event.label();
+
         // The conditions before an event are more informative than those after it, except for
         // `start`.
         let met = (event.ev != "start").then(|| self.conditions(at));
         let node = &mut self.nodes[at];
         node.apply(&mut event);
-        let recent =
-            node.previous.clone().filter(|(_, then)| time.saturating_sub(*then) < RECENT_NS);
+        let recent = node.previous.clone().filter(|it| time.saturating_sub(it.time) < RECENT_NS);
         if !STEADY.contains(&&*label) {
-            node.previous = Some((label.clone(), time));
+            node.previous = Some(PastEvent { label: label.clone(), time });
         }
         if node.role == "leader" && node.term >= self.leader.term {
             self.leader.clone_from(node);
         }
-        let key = (label, met.unwrap_or_else(|| self.conditions(at)), recent.map(|(it, _)| it));
+
+        let conditions = met.unwrap_or_else(|| self.conditions(at));
+        let key = Combination { label, conditions, recent: recent.map(|it| it.label) };
         if !self.reported.insert(key.clone()) {
             return Vec::new();
         }
-        let (label, conditions, recent) = key;
-        let mut states = vec![(Signal::Protocol, label.clone())];
+
+        let Combination { label, conditions, recent } = key;
+        let mut states = vec![State { signal: Signal::Protocol, name: label.clone() }];
+        let pair = |name| State { signal: Signal::ProtocolPair, name };
         // Faults are drawn at random, so a rare combination of a fault and a condition is mostly
         // chance. Count it only as a `ProtocolPair` state.
         let is_fault = event.ev == "fault";
         let single = if is_fault { Signal::ProtocolPair } else { Signal::Protocol };
-        states.extend(recent.map(|it| (Signal::ProtocolPair, format!("{label}: after {it}"))));
+        states.extend(recent.map(|it| pair(format!("{label}: after {it}"))));
         for (first, one) in conditions.iter().enumerate() {
-            states.push((single, format!("{label}: {one}")));
+            states.push(State { signal: single, name: format!("{label}: {one}") });
             let others = conditions[..first].iter().filter(|_| !is_fault);
-            states.extend(
-                others.map(|other| (Signal::ProtocolPair, format!("{label}: {other}, {one}"))),
-            );
+            states.extend(others.map(|other| pair(format!("{label}: {other}, {one}"))));
         }
         states
     }
 
     fn conditions(&self, at: usize) -> Vec<&'static str> {
         let (node, leader) = (&self.nodes[at], &self.leader);
-        let others = || self.nodes.iter().enumerate().filter(|it| it.0 != at).map(|it| it.1);
+        let others = || self.nodes[..at].iter().chain(&self.nodes[at + 1..]);
         let common = node.last.min(leader.last);
         let differs = node.term_at(common).zip(leader.term_at(common)).is_some_and(|(a, b)| a != b);
         let last_term = node.term_at(node.last).unwrap_or(0);
         let is_longer = node.last > leader.last && last_term < leader.term;
         let has_voters = !node.voters.is_empty();
         let is_rival = |it: &&Node| it.term == node.term && it.role == "candidate";
+
         [
             (node.role == "leader", "leader"),
             (node.role == "candidate", "candidate"),

@@ -9,7 +9,7 @@ use results::marks::RunTimes;
 use results::status_log::read_status_log;
 use results::{FaultOp, RunDir, RunVerdict, fault_log, vacuity};
 
-use super::protocol_states::{Cluster, Event};
+use super::protocol_states::{Cluster, Event, State};
 use super::source::Signal;
 use crate::manifest::Manifest;
 use crate::nemesis::episode::Log;
@@ -29,6 +29,13 @@ pub struct Occurrence {
     pub halt_after: Option<u32>,
 }
 
+/// The episodes of a run, and its number of nodes.
+#[derive(Clone, Debug)]
+pub(super) struct EpisodeRun {
+    pub log: Log,
+    pub nodes: u32,
+}
+
 /// The states of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Reached {
@@ -37,8 +44,7 @@ pub struct Reached {
     /// For each state, its first occurrence before the run's last branch point, and its first
     /// occurrence after that point.
     pub(super) states: Vec<Occurrence>,
-    /// What its episodes did, and its number of nodes.
-    pub(super) episodes: Option<Box<(Log, u32)>>,
+    pub(super) episodes: Option<Box<EpisodeRun>>,
 }
 
 impl Reached {
@@ -51,12 +57,24 @@ impl Reached {
 struct Collector {
     window: RangeInclusive<u64>,
     branched_at: u64,
-    /// The key is the signal, whether the state follows the last branch, and the state's name.
-    first: BTreeMap<(Signal, bool, String), Place>,
+    first: BTreeMap<StateKey, Place>,
 }
 
-/// The `time`, `node` and `halt_after` of an [`Occurrence`].
-type Place = (u64, Option<u32>, Option<u32>);
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct StateKey {
+    signal: Signal,
+    /// Whether the state follows the last branch.
+    follows_branch: bool,
+    name: String,
+}
+
+/// The position of an [`Occurrence`]. The earliest sorts first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Place {
+    time: u64,
+    node: Option<u32>,
+    halt_after: Option<u32>,
+}
 
 impl Collector {
     fn add(&mut self, signal: Signal, name: String, time: u64, node: Option<usize>) {
@@ -72,8 +90,9 @@ impl Collector {
         halt: Option<u32>,
     ) {
         if self.window.contains(&time) {
-            let this = (time, node.map(|at| at as u32 + 1), halt);
-            let first = self.first.entry((signal, time > self.branched_at, name)).or_insert(this);
+            let this = Place { time, node: node.map(|at| at as u32 + 1), halt_after: halt };
+            let key = StateKey { signal, follows_branch: time > self.branched_at, name };
+            let first = self.first.entry(key).or_insert(this);
             *first = this.min(*first);
         }
     }
@@ -97,8 +116,8 @@ pub(super) fn read(run: &RunDir, verdict: &RunVerdict, heuristics: Heuristics) -
     if heuristics.has(Heuristic::States) {
         protocol(run, &manifest, &times, &mut found);
         // An SDK reports its assertions without a time.
-        let held = Coverage::of(verdict).into_iter().flat_map(|it| it.sometimes).filter(|it| it.1);
-        for (name, _) in held {
+        let assertions = Coverage::of(verdict).into_iter().flat_map(|it| it.sometimes);
+        for (name, _) in assertions.filter(|(_, has_held)| *has_held) {
             found.add(
                 Signal::Protocol,
                 format!("sometimes {name:.200}"),
@@ -125,8 +144,8 @@ pub(super) fn read(run: &RunDir, verdict: &RunVerdict, heuristics: Heuristics) -
         }
     }
 
-    let states = found.first.into_iter().map(|((signal, _, name), (time, node, halt_after))| {
-        Occurrence { signal, name, time, node, halt_after }
+    let states = found.first.into_iter().map(|(key, Place { time, node, halt_after })| {
+        Occurrence { signal: key.signal, name: key.name, time, node, halt_after }
     });
     Some(Reached { ready, states: states.collect(), episodes: None })
 }
@@ -135,7 +154,7 @@ pub(super) fn read(run: &RunDir, verdict: &RunVerdict, heuristics: Heuristics) -
 pub(super) fn episodes(run: &RunDir) -> Option<Reached> {
     let log = Log::read(run).ok()??;
     let nodes = Manifest::read(&run.manifest()).ok()?.scenario.nodes;
-    Some(Reached { episodes: Some(Box::new((log, nodes))), ..Reached::default() })
+    Some(Reached { episodes: Some(Box::new(EpisodeRun { log, nodes })), ..Reached::default() })
 }
 
 fn position(manifest: &Manifest, node: &str) -> Option<usize> {
@@ -148,8 +167,9 @@ fn protocol(run: &RunDir, manifest: &Manifest, times: &RunTimes, found: &mut Col
     let until = 0..=*found.window.end();
     let mut events: Vec<(u64, usize, Event)> = Vec::new();
     for (at, node) in manifest.nodes.iter().enumerate() {
-        let traces =
-            times.lifetimes(node).flat_map(|it| times.trace(run, node, it.0, until.clone()));
+        let traces = times
+            .lifetimes(node)
+            .flat_map(|(incarnation, ..)| times.trace(run, node, incarnation, until.clone()));
         let parsed = traces.filter_map(|(time, line)| Some((time, at, Event::parse(&line)?)));
         events.extend(parsed.take(RECORDS_MAX));
     }
@@ -159,6 +179,7 @@ fn protocol(run: &RunDir, manifest: &Manifest, times: &RunTimes, found: &mut Col
             events.extend(at.map(|at| (it.time, at, Event::status(it))));
         }
     }
+
     let faults = fault_log::read_fault_log(&run.faults()).map(|log| log.records);
     for fault in faults.unwrap_or_default() {
         if fault.op != FaultOp::Inject || fault.targets.len() > manifest.nodes.len().div_ceil(2) {
@@ -168,6 +189,7 @@ fn protocol(run: &RunDir, manifest: &Manifest, times: &RunTimes, found: &mut Col
         let targets = fault.targets.iter().filter_map(|it| position(manifest, it.as_str()));
         events.extend(targets.map(|at| (fault.time, at, Event::fault(group))));
     }
+
     events.sort_by_key(|(time, ..)| *time);
     let mut cluster = Cluster::new(manifest.nodes.iter().map(ToString::to_string).collect());
     let mut stage = 0;
@@ -176,7 +198,7 @@ fn protocol(run: &RunDir, manifest: &Manifest, times: &RunTimes, found: &mut Col
         if std::mem::replace(&mut stage, now) != now {
             cluster.report_again();
         }
-        for (signal, name) in cluster.step(time, at, event) {
+        for State { signal, name } in cluster.step(time, at, event) {
             found.add(signal, name, time, Some(at));
         }
     }

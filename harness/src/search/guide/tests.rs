@@ -141,7 +141,7 @@ fn states_are_relative_to_the_latest_leader() {
             cluster.step(0, at, Event::parse(format!("{{{fields}}}").as_bytes()).unwrap())
         };
         let last = events.map(&mut step).into_iter().last().unwrap();
-        last.into_iter().map(|(_, name)| name).collect::<Vec<_>>()
+        last.into_iter().map(|state| state.name).collect::<Vec<_>>()
     };
     let found = states(["n1", "n2"], 1);
     for name in

@@ -133,6 +133,7 @@ impl Row {
             }
             None => {}
         }
+
         for (failure, count) in
             self.other_failures.iter().filter(|(it, _)| !self.signatures.contains(it))
         {
@@ -141,6 +142,7 @@ impl Row {
         if let Some(Rate { failed, runs }) = self.variants {
             text += &format!("; {failed} of {runs} variations fail");
         }
+
         match &self.without_bug {
             Some(violated) if !violated.is_empty() => {
                 format!(

@@ -2,6 +2,7 @@
 //! not record.
 
 use std::collections::{BTreeMap, HashSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use checker::message_stream;
@@ -196,7 +197,7 @@ impl Candidates {
     }
 
     fn window(&self, tactic: Tactic, choices: &mut Choices) -> Window {
-        let (first, last) = self.recording.window();
+        let Range { start: first, end: last } = self.recording.window();
         let is_whole =
             tactic == Tactic::History || tactic == Tactic::Faults && choices.of(&[false, true]);
         let start = if is_whole { 0.0 } else { (first - choices.of(&LEADS)).max(0.0) };

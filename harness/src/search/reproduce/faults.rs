@@ -5,6 +5,7 @@
 //! `jepsen.nemesis.time`. Anything else that is translated is a guess, and is listed as such.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use checker::history::EventKind;
 use protocol::NodeId;
@@ -78,7 +79,7 @@ pub type Untranslated = BTreeMap<String, usize>;
 pub struct Translation {
     pub faults: Vec<Fault>,
     /// Intervals in which a nemesis of unknown kind was active.
-    pub unknown: Vec<(Seconds, Seconds)>,
+    pub unknown: Vec<Range<Seconds>>,
     pub untranslated: Untranslated,
     /// Indices of Jepsen's faults that are in effect.
     active: Vec<usize>,
@@ -109,6 +110,7 @@ pub fn translate(recording: &Recording) -> Translation {
     let mut translation = Translation::default();
     let cluster = &Cluster::of(recording);
     let mut events = recording.nemesis.iter().peekable();
+
     while let Some(request) = events.next() {
         if let (Some(id), Some(op)) = (request.value["id"].as_u64(), request.value["op"].as_str()) {
             translation.own(request, id, op);
@@ -127,7 +129,7 @@ pub fn translate(recording: &Recording) -> Translation {
             translation.unknown_start.take_if(|it| it.replace("start", "stop") == request.f);
         if ended.is_none() {
             translation.unknown_start = Some(request.f.clone());
-            translation.unknown.push((request.at, events.peek().map_or(f64::MAX, |next| next.at)));
+            translation.unknown.push(request.at..events.peek().map_or(f64::MAX, |next| next.at));
         }
     }
     translation
@@ -197,6 +199,7 @@ impl Translation {
         if !call.cluster.may_have(grudge.keys().chain(grudge.values().flatten())) {
             return None;
         }
+
         // A node drops the packets from each peer in its grudge.
         let inbound = grudge.iter().flat_map(|(to, all)| all.iter().map(move |from| (from, to)));
         let links: Vec<String> = inbound.map(|(from, to)| format!("{from}->{to}")).collect();
@@ -321,6 +324,7 @@ impl Translation {
             self.heal(group, at, &[]);
             return Some(());
         }
+
         let extent = match request {
             Some("all") if group == "kill" => "all",
             Some("all" | "majority") => "majority",
@@ -398,18 +402,18 @@ pub struct Outage {
 }
 
 /// Merges timeouts, gaps between successes and the intervals of unknown nemeses.
-pub fn outages(operations: &[Operation], unknown: &[(Seconds, Seconds)]) -> Vec<Outage> {
+pub fn outages(operations: &[Operation], unknown: &[Range<Seconds>]) -> Vec<Outage> {
     let with = |outcome| operations.iter().filter(move |op| op.outcome == outcome);
     let mut successes: Vec<Seconds> = with(EventKind::Ok).map(|op| op.end).collect();
     successes.sort_by(f64::total_cmp);
     let mean = successes.last().map_or(0.0, |last| last / successes.len() as f64);
-    let gaps = successes.windows(2).map(|pair| (pair[0], pair[1]));
-    let gaps = gaps.filter(|(start, end)| end - start > GAP_MIN.max(mean * GAP_FACTOR));
-    let mut hints: Vec<_> = gaps.chain(unknown.iter().copied()).map(|it| (it, None)).collect();
-    hints.extend(with(EventKind::Info).map(|op| ((op.start, op.end), Some(op.client))));
-    hints.sort_by(|a, b| a.0.0.total_cmp(&b.0.0));
+    let gaps = successes.windows(2).map(|pair| pair[0]..pair[1]);
+    let gaps = gaps.filter(|gap| gap.end - gap.start > GAP_MIN.max(mean * GAP_FACTOR));
+    let mut hints: Vec<_> = gaps.chain(unknown.iter().cloned()).map(|it| (it, None)).collect();
+    hints.extend(with(EventKind::Info).map(|op| (op.start..op.end, Some(op.client))));
+    hints.sort_by(|(a, _), (b, _)| a.start.total_cmp(&b.start));
     let mut outages: Vec<Outage> = Vec::new();
-    for ((start, end), client) in hints {
+    for (Range { start, end }, client) in hints {
         match outages.last_mut().filter(|last| start < last.end + GAP_MIN) {
             Some(last) => {
                 last.end = last.end.max(end);

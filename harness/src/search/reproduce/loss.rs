@@ -13,11 +13,25 @@ const LAG_MAX: Seconds = 1.0;
 /// Only the last reads of this many clients are examined, since each costs a pass over the writes.
 const READERS_MAX: usize = 32;
 
+/// A read whose result is known.
+#[derive(Clone, Copy)]
+struct Read<'a> {
+    op: &'a Operation,
+    result: &'a Value,
+}
+
+/// An acknowledged write that a later read lacks.
+struct Missed<'a> {
+    write: &'a Operation,
+    /// Whether the result has a later element, which a lagging replica rarely has.
+    has_hole: bool,
+}
+
 /// The writes, and the reads with known results, of one register, set or log.
 #[derive(Default)]
 struct Object<'a> {
     writes: Vec<&'a Operation>,
-    reads: Vec<(&'a Operation, &'a Value)>,
+    reads: Vec<Read<'a>>,
 }
 
 fn objects(recording: &Recording) -> impl Iterator<Item = Object<'_>> {
@@ -25,7 +39,7 @@ fn objects(recording: &Recording) -> impl Iterator<Item = Object<'_>> {
     for op in recording.operations.iter().filter(|it| it.outcome != EventKind::Fail) {
         let object = objects.entry(&op.invocation.key).or_default();
         match op.is_read() {
-            true => object.reads.extend(op.result.as_ref().map(|it| (op, it))),
+            true => object.reads.extend(op.result.as_ref().map(|result| Read { op, result })),
             false => object.writes.push(op),
         }
     }
@@ -38,9 +52,8 @@ fn written(write: &Operation) -> &Value {
 }
 
 impl<'a> Object<'a> {
-    /// The first write that was acknowledged before a read, and that its result lacks. The flag says
-    /// that the result has a later element, which a lagging replica rarely has.
-    fn missed(&self, (read, result): (&Operation, &Value)) -> Option<(&'a Operation, bool)> {
+    /// The first write that was acknowledged before a read, and that its result lacks.
+    fn missed(&self, Read { op: read, result }: Read<'_>) -> Option<Missed<'a>> {
         let writes = || self.writes.iter().copied();
         let mut earlier = writes().filter(|it| it.outcome == EventKind::Ok && it.end < read.start);
         let are_all = |names: &[&str]| {
@@ -51,10 +64,8 @@ impl<'a> Object<'a> {
         if are_all(&["add", "append"]) {
             let shown: HashSet<_> = result.items().or(is_empty.then_some(&[]))?.iter().collect();
             let missed = earlier.find(|it| !shown.contains(written(it)))?;
-            return Some((
-                missed,
-                writes().any(|it| it.start > missed.end && shown.contains(written(it))),
-            ));
+            let has_hole = writes().any(|it| it.start > missed.end && shown.contains(written(it)));
+            return Some(Missed { write: missed, has_hole });
         }
 
         // An indeterminate write may take effect at any time.
@@ -64,7 +75,7 @@ impl<'a> Object<'a> {
         earlier
             .find(|it| it.start > since)
             .filter(|_| are_all(&["write", "put", "set", "w", "cas"]))
-            .map(|it| (it, false))
+            .map(|write| Missed { write, has_hole: false })
     }
 }
 
@@ -74,7 +85,7 @@ pub fn has_stale_read(recording: &Recording) -> bool {
         it.reads
             .iter()
             .rev()
-            .filter(|read| read.0.is_cited)
+            .filter(|read| read.op.is_cited)
             .take(READERS_MAX)
             .any(|read| it.missed(*read).is_some())
     })
@@ -85,23 +96,22 @@ pub fn has_stale_read(recording: &Recording) -> bool {
 pub fn lost_write(recording: &Recording, healed: Option<Seconds>) -> Option<[&Operation; 2]> {
     let last_write = recording.operations.iter().rfind(|it| !it.is_read())?.start;
     let lost = objects(recording).filter_map(|object| {
-        let &(last, result) = object.reads.last()?;
-        let (write, has_hole) = object.missed((last, result))?;
+        let read @ Read { op: last, .. } = *object.reads.last()?;
+        let Missed { write, has_hole } = object.missed(read)?;
 
         // Each client's last read, if no write or fault can have changed its result.
         let since =
             healed.map_or(last_write, |it| it.max(object.writes[object.writes.len() - 1].start));
         let mut clients = HashSet::new();
-        let finals = object
-            .reads
-            .iter()
-            .rev()
-            .filter(|it| it.0.start > since && clients.insert((it.0.client, &it.0.served_by)));
+        let finals =
+            object.reads.iter().rev().filter(|it| {
+                it.op.start > since && clients.insert((it.op.client, &it.op.served_by))
+            });
         let finals = Vec::from_iter(finals.take(READERS_MAX));
         let is_gone = !finals.is_empty() && finals.iter().all(|it| object.missed(**it).is_some());
 
         let is_forgotten =
-            write.served_by.is_some() && finals.iter().any(|it| it.0.served_by == write.served_by);
+            write.served_by.is_some() && finals.iter().any(|it| it.op.served_by == write.served_by);
         let is_late = recording.is_timed && last.start > write.end + LAG_MAX;
         let is_quiet = recording.nemesis.last().is_none_or(|it| last.start > it.at + LAG_MAX);
         let is_settled = is_late && (has_hole && is_quiet || healed.is_some());

@@ -33,6 +33,7 @@ use self::faults::{Fault, Translation, Untranslated};
 use self::operations::Translator;
 use self::recording::Recording;
 pub use self::strategy::{Limits, Outcome};
+use self::subject::Subject;
 use super::frontend::{Frontend, usage};
 use super::interrupts::Interrupts;
 use super::launcher::require_privileges;
@@ -76,19 +77,17 @@ impl Reproduction {
             .map(|it| BudgetLimits { time: it.time.max(BudgetLimits::default().time), ..it });
         let options = judge::Options { limits, ..judge::Options::default() };
         frontend.step("checking the history");
-        let (wanted, recording) = subject::open(source, &mut rules, options)?;
+        let Subject { anomalies: wanted, recording } = subject::open(source, &mut rules, options)?;
         let Translation { faults, unknown, mut untranslated, .. } = faults::translate(&recording);
 
         let name = flags.system.clone().unwrap_or_else(|| Settings::default().system);
         let system = System::load(&name).map_err(usage)?;
-        let (numbers, is_complete) = nodes(source, &recording, &faults);
+        let Cluster { numbers, is_complete } = nodes(source, &recording, &faults);
         let size = numbers.values().max().map(|last| *last as u32 + 1);
         let is_numbered =
             |name: &String| name.strip_prefix('n').is_some_and(|it| it.parse::<u8>().is_ok());
-        if recording.logged_nodes.is_empty()
-            && recording.nodes.is_empty()
-            && !numbers.keys().all(is_numbered)
-        {
+        let names_no_nodes = recording.logged_nodes.is_empty() && recording.nodes.is_empty();
+        if names_no_nodes && !numbers.keys().all(is_numbered) {
             let what =
                 "the nodes of clients: guessed from the order of names, without a jepsen.log";
             untranslated.insert(what.to_owned(), 1);
@@ -108,7 +107,8 @@ impl Reproduction {
         let suitable = model
             .map(|it| workload::suitable(it.name(), is_named, &recording, &wanted))
             .unwrap_or_default();
-        let (base, prepared, interrupts) = prepare(&flags, &suitable, &system, runtime, frontend)?;
+        let Setup { target: Target { base, prepared }, interrupts } =
+            prepare(&flags, &suitable, &system, runtime, frontend)?;
         let may_verify = suitable.contains(&judge::WRITE_VERIFY)
             && ["register", "read-write"].contains(&&*base.workload);
 
@@ -206,6 +206,7 @@ impl Reproduction {
                 *self.untranslated.entry(format!("fault {recorded:?}: {why}")).or_default() += 1;
             }
         }
+
         if requested.is_none() {
             self.candidates.groups = groups.into_iter().collect();
         }
@@ -235,7 +236,7 @@ impl Reproduction {
         let scenario =
             update!(Settings { fault, faults: Vec::new(), ..self.candidates.base.clone() });
         scenario.check().map_err(|error| error.to_string())?;
-        let prepared = self.prepared.for_scenario(scenario).map_err(|error| error.0)?;
+        let prepared = self.prepared.for_scenario(scenario).map_err(|UsageError(why)| why)?;
         if !prepared.outside_model().is_empty() && !is_requested(kind.name) {
             return Err(format!("outside the fault model; --faults all,{} injects it", kind.name));
         }
@@ -243,33 +244,45 @@ impl Reproduction {
     }
 }
 
-/// The numbers of the history's nodes, and whether they are the whole cluster.
-fn nodes(
-    source: &HistorySource,
-    recording: &Recording,
-    faults: &[Fault],
-) -> (BTreeMap<String, usize>, bool) {
+/// The nodes of a history.
+struct Cluster {
+    numbers: BTreeMap<String, usize>,
+    /// Whether they are the whole cluster.
+    is_complete: bool,
+}
+
+/// Numbers the history's nodes.
+fn nodes(source: &HistorySource, recording: &Recording, faults: &[Fault]) -> Cluster {
     if source.is_etcd_report(&(std::sync::Arc::new(|| false) as _)) {
         // A report has a directory for each member. The suite's clusters have one or three.
         let entries = source.name().read_dir().into_iter().flatten().flatten();
         let members =
             entries.filter(|it| it.file_name().to_string_lossy().starts_with("server-")).count();
-        return (
-            (0..if members > 0 { members } else { 3 })
-                .map(|at| (format!("n{}", at + 1), at))
-                .collect(),
-            true,
-        );
+        let size = if members > 0 { members } else { 3 };
+        let numbers = (0..size).map(|at| (format!("n{}", at + 1), at)).collect();
+        return Cluster { numbers, is_complete: true };
     }
     if !recording.logged_nodes.is_empty() {
-        return (recording.logged_nodes.iter().cloned().zip(0..).collect(), true);
+        let numbers = recording.logged_nodes.iter().cloned().zip(0..).collect();
+        return Cluster { numbers, is_complete: true };
     }
 
     let mut names: BTreeSet<&str> = recording.nodes.iter().map(String::as_str).collect();
     names.extend(faults.iter().flat_map(Fault::linked));
     let is_complete = !names.is_empty();
     names.extend(faults.iter().flat_map(|fault| &fault.targets).map(String::as_str));
-    (faults::number_nodes(names), is_complete)
+    Cluster { numbers: faults::number_nodes(names), is_complete }
+}
+
+/// The scenario from which candidates are derived, and its built system.
+struct Target {
+    base: Settings,
+    prepared: Prepared,
+}
+
+struct Setup {
+    target: Target,
+    interrupts: Interrupts,
 }
 
 /// Builds the system, and selects the first suitable workload that it has.
@@ -279,7 +292,7 @@ fn prepare(
     system: &System,
     runtime: &Handle,
     frontend: &'static dyn Frontend,
-) -> Result<(Settings, Prepared, Interrupts), UsageError> {
+) -> Result<Setup, UsageError> {
     let with =
         |name: &str| update!(PartialSettings { workload: Some(name.to_owned()), ..flags.clone() });
     // Whether faults are supported depends on the mode. `write-verify` needs no promise.
@@ -290,21 +303,21 @@ fn prepare(
     let built = frontend.prepare(update!(Settings { faults: Vec::new(), ..plain }))?;
     let interrupts = Interrupts::listen(runtime, frontend);
     if suitable.is_empty() {
-        return in_best_mode(flags, &built, frontend).map(|it| (it.0, it.1, interrupts));
+        return in_best_mode(flags, &built, frontend).map(|target| Setup { target, interrupts });
     }
 
     let mut reasons = Vec::new();
     for name in suitable {
         let supported = workload::is_declared(system, name).and_then(|is_declared| {
-            let (base, prepared) =
-                in_best_mode(&with(name), &built, frontend).map_err(|it| it.0)?;
+            let target =
+                in_best_mode(&with(name), &built, frontend).map_err(|UsageError(why)| why)?;
             if !is_declared {
-                workload::try_out(&base, &prepared, runtime, &interrupts)?;
+                workload::try_out(&target.base, &target.prepared, runtime, &interrupts)?;
             }
-            Ok((base, prepared))
+            Ok(target)
         });
         match supported {
-            Ok((base, prepared)) => return Ok((base, prepared, interrupts)),
+            Ok(target) => return Ok(Setup { target, interrupts }),
             Err(why) => reasons.push(format!("\n{name}: {why}")),
         }
     }
@@ -335,11 +348,11 @@ fn in_best_mode(
     flags: &PartialSettings,
     built: &Prepared,
     frontend: &dyn Frontend,
-) -> Result<(Settings, Prepared), UsageError> {
+) -> Result<Target, UsageError> {
     let with = |mode| {
         let base = resolve(flags, mode)?;
         let prepared = built.for_scenario(base.clone())?;
-        require_privileges(&prepared).map(|()| (base, prepared))
+        require_privileges(&prepared).map(|()| Target { base, prepared })
     };
 
     if flags.mode.is_some() || !built.offers_lockstep() {

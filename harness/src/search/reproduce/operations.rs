@@ -27,11 +27,25 @@ pub fn keys(op: &Operation) -> Vec<Value> {
     keys
 }
 
+/// A key of the history. A transaction's micro-operations have keys of their own.
+#[derive(PartialEq, Eq, Hash)]
+struct RecordedKey {
+    of_operation: Option<Value>,
+    of_step: Option<Value>,
+}
+
+/// The function, key and argument of a translated operation.
+struct Call {
+    f: &'static str,
+    key: Option<Json>,
+    value: Json,
+}
+
 /// Translates the operations of one scenario, in order.
 pub struct Translator<'a> {
     workload: &'a str,
     style: Keys,
-    keys: HashMap<(Option<Value>, Option<Value>), usize>,
+    keys: HashMap<RecordedKey, usize>,
     /// The latest value written to each register.
     latest: HashMap<Option<Value>, u64>,
     written: u64,
@@ -52,7 +66,7 @@ impl<'a> Translator<'a> {
 
     /// The operation without its client, time and node, if the workload can script it.
     pub fn translate(&mut self, op: &Operation) -> Option<ScriptedOp> {
-        let (f, key, value) = match self.workload {
+        let Call { f, key, value } = match self.workload {
             _ if op.is_final() => return None,
             revisioned::NAME => return self.requests.revisioned(op),
             message_stream::NAME => return self.requests.stream(op),
@@ -61,8 +75,7 @@ impl<'a> Translator<'a> {
         Some(update!(ScriptedOp { f: f.into(), key, value, ..ScriptedOp::default() }))
     }
 
-    /// The function, key and argument.
-    fn call(&mut self, op: &Operation) -> Option<(&'static str, Option<Json>, Json)> {
+    fn call(&mut self, op: &Operation) -> Option<Call> {
         let call = &op.invocation;
         let f = call.f.to_lowercase();
         let writes =
@@ -74,19 +87,18 @@ impl<'a> Translator<'a> {
             (WRITE_VERIFY, _) if writes => {
                 let value = self.fresh();
                 let is_contended = call.key.as_ref().and_then(Value::as_text) == Some("w0");
-                return Some((
-                    "write",
-                    Some(self.name("w", if is_contended { 0 } else { value })),
-                    value.into(),
-                ));
+                let key = Some(self.name("w", if is_contended { 0 } else { value }));
+                return Some(Call { f: "write", key, value: value.into() });
             }
             (WRITE_VERIFY, _) if op.is_read() => {
-                return Some(("read", Some(self.name("w", self.written)), Json::Null));
+                let key = Some(self.name("w", self.written));
+                return Some(Call { f: "read", key, value: Json::Null });
             }
             ("list-append" | "rw-register", _) => {
                 let steps: Option<Vec<_>> =
                     steps(&call.value).map(|it| self.step(op, it)).collect();
-                return Some(("txn", None, steps.filter(|it| !it.is_empty())?.into()));
+                let value = steps.filter(|it| !it.is_empty())?.into();
+                return Some(Call { f: "txn", key: None, value });
             }
             ("register" | "read-write" | "set" | "log" | "counter", "read" | "get" | "r") => {
                 ("read", Json::Null)
@@ -107,7 +119,7 @@ impl<'a> Translator<'a> {
             ("queue", "dequeue") => ("dequeue", Json::Null),
             _ => return None,
         };
-        Some((f, Some(self.key(op, None)), value))
+        Some(Call { f, key: Some(self.key(op, None)), value })
     }
 
     fn step(&mut self, op: &Operation, step: &[Value]) -> Option<Json> {
@@ -122,8 +134,9 @@ impl<'a> Translator<'a> {
 
     fn key(&mut self, op: &Operation, of_step: Option<&Value>) -> Json {
         let next = self.keys.len();
-        let number =
-            *self.keys.entry((op.invocation.key.clone(), of_step.cloned())).or_insert(next);
+        let key =
+            RecordedKey { of_operation: op.invocation.key.clone(), of_step: of_step.cloned() };
+        let number = *self.keys.entry(key).or_insert(next);
         self.name("k", number as u64)
     }
 

@@ -1,6 +1,7 @@
 //! Extracts the operations, nemesis events, clients and nodes from a history.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 
 use checker::history::{Event, EventKind};
@@ -89,7 +90,20 @@ pub struct Recording {
 }
 
 /// An event's position among the client events, and its timestamp.
-type Stamp = (u64, Option<u64>);
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Stamp {
+    position: u64,
+    time: Option<u64>,
+}
+
+/// An operation whose times are not yet converted to seconds.
+struct Call {
+    invocation: Event,
+    start: Stamp,
+    end: Stamp,
+    outcome: EventKind,
+    is_cited: bool,
+}
 
 impl Recording {
     /// Reads a history whose counterexample is on the lines `cited`.
@@ -97,12 +111,13 @@ impl Recording {
         let never: Arc<dyn Fn() -> bool + Send + Sync> = Arc::new(|| false);
         let (mut recording, source) = (Recording::default(), &source.with_late_replies()?);
         let mut reader = HistoryReader::open_source(source, &never)?;
+
         let mut pending: BTreeMap<i64, (Event, Stamp)> = BTreeMap::new();
         let (mut calls, mut results) = (VecDeque::new(), Results::default());
-        let (mut first, mut last, mut unseen) = (None, (0, None), cited.clone());
+        let (mut first, mut last, mut unseen) = (None, Stamp::default(), cited.clone());
         while let Some(event) = reader.next().transpose()? {
-            last = (last.0 + 1, reader.time_ns().max(last.1));
-            first = first.or(last.1);
+            last = Stamp { position: last.position + 1, time: reader.time_ns().max(last.time) };
+            first = first.or(last.time);
             let is_past = unseen.is_empty();
             unseen.remove(&event.line);
             if event.kind == EventKind::Invoke {
@@ -111,36 +126,44 @@ impl Recording {
                 let is_cited = cited.contains(&event.line);
                 let outcome = event.kind;
                 results.add(
-                    start.0,
+                    start.position,
                     &invocation,
                     event,
                     is_cited || cited.contains(&invocation.line),
                 );
-                calls.push_back((invocation, start, last, outcome, is_cited));
+                calls.push_back(Call { invocation, start, end: last, outcome, is_cited });
                 if calls.len() > OPERATIONS_MAX {
                     let removed = calls.remove(if is_past { OPERATIONS_MAX } else { 0 });
-                    removed.and_then(|call| results.kept.remove(&call.1.0));
+                    removed.and_then(|call| results.kept.remove(&call.start.position));
                     recording.omitted += 1;
                 }
             }
         }
-        calls.extend(pending.into_values().map(|(it, at)| (it, at, last, EventKind::Info, false)));
-        calls.make_contiguous().sort_by_key(|call| call.1);
 
-        let origin = first.filter(|first| last.1.unwrap_or(0) - first >= last.0 * MEAN_GAP_NS_MIN);
+        calls.extend(pending.into_values().map(|(invocation, start)| Call {
+            invocation,
+            start,
+            end: last,
+            outcome: EventKind::Info,
+            is_cited: false,
+        }));
+        calls.make_contiguous().sort_by_key(|call| call.start);
+
+        let origin =
+            first.filter(|first| last.time.unwrap_or(0) - first >= last.position * MEAN_GAP_NS_MIN);
         recording.is_timed = origin.is_some();
-        let seconds = |(position, time): Stamp| match origin {
+        let seconds = |Stamp { position, time }| match origin {
             Some(origin) => time.unwrap_or(0).saturating_sub(origin) as f64 / 1e9,
             None => position as f64 * UNTIMED_GAP,
         };
-        for (invocation, start, end, outcome, is_cited) in calls {
+        for Call { invocation, start, end, outcome, is_cited } in calls {
             recording.operations.push(Operation {
                 is_cited: is_cited || cited.contains(&invocation.line),
                 invocation,
                 outcome,
                 start: seconds(start),
                 end: seconds(end),
-                result: results.kept.remove(&start.0),
+                result: results.kept.remove(&start.position),
                 client: 0,
                 node: None,
                 served_by: None,
@@ -172,14 +195,14 @@ impl Recording {
         let place =
             |(at, op): (usize, &Operation)| ((op.invocation.line, op.invocation.process), at);
         let places: HashMap<_, _> = self.operations.iter().enumerate().map(place).collect();
-        let (mut now, mut pending): (Stamp, _) = ((0, None), HashMap::new());
+        let (mut now, mut pending) = (Stamp::default(), HashMap::new());
 
         for_each_record(source, never, &mut |line, record| {
             let text = |names: [&str; 2]| names.into_iter().find_map(|name| record[name].as_str());
-            now.1 = record["time"].as_u64().or(record["call"].as_u64()).or(now.1);
+            now.time = record["time"].as_u64().or(record["call"].as_u64()).or(now.time);
             if !text(["process", "client"]).is_some_and(|it| it.to_lowercase().contains("nemesis"))
             {
-                now.0 += 1;
+                now.position += 1;
                 let Some((process, node)) = record["process"].as_i64().zip(record["node"].as_str())
                 else {
                     return;
@@ -205,13 +228,13 @@ impl Recording {
     }
 
     /// The first invocation and the last completion of the counterexample, or else of the history.
-    pub fn window(&self) -> (Seconds, Seconds) {
+    pub fn window(&self) -> Range<Seconds> {
         let has_cited = self.operations.iter().any(|op| op.is_cited);
         let cited = self.operations.iter().filter(|op| op.is_cited || !has_cited);
         let end = |op: &Operation| if op.outcome == EventKind::Info { op.start } else { op.end };
         let (first, last) =
             (cited.clone().next().map_or(0.0, |op| op.start), cited.map(end).fold(0.0, f64::max));
-        self.horizon.map_or((first, last), |horizon| (first.min(horizon), last.min(horizon)))
+        self.horizon.map_or(first..last, |horizon| first.min(horizon)..last.min(horizon))
     }
 
     /// Sets the horizon to the last write or nemesis event before a time.
@@ -234,27 +257,33 @@ impl Recording {
 struct Results {
     /// By the position of the invocation.
     kept: HashMap<u64, Value>,
-    /// For each key, its latest reads without a write between them, and the count of writes before them.
-    reads: HashMap<Option<Value>, (u64, Vec<u64>)>,
+    /// By key.
+    reads: HashMap<Option<Value>, LatestReads>,
     writes: u64,
+}
+
+/// The latest reads of a key without a write between them.
+#[derive(Default)]
+struct LatestReads {
+    writes_before: u64,
+    positions: Vec<u64>,
 }
 
 impl Results {
     fn add(&mut self, position: u64, invocation: &Event, completion: Event, is_cited: bool) {
         let is_read = is_read(invocation);
         self.writes += u64::from(!is_read);
-        if completion.kind != EventKind::Ok
-            || !is_read && !matches!(completion.value, Value::Other(_))
-        {
+        let has_result = is_read || matches!(completion.value, Value::Other(_));
+        if completion.kind != EventKind::Ok || !has_result {
             return;
         }
 
         if is_read && !is_cited {
-            let (writes, reads) = self.reads.entry(invocation.key.clone()).or_default();
-            if std::mem::replace(writes, self.writes) != self.writes {
-                reads.drain(..).for_each(|it| drop(self.kept.remove(&it)));
+            let reads = self.reads.entry(invocation.key.clone()).or_default();
+            if std::mem::replace(&mut reads.writes_before, self.writes) != self.writes {
+                reads.positions.drain(..).for_each(|it| drop(self.kept.remove(&it)));
             }
-            reads.push(position);
+            reads.positions.push(position);
         }
         self.kept.insert(position, completion.value);
     }

@@ -53,10 +53,25 @@ pub struct Outcome {
     pub hit: Option<Hit>,
 }
 
+struct TacticTime {
+    tactic: Tactic,
+    spent: Duration,
+}
+
+struct Attempt {
+    tactic: Tactic,
+    scenario: Settings,
+}
+
+struct AttemptResult {
+    tactic: Tactic,
+    finished: Result<Finished, UsageError>,
+}
+
 struct Search<'a> {
     reproduction: &'a Reproduction,
     /// The total scenario time given to each tactic. The tactic with the least time runs next.
-    spent: Vec<(Tactic, Duration)>,
+    spent: Vec<TacticTime>,
     seeds: std::iter::Take<std::ops::RangeInclusive<u64>>,
     failures_in_a_row: u32,
     is_done: bool,
@@ -82,21 +97,21 @@ impl Search<'_> {
 }
 
 impl Strategy for Search<'_> {
-    type Job = (Tactic, Settings);
-    type Output = (Tactic, Result<Finished, UsageError>);
+    type Job = Attempt;
+    type Output = AttemptResult;
 
     fn next(&mut self) -> Option<Self::Job> {
         let seed = self.seeds.next().filter(|_| !self.should_stop())?;
-        let (tactic, spent) = self.spent.iter_mut().min_by_key(|(_, spent)| *spent)?;
+        let TacticTime { tactic, spent } = self.spent.iter_mut().min_by_key(|it| it.spent)?;
         let scenario = self.reproduction.candidates.scenario(*tactic, seed, spent.is_zero());
         *spent += scenario.time_limit.0;
-        Some((*tactic, scenario))
+        Some(Attempt { tactic: *tactic, scenario })
     }
 
-    fn observe(&mut self, (tactic, finished): Self::Output) {
+    fn observe(&mut self, AttemptResult { tactic, finished }: Self::Output) {
         let Finished { run_dir: run, result, .. } = match finished {
             Ok(finished) => finished,
-            Err(why) => return self.fail(why.0),
+            Err(UsageError(why)) => return self.fail(why),
         };
         match result {
             _ if self.is_done => {}
@@ -159,11 +174,13 @@ impl Reproduction {
         let failed = |error| usage(format!("cannot write to {}: {error}", results::shown(out)));
         let scratch = out.join(format!(".replay-{}", std::process::id()));
         fs::create_dir_all(&scratch).map_err(failed)?;
+
         let interrupts = &self.interrupts;
         let began = Instant::now();
+        let tactics = self.candidates.tactics().into_iter();
         let mut search = Search {
             reproduction: self,
-            spent: self.candidates.tactics().into_iter().map(|it| (it, Duration::ZERO)).collect(),
+            spent: tactics.map(|tactic| TacticTime { tactic, spent: Duration::ZERO }).collect(),
             seeds: (first_seed..=u64::MAX).take(runs.unwrap_or(u32::MAX) as usize),
             failures_in_a_row: 0,
             is_done: false,
@@ -174,13 +191,15 @@ impl Reproduction {
             shown: began,
             outcome: Outcome::default(),
         };
+
         let workers = if self.prepared.backend().is_deterministic() { processors() } else { 1 };
-        execute(&mut search, jobs.map_or(workers, |it| it as usize), |(tactic, scenario)| {
+        let workers = jobs.map_or(workers, |it| it as usize);
+        execute(&mut search, workers, |Attempt { tactic, scenario }| {
             let seed = scenario.seed.unwrap_or_default();
             let run = |it: Prepared| {
                 runtime.block_on(it.run(seed, &scratch, interrupts.receiver(seed), &mut Unwatched))
             };
-            (tactic, self.prepare(scenario).and_then(run))
+            AttemptResult { tactic, finished: self.prepare(scenario).and_then(run) }
         });
 
         let mut outcome = search.outcome;
@@ -222,10 +241,9 @@ impl Reproduction {
         let is_checked = |wanted: &Anomaly| verdict.checks.iter().any(|it| it.name == wanted.check);
         // Use the history's model only if a violation cites operations. Otherwise, for example
         // after a crash, that model may reject behaviour that the system never promised to avoid.
-        if self.is_among(&found)
-            || subject::cited(verdict).is_empty()
-            || self.wanted.iter().all(|it| is_checked(it) || it.is_loss())
-        {
+        let cites_operations = || !subject::cited(verdict).is_empty();
+        let has_all_checks = self.wanted.iter().all(|it| is_checked(it) || it.is_loss());
+        if self.is_among(&found) || !cites_operations() || has_all_checks {
             return found;
         }
 

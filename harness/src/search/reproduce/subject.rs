@@ -14,12 +14,18 @@ use crate::judge::{self, HistoryRules};
 use crate::run::UsageError;
 use crate::search::frontend::usage;
 
+/// A checked history.
+pub struct Subject {
+    pub anomalies: Vec<Anomaly>,
+    pub recording: Recording,
+}
+
 /// The anomalies of a saved history, and its events. Sets the model that was inferred.
 pub fn open(
     source: &HistorySource,
     rules: &mut HistoryRules,
     options: judge::Options,
-) -> Result<(Vec<Anomaly>, Recording), UsageError> {
+) -> Result<Subject, UsageError> {
     // Of several workloads, `write-verify` comes first: lost writes explain other anomalies.
     let source = source.with_late_replies().map_err(usage)?;
     let is_open = rules.model.is_none() && rules.init.is_none();
@@ -42,7 +48,7 @@ pub fn open(
     let mut recording = Recording::read(&source, &cited(&verdict)).map_err(usage)?;
     let faults = faults::translate(&recording).faults;
     let healed = faults.iter().try_fold(0.0, |last, it| Some(it.end?.max(last)));
-    Ok((refined(&verdict, &mut recording, healed), recording))
+    Ok(Subject { anomalies: refined(&verdict, &mut recording, healed), recording })
 }
 
 /// The anomalies of a run. Its final reads do not wait for replicas, unless `durability` judges them.

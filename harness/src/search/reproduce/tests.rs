@@ -128,7 +128,10 @@ fn clients_and_nodes_are_numbered_as_in_the_log() {
         let clients: Vec<u32> = recording.operations.iter().map(|op| op.client).collect();
         (
             clients,
-            super::nodes(&HistorySource::path("".as_ref()), &recording, &[]).0.get("db-c").copied(),
+            super::nodes(&HistorySource::path("".as_ref()), &recording, &[])
+                .numbers
+                .get("db-c")
+                .copied(),
         )
     };
     // No process crashed, so none replaced another.
@@ -225,7 +228,7 @@ fn anomaly(operations: &str) -> super::Anomaly {
         crate::judge::HistoryRules { model: None, init: None, min_ok: None, level: None };
     super::subject::open(&HistorySource::path(file.path()), &mut rules, Default::default())
         .unwrap()
-        .0
+        .anomalies
         .remove(0)
 }
 

@@ -30,7 +30,7 @@ use crate::words::{plural, shown};
 use crate::run::Prepared;
 use list::Bug;
 use table::Row;
-use trial::{Outcome, Trial};
+use trial::{Broken, Outcome, Trial};
 
 /// The name of an [`Arm`] without a search of its own.
 pub const DEFAULT: &str = "default";
@@ -93,6 +93,21 @@ pub struct Score<'a> {
     pub frontend: &'a dyn Frontend,
 }
 
+/// The result of a measurement.
+pub struct Scores {
+    /// The rows of all finished trials.
+    pub rows: Vec<Row>,
+    /// The number of unfinished trials.
+    pub missing: usize,
+}
+
+#[derive(Clone)]
+struct PlannedTrial {
+    /// The digest of its inputs.
+    key: String,
+    first_seed: u64,
+}
+
 /// A bug under one arm.
 struct Case<'a> {
     bug: &'a Bug,
@@ -101,19 +116,19 @@ struct Case<'a> {
     prepared: Prepared,
     /// The index of the first case with the same scenario and arm. Such cases share their trials.
     first: usize,
-    /// The key and the first seed of each try.
-    trials: Vec<(String, u64)>,
+    /// By try.
+    trials: Vec<PlannedTrial>,
 }
 
 impl Score<'_> {
     /// Runs the shard's missing trials, one round of tries at a time, so that an interrupted score
-    /// is balanced. Returns the rows of all finished trials, and the number of unfinished trials.
-    pub fn run(&self) -> anyhow::Result<(Vec<Row>, usize)> {
+    /// is balanced.
+    pub fn run(&self) -> anyhow::Result<Scores> {
         let cases = self.cases()?;
         let mut done = read(self.out);
         let keys = cases.iter().flat_map(|case| &case.trials);
         if let others @ 1.. =
-            done.len().saturating_sub(keys.filter(|it| done.contains_key(&it.0)).count())
+            done.len().saturating_sub(keys.filter(|it| done.contains_key(&it.key)).count())
         {
             let (trials, out) = (plural(others as u64, "trial"), shown(self.out));
             self.frontend.note(&format!(
@@ -132,7 +147,7 @@ impl Score<'_> {
             (0..self.tries as usize).flat_map(|at| (0..cases.len()).map(move |case| (at, case)));
         for (attempt, number) in order {
             let is_due =
-                |it: &&Case<'_>| it.first == number && !done.contains_key(&it.trials[attempt].0);
+                |it: &&Case<'_>| it.first == number && !done.contains_key(&it.trials[attempt].key);
             let due = Vec::from_iter(cases.iter().filter(is_due));
             // The arms of a bug run on one machine, so that they are comparable.
             let owner = (attempt + number / self.arms.len()) as u64 % self.shard.of + 1;
@@ -142,7 +157,7 @@ impl Score<'_> {
 
             let Some(outcomes) = self.trial(&due, attempt, &running)? else { break };
             for (case, outcome) in due.into_iter().zip(outcomes) {
-                let (key, first_seed) = case.trials[attempt].clone();
+                let PlannedTrial { key, first_seed } = case.trials[attempt].clone();
                 let (bug, search, traces) =
                     (case.bug.name.clone(), case.arm.name(), case.prepared.scenario().trace);
                 let found = if outcome.checks.is_empty() { "not found" } else { "found" };
@@ -161,12 +176,12 @@ impl Score<'_> {
         let _ = fs::remove_dir_all(running);
 
         let row = |case: &Case<'_>| {
-            let trials: Vec<_> = case.trials.iter().filter_map(|(key, _)| done.get(key)).collect();
+            let trials: Vec<_> = case.trials.iter().filter_map(|it| done.get(&it.key)).collect();
             Row::new(&case.bug.name, &case.arm.name(), case.prepared.scenario().trace, &trials)
         };
         let rows: Vec<Row> = cases.iter().map(row).collect();
         let missing = rows.iter().map(|row| self.tries as usize - row.trials).sum();
-        Ok((rows, missing))
+        Ok(Scores { rows, missing })
     }
 
     /// Builds all systems up front, so that a build error does not appear hours into the
@@ -212,10 +227,9 @@ impl Score<'_> {
                 .or_insert_with(|| prepared.system_version());
 
             let is_shared = |it: &Case<'_>| {
-                std::ptr::eq(it.arm, arm)
-                    && it.prepared.scenario() == prepared.scenario()
-                    && it.bug.is_distinct()
-                    && bug.is_distinct()
+                let is_same_search =
+                    std::ptr::eq(it.arm, arm) && it.prepared.scenario() == prepared.scenario();
+                is_same_search && it.bug.is_distinct() && bug.is_distinct()
             };
             let first = cases.iter().position(is_shared).unwrap_or(cases.len());
 
@@ -236,7 +250,7 @@ impl Score<'_> {
                     &program,
                 );
                 let digest = blake3::hash(&serde_json::to_vec(&all).expect("settings are JSON"));
-                (format!("{:.24}", digest.to_hex().as_str()), first_seed)
+                PlannedTrial { key: format!("{:.24}", digest.to_hex().as_str()), first_seed }
             };
 
             cases.push(Case {
@@ -261,10 +275,11 @@ impl Score<'_> {
     ) -> anyhow::Result<Option<Vec<Outcome>>> {
         let Case { bug, search, prepared, trials, .. } = cases[0];
         let (bugs, first_seed) =
-            (&Vec::from_iter(cases.iter().map(|it| it.bug)), trials[attempt].1);
+            (&Vec::from_iter(cases.iter().map(|it| it.bug)), trials[attempt].first_seed);
         let jobs = if prepared.backend().is_deterministic() { self.jobs } else { 1 };
         let (scenario, search) = (prepared.scenario(), *search);
         let trial = Trial { bugs, scenario, search, first_seed, limit: self.limit, jobs };
+
         let should_stop = || self.interrupts.was_signalled();
         let launcher = Launcher {
             should_stop: &should_stop,
@@ -273,14 +288,15 @@ impl Score<'_> {
         let finds = match trial.run(launcher) {
             Ok(Some(result)) => result,
             Ok(None) => return Ok(None),
-            Err((exit_code::USAGE, why)) => {
+            Err(Broken { exit_code: exit_code::USAGE, why }) => {
                 return Err(usage(format!("{}: {why}", bug.name)).into());
             }
-            Err((_, why)) => return Err(anyhow!("{}: {why}", bug.name)),
+            Err(Broken { why, .. }) => return Err(anyhow!("{}: {why}", bug.name)),
         };
+
         let (found, mut kept) = (self.out.join("found"), BTreeMap::new());
         for (bug, run) in
-            bugs.iter().zip(&finds).filter_map(|(bug, it)| Some((bug, it.1.as_ref()?)))
+            bugs.iter().zip(&finds).filter_map(|(bug, it)| Some((bug, it.run.as_ref()?)))
         {
             let name = list::folder_of(&bug.name);
             // A directory that exists is not replaced.
@@ -289,8 +305,9 @@ impl Score<'_> {
                 None => fs::rename(run, found.join(&name)).map(|()| _ = kept.insert(run, name)),
             });
         }
-        finds.iter().flat_map(|it| &it.1).for_each(|run| _ = fs::remove_dir_all(run));
-        Ok(Some(finds.into_iter().map(|it| it.0).collect()))
+
+        finds.iter().flat_map(|it| &it.run).for_each(|run| _ = fs::remove_dir_all(run));
+        Ok(Some(finds.into_iter().map(|it| it.outcome).collect()))
     }
 }
 

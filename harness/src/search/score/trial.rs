@@ -32,10 +32,17 @@ pub struct Outcome {
 }
 
 /// An outcome, and the directory of the run that found the bug.
-pub type Find = (Outcome, Option<PathBuf>);
+#[derive(Clone, Default)]
+pub struct Find {
+    pub outcome: Outcome,
+    pub run: Option<PathBuf>,
+}
 
 /// Why a trial has no result, and the exit code for that.
-pub type Broken = (u8, String);
+pub struct Broken {
+    pub exit_code: u8,
+    pub why: String,
+}
 
 pub(super) struct Trial<'a> {
     pub bugs: &'a [&'a Bug],
@@ -45,6 +52,14 @@ pub(super) struct Trial<'a> {
     pub first_seed: u64,
     pub limit: Duration,
     pub jobs: usize,
+}
+
+/// The result of a proposed run.
+struct Ran {
+    proposal: Proposal,
+    /// `None` if it could not start.
+    finished: Option<Finished>,
+    reached: Option<Reached>,
 }
 
 struct Searching<'a> {
@@ -80,9 +95,9 @@ impl Trial<'_> {
         executor::execute(&mut search, self.jobs, |proposal: Proposal| {
             let finished = own.run(&proposal.origin.of(self.scenario));
             let reached = finished.as_ref().and_then(|it| guide::reached(it, launcher.prepared));
-            (proposal, finished, reached)
+            Ran { proposal, finished, reached }
         });
-        if search.broken.len() >= BROKEN_RUNS_MAX || search.finds[0].0.runs == 0 {
+        if search.broken.len() >= BROKEN_RUNS_MAX || search.finds[0].outcome.runs == 0 {
             search.broken.pop().map_or(Ok(()), Err)?;
         }
         Ok(is_over.load(Ordering::Relaxed).then_some(search.finds))
@@ -92,7 +107,7 @@ impl Trial<'_> {
 impl Searching<'_> {
     fn end(&mut self) {
         let cpu_s = self.cpu.elapsed().min(self.trial.limit).as_secs_f64();
-        self.finds.iter_mut().filter(|it| it.1.is_none()).for_each(|it| it.0.cpu_s = cpu_s);
+        self.finds.iter_mut().filter(|it| it.run.is_none()).for_each(|it| it.outcome.cpu_s = cpu_s);
         self.is_over.store(true, Ordering::Relaxed);
     }
 
@@ -100,28 +115,32 @@ impl Searching<'_> {
         let verdict = match &finished.result {
             RunResult::Judged(verdict) => verdict,
             RunResult::NeverServed(why) | RunResult::Unsupported(why) => {
-                return self.broken.push((exit_code::USAGE, why.clone()));
+                return self.broken.push(Broken { exit_code: exit_code::USAGE, why: why.clone() });
             }
         };
+
         let shown = Vec::from_iter(self.trial.bugs.iter().map(|bug| bug.shown_by(verdict)));
         if let Some(failure) =
             verdict.harness_failures.first().filter(|_| shown.iter().all(Vec::is_empty))
         {
-            return self.broken.push((exit_code::HARNESS_FAILURE, failure.reason.clone()));
+            let why = failure.reason.clone();
+            return self.broken.push(Broken { exit_code: exit_code::HARNESS_FAILURE, why });
         }
         self.broken.clear();
+
         let cpu = self.cpu.elapsed();
-        let open = self.finds.iter_mut().zip(shown).filter(|(find, _)| find.1.is_none());
-        for ((outcome, found), checks) in open {
+        let open = self.finds.iter_mut().zip(shown).filter(|(find, _)| find.run.is_none());
+        for (Find { outcome, run }, checks) in open {
             outcome.runs += 1;
             outcome.undecided += u64::from(verdict.verdict == Overall::Unknown);
             if !checks.is_empty() && cpu <= self.trial.limit {
                 (outcome.checks, outcome.origin) = (checks, Some(proposal.origin.clone()));
-                (outcome.cpu_s, *found) =
+                (outcome.cpu_s, *run) =
                     (cpu.as_secs_f64(), Some(finished.run_dir.path().to_owned()));
             }
         }
-        if self.finds.iter().all(|it| it.1.is_some()) {
+
+        if self.finds.iter().all(|it| it.run.is_some()) {
             self.end();
         }
     }
@@ -129,7 +148,7 @@ impl Searching<'_> {
 
 impl Strategy for Searching<'_> {
     type Job = Proposal;
-    type Output = (Proposal, Option<Finished>, Option<Reached>);
+    type Output = Ran;
 
     fn next(&mut self) -> Option<Proposal> {
         self.tick();
@@ -141,15 +160,16 @@ impl Strategy for Searching<'_> {
         Some(self.guide.as_mut().map_or_else(|| Origin::fresh(seed).into(), |it| it.propose(seed)))
     }
 
-    fn observe(&mut self, (proposal, finished, reached): Self::Output) {
+    fn observe(&mut self, Ran { proposal, finished, reached }: Self::Output) {
         let Some(finished) = finished else {
-            return self.broken.push((exit_code::HARNESS_FAILURE, "a run could not start".into()));
+            let why = "a run could not start".into();
+            return self.broken.push(Broken { exit_code: exit_code::HARNESS_FAILURE, why });
         };
         if !self.is_over.load(Ordering::Relaxed) && !(self.is_cancelled)() {
             self.guide.iter_mut().for_each(|it| _ = it.learn(&proposal, reached.as_ref()));
             self.count(&proposal, &finished);
         }
-        if self.finds.iter().all(|it| it.1.as_deref() != Some(finished.run_dir.path())) {
+        if self.finds.iter().all(|it| it.run.as_deref() != Some(finished.run_dir.path())) {
             let _ = std::fs::remove_dir_all(finished.run_dir.path());
         }
     }

@@ -18,6 +18,7 @@ pub fn ddmin<T: Clone>(
     if items.is_empty() || first_failing(&[Vec::new()]).is_some() {
         return Vec::new();
     }
+
     let mut parts = 2;
     while items.len() > 1 {
         parts = parts.min(items.len());

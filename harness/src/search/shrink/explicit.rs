@@ -17,6 +17,12 @@ use crate::system::api;
 /// Two bursts of a dense run.
 const LAST_COMMANDS: usize = 30;
 
+/// An operation of the history, and the entry of a script that repeats it.
+struct Operation {
+    recorded: Op,
+    scripted: ScriptedOp,
+}
+
 /// The run's scenario with its seed, and with all its faults and operations scripted.
 ///
 /// # Errors
@@ -34,8 +40,8 @@ pub fn of_run(run: &RunDir, manifest: &Manifest) -> Result<Settings, Error> {
 pub fn with_operations(run: &RunDir, manifest: &Manifest) -> Result<Settings, Error> {
     let scenario = with_faults(run, manifest)?;
     let healed = manifest.times.healed_at.unwrap_or(u64::MAX);
-    let all = operations(run, manifest).into_iter().filter(|it| it.0.time() < healed);
-    let op = all.map(|(_, op)| op).collect();
+    let all = operations(run, manifest).into_iter().filter(|it| it.recorded.time() < healed);
+    let op = all.map(|it| it.scripted).collect();
     Ok(update!(Settings { op, ..scenario }))
 }
 
@@ -47,20 +53,20 @@ pub fn with_operations(run: &RunDir, manifest: &Manifest) -> Result<Settings, Er
 pub fn cuts(run: &RunDir, manifest: &Manifest, subject: &Subject) -> Result<Vec<Settings>, Error> {
     let scenario = with_faults(run, manifest)?;
     let mut all = operations(run, manifest);
-    all.retain(|(op, _)| !is_fence(manifest, op));
+    all.retain(|it| !is_fence(manifest, &it.recorded));
 
     // The harness ends a script with reads of its keys. It cannot derive other final operations.
     let is_underived = |it: &ScriptedOp| it.key.is_none() && it.value.is_object();
     let healed = manifest.times.healed_at.unwrap_or(u64::MAX);
-    all.retain(|(op, it)| {
-        let is_workload = op.time() < workload_end(manifest) || is_underived(it);
+    all.retain(|Operation { recorded: op, scripted }| {
+        let is_workload = op.time() < workload_end(manifest) || is_underived(scripted);
         op.time() < healed || is_workload && op.time() <= subject.time
     });
 
     // A script that goes on after the last heal must still end its faults there.
     let limit = Duration::from_nanos(healed.saturating_sub(manifest.times.ready.unwrap_or(0)));
     let subset = |keeps: &dyn Fn(&Op) -> bool| {
-        Vec::from_iter(all.iter().filter(|(op, _)| keeps(op)).map(|it| it.1.clone()))
+        Vec::from_iter(all.iter().filter(|it| keeps(&it.recorded)).map(|it| it.scripted.clone()))
     };
     let (cited, everything) = (subset(&|it| subject.cites(it)), subset(&|_| true));
     let is_poll =
@@ -69,7 +75,7 @@ pub fn cuts(run: &RunDir, manifest: &Manifest, subject: &Subject) -> Result<Vec<
     // A finding of the workload `api` cites nothing. Its cause is usually among the last commands,
     // and rarely needs earlier ones that were refused.
     let (cited, touching) = if manifest.internal.states.is_some() {
-        let before = all.iter().map(|(op, _)| op.time()).filter(|time| *time <= subject.time);
+        let before = all.iter().map(|it| it.recorded.time()).filter(|time| *time <= subject.time);
         let since = before.rev().nth(LAST_COMMANDS).unwrap_or(0);
         let is_last = |op: &Op| op.time() > since;
         (subset(&is_last), subset(&|op| is_last(op) || op.completed["value"]["refused"] != true))
@@ -172,7 +178,7 @@ pub fn with_faults(run: &RunDir, manifest: &Manifest) -> Result<Settings, Error>
 
 /// The operations of the workload, in the order of their invocations. Each write has the position
 /// that it was the first to return.
-fn operations(run: &RunDir, manifest: &Manifest) -> Vec<(Op, ScriptedOp)> {
+fn operations(run: &RunDir, manifest: &Manifest) -> Vec<Operation> {
     let (ready, mut positions) = (manifest.times.ready.unwrap_or(0), BTreeSet::new());
     let scripted = |op: Op| {
         let record = &op.invoked;
@@ -191,16 +197,17 @@ fn operations(run: &RunDir, manifest: &Manifest) -> Vec<(Op, ScriptedOp)> {
             node: record["node"].as_str().map(Into::into),
             ..ScriptedOp::default()
         });
-        Some((op, scripted))
+        Some(Operation { recorded: op, scripted })
     };
+
     // Test commands cannot be scripted.
     let all = Op::all(run).take_while(|_| manifest.internal.commands.is_none());
     let all = all.filter(|it| !is_fence(manifest, it) || it.completed["type"] == "ok");
     let mut all = Vec::from_iter(all.filter_map(scripted));
-    all.sort_by_key(|it| it.0.line);
+    all.sort_by_key(|it| it.recorded.line);
 
-    for (_, fence) in all.iter_mut().filter(|(op, _)| is_fence(manifest, op)) {
-        fence.value = fence.value.as_u64().map(|it| it % api::FIRST_FENCE).into();
+    for fence in all.iter_mut().filter(|it| is_fence(manifest, &it.recorded)) {
+        fence.scripted.value = fence.scripted.value.as_u64().map(|it| it % api::FIRST_FENCE).into();
     }
     all
 }

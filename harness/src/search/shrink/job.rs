@@ -29,11 +29,18 @@ pub struct NotReproduced(pub String);
 /// Shows progress until it is dropped.
 pub type Display = Box<dyn Fn(&Progress) + Sync>;
 
+/// A run directory, with its manifest and its verdict.
+pub struct RecordedRun {
+    pub run: RunDir,
+    pub manifest: Manifest,
+    pub verdict: RunVerdict,
+}
+
 /// The scenario or run to shrink.
 pub struct Target {
     pub scenario: Settings,
     /// The failing run, unless the target is a scenario file.
-    pub run: Option<(RunDir, Manifest, RunVerdict)>,
+    pub run: Option<RecordedRun>,
     /// The failures of the run, or the one in the scenario's `[expect]`.
     pub violated: Vec<Signature>,
 }
@@ -42,8 +49,7 @@ impl Target {
     /// The run with its faults and operations scripted, or else the scenario.
     pub fn scripted(&self) -> Settings {
         let run = self.run.as_ref().filter(|_| self.scenario.episodes().is_empty());
-        let scripted =
-            run.and_then(|(run, manifest, _)| super::explicit::of_run(run, manifest).ok());
+        let scripted = run.and_then(|it| super::explicit::of_run(&it.run, &it.manifest).ok());
         scripted.unwrap_or_else(|| self.scenario.clone())
     }
 }
@@ -128,7 +134,11 @@ pub fn target(path: &Path) -> Result<Target, String> {
             return Err(format!("run {} violates nothing: there is nothing to shrink", run.id()));
         }
         let scenario = update!(Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() });
-        return Ok(Target { scenario, run: Some((run, manifest, verdict)), violated });
+        return Ok(Target {
+            scenario,
+            run: Some(RecordedRun { run, manifest, verdict }),
+            violated,
+        });
     }
     let scenario = PartialSettings::read(path).and_then(crate::run::resolve).map_err(text)?;
     let violated = Vec::from_iter(crate::search::regressions::expected(&scenario, path)?);

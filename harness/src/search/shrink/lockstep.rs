@@ -14,7 +14,7 @@ use results::timeline::{Detail, Subject};
 use results::{RunDir, RunVerdict, Settings, Span};
 
 use super::finding_time::{episodes_until, finding_time, truncate_after, workload_end};
-use super::job::{BUDGET, Job};
+use super::job::{BUDGET, Job, RecordedRun};
 use super::outcome::{Confirmation, Shrunk, checkpoint, confirm_once};
 use super::passes::reduce;
 use super::seed_search::{self, SmallRunSearch, first_failing_seed};
@@ -77,12 +77,14 @@ struct Start {
 
 /// The smallest scenario of all restarts.
 #[derive(Default)]
-struct Best(Mutex<Option<Settings>>);
+struct Best {
+    scenario: Mutex<Option<Settings>>,
+}
 
 impl Best {
     /// Keeps a failing scenario if it is the smallest so far, and returns whether it is.
     fn offer(&self, scenario: &Settings) -> bool {
-        let mut best = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut best = self.scenario.lock().unwrap_or_else(PoisonError::into_inner);
         let is_smaller = best.as_ref().is_none_or(|best| size_key(scenario) < size_key(best));
         if is_smaller {
             *best = Some(scenario.clone());
@@ -91,7 +93,7 @@ impl Best {
     }
 
     fn get(&self) -> Option<Settings> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.scenario.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     fn is_small(&self, operations_max: usize) -> bool {
@@ -103,14 +105,32 @@ impl Best {
     }
 }
 
-/// The order of scenarios by size: those with scripted operations first, then by number of events,
-/// number of nodes, highest position, serialized length and duration.
-fn size_key(scenario: &Settings) -> (bool, usize, u32, u64, usize, Duration) {
+/// Orders scenarios by size. The fields are compared in this order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct SizeKey {
+    /// Scenarios with scripted operations come first.
+    is_generated: bool,
+    events: usize,
+    nodes: u32,
+    highest_position: u64,
+    /// The serialized length.
+    bytes: usize,
+    duration: Duration,
+}
+
+fn size_key(scenario: &Settings) -> SizeKey {
     let events = scenario.fault.len() + scenario.op.len() + scenario.episodes().len();
     let bytes = serde_json::to_string(&(&scenario.fault, &scenario.op, &scenario.options));
     let bytes = bytes.map_or(usize::MAX, |text| text.len());
     let last = scenario.op.iter().filter_map(|it| it.position).max().unwrap_or(0);
-    (!is_explicit(scenario), events, scenario.nodes, last, bytes, scenario.time_limit.0)
+    SizeKey {
+        is_generated: !is_explicit(scenario),
+        events,
+        nodes: scenario.nodes,
+        highest_position: last,
+        bytes,
+        duration: scenario.time_limit.0,
+    }
 }
 
 /// Shrinks the job's target. `None` if it is a real-time failure that lockstep does not reproduce.
@@ -326,8 +346,9 @@ fn minimise(job: &Job<'_>, clock: &Clock<'_>, start: Start) -> Reduced {
 
     let is_minimal = !clock.is_over();
     let runs = shrinker.runs();
-    let mut larger =
-        Vec::from_iter(shrinker.into_accepted().into_iter().map(|it| it.0).chain([scenario]));
+    let mut larger = Vec::from_iter(
+        shrinker.into_accepted().into_iter().map(|it| it.scenario).chain([scenario]),
+    );
     larger.sort_by_cached_key(|it| Reverse(size_key(it)));
     Reduced { smallest, larger, check, runs, is_minimal }
 }
@@ -388,7 +409,9 @@ fn start(job: &Job<'_>) -> Result<Option<Start>, String> {
     let target = job.target;
     let check = job.check();
     let is_in_real_time = !job.prepared.backend().is_deterministic();
-    if let (Some((run, manifest, _)), Some(check), false) = (&target.run, &check, is_in_real_time) {
+    if let (Some(RecordedRun { run, manifest, .. }), Some(check), false) =
+        (&target.run, &check, is_in_real_time)
+    {
         let display = (job.display)(check.check(), job.began, job.budget());
         return start_from_run(job, run, manifest, &target.scenario, check, &*display).map(Some);
     }
@@ -440,7 +463,7 @@ fn recorded_faults(
     check: Option<&Signature>,
     limit: Duration,
 ) -> Result<Option<Start>, String> {
-    let (Some((run, manifest, _)), Some(check)) = (&job.target.run, check) else {
+    let (Some(RecordedRun { run, manifest, .. }), Some(check)) = (&job.target.run, check) else {
         return Ok(None);
     };
     job.frontend.step("trying the recorded faults in lockstep");

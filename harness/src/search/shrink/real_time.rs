@@ -12,10 +12,10 @@ use results::{Settings, Span};
 
 use super::explicit;
 use super::finding_time::{finding_time, truncate_after};
-use super::job::{Job, NotReproduced};
+use super::job::{Job, NotReproduced, RecordedRun};
 use super::outcome::{Confirmation, Shrunk, checkpoint, confirm_once};
 use super::passes::reduce;
-use super::shrinker::{FAILURES_MIN, Oracle, Shrinker};
+use super::shrinker::{Accepted, FAILURES_MIN, Oracle, Shrinker};
 use crate::judge::signature::Signature;
 use crate::judge::{AVAILABILITY, DURABILITY, LIVENESS};
 use crate::search::capacity::{Gauge, Machine, Need};
@@ -106,11 +106,11 @@ pub fn shrink(job: &Job<'_>) -> anyhow::Result<Shrunk> {
 
     let is_minimal = !is_over();
     let runs = shrinker.runs();
-    let mut accepted = vec![(scenario, rate)];
+    let mut accepted = vec![Accepted { scenario, rate }];
     accepted.extend(shrinker.into_accepted());
     drop(display);
 
-    let (smallest, confirmation) = confirm(job, &check, parallel, accepted);
+    let Confirmed { smallest, confirmation } = confirm(job, &check, parallel, accepted);
     let trials = Trials { other_seeds: None, real_time: Some(Ok(confirmation.rate)) };
     Ok(Shrunk {
         path: job.out.to_owned(),
@@ -132,7 +132,7 @@ fn plan(job: &Job<'_>, check: &Signature) -> Result<Vec<Settings>, results::Erro
     let scenario = &job.target.scenario;
     let mut overhead = OVERHEAD;
     let (full, found_at) = match &job.target.run {
-        Some((run, manifest, verdict)) => {
+        Some(RecordedRun { run, manifest, verdict }) => {
             let ended = manifest.times.end.map(Duration::from_nanos);
             overhead = ended.map_or(overhead, |end| end.saturating_sub(scenario.time_limit.0));
             let violated = check.find(verdict);
@@ -241,6 +241,11 @@ fn not_reproduced(check: &Signature, rate: Rate, is_interrupted: bool) -> String
     )
 }
 
+struct Confirmed {
+    smallest: Settings,
+    confirmation: Confirmation,
+}
+
 /// Measures the failure rate of the last accepted scenario with fresh runs, because the runs that
 /// selected it overestimate the rate. If no fresh run fails, falls back to the previously accepted
 /// scenario.
@@ -248,11 +253,12 @@ fn confirm(
     job: &Job<'_>,
     check: &Signature,
     parallel: usize,
-    mut accepted: Vec<(Settings, Rate)>,
-) -> (Settings, Confirmation) {
+    mut accepted: Vec<Accepted>,
+) -> Confirmed {
     let launcher = Launcher { should_stop: job.is_interrupted, ..job.launcher };
     loop {
-        let (smallest, at_selection) = accepted.pop().expect("the first entry always returns");
+        let Accepted { scenario: smallest, rate: at_selection } =
+            accepted.pop().expect("the first entry always returns");
         let mut confirmation = Confirmation::default();
         let mut left = CONFIRMATIONS;
         while left > 0 && !(job.is_interrupted)() {
@@ -267,13 +273,13 @@ fn confirm(
             }
         }
         if confirmation.rate.failed > 0 {
-            return (smallest, confirmation);
+            return Confirmed { smallest, confirmation };
         }
         if accepted.is_empty() || (job.is_interrupted)() {
             // No fallback is possible, so also count the runs that selected this scenario.
             let confirmation =
                 Confirmation { rate: at_selection.and(confirmation.rate), ..confirmation };
-            return (smallest, confirmation);
+            return Confirmed { smallest, confirmation };
         }
     }
 }

@@ -95,8 +95,8 @@ fn race<T: Send + Sync>(
 ) -> Option<T> {
     let mut field = Vec::from_iter((0..candidates.len()).map(|at| (at, Vec::new())));
     for seed in 0..SEEDS_MAX {
-        let best = field.iter().map(|it| it.1.len()).max()?;
-        field.retain(|it| it.1.len() + LEAD > best);
+        let best = field.iter().map(|(_, runs)| runs.len()).max()?;
+        field.retain(|(_, runs)| runs.len() + LEAD > best);
         if field.len() == 1 || best >= 2 * LEAD {
             break;
         }

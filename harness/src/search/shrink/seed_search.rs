@@ -76,11 +76,17 @@ pub fn first_failing_seed(
     failing.into_iter().min_by_key(|it| it.seed)
 }
 
+/// One of the [`templates`], and its next seed.
+#[derive(Clone)]
+struct Cursor {
+    template: Settings,
+    seed: u64,
+}
+
 /// A resumable search for small runs with the same failure.
 pub struct SmallRunSearch {
     check: Signature,
-    /// The [`templates`], each with its next seed.
-    templates: Vec<(Settings, u64)>,
+    templates: Vec<Cursor>,
     /// The round-robin position in `templates`.
     next: usize,
     has_lowered_options: bool,
@@ -99,6 +105,7 @@ impl SmallRunSearch {
         if !drawn.op.is_empty() || !drawn.fault.is_empty() {
             return None;
         }
+
         let until = found_at.map_or(u64::MAX, |at| {
             manifest.times.ready.unwrap_or(0).saturating_add(at.as_nanos() as u64)
         });
@@ -110,12 +117,14 @@ impl SmallRunSearch {
         if faults.is_empty() {
             faults.push("none".to_owned());
         }
+
         let failed =
             update!(Settings { system: job.target.scenario.system.clone(), ..drawn.clone() });
         let options = job.prepared.nodes_options();
         let first = manifest.seed.wrapping_add(1);
         let templates = templates(&failed, check, &faults, options);
-        let templates = templates.into_iter().map(|template| (template, first)).collect();
+        let templates =
+            templates.into_iter().map(|template| Cursor { template, seed: first }).collect();
         Some(SmallRunSearch {
             check: check.clone(),
             templates,
@@ -126,7 +135,9 @@ impl SmallRunSearch {
 
     /// Lowers each numeric option to 1 if a trial run shows that the nodes still serve with it.
     fn lower_options(&mut self, job: &Job<'_>) {
-        let Some((smallest, seed)) = self.templates.first().cloned() else { return };
+        let Some(Cursor { template: smallest, seed }) = self.templates.first().cloned() else {
+            return;
+        };
         for name in numeric_options(job.prepared.nodes_options()) {
             let Some(trial) = lowered_to_one(&smallest, &name) else { continue };
             let Some(finished) = job.launcher.run(&update!(Settings { seed: Some(seed), ..trial }))
@@ -135,7 +146,7 @@ impl SmallRunSearch {
             };
             let _ = std::fs::remove_dir_all(finished.run_dir.path());
             if matches!(finished.result, RunResult::Judged(_)) {
-                for (template, _) in &mut self.templates {
+                for Cursor { template, .. } in &mut self.templates {
                     if template.options[&name] == smallest.options[&name] {
                         template.options.insert(name.clone(), 1.into());
                     }
@@ -154,11 +165,12 @@ impl SmallRunSearch {
         if !std::mem::replace(&mut self.has_lowered_options, true) {
             self.lower_options(job);
         }
-        let shortest = self.templates.first()?.0.time_limit.0;
+
+        let shortest = self.templates.first()?.template.time_limit.0;
         while !should_stop() {
             let at = self.next % self.templates.len();
             self.next += 1;
-            let (template, seed) = &mut self.templates[at];
+            let Cursor { template, seed } = &mut self.templates[at];
             let share = shortest.as_secs_f64() / template.time_limit.0.as_secs_f64();
             let end = seed.saturating_add(((BATCH as f64 * share) as u64).max(BATCH_MIN));
             let failing =
@@ -202,6 +214,7 @@ fn templates(
         ..failed.clone()
     })
     .unbranched();
+
     let lowered = lowered(options, &base.options);
     let of = |length: Duration, nodes: u32, options: &Values| {
         update!(Settings {
@@ -211,6 +224,7 @@ fn templates(
             ..base.clone()
         })
     };
+
     let few = if has_fixed_size(&base) { base.nodes } else { base.nodes.min(NODES_MIN) };
     let mut all = vec![
         of(shortest, few, &lowered),
@@ -263,7 +277,7 @@ pub fn numeric_options(options: &Options) -> Vec<String> {
     let is_number = |option: &NodeOption| {
         option.default.is_u64() && !option.trusts_clocks && !option.draw.is_empty()
     };
-    options.iter().filter(|(_, option)| is_number(option)).map(|it| it.0.clone()).collect()
+    options.iter().filter(|(_, option)| is_number(option)).map(|(name, _)| name.clone()).collect()
 }
 
 /// Pins the random draws of `best`, and returns it with the first seed that still fails. Each
@@ -292,9 +306,8 @@ pub fn pin(
 /// Enables [`STEADY_TIMEOUTS`] if the nodes have that option.
 fn with_steady_timeouts(values: &Values, options: &Options) -> Values {
     let mut values = values.clone();
-    let (steady, on) = STEADY_TIMEOUTS;
-    if options.iter().any(|(name, _)| name == steady) {
-        values.insert(steady.to_owned(), json!(on));
+    if options.iter().any(|(name, _)| name == STEADY_TIMEOUTS) {
+        values.insert(STEADY_TIMEOUTS.to_owned(), json!(1));
     }
     values
 }
@@ -309,7 +322,7 @@ pub fn unpin(shrinker: &Shrinker<'_>, best: Settings, recovery_limit: Span) -> S
     let seed = best.seed.unwrap_or(0);
     let unpinned = |offset: u64| {
         let mut unpinned = restored.clone();
-        unpinned.options.remove(STEADY_TIMEOUTS.0);
+        unpinned.options.remove(STEADY_TIMEOUTS);
         update!(Settings {
             draws: defaults.draws,
             seed: Some(seed.wrapping_add(offset)),
@@ -341,7 +354,7 @@ mod tests {
         system.options = [
             ("snapshot".to_owned(), option(1000, json!([10, 1000]), false)),
             ("lease".to_owned(), option(0, json!([0, 10]), true)),
-            (STEADY_TIMEOUTS.0.to_owned(), option(0, json!([]), false)),
+            (STEADY_TIMEOUTS.to_owned(), option(0, json!([]), false)),
         ]
         .into();
         Options::of(&system, None)
@@ -367,7 +380,7 @@ mod tests {
         );
         for one in &all {
             assert_eq!(one.options["lease"], 10, "clock assumptions are unchanged");
-            assert_eq!(one.options[STEADY_TIMEOUTS.0], 1);
+            assert_eq!(one.options[STEADY_TIMEOUTS], 1);
             assert!(one.recovery_limit.0 < failed.recovery_limit.0);
             assert_eq!((one.draws, one.seed, &one.faults[..]), (Draws::ByTime, None, &kinds[..]));
         }

@@ -100,11 +100,24 @@ pub struct Shrinker<'a> {
     state: Mutex<State>,
 }
 
+/// A candidate that still fails, and its failure rate.
+pub struct Accepted {
+    pub scenario: Settings,
+    pub rate: Rate,
+}
+
+/// The oracle's decision on a candidate, and the runs on which it rests.
+#[derive(Clone, Copy)]
+struct Decision {
+    fails: bool,
+    rate: Rate,
+}
+
 #[derive(Default)]
 struct State {
-    /// Whether a scenario fails, and its failure rate, by the scenario's hash.
-    cache: HashMap<[u8; 32], (bool, Rate)>,
-    accepted: Vec<(Settings, Rate)>,
+    /// By the scenario's hash.
+    cache: HashMap<[u8; 32], Decision>,
+    accepted: Vec<Accepted>,
     /// All runs, including inconclusive ones.
     runs: u64,
     rate: Rate,
@@ -169,7 +182,7 @@ impl<'a> Shrinker<'a> {
     }
 
     /// The accepted candidates with their failure rates, oldest first.
-    pub fn into_accepted(self) -> Vec<(Settings, Rate)> {
+    pub fn into_accepted(self) -> Vec<Accepted> {
         std::mem::take(&mut self.state().accepted)
     }
 
@@ -201,16 +214,16 @@ impl<'a> Shrinker<'a> {
             let parallel = self.workers / batch.len();
             let first = AtomicUsize::new(usize::MAX);
             let results = executor::map(batch.iter().enumerate(), self.workers, |(at, it)| {
-                let (fails, rate) = self.test(it, parallel, &|| first.load(Ordering::Relaxed) < at);
-                if fails {
+                let decision = self.test(it, parallel, &|| first.load(Ordering::Relaxed) < at);
+                if decision.fails {
                     first.fetch_min(at, Ordering::Relaxed);
                 }
-                (fails, rate)
+                decision
             });
-            if let Some(at) = results.iter().position(|(fails, _)| *fails) {
-                let (best, rate) = (&batch[at], results[at].1);
+            if let Some(at) = results.iter().position(|it| it.fails) {
+                let (best, rate) = (&batch[at], results[at].rate);
                 (self.on_accept)(best, rate);
-                self.state().accepted.push((best.clone(), rate));
+                self.state().accepted.push(Accepted { scenario: best.clone(), rate });
                 let pass = self.state().progress.pass;
                 self.report(pass, best);
                 return Some(number * self.workers + at);
@@ -253,10 +266,10 @@ impl<'a> Shrinker<'a> {
         scenario: &Settings,
         parallel: usize,
         is_cancelled: &(dyn Fn() -> bool + Sync),
-    ) -> (bool, Rate) {
+    ) -> Decision {
         // A pass may produce an invalid scenario.
         if scenario.check().is_err() {
-            return (false, Rate::default());
+            return Decision { fails: false, rate: Rate::default() };
         }
 
         let text = serde_json::to_vec(scenario).expect("a scenario has string keys");
@@ -285,12 +298,12 @@ impl<'a> Shrinker<'a> {
             }
             if self.should_stop() || is_cancelled() {
                 // An undecided candidate is neither accepted nor cached.
-                return (false, rate);
+                return Decision { fails: false, rate };
             }
         };
 
-        self.state().cache.insert(key, (fails, rate));
-        (fails, rate)
+        self.state().cache.insert(key, Decision { fails, rate });
+        Decision { fails, rate }
     }
 }
 

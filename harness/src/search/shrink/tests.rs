@@ -287,8 +287,9 @@ fn the_statistical_oracle_keeps_the_required_faults() {
     assert!(smallest.fault.len() <= 3 && smallest.clients < 5, "{smallest:?}");
     assert!(shrinker.runs() < 400, "{} runs", shrinker.runs());
     let accepted = shrinker.into_accepted();
+    assert_eq!(accepted.last().unwrap().scenario, smallest);
+    let accepted = Vec::from_iter(accepted.into_iter().map(|it| (it.scenario, it.rate)));
     assert_eq!(accepted, kept.into_inner().unwrap(), "the callback sees every accepted candidate");
-    assert_eq!(accepted.last().unwrap().0, smallest);
 }
 
 #[test]

@@ -86,6 +86,7 @@ pub fn all(
                 .map(|it| it.seen.clone()),
         })
     };
+
     let firsts = tally.groups.iter().filter(|(key, _)| !origins.contains_key(key));
     let mut rows = Vec::from_iter(firsts.filter_map(row));
     rows.sort_by_key(|it| (!it.is_counting, it.is_known, it.status, u64::MAX - it.count));
@@ -105,7 +106,7 @@ pub fn all(
 
 #[cfg(test)]
 mod tests {
-    use super::super::features::{Features, Symptom};
+    use super::super::features::{Features, Predecessor, Symptom};
     use super::super::log::tests::failed;
     use super::*;
     use crate::triage::known::tests::entries;
@@ -122,8 +123,12 @@ mod tests {
                 onset: 0,
                 follows,
             };
-            let symptoms =
-                [(first, vec![]), (later, vec![(first.into(), true)])].map(symptom).into();
+            let symptoms = [
+                (first, vec![]),
+                (later, vec![Predecessor { signature: first.into(), shares_key: true }]),
+            ]
+            .map(symptom)
+            .into();
             tally.contrast.merge(Features { symptoms, ..Features::default() }.into());
 
             let today = Day::of(0);

@@ -44,7 +44,10 @@ impl Given {
             keys.map(|key| (key, without_empty_fields(all[key].clone()))).collect()
         };
 
-        let is_own = |name: &&String| !built_in_names().contains(&split_version(name).0);
+        let is_own = |name: &&String| {
+            let (system, _version) = split_version(name);
+            !built_in_names().contains(&system)
+        };
         let system = scenario.system.as_ref().filter(is_own).and_then(|it| System::load(it).ok());
         let tables = system.into_iter().flat_map(|it| [it.defaults, it.search_defaults]).flatten();
         Given { keys: set(scenario), system: tables.map(|it| set(&it)).collect() }
@@ -69,7 +72,7 @@ impl Cell {
             BTreeSet::from_iter(all.map(|(key, value)| (key.replace('@', ""), value.to_string())))
         };
 
-        let keys = (&fields(self) ^ &fields(other)).into_iter().map(|it| it.0);
+        let keys = (&fields(self) ^ &fields(other)).into_iter().map(|(key, _)| key);
         keys.filter(|key| key != "binary").collect()
     }
 

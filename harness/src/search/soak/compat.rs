@@ -17,7 +17,7 @@ use crate::triage::memory::{Baseline, Memory, Sighting, Since, Soak, Track};
 pub fn ineffective_groups(reason: &str) -> BTreeSet<String> {
     let group = |reason: &str| {
         let named = reason.strip_prefix("fault ")?.strip_suffix(" times and never took effect")?;
-        Some(named.split_once(' ')?.0.to_owned())
+        named.split_once(' ').map(|(group, _)| group.to_owned())
     };
     reason.split("; ").map(group).collect::<Option<_>>().unwrap_or_default()
 }

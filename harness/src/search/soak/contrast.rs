@@ -4,6 +4,8 @@
 //! predicates. Only counts are kept, so their size does not depend on the number of runs. One search
 //! may both cause a failure and log lines of its own, so the tests are stratified by profile.
 
+mod counts;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -14,7 +16,9 @@ use serde::{Deserialize, Serialize};
 
 use super::features::{FEATURES_MAX, Features, Kind, SIGNATURES_MAX, fault_hashes, words};
 use crate::judge::signature::Signature;
+use crate::search::stored::serde_as_array;
 use crate::triage::statistics::{Stratum, fisher, is_enriched};
+use counts::{Occurrences, Overlap, RunCount, add_counts};
 
 const FILE_NAME: &str = "contrast.json.zst";
 const BYTES_MAX: u64 = 512 << 20;
@@ -33,35 +37,56 @@ pub struct Contrast {
     pub runs: u32,
     /// Whether features were dropped. An absent one may then have occurred.
     is_full: bool,
-    /// By hash: the kind, the runs that had it, and its text in a failing run.
-    features: BTreeMap<u64, (Kind, u32, String)>,
+    /// By hash.
+    features: BTreeMap<u64, FeatureTally>,
     failures: BTreeMap<Signature, Failing>,
-    /// The runs without any failure, and by hash those of them that logged a line.
     #[serde(default)]
-    passing: (u32, BTreeMap<u64, [u32; 1]>),
+    passing: Passing,
     /// By [`Features::profile`]. An older file has none.
     #[serde(default)]
     profiles: BTreeMap<String, Profile>,
 }
 
+/// A feature, over all runs.
+#[derive(Clone, Debug, PartialEq)]
+struct FeatureTally {
+    kind: Kind,
+    /// The runs that had it.
+    runs: u32,
+    /// Its text in a failing run.
+    text: String,
+}
+
+serde_as_array!(FeatureTally { kind, runs, text });
+
+/// The runs without any failure.
+#[derive(Clone, Debug, Default, PartialEq)]
+struct Passing {
+    runs: u32,
+    /// By hash: the runs that logged a line.
+    lines: BTreeMap<u64, RunCount>,
+}
+
+serde_as_array!(Passing { runs, lines });
+
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct Profile {
     runs: u32,
     /// By hash: the runs that had it.
-    features: BTreeMap<u64, [u32; 1]>,
+    features: BTreeMap<u64, RunCount>,
 }
 
 /// The runs of one signature.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct Failing {
     runs: u32,
-    /// By hash: the runs that had it, those that had it before the symptom, and the sum of those times in ms.
-    features: BTreeMap<u64, [u32; 3]>,
-    /// By an earlier failure: the runs in which it had the same object, and the same key.
-    follows: BTreeMap<Signature, [u32; 2]>,
+    /// By hash.
+    features: BTreeMap<u64, Occurrences>,
+    /// By an earlier failure.
+    follows: BTreeMap<Signature, Overlap>,
     /// Its runs in each profile.
     #[serde(default)]
-    profiles: BTreeMap<String, [u32; 1]>,
+    profiles: BTreeMap<String, RunCount>,
 }
 
 /// A feature that is peculiar to the runs of a failure.
@@ -105,6 +130,12 @@ impl Clue {
     }
 }
 
+/// A failure, and the hash of its best clue that no passing run has logged.
+struct Mark<'a> {
+    signature: &'a Signature,
+    hash: u64,
+}
+
 /// A feature that may be a clue.
 struct Candidate {
     clue: Clue,
@@ -128,44 +159,42 @@ impl Candidate {
     }
 }
 
-fn add_counts<K: Ord, const N: usize>(
-    sums: &mut BTreeMap<K, [u32; N]>,
-    more: impl IntoIterator<Item = (K, [u32; N])>,
-) {
-    for (key, counts) in more {
-        let sums = sums.entry(key).or_insert([0; N]);
-        sums.iter_mut().zip(counts).for_each(|(sum, it)| *sum = sum.saturating_add(it));
-    }
-}
-
 impl From<Features> for Contrast {
     fn from(Features { by_hash, symptoms, profile }: Features) -> Contrast {
-        let lines = by_hash.iter().filter(|it| it.1.kind == Kind::Log && symptoms.is_empty());
-        let passing = (symptoms.is_empty().into(), lines.map(|it| (*it.0, [1])).collect());
+        let once = RunCount { runs: 1 };
+        let has_passed = symptoms.is_empty();
+        let lines = by_hash.iter().filter(|(_, it)| it.kind == Kind::Log && has_passed);
+        let lines = lines.map(|(hash, _)| (*hash, once)).collect();
+        let passing = Passing { runs: has_passed.into(), lines };
 
         let failures = symptoms.into_iter().map(|symptom| {
             let end = |kind| if kind == Kind::Function { symptom.onset } else { symptom.time };
-            let features = by_hash.iter().map(|(hash, it)| match it.time <= end(it.kind) {
-                true => (*hash, [1, 1, (it.time / 1_000_000) as u32]),
-                false => (*hash, [1, 0, 0]),
+            let features = by_hash.iter().map(|(hash, it)| {
+                let is_before = it.time <= end(it.kind);
+                let total_ms = if is_before { (it.time / 1_000_000) as u32 } else { 0 };
+                (*hash, Occurrences { any: 1, before: is_before.into(), total_ms })
             });
-            let follows = symptom.follows.into_iter().map(|(it, is_key)| (it, [1, is_key.into()]));
+            let follows = symptom.follows.into_iter().map(|it| {
+                (it.signature, Overlap { same_object: 1, same_key: it.shares_key.into() })
+            });
             (
                 symptom.signature,
                 Failing {
                     runs: 1,
                     features: features.collect(),
                     follows: follows.collect(),
-                    profiles: [(profile.clone(), [1])].into(),
+                    profiles: [(profile.clone(), once)].into(),
                 },
             )
         });
         let failures = failures.collect();
 
-        let counts = by_hash.keys().map(|it| (*it, [1])).collect();
+        let counts = by_hash.keys().map(|it| (*it, once)).collect();
         let profiles = [(profile, Profile { runs: 1, features: counts })].into();
-        let features =
-            by_hash.into_iter().map(|(hash, it)| (hash, (it.kind, 1, it.text))).collect();
+        let features = by_hash
+            .into_iter()
+            .map(|(hash, it)| (hash, FeatureTally { kind: it.kind, runs: 1, text: it.text }))
+            .collect();
         Contrast { runs: 1, features, failures, passing, profiles, ..Contrast::default() }
     }
 }
@@ -176,25 +205,26 @@ impl Contrast {
         if other.is_full {
             self.features.retain(|hash, _| other.features.contains_key(hash));
         }
-        for (hash, (kind, runs, text)) in other.features {
-            if let Some((_, sum, own)) = self.features.get_mut(&hash) {
-                *sum = sum.saturating_add(runs);
-                if own.is_empty() || !text.is_empty() && text < *own {
-                    *own = text;
+        for (hash, more) in other.features {
+            if let Some(own) = self.features.get_mut(&hash) {
+                own.runs = own.runs.saturating_add(more.runs);
+                let sorts_first = !more.text.is_empty() && more.text < own.text;
+                if own.text.is_empty() || sorts_first {
+                    own.text = more.text;
                 }
             } else if !self.is_full {
-                self.features.insert(hash, (kind, runs, text));
+                self.features.insert(hash, more);
                 self.is_full = self.features.len() >= FEATURES_MAX;
             }
         }
         self.is_full |= other.is_full;
         self.runs = self.runs.saturating_add(other.runs);
 
-        let (passed, lines) = other.passing;
-        self.passing.0 = self.passing.0.saturating_add(passed);
+        let Passing { runs: passed, lines } = other.passing;
+        self.passing.runs = self.passing.runs.saturating_add(passed);
         add_counts(
-            &mut self.passing.1,
-            lines.into_iter().filter(|it| self.features.contains_key(&it.0)),
+            &mut self.passing.lines,
+            lines.into_iter().filter(|(hash, _)| self.features.contains_key(hash)),
         );
 
         for (name, more) in other.profiles {
@@ -211,12 +241,12 @@ impl Contrast {
             if self.failures.len() < SIGNATURES_MAX || self.failures.contains_key(&signature) {
                 let own = self.failures.entry(signature).or_default();
                 let features =
-                    more.features.into_iter().filter(|it| self.features.contains_key(&it.0));
+                    more.features.into_iter().filter(|(hash, _)| self.features.contains_key(hash));
                 add_counts(&mut own.features, features);
                 add_counts(&mut own.follows, more.follows);
                 add_counts(&mut own.profiles, more.profiles);
                 own.runs = own.runs.saturating_add(more.runs);
-                own.follows.retain(|_, [runs, _]| *runs == own.runs);
+                own.follows.retain(|_, overlap| overlap.same_object == own.runs);
             }
         }
     }
@@ -224,7 +254,7 @@ impl Contrast {
     /// The features of most runs of a failure that chance does not explain. Those of each kind are
     /// sorted by their p-value, and then by time.
     pub fn clues(&self, signature: &Signature) -> Vec<Clue> {
-        self.clues_by_hash(signature).into_iter().map(|it| it.1).collect()
+        self.clues_by_hash(signature).into_iter().map(|(_, clue)| clue).collect()
     }
 
     /// Those of these kinds and groups of faults that are clues, the best first.
@@ -235,17 +265,19 @@ impl Contrast {
 
     /// Whether this is a log line that no passing run has.
     fn only_fails(&self, hash: u64) -> bool {
-        let is_line = self.features.get(&hash).is_some_and(|it| it.0 == Kind::Log);
-        is_line && self.passing.0 > 0 && !self.passing.1.contains_key(&hash)
+        let is_line = self.features.get(&hash).is_some_and(|it| it.kind == Kind::Log);
+        is_line && self.passing.runs > 0 && !self.passing.lines.contains_key(&hash)
     }
 
     /// A feature's counts in each profile that has a failure. Options are assigned regardless of the
     /// profile, or determine it, so they have one stratum of all runs, as older files do.
     fn strata(&self, own: &Failing, hash: u64) -> Vec<Stratum> {
-        let Some(&(kind, with_feature, _)) = self.features.get(&hash) else { return Vec::new() };
-        let of_profile = |(name, &[failing]): (&String, &[u32; 1])| {
+        let Some(&FeatureTally { kind, runs: with_feature, .. }) = self.features.get(&hash) else {
+            return Vec::new();
+        };
+        let of_profile = |(name, &RunCount { runs: failing }): (&String, &RunCount)| {
             let Profile { runs, features } = self.profiles.get(name)?;
-            let [with_feature] = features.get(&hash).copied().unwrap_or_default();
+            let with_feature = features.get(&hash).map_or(0, |it| it.runs);
             Some(Stratum { runs: *runs, failing, with_feature })
         };
 
@@ -269,9 +301,9 @@ impl Contrast {
                 && message.is_subset(&words(text.as_bytes()).collect())
         };
 
-        let candidate = |(hash, &[any, before, ms]): (&u64, &[u32; 3])| {
+        let candidate = |(hash, &Occurrences { any, before, total_ms }): (&u64, &Occurrences)| {
             let is_typical = (own.runs.div_ceil(2).max(2)..=own.runs).contains(&before);
-            let (kind, _, text) = self.features.get(hash).filter(|_| is_typical)?;
+            let FeatureTally { kind, text, .. } = self.features.get(hash).filter(|_| is_typical)?;
             let strata = self.strata(own, *hash);
             let sum =
                 |count: fn(&Stratum) -> u32| strata.iter().map(count).fold(0, u32::saturating_add);
@@ -286,11 +318,11 @@ impl Contrast {
                     text: text.clone(),
                     failing: (before, own.runs),
                     others: (also, others),
-                    passing: (also > 0 && self.only_fails(*hash)).then_some(self.passing.0),
+                    passing: (also > 0 && self.only_fails(*hash)).then_some(self.passing.runs),
                 };
                 Candidate {
                     p_value: clue.p_value(),
-                    mean_ms: ms / before,
+                    mean_ms: total_ms / before,
                     clue,
                     hash: *hash,
                     strata,
@@ -306,8 +338,10 @@ impl Contrast {
         });
 
         let of_kind = |(kind, most)| {
-            let varying =
-                self.features.values().filter(|it| it.0 == kind && (2..self.runs).contains(&it.1));
+            let varying = self
+                .features
+                .values()
+                .filter(|it| it.kind == kind && (2..self.runs).contains(&it.runs));
             let limit = SIGNIFICANCE.min(FAMILY_SIGNIFICANCE / varying.count() as f64);
             all.iter().filter(move |it| it.clue.kind == kind && it.is_significant(limit)).take(most)
         };
@@ -316,8 +350,8 @@ impl Contrast {
 
     /// For each failure that is presented under another: that one.
     pub fn origins(&self) -> BTreeMap<&Signature, &Signature> {
-        let marks =
-            Vec::from_iter(self.failures.keys().filter_map(|it| Some((it, self.mark(it)?))));
+        let mark = |signature| Some(Mark { signature, hash: self.mark(signature)? });
+        let marks = Vec::from_iter(self.failures.keys().filter_map(mark));
         let parent = |it| self.predecessor(it).or_else(|| self.sibling(it, &marks));
         let parents =
             BTreeMap::from_iter(self.failures.keys().filter_map(|it| Some((it, parent(it)?))));
@@ -332,40 +366,40 @@ impl Contrast {
 
     /// A failure's best clue that no passing run has logged.
     fn mark(&self, signature: &Signature) -> Option<u64> {
-        self.clues_by_hash(signature).into_iter().map(|it| it.0).find(|it| self.only_fails(*it))
+        self.clues_by_hash(signature)
+            .into_iter()
+            .map(|(hash, _)| hash)
+            .find(|it| self.only_fails(*it))
     }
 
     /// A more frequent failure whose mark also precedes this one in all its runs, more often than
     /// chance explains.
-    fn sibling<'a>(
-        &self,
-        signature: &Signature,
-        marks: &[(&'a Signature, u64)],
-    ) -> Option<&'a Signature> {
+    fn sibling<'a>(&self, signature: &Signature, marks: &[Mark<'a>]) -> Option<&'a Signature> {
         let own = self.failures.get(signature)?;
         let rank = |it: &Signature| (self.failures[it].runs, std::cmp::Reverse(it.clone()));
         let is_shared = |hash: &u64| {
-            let share = f64::from(self.features[hash].1) / f64::from(self.runs);
-            own.features.get(hash).is_some_and(|it| it[1] == own.runs)
+            let share = f64::from(self.features[hash].runs) / f64::from(self.runs);
+            own.features.get(hash).is_some_and(|it| it.before == own.runs)
                 && share.powf(own.runs.into()) <= FAMILY_SIGNIFICANCE
         };
 
-        let shared = marks.iter().filter(|it| rank(it.0) > rank(signature) && is_shared(&it.1));
-        shared.map(|it| it.0).max_by_key(|it| rank(it))
+        let shared =
+            marks.iter().filter(|it| rank(it.signature) > rank(signature) && is_shared(&it.hash));
+        shared.map(|it| it.signature).max_by_key(|it| rank(it))
     }
 
     /// The failure that preceded this one in all its runs: on the same key, or on the same node more
     /// often than chance explains.
     fn predecessor(&self, signature: &Signature) -> Option<&Signature> {
         let own = self.failures.get(signature)?;
-        let is_telling = |(earlier, [_, same_key]): &(&Signature, &[u32; 2])| {
+        let is_telling = |(earlier, overlap): &(&Signature, &Overlap)| {
             let runs = self.failures.get(earlier).map_or(self.runs, |it| it.runs);
             let chance = (f64::from(runs) / f64::from(self.runs)).powf(own.runs.into());
             // A long soak has many failures of a single run, and some follow a frequent one by chance.
             let limit = if own.runs == 1 { SIGNIFICANCE } else { FAMILY_SIGNIFICANCE };
-            *same_key == own.runs || chance <= limit
+            overlap.same_key == own.runs || chance <= limit
         };
-        own.follows.iter().find(is_telling).map(|it| it.0)
+        own.follows.iter().find(is_telling).map(|(earlier, _)| earlier)
     }
 
     /// Adds a shard's counts. Its soaks repeat each other's runs, so only the longest one counts.
@@ -399,7 +433,7 @@ impl Contrast {
 
 #[cfg(test)]
 mod tests {
-    use super::super::features::Symptom;
+    use super::super::features::{Predecessor, Symptom};
     use super::*;
 
     /// A run that logs one line per unit of time, and fails at time 2.
@@ -412,7 +446,10 @@ mod tests {
             signature: (*name).into(),
             time: 2,
             onset: 2,
-            follows: failures[..at].iter().map(|it| ((*it).into(), false)).collect(),
+            follows: failures[..at]
+                .iter()
+                .map(|it| Predecessor { signature: (*it).into(), shares_key: false })
+                .collect(),
         };
         let mut all = Features {
             symptoms: failures.iter().enumerate().map(symptom).collect(),
@@ -574,7 +611,8 @@ mod tests {
 
     #[test]
     fn the_counts_are_bounded_and_a_dropped_feature_is_no_clue() {
-        let features = (0..2 * FEATURES_MAX as u64).map(|it| (it, (Kind::Log, 1, String::new())));
+        let features = (0..2 * FEATURES_MAX as u64)
+            .map(|it| (it, FeatureTally { kind: Kind::Log, runs: 1, text: String::new() }));
         let full =
             sum([Contrast { runs: 99, features: features.collect(), ..Contrast::default() }]);
         let failed = sum((0..9).map(|_| run(&["a"], &["rare"])));

@@ -20,6 +20,7 @@ pub fn section(report: &Report, state: State) -> String {
     if state != State::Running && !report.binaries.is_empty() {
         let _ = writeln!(out, "\n`{}` lists the functions.", report::code_coverage::FILE_NAME);
     }
+
     for binary in &report.binaries {
         let _ = writeln!(out, "\n### {}", escaped(&binary.name));
         if !binary.never_reached.is_empty() {

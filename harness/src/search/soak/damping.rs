@@ -28,8 +28,9 @@ pub fn omitted(tally: &Tally, cell: usize, seed: u64, drawn: &[&nemesis::FaultKi
         it.cells.get(&cell).is_some_and(|it| *it >= FAILURES_MIN)
             && it.unsteered * RARITY_MAX >= runs
     };
-    let groups = tally.groups.iter().filter(|it| is_frequent(it.1));
-    let mut groups = Vec::from_iter(groups.filter_map(|it| Some((it.0.signature.as_ref()?, it.1))));
+    let groups = tally.groups.iter().filter(|(_, group)| is_frequent(group));
+    let mut groups =
+        Vec::from_iter(groups.filter_map(|(key, group)| Some((key.signature.as_ref()?, group))));
     if groups.is_empty() || !draw.chance(SHARE) {
         return Omitted::new();
     }
@@ -63,10 +64,11 @@ fn need(
 
     let unsteered: u64 = tally.cells.iter().map(|it| it.unsteered.runs).sum();
     names.find(|name| {
-        let omitted = tally.cells.iter().flat_map(|it| &it.omitted).filter(|it| it.0.1 == *name);
-        let (failed, runs) =
-            (group.despite.get(name).copied().unwrap_or(0), omitted.map(|it| it.1).sum::<u64>());
-        failed < RECURRENCES_MIN || 2 * failed * unsteered < group.unsteered * runs
+        let omitted = tally.cells.iter().flat_map(|it| &it.omitted);
+        let runs: u64 = omitted.filter(|(it, _)| it.fault == *name).map(|(_, runs)| runs).sum();
+        let failed = group.despite.get(name).copied().unwrap_or(0);
+        let has_rate_halved = || 2 * failed * unsteered < group.unsteered * runs;
+        failed < RECURRENCES_MIN || has_rate_halved()
     })
 }
 

@@ -20,6 +20,12 @@ const SLICES: u64 = 12;
 /// A run counts as cut short if the system was down in more slices than this after a crash.
 const LOST_MAX: usize = 8;
 
+/// The time from a node's crash to its restart.
+struct Downtime<'a> {
+    node: &'a NodeId,
+    time: Range<u64>,
+}
+
 /// Whether a crash cut the run short. An unreadable history counts as an outage.
 pub fn is_cut_short(run: &RunDir) -> bool {
     let Ok(manifest) = Manifest::read(&run.manifest()) else { return true };
@@ -30,7 +36,8 @@ pub fn is_cut_short(run: &RunDir) -> bool {
     let faults = read_fault_log(&run.faults()).map(|log| log.records).unwrap_or_default();
     let heals = faults.iter().filter(|it| it.op == FaultOp::Heal).map(|it| it.time);
     let down = manifest.exits.iter().map(|exit| {
-        (&exit.node, exit.time..heals.clone().find(|it| *it > exit.time).unwrap_or(healed))
+        let restarted = heals.clone().find(|it| *it > exit.time).unwrap_or(healed);
+        Downtime { node: &exit.node, time: exit.time..restarted }
     });
     let lost = lost_slices(ready..healed, &manifest.nodes, &Vec::from_iter(down), successes(run));
     lost > LOST_MAX
@@ -41,7 +48,7 @@ pub fn is_cut_short(run: &RunDir) -> bool {
 fn lost_slices(
     phase: Range<u64>,
     nodes: &[NodeId],
-    down: &[(&NodeId, Range<u64>)],
+    down: &[Downtime<'_>],
     successes: impl Iterator<Item = Range<u64>>,
 ) -> usize {
     let width = (phase.end.saturating_sub(phase.start) / SLICES).max(1);
@@ -52,9 +59,9 @@ fn lost_slices(
     }
     let is_lost = |at: &u64| {
         let middle = phase.start + at * width + width / 2;
-        let is_down = |node| down.iter().any(|it| it.0 == node && it.1.contains(&middle));
-        down.iter().any(|it| it.1.start <= middle)
-            && (!is_served[*at as usize] || nodes.iter().all(is_down))
+        let is_down = |node| down.iter().any(|it| it.node == node && it.time.contains(&middle));
+        let follows_crash = down.iter().any(|it| it.time.start <= middle);
+        follows_crash && (!is_served[*at as usize] || nodes.iter().all(is_down))
     };
     (0..SLICES).filter(is_lost).count()
 }
@@ -105,7 +112,9 @@ mod tests {
     fn only_time_without_service_after_a_crash_is_lost() {
         let nodes = ["n1", "n2"].map(NodeId::new);
         let lost = |crashes: &[u64], served: &[u64]| {
-            let down = Vec::from_iter(nodes.iter().zip(crashes).map(|(it, at)| (it, *at..220)));
+            let down = Vec::from_iter(
+                nodes.iter().zip(crashes).map(|(node, at)| Downtime { node, time: *at..220 }),
+            );
             lost_slices(100..220, &nodes, &down, served.iter().map(|at| *at..at + 1))
         };
         let always = Vec::from_iter((100..220).step_by(5));

@@ -13,18 +13,20 @@ const SYSCALLS_MIN: u64 = 400_000;
 
 /// The runs by their syscalls, which are rounded up to three significant bits.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Effort(BTreeMap<u64, u64>);
+pub struct Effort {
+    runs: BTreeMap<u64, u64>,
+}
 
 impl Effort {
     pub fn add(&mut self, syscalls: u64) {
         let step = 1 << syscalls.max(8).ilog2().saturating_sub(2);
-        *self.0.entry(syscalls.div_ceil(step).saturating_mul(step)).or_default() += 1;
+        *self.runs.entry(syscalls.div_ceil(step).saturating_mul(step)).or_default() += 1;
     }
 
     /// The limit of the next run; `None` before the first.
     pub fn limit(&self) -> Option<u64> {
-        let (runs, mut cheaper) = (self.0.values().sum::<u64>(), 0);
-        let (p90, _) = self.0.iter().find(|(_, count)| {
+        let (runs, mut cheaper) = (self.runs.values().sum::<u64>(), 0);
+        let (p90, _) = self.runs.iter().find(|(_, count)| {
             cheaper += **count;
             cheaper * 10 >= runs * 9
         })?;

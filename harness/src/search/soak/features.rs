@@ -51,6 +51,14 @@ pub struct Feature {
     pub text: String,
 }
 
+/// An earlier failure of the run on the same object.
+#[derive(Debug)]
+pub struct Predecessor {
+    pub signature: Signature,
+    /// Whether the object is a key, rather than a node.
+    pub shares_key: bool,
+}
+
 #[derive(Debug)]
 pub struct Symptom {
     pub signature: Signature,
@@ -59,8 +67,7 @@ pub struct Symptom {
     /// Its first symptom. A node may log the cause later, but the functions that it reaches from then
     /// on mostly handle the retries.
     pub onset: u64,
-    /// The earlier failures on the same object, and whether that is a key, rather than a node.
-    pub follows: Vec<(Signature, bool)>,
+    pub follows: Vec<Predecessor>,
 }
 
 #[derive(Debug, Default)]
@@ -105,8 +112,8 @@ impl Features {
             all.add(Kind::Option, [option.as_bytes()], 0, || seen::masked(option));
         }
 
-        for (event, _) in timeline::fault_steps(run).iter().filter(|it| it.0.op == FaultOp::Inject)
-        {
+        let steps = timeline::fault_steps(run);
+        for (event, _) in steps.iter().filter(|(event, _)| event.op == FaultOp::Inject) {
             let family = event.fault.split('-').next().unwrap_or_default();
             for name in [fault_name(event, &manifest), format!("{family}{OF_ANY_KIND}")] {
                 all.add(Kind::Fault, [name.as_bytes()], event.time, || name.clone());
@@ -190,10 +197,10 @@ fn symptoms(run: &RunDir, verdict: &RunVerdict, healed_at: Option<u64>) -> Vec<S
     let usual_end = healed_at.map_or(u64::MAX, |it| it.saturating_add(RECOVERY_NS));
     let causes = causes(verdict).into_iter().take(SIGNATURES_MAX);
     let mut all = Vec::from_iter(causes.map(|it| (Subject::of(run, &it.check), it.signature)));
-    all.sort_by_key(|it| it.0.onset);
+    all.sort_by_key(|(subject, _)| subject.onset);
 
     let symptom = |(at, (own, signature)): (usize, &(Subject, Signature))| {
-        let earlier = all[..at].iter().filter(|it| it.0.onset != u64::MAX);
+        let earlier = all[..at].iter().filter(|(subject, _)| subject.onset != u64::MAX);
         let follows = earlier.filter_map(|(other, name)| {
             let is_same_comparison =
                 own.time == other.time && [name, signature].iter().all(|it| it.is_of(REPLICAS));
@@ -201,7 +208,8 @@ fn symptoms(run: &RunDir, verdict: &RunVerdict, healed_at: Option<u64>) -> Vec<S
                 is_same_comparison || own.cited.iter().any(|it| other.has_key(&it.invoked["key"]));
             let has_keys = !own.cited.is_empty() && !other.cited.is_empty();
             let shares_node = own.nodes.is_empty() || !own.nodes.is_disjoint(&other.nodes);
-            (shares_key || shares_node && !has_keys).then(|| (name.clone(), shares_key))
+            let is_same_object = shares_key || shares_node && !has_keys;
+            is_same_object.then(|| Predecessor { signature: name.clone(), shares_key })
         });
         Symptom {
             signature: signature.clone(),

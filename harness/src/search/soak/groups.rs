@@ -115,6 +115,13 @@ pub struct Accepted {
     pub signatures: BTreeMap<Signature, u64>,
 }
 
+/// A run whose directory the soak keeps.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeptRun {
+    pub run: u64,
+    pub folder: std::path::PathBuf,
+}
+
 /// Failures that have a [`GroupKey`] in common.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Group {
@@ -145,8 +152,8 @@ pub struct Group {
     pub steps: BTreeMap<Steps, u64>,
     /// The results of shrinking, by run. An experiment that splits the group adds one.
     pub shrunk: BTreeMap<u64, ShrinkResult>,
-    /// The number and directory of the earliest kept run.
-    pub kept: Option<(u64, std::path::PathBuf)>,
+    /// The earliest kept run.
+    pub kept: Option<KeptRun>,
 }
 
 impl Group {

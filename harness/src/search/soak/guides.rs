@@ -21,7 +21,15 @@ use crate::words::{plural, shown};
 const FILE_BYTES_MAX: u64 = 256 << 20;
 
 /// The corpus file and the guide of each cell whose search is not random.
-pub struct Guides(BTreeMap<usize, (PathBuf, Guide)>);
+pub struct Guides {
+    by_cell: BTreeMap<usize, CellGuide>,
+}
+
+struct CellGuide {
+    /// The corpus file, relative to a soak's directory.
+    file: PathBuf,
+    guide: Guide,
+}
 
 impl Guides {
     /// Starts each guide with the newest corpus of its scenario from each shard below `sources`.
@@ -35,16 +43,19 @@ impl Guides {
         }
         // Newest first: directory names begin with a timestamp.
         soaks.sort_by(|a, b| b.file_name().cmp(&a.file_name()));
+
         let guide = |cell: &usize| {
             let scenario = plan.scenario(*cell);
             let (search, own) = (plan.search_of(*cell), &plan.cells[*cell]);
             let corpus = inherit(&soaks, own, search, plan, frontend);
-            (*cell, (file_of(&own.scenario, search), Guide::new(search, &scenario, corpus)))
+            let file = file_of(&own.scenario, search);
+            (*cell, CellGuide { file, guide: Guide::new(search, &scenario, corpus) })
         };
         let cells = [&plan.guided, &plan.episodes, &plan.sequences].into_iter().flatten();
         let cells = cells.filter(|cell| **cell < plan.cells.len());
-        let guides = Guides(cells.map(guide).collect());
-        let states: usize = guides.0.values().map(|(_, it)| it.corpus.size()).sum();
+        let guides = Guides { by_cell: cells.map(guide).collect() };
+
+        let states: usize = guides.by_cell.values().map(|it| it.guide.corpus.size()).sum();
         if states > 0 {
             frontend
                 .step(&format!("continuing from a corpus of {}", plural(states as u64, "state")));
@@ -54,7 +65,8 @@ impl Guides {
 
     /// Adds the combinations that the ledgers of all cells cover.
     pub fn describe(&self, summary: Summary) -> Summary {
-        let guides = self.0.values().map(|it| &it.1).filter(|it| !it.corpus.ledger.is_empty());
+        let guides =
+            self.by_cell.values().map(|it| &it.guide).filter(|it| !it.corpus.ledger.is_empty());
         let sequences = guides.clone().map(|it| it.corpus.ledger.sequence_coverage());
         let episodes = guides.filter(|it| it.search == Search::Episodes);
 
@@ -66,7 +78,7 @@ impl Guides {
     }
 
     pub fn of(&mut self, cell: usize) -> Option<&mut Guide> {
-        self.0.get_mut(&cell).map(|(_, guide)| guide)
+        self.by_cell.get_mut(&cell).map(|it| &mut it.guide)
     }
 
     /// Writes the corpora into a soak's folder.
@@ -75,7 +87,8 @@ impl Guides {
     /// [`Error::Io`].
     pub fn save(&mut self, folder: &Path) -> Result<(), Error> {
         let has_content = |it: &Corpus| it.size() > 0 || !it.ledger.is_empty();
-        for (file, guide) in self.0.values_mut().filter(|(_, it)| has_content(&it.corpus)) {
+        let cells = self.by_cell.values_mut().filter(|it| has_content(&it.guide.corpus));
+        for CellGuide { file, guide } in cells {
             let path = folder.join(file);
             let dir = path.parent().unwrap_or(folder);
             let failed = |source| Error::Io { doing: "create", path: dir.to_owned(), source };

@@ -10,7 +10,7 @@ use tokio::runtime::Handle;
 use super::criteria::Criteria;
 use super::features::Features;
 use super::inquiries::InquiryJob;
-use super::log::{Record, ShrinkResult};
+use super::log::{Record, ShrinkResult, Work};
 use super::observe::{self, Place, Thresholds};
 use super::plan::Plan;
 use super::shrinker::Shrinker;
@@ -224,7 +224,8 @@ fn record_of(finished: &Finished, place: Place, origin: &Origin, limits: Thresho
 
     let syscalls = finished.stats.map(|it| it.syscalls).filter(|it| *it > 0 && !record.cut_short);
     let is_dense = origin.stage == Some(crate::triage::origin::Stage::Dense);
-    record.work = syscalls.filter(|_| !is_dense).map(|it| (it, !origin.episodes.is_empty()));
+    let has_episodes = !origin.episodes.is_empty();
+    record.work = syscalls.filter(|_| !is_dense).map(|syscalls| Work { syscalls, has_episodes });
     record.cost_ms = observe::cost_ms(finished);
 
     if !record.causes.is_empty()

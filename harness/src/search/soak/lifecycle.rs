@@ -87,17 +87,20 @@ pub fn systems(cells: &[Cell], frontend: &dyn Frontend) -> Result<Vec<Prepared>,
         next.link_first_run_only();
         prepared.push(next);
     }
+
     let warnings: BTreeSet<String> = prepared.iter().flat_map(Prepared::warnings).collect();
     warnings.iter().for_each(|warning| frontend.note(warning));
     Ok(prepared)
 }
 
+/// The builds of `--base`, and their entry in the plan.
+pub struct Bases {
+    pub by_cell: Vec<Arc<Base>>,
+    pub planned: PlannedBase,
+}
+
 /// Builds the base of each cell, and compares the binaries.
-pub fn bases(
-    name: &str,
-    prepared: &[Prepared],
-    frontend: &dyn Frontend,
-) -> Result<(Vec<Arc<Base>>, PlannedBase), String> {
+pub fn bases(name: &str, prepared: &[Prepared], frontend: &dyn Frontend) -> Result<Bases, String> {
     let mut planned = PlannedBase {
         name: name.to_owned(),
         versions: Vec::new(),
@@ -119,7 +122,7 @@ pub fn bases(
         planned.functions.add(&base.prepared, candidate);
         bases.push(base.into());
     }
-    Ok((bases, planned))
+    Ok(Bases { by_cell: bases, planned })
 }
 
 /// What the runs look for in the logs: the systems' alarms, and races if a build can report them.
@@ -179,10 +182,8 @@ impl Soak {
         } = self;
 
         let is_real_time = prepared.iter().any(|it| !it.backend().is_deterministic());
-        if is_real_time
-            && prepared.iter().any(Prepared::offers_lockstep)
-            && requested.cells.len() == 1
-        {
+        let could_use_lockstep = is_real_time && prepared.iter().any(Prepared::offers_lockstep);
+        if could_use_lockstep && requested.cells.len() == 1 {
             frontend.note(
                 "this system supports --mode lockstep, which is deterministic and usually faster",
             );
@@ -203,11 +204,11 @@ impl Soak {
 
         // The other interrupted soaks are not resumed, but their results must still be reported.
         let unreported = interrupted.into_iter().filter(|it| !it.is_reported);
-        let earlier: Vec<(Store, Summary)> =
+        let earlier: Vec<Concluded> =
             unreported.map(|it| conclude(it, criteria, frontend)).collect();
         let inherited = inherited_failure(&earlier).filter(|_| !fresh);
 
-        let (store, finished) = open(next, &out, requested, tally, frontend)
+        let Opened { store, finished } = open(next, &out, requested, tally, frontend)
             .map_err(Error::msg)
             .context("cannot start the soak")?;
         // Leave half of the free space for runs in progress, the log, and other users of the disk.
@@ -260,13 +261,19 @@ impl Soak {
 
         // Mark the earlier soaks as reported only now. Otherwise a kill of this soak would lose
         // their failures.
-        for (store, summary) in &earlier {
+        for Concluded { store, summary } in &earlier {
             if let Err(error) = store.report(summary) {
                 frontend.note(&storage::explain(&error));
             }
         }
         Ok(summary.exit_code)
     }
+}
+
+/// A new or resumed soak.
+struct Opened {
+    store: Store,
+    finished: Progress,
 }
 
 /// Resumes the interrupted soak, if there is one, or else creates a new soak.
@@ -276,7 +283,7 @@ fn open(
     requested: Plan,
     tally: Tally,
     frontend: &dyn Frontend,
-) -> Result<(Store, Progress), String> {
+) -> Result<Opened, String> {
     if let Some(Interrupted { store, finished, .. }) = interrupted {
         let runs = plural(finished.count, "run");
         let folder = shown(store.folder());
@@ -289,11 +296,11 @@ fn open(
                 .note(&format!("the soak keeps its own {keys}, in place of the current defaults"));
         }
         store.link().map_err(|error| storage::explain(&error))?;
-        return Ok((store, finished));
+        return Ok(Opened { store, finished });
     }
     let store = Store::create(out, machine::entropy() as u32, requested, tally);
     let store = store.map_err(|error| storage::explain(&error))?;
-    Ok((store, Progress { missing: Vec::new(), next: 0, count: 0 }))
+    Ok(Opened { store, finished: Progress { missing: Vec::new(), next: 0, count: 0 } })
 }
 
 /// The settings in which the cells of two plans differ, if any.
@@ -303,12 +310,14 @@ fn changed_keys(earlier: &Plan, requested: &Plan) -> Option<String> {
     (!keys.is_empty()).then(|| Vec::from_iter(keys).join(", "))
 }
 
+/// An interrupted soak that is not resumed.
+struct Concluded {
+    store: Store,
+    summary: Summary,
+}
+
 /// Summarises an interrupted soak that is not resumed.
-fn conclude(
-    interrupted: Interrupted,
-    criteria: Criteria,
-    frontend: &dyn Frontend,
-) -> (Store, Summary) {
+fn conclude(interrupted: Interrupted, criteria: Criteria, frontend: &dyn Frontend) -> Concluded {
     let store = interrupted.store;
     let ended = store.tally().last_unix_ms.max(store.plan().began_unix_ms);
     let summary = store.summary(State::Interrupted, ended, criteria);
@@ -316,12 +325,13 @@ fn conclude(
         let headline = markdown::headline(&summary);
         frontend.note(&format!("earlier soak {}: {headline}", shown(store.folder())));
     }
-    (store, summary)
+    Concluded { store, summary }
 }
 
 /// The failure of a killed soak, if no exit code has reported that failure yet.
-fn inherited_failure(earlier: &[(Store, Summary)]) -> Option<Problem> {
-    let (store, _) = earlier.iter().find(|(_, it)| it.exit_code == exit_code::VIOLATION)?;
+fn inherited_failure(earlier: &[Concluded]) -> Option<Problem> {
+    let Concluded { store, .. } =
+        earlier.iter().find(|it| it.summary.exit_code == exit_code::VIOLATION)?;
     let text = format!("the interrupted soak {} had failed", shown(store.folder()));
     Some(Problem { exit_code: exit_code::VIOLATION, text })
 }

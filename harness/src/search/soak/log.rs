@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::judge::signature::Signature;
 use crate::search::change::inquiry::Conclusion;
 use crate::search::guide::Origin;
+use crate::search::stored::serde_as_array;
 use crate::triage::finding::Cause;
 use crate::triage::known::{Acceptance, Known};
 use crate::triage::memory::{Memory, Sighting};
@@ -60,6 +61,15 @@ pub enum Line {
     Unknown,
 }
 
+/// The cost of a traced run.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Work {
+    pub syscalls: u64,
+    pub has_episodes: bool,
+}
+
+serde_as_array!(Work { syscalls, has_episodes });
+
 /// The result of a finished run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Record {
@@ -81,7 +91,7 @@ pub struct Record {
     pub is_starved: bool,
     /// The syscalls of a traced run that no crash cut short, and whether it had episodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub work: Option<(u64, bool)>,
+    pub work: Option<Work>,
     /// The CPU time of a traced run's processes and of their tracer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cost_ms: Option<u64>,
@@ -361,6 +371,7 @@ pub fn read_from(path: &Path, from: u64, mut take: impl FnMut(Line)) -> Result<R
     };
     let mut source = BufReader::with_capacity(1 << 18, file);
     source.seek(SeekFrom::Start(from)).map_err(|error| problem(error.to_string()))?;
+
     let (mut text, mut damaged) = (Vec::new(), 0);
     let (mut at, mut end) = (from, from);
     loop {

@@ -14,7 +14,7 @@ use super::junit::is_flaky;
 use super::log::{FaultTally, ShrinkResult};
 use super::repeat;
 use super::summary::{GroupSummary, PatternSummary, State, Summary};
-use super::tally::Rates;
+use super::tally::{FailureRate, Rates};
 use crate::host::shell::quoted;
 use crate::judge::unchecked_text;
 use crate::manifest::Listing;
@@ -48,6 +48,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
 
     out.extend(summary.change.iter().map(|it| it.markdown(folder)));
     out += &causes_table(&summary.causes, summary.runs);
+
     let follows = |it: &GroupSummary, cause: &GroupSummary| {
         it.follows.is_some() && it.follows == cause.signature && it.is_known == cause.is_known
     };
@@ -65,6 +66,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
     if counting.iter().any(|it| !it.suggestions.is_empty()) {
         out += &suggested_entries(summary, &counting);
     }
+
     for group in groups(|group| group.counting == 0 && !group.is_known) {
         let checks = escaped(&group.title);
         let _ =
@@ -163,7 +165,11 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
             escaped(&episodes.headline())
         );
         for (subject, [disturbed, points]) in &episodes.subjects {
-            let never = episodes.never.iter().filter(|it| it.0 == *subject).map(|it| &*it.1);
+            let never = episodes
+                .never
+                .iter()
+                .filter(|(of, _)| of == subject)
+                .map(|(_, rival)| rival.as_str());
             let (name, never) = (escaped(subject), escaped(&Vec::from_iter(never).join(", ")));
             let _ = writeln!(out, "| {name} | {points} | {disturbed} | {never} |");
         }
@@ -402,7 +408,7 @@ pub fn frequency(group: &GroupSummary) -> String {
     }
 
     let omitted = group.omitted.iter().map(|(fault, runs)| format!("; {runs} omitted {fault}"));
-    let (failed, all) = group.unsteered;
+    let FailureRate { failed, runs: all } = group.unsteered;
     let damping = match String::from_iter(omitted) {
         omitted if omitted.is_empty() => omitted,
         omitted => format!("{omitted} to avoid it, and {failed} of {all} plain random runs had it"),
@@ -421,7 +427,7 @@ pub fn frequency(group: &GroupSummary) -> String {
 }
 
 fn of_builds(rates: &Rates) -> String {
-    let rates = rates.iter().map(|(name, (failed, all))| format!("{failed} of {all} with {name}"));
+    let rates = rates.iter().map(|(name, it)| format!("{} of {} with {name}", it.failed, it.runs));
     Vec::from_iter(rates).join(", ")
 }
 
@@ -551,6 +557,7 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
         let remark = if is_whole { ", whose steps are not shrunk" } else { "" };
         let _ = writeln!(out, "- bug report: {}{remark}", code(&results::shown(&page)));
     }
+
     let packed =
         group.kept.as_ref().filter(|it| crate::pack::contents_of(&folder.join(it)).is_some());
     if let Some(kept) = packed {
@@ -566,6 +573,7 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
             );
         }
     }
+
     if let Some(command) = summary.command(first, folder).filter(|_| summary.is_searched) {
         let _ = writeln!(out, "- repeat it: {}", code(&command));
     }

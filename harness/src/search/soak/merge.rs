@@ -110,7 +110,7 @@ pub fn merge(folders: &[PathBuf], known: Known) -> Result<Merged, String> {
     plan.known_bugs.retain(|bug| plans.iter().all(|(_, own)| own.known_bugs.contains(bug)));
     let tally = Tally::of(&plan, known);
 
-    let mut worst: FxHashMap<u64, (u8, u64)> = FxHashMap::default();
+    let mut worst: FxHashMap<u64, Rank> = FxHashMap::default();
     let mut damaged = 0;
     let mut finished = BTreeSet::new();
     for (folder, own) in &plans {
@@ -164,15 +164,15 @@ fn log(folder: &Path) -> PathBuf {
 /// Whether a shard reached the end of its plan. If the plan has no limit on runs or time, a stop by
 /// a signal counts as its end.
 fn has_finished(plan: &Plan, reported: &Reported) -> bool {
-    reported.state == "ended"
-        || (reported.state == "stopped" && !plan.has_end() && reported.problem.is_none())
+    let was_signalled = reported.state == "stopped" && reported.problem.is_none();
+    reported.state == "ended" || (was_signalled && !plan.has_end())
 }
 
 /// Tallies the worst record of each run. `worst` maps each run to the rank of that record.
 fn add_up(
     plan: &Plan,
     folders: &[&PathBuf],
-    mut worst: FxHashMap<u64, (u8, u64)>,
+    mut worst: FxHashMap<u64, Rank>,
     mut tally: Tally,
 ) -> Result<Tally, String> {
     let (mut reruns, mut duplicates) = (BTreeMap::new(), BTreeMap::new());
@@ -227,7 +227,13 @@ fn add_up(
 }
 
 /// Orders the results of one run: by severity, then by a hash that breaks ties deterministically.
-fn rank(record: &Record, plan: &Plan, known: &Known) -> (u8, u64) {
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    severity: u8,
+    hash: u64,
+}
+
+fn rank(record: &Record, plan: &Plan, known: &Known) -> Rank {
     let cell = plan.cells.get(record.cell).map_or("", |cell| &cell.name);
     // A decided result supersedes an undecided one.
     let severity = match record.verdict {
@@ -240,7 +246,7 @@ fn rank(record: &Record, plan: &Plan, known: &Known) -> (u8, u64) {
     let mut hasher = FxHasher::default();
     (&record.violated, &record.undecided, &record.reason, &record.system).hash(&mut hasher);
     (record.ok, record.ended_unix_ms, &record.causes).hash(&mut hasher);
-    (severity, hasher.finish())
+    Rank { severity, hash: hasher.finish() }
 }
 
 #[cfg(test)]

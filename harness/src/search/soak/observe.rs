@@ -67,6 +67,7 @@ impl Thresholds {
             let why = format!("{rate:.1} operations a second succeeded, fewer than {least}");
             Some((rate < least, why))
         });
+
         let all = Thresholds::NAMES.into_iter().zip([outage, latency, throughput]);
         let unmet = all.filter_map(|(name, measured)| match measured? {
             Some((is_crossed, why)) => {

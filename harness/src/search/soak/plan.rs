@@ -355,14 +355,16 @@ impl Plan {
 
     /// Whether both are shards of the same plan.
     pub fn is_same_plan(&self, other: &Plan) -> bool {
-        (self.first_seed, self.runs, self.shard.of)
-            == (other.first_seed, other.runs, other.shard.of)
-            && self.limits == other.limits
-            && self.base.as_ref().map(|it| &it.versions)
-                == other.base.as_ref().map(|it| &it.versions)
-            && (&self.cells, &self.profiles) == (&other.cells, &other.profiles)
-            && self.searches().eq(other.searches())
-            && (self.guided.is_empty() || self.heuristics_off == other.heuristics_off)
+        let has_same_runs = (self.first_seed, self.runs, self.shard.of)
+            == (other.first_seed, other.runs, other.shard.of);
+        let has_same_limits = self.limits == other.limits;
+        let has_same_builds =
+            self.base.as_ref().map(|it| &it.versions) == other.base.as_ref().map(|it| &it.versions);
+        let has_same_cells = (&self.cells, &self.profiles) == (&other.cells, &other.profiles);
+        let has_same_search = self.searches().eq(other.searches())
+            && (self.guided.is_empty() || self.heuristics_off == other.heuristics_off);
+
+        has_same_runs && has_same_limits && has_same_builds && has_same_cells && has_same_search
     }
 
     /// Whether this plan of an interrupted soak tests the same subject as `requested`. Other
@@ -376,11 +378,13 @@ impl Plan {
             true => self.first_seed == requested.first_seed,
             false => !self.is_seed_given,
         };
-        is_same_seed
-            && (self.runs, self.length, self.shard)
-                == (requested.runs, requested.length, requested.shard)
-            && (self.limits, &self.base) == (requested.limits, &requested.base)
-            && self.cells.iter().map(subject).eq(requested.cells.iter().map(subject))
+        let is_same_extent = (self.runs, self.length, self.shard)
+            == (requested.runs, requested.length, requested.shard);
+        let is_judged_alike = (self.limits, &self.base) == (requested.limits, &requested.base);
+        let is_same_subject =
+            self.cells.iter().map(subject).eq(requested.cells.iter().map(subject));
+
+        is_same_seed && is_same_extent && is_judged_alike && is_same_subject
     }
 
     /// Whether a record's run number, cell and seed belong to this plan. This detects some corrupt

@@ -11,6 +11,11 @@ use crate::triage::finding::Failure;
 use crate::triage::memory::Track;
 use crate::triage::recurrence::Recurrence;
 
+pub struct Retry {
+    pub run: u64,
+    pub origin: Origin,
+}
+
 #[derive(Default)]
 pub struct Retries {
     /// The failures that have yet to end their turn; `None` before the first retry.
@@ -27,7 +32,7 @@ impl Retries {
         tally: &Tally,
         plan: &Plan,
         budget: impl Fn(usize) -> Duration,
-    ) -> Option<(u64, Origin)> {
+    ) -> Option<Retry> {
         let night = &tally.night;
         let waiting = self.waiting.get_or_insert_with(|| night.tracks());
 
@@ -37,12 +42,12 @@ impl Retries {
             if has_time && !night.has_row(failure) {
                 let run = tally.next_extra(plan, seen.cell)?;
                 if !night.has_retried(seen.cell, &seen.origin) {
-                    return Some((run, seen.origin.clone()));
+                    return Some(Retry { run, origin: seen.origin.clone() });
                 }
 
                 let is_open = |it: Recurrence| it.lacks_passes() && !it.has_lookalike;
                 if night.absence(failure, track).recurrence.is_some_and(is_open) {
-                    return Some((run, Origin::fresh(plan.seed_of(run))));
+                    return Some(Retry { run, origin: Origin::fresh(plan.seed_of(run)) });
                 }
             }
 

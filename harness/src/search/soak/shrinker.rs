@@ -72,7 +72,7 @@ impl Shrinker {
             Ok(child) => child,
             Err(error) => return Some(unshrunk(format!("it could not be started: {error}"))),
         };
-        let (code, was_interrupted) = wait(&mut child, budget + CONFIRMATION_GRACE, is_over);
+        let Exit { code, was_interrupted } = wait(&mut child, budget + CONFIRMATION_GRACE, is_over);
 
         let text = std::fs::read(&report).unwrap_or_default();
         let report: Json = serde_json::from_slice(&text).unwrap_or_default();
@@ -143,16 +143,22 @@ fn start(
     tracer::spawn(&mut command)
 }
 
-/// Waits for the child. Once `is_over` or after `timeout`, sends SIGINT, and later SIGKILL. Returns
-/// the exit code, and whether a signal was sent.
-fn wait(child: &mut Child, timeout: Duration, is_over: impl Fn() -> bool) -> (Option<i32>, bool) {
+struct Exit {
+    code: Option<i32>,
+    /// Whether the child was sent a signal.
+    was_interrupted: bool,
+}
+
+/// Waits for the child. Once `is_over` or after `timeout`, sends SIGINT, and later SIGKILL.
+fn wait(child: &mut Child, timeout: Duration, is_over: impl Fn() -> bool) -> Exit {
     let began = Instant::now();
     let mut interrupted_at: Option<Instant> = None;
     loop {
+        let was_interrupted = interrupted_at.is_some();
         match child.try_wait() {
-            Ok(Some(status)) => return (status.code(), interrupted_at.is_some()),
+            Ok(Some(status)) => return Exit { code: status.code(), was_interrupted },
             Ok(None) => {}
-            Err(_) => return (None, interrupted_at.is_some()),
+            Err(_) => return Exit { code: None, was_interrupted },
         }
         if interrupted_at.is_none() && (is_over() || began.elapsed() >= timeout) {
             interrupted_at = Some(Instant::now());
@@ -162,7 +168,7 @@ fn wait(child: &mut Child, timeout: Duration, is_over: impl Fn() -> bool) -> (Op
         if interrupted_at.is_some_and(|interrupted_at| interrupted_at.elapsed() >= SIGINT_GRACE) {
             let _ = child.kill();
             let _ = child.wait();
-            return (None, true);
+            return Exit { code: None, was_interrupted: true };
         }
         std::thread::sleep(POLL_INTERVAL);
     }

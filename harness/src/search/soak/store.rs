@@ -29,7 +29,7 @@ use super::code_coverage;
 use super::criteria::Criteria;
 use super::features::Features;
 use super::folders::{KnownStatus, folder_of};
-use super::groups::{Group, GroupKey};
+use super::groups::{Group, GroupKey, KeptRun};
 use super::log::{Inquiry, Line, Record, RunLog, ShrinkResult, read};
 use super::pattern;
 use super::plan::Plan;
@@ -99,7 +99,18 @@ pub struct FirstFailure {
 }
 
 /// A kind of failure. The signature is `None` for a record without causes.
-type Kind = (KnownStatus, Option<Signature>);
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Kind {
+    status: KnownStatus,
+    signature: Option<Signature>,
+}
+
+/// The directory in which a run is kept.
+struct Destination {
+    folder: PathBuf,
+    /// The run's failures that have no kept run yet.
+    firsts: Vec<Kind>,
+}
 
 /// The maximum number of distinct caveats. They name nodes and paths, so there can be many.
 const CAVEATS_MAX: usize = 10;
@@ -141,14 +152,17 @@ impl Store {
             entries.filter_map(Result::ok).map(|entry| entry.path()).collect();
         // Directory names begin with a timestamp. `latest` is a symlink to one of them.
         folders.sort();
+
         let mut interrupted = Vec::new();
         for folder in folders.into_iter().rev().filter(|folder| !folder.is_symlink()) {
             let Ok(plan) = Plan::read(&folder.join("plan.json")) else { continue };
             // A soak with other settings cannot resume, but its unreported failures still count.
             let has_ended = plan.ends_unix_ms().is_some_and(|end| end <= requested.began_unix_ms);
-            let is_over = has_ended
-                || !requested.cells.iter().zip(&plan.cells).all(|(now, it)| now.resumes(it))
-                || requested.is_search_given && plan.searches().ne(requested.searches());
+            let has_same_cells =
+                || requested.cells.iter().zip(&plan.cells).all(|(now, it)| now.resumes(it));
+            let has_other_search =
+                requested.is_search_given && plan.searches().ne(requested.searches());
+            let is_over = has_ended || !has_same_cells() || has_other_search;
             // A stopped soak has reported its result, so it matters only while it has time left.
             let state = Reported::read(&folder).map(|reported| reported.state);
             let is_reported = state.as_deref().is_some_and(|state| state != "running");
@@ -177,6 +191,7 @@ impl Store {
             fs::remove_dir_all(&running).map_err(io("remove", &running))?;
         }
         fs::create_dir_all(&running).map_err(io("create the directory", &running))?;
+
         let log = RunLog::open(&folder.join("runs.jsonl"))?;
         let kept_bytes = ["failures", "known", "samples", pack::CONTENTS]
             .map(|name| size_of(&folder.join(name)));
@@ -242,10 +257,12 @@ impl Store {
             Line::Earlier { failures } => tally.add_earlier(super::compat::memory_of(failures)),
             Line::Unknown => {}
         };
+
         read(&self.folder.join("runs.jsonl"), &mut take)?;
         code_coverage::load(&mut tally, [(&self.folder, &self.plan)]);
         self.tally = tally;
         kept.iter().for_each(|record| self.register_kept(record));
+
         let next = ended.last().map_or(0, |last| last + 1);
         let missing = (0..next).filter(|run| self.plan.is_in_shard(*run) && !ended.contains(run));
         Ok(Progress { missing: missing.collect(), next, count: ended.len() as u64 })
@@ -291,7 +308,7 @@ impl Store {
         };
         let groups = self.tally.groups.iter().filter(is_open);
         let first = |(key, group): (&GroupKey, &Group)| {
-            let (run, kept) = group.kept.clone()?;
+            let KeptRun { run, folder: kept } = group.kept.clone()?;
             let (violated, signature) =
                 (Vec::from_iter(group.checks.clone()), key.signature.clone());
             Some(FirstFailure { run, violated, signature, record: self.folder.join(kept) })
@@ -331,7 +348,7 @@ impl Store {
             self.tally.add_checks(cell, new_checks);
         }
 
-        let (folder, firsts) = self.place(record);
+        let Destination { folder, firsts } = self.place(record);
         let is_first = !self.occupied.contains(&folder);
         let run = run.filter(|_| record.experiment.is_none() || !firsts.is_empty());
         let mut functions = CodeCoverage::default();
@@ -365,8 +382,8 @@ impl Store {
             self.occupied.insert(folder);
         }
 
-        let unaccepted = firsts.into_iter().filter(|(status, _)| *status != KnownStatus::Accepted);
-        let first = |(_, signature)| {
+        let unaccepted = firsts.into_iter().filter(|kind| kind.status != KnownStatus::Accepted);
+        let first = |Kind { signature, .. }| {
             let (violated, kept) = (record.violated.clone(), record.kept.as_ref()?);
             Some(FirstFailure {
                 run: record.run,
@@ -390,7 +407,7 @@ impl Store {
     /// Registers a kept run as the example of each of its signatures that has none.
     fn register_kept(&mut self, record: &Record) {
         let Some(folder) = record.kept.as_deref().and_then(Path::parent) else { return };
-        for (status, signature) in self.kinds_of(record) {
+        for Kind { status, signature } in self.kinds_of(record) {
             if let Some(signature) = signature {
                 self.folders.entry((status, signature)).or_insert_with(|| folder.to_owned());
             }
@@ -409,7 +426,10 @@ impl Store {
         };
 
         let kinds = self.kinds_of(record);
-        let is_new = |it: &&Cause| kinds.contains(&(KnownStatus::New, Some(it.signature.clone())));
+        let is_new = |it: &&Cause| {
+            kinds
+                .contains(&Kind { status: KnownStatus::New, signature: Some(it.signature.clone()) })
+        };
         record.causes.iter().filter(is_new).any(differs)
             && self.kept_bytes + size_of(run.path()) <= self.keep_max / 2
     }
@@ -425,35 +445,40 @@ impl Store {
             Some(_) => KnownStatus::Accepted,
         };
         let parts = record.acceptance(self.tally.known(), name).parts.into_iter();
-        let mut kinds = Vec::from_iter(parts.map(|it| (status(it.entry), it.signature().cloned())));
+        let mut kinds = Vec::from_iter(
+            parts.map(|it| Kind { status: status(it.entry), signature: it.signature().cloned() }),
+        );
         let mut seen = BTreeSet::new();
         kinds.retain(|it| seen.insert(it.clone()));
-        kinds.retain(|(status, _)| record.experiment.is_none() || *status == KnownStatus::New);
-        kinds.sort_by_key(|(status, _)| *status);
+        kinds.retain(|kind| record.experiment.is_none() || kind.status == KnownStatus::New);
+        kinds.sort_by_key(|kind| kind.status);
         kinds
     }
 
     /// The directory for a run, and the run's failures that have no kept run yet. If there are such
     /// failures, the run gets a new directory. That directory is named after the violated checks,
     /// and numbered if the name is taken.
-    fn place(&self, record: &Record) -> (PathBuf, Vec<Kind>) {
-        let kept_in = |(status, signature): &Kind| match signature {
+    fn place(&self, record: &Record) -> Destination {
+        let kept_in = |Kind { status, signature }: &Kind| match signature {
             Some(signature) => self.folders.get(&(*status, signature.clone())).cloned(),
             None => Some(folder_of(record, *status)).filter(|it| self.occupied.contains(it)),
         };
         let mut kinds = self.kinds_of(record);
         let usual = kinds.first().and_then(kept_in);
         let split = record.experiment.as_ref().filter(|it| it.has_stayed).map(|it| &it.signature);
-        kinds.retain(|kind @ (_, signature)| {
-            kept_in(kind).is_none() || split.is_some() && signature.as_ref() == split
+        kinds.retain(|kind| {
+            let splits_group = split.is_some() && kind.signature.as_ref() == split;
+            kept_in(kind).is_none() || splits_group
         });
-        let Some((status, _)) = kinds.first() else {
-            return (usual.unwrap_or_else(|| folder_of(record, KnownStatus::New)), kinds);
+        let Some(Kind { status, .. }) = kinds.first() else {
+            let folder = usual.unwrap_or_else(|| folder_of(record, KnownStatus::New));
+            return Destination { folder, firsts: kinds };
         };
         let plain = folder_of(record, *status);
         let numbered = (2..).map(|number| plain.with_added_extension(number.to_string()));
         let mut folders = [plain.clone()].into_iter().chain(numbered);
-        (folders.find(|folder| !self.occupied.contains(folder)).unwrap_or_default(), kinds)
+        let folder = folders.find(|folder| !self.occupied.contains(folder)).unwrap_or_default();
+        Destination { folder, firsts: kinds }
     }
 
     /// Logs a run's new caveats, and its cell's unchecked properties if they changed.
@@ -550,11 +575,13 @@ impl Store {
             self.is_over_budget |= !is_sample;
             return None;
         }
+
         let kept = folder.join(run.id());
         let target = self.folder.join(&kept);
         fs::create_dir_all(target.parent()?).ok()?;
         fs::rename(run.path(), &target).ok()?;
         self.kept_bytes += bytes;
+
         if !is_sample
             && let Ok(run) = RunDir::open(&target)
             && let Ok(mut verdict) = RunVerdict::read(&run.verdict())

@@ -42,6 +42,24 @@ const UNDECIDED_MAX: u64 = 50;
 /// The soak aborts after this many harness failures, if they are at least half of its runs.
 const HARNESS_FAILURES_MAX: u64 = 50;
 
+#[derive(Clone)]
+struct Build {
+    stamps: FileStamps,
+    version: String,
+}
+
+/// A run, and the faults or templates that it omits.
+struct NextRun {
+    proposal: Proposal,
+    omitted: Omitted,
+}
+
+impl NextRun {
+    fn undamped(proposal: impl Into<Proposal>) -> NextRun {
+        NextRun { proposal: proposal.into(), omitted: Omitted::new() }
+    }
+}
+
 /// A soak in progress.
 struct Scheduler<'a, D> {
     setup: &'a Setup<'a>,
@@ -53,7 +71,7 @@ struct Scheduler<'a, D> {
     /// The CPU time already attributed to records, in milliseconds.
     cpu_recorded: u64,
     /// The file stamps and version of each cell's system.
-    systems: Vec<(FileStamps, String)>,
+    systems: Vec<Build>,
     /// Failed runs to repeat on the current version, scheduled before new runs.
     reruns: BTreeSet<u64>,
     retries: Retries,
@@ -92,6 +110,7 @@ pub fn run(
     let folder = store.folder().to_owned();
     let running = folder.join("running");
     let plan = store.plan().clone();
+
     let mut scheduler = Scheduler {
         setup,
         failures: store.unshrunk_failures(today()).into(),
@@ -185,7 +204,7 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
         let may_retry = !self.is_shrinking && self.extra.is_none() && plan.base.is_none();
         let retry = ((is_late || is_last) && may_retry)
             .then(|| self.retries.next(self.store.tally(), plan, |cell| self.setup.budget(cell)));
-        let (retry, origin) = retry.flatten().unzip();
+        let (retry, origin) = retry.flatten().map(|it| (it.run, it.origin)).unzip();
         self.extra = self.extra.or(retry);
 
         let rerun = retry.or_else(|| self.reruns.pop_first());
@@ -197,8 +216,8 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
         let cell = plan.cell_of(run);
 
         let place = self.place(run, cell, seed);
-        let (proposal, omitted) = match rerun {
-            Some(_) => (origin.into(), Omitted::new()),
+        let NextRun { proposal, omitted } = match rerun {
+            Some(_) => NextRun::undamped(origin),
             None => self.propose(run, origin),
         };
 
@@ -280,10 +299,10 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
 impl<D> Scheduler<'_, D> {
     fn place(&mut self, run: u64, cell: usize, seed: u64) -> Place {
         // The system may be replaced during the soak.
-        if self.systems[cell].0 != self.setup.prepared[cell].system_stamps() {
+        if self.systems[cell].stamps != self.setup.prepared[cell].system_stamps() {
             self.refresh_versions();
         }
-        let system = self.systems[cell].1.clone();
+        let system = self.systems[cell].version.clone();
         Place {
             run,
             cell,
@@ -358,10 +377,8 @@ impl<D> Scheduler<'_, D> {
             return self.inquiries.offer(record.run, compared, suspicions);
         }
 
-        if record.causes.is_empty()
-            || record.experiment.is_some()
-            || !self.setup.shrinker.is_enabled()
-        {
+        let is_original_failure = !record.causes.is_empty() && record.experiment.is_none();
+        if !is_original_failure || !self.setup.shrinker.is_enabled() {
             return self.garbage.push(run.path().to_owned());
         }
 
@@ -370,8 +387,8 @@ impl<D> Scheduler<'_, D> {
         self.garbage.extend(self.experiments.offer(record, kept.unwrap_or(run.path().to_owned())));
     }
 
-    /// A run, and the faults or templates that it omits. `fresh` is the run without a search.
-    fn propose(&mut self, run: u64, fresh: Origin) -> (Proposal, Omitted) {
+    /// Chooses a run. `fresh` is the run without a search.
+    fn propose(&mut self, run: u64, fresh: Origin) -> NextRun {
         let (plan, seed) = (self.store.plan(), fresh.seed);
         let (cell, index) = (plan.cell_of(run), run / plan.cells.len() as u64);
         let prepared = &self.setup.prepared[cell];
@@ -380,28 +397,29 @@ impl<D> Scheduler<'_, D> {
             return self.propose_faults(cell, fresh);
         };
 
-        let (mut proposal, mut omitted) = match stages::stage(prepared, api, index, seed) {
+        let NextRun { mut proposal, mut omitted } = match stages::stage(prepared, api, index, seed)
+        {
             None => self.propose_faults(cell, fresh),
-            stage => (Origin { stage, ..fresh }.into(), Omitted::new()),
+            stage => NextRun::undamped(Origin { stage, ..fresh }),
         };
         let damped = stages::damped(self.store.tally(), api, cell, seed);
         proposal.origin.damped = damped.values().cloned().collect();
         omitted.extend(damped);
-        (proposal, omitted)
+        NextRun { proposal, omitted }
     }
 
     /// A cell's next run, and the faults that it omits.
-    fn propose_faults(&mut self, cell: usize, fresh: Origin) -> (Proposal, Omitted) {
-        let Some(guide) = self.guides.of(cell) else { return (fresh.into(), Omitted::new()) };
+    fn propose_faults(&mut self, cell: usize, fresh: Origin) -> NextRun {
+        let Some(guide) = self.guides.of(cell) else { return NextRun::undamped(fresh) };
         let mut proposal = guide.propose(fresh.seed);
         if proposal.origin != fresh || self.store.plan().search_of(cell) == Search::Guided {
-            return (proposal, Omitted::new());
+            return NextRun::undamped(proposal);
         }
 
         let drawn = self.setup.prepared[cell].drawn_kinds();
         let omitted = damping::omitted(self.store.tally(), cell, fresh.seed, drawn);
         proposal.origin.omitted = omitted.values().cloned().collect();
-        (proposal, omitted)
+        NextRun { proposal, omitted }
     }
 
     fn cancel(&mut self) {
@@ -466,11 +484,12 @@ impl<D> Scheduler<'_, D> {
         let mut by_name = BTreeMap::new();
         self.systems.clear();
         for prepared in self.setup.prepared {
-            let read = || (prepared.system_stamps(), prepared.system_version());
+            let read =
+                || Build { stamps: prepared.system_stamps(), version: prepared.system_version() };
             let name = (prepared.system_name(), prepared.binary());
             self.systems.push(by_name.entry(name).or_insert_with(read).clone());
         }
-        self.store.set_current(self.systems.iter().map(|it| it.1.clone()).collect());
+        self.store.set_current(self.systems.iter().map(|it| it.version.clone()).collect());
         self.reruns = self.store.tally().pending_reruns(today());
     }
 
@@ -500,10 +519,10 @@ impl<D> Scheduler<'_, D> {
         if !is_discarded {
             record.cpu_ms = Some(self.take_cpu_ms());
             let plan = self.store.plan();
-            record.is_starved = plan.draws_pace(record.cell)
-                && (record.ok_under_faults == Some(0)
-                    || record.faults.iter().flatten().all(|it| it.1.effective == 0)
-                    || record.ok < plan.cells[record.cell].scenario.min_ok);
+            let lacks_faults = record.faults.iter().flatten().all(|(_, it)| it.effective == 0);
+            let lacks_successes = record.ok_under_faults == Some(0)
+                || record.ok < plan.cells[record.cell].scenario.min_ok;
+            record.is_starved = plan.draws_pace(record.cell) && (lacks_faults || lacks_successes);
 
             record.is_steered = proposal.origin != Origin::fresh(record.seed);
             if record.is_retry() {

@@ -20,7 +20,7 @@ use super::log::{Experiment, Faults, ShrinkResult};
 use super::observe::Thresholds;
 use super::plan::Plan;
 use super::plan::Shard;
-use super::tally::{Rates, Tally, add_faults};
+use super::tally::{CheckTally, FailureRate, Rates, Tally, add_faults};
 use crate::host::shell::quoted;
 use crate::judge::REPLICAS;
 use crate::judge::signature::Signature;
@@ -194,7 +194,7 @@ pub struct GroupSummary {
     pub is_known: bool,
     pub count: u64,
     /// Its failures among the runs that no search steered, and the number of those runs.
-    pub unsteered: (u64, u64),
+    pub unsteered: FailureRate,
     /// The faults that it needs, and the runs that omitted each because it is frequent.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub omitted: BTreeMap<String, u64>,
@@ -343,7 +343,7 @@ impl Summary {
             plan.shard == Shard::WHOLE && matches!(state, State::Ended | State::Merged);
         let outcome = tally.outcome(today, criteria, is_complete);
 
-        let names = Names(plan);
+        let names = Names { plan };
         let (origins, comparison) = (causes::origins(tally, today), tally.night.compare());
         let groups = tally.groups.iter().filter(|(_, it)| tally.attribution(it).is_none());
         let mut groups = Vec::from_iter(groups.map(|(key, group)| GroupSummary {
@@ -499,16 +499,18 @@ fn stopped_early(plan: &Plan, runs: u64, state: State) -> Option<String> {
 }
 
 /// Builds the parts of a summary that need the plan's cell names and scenarios.
-struct Names<'a>(&'a Plan);
+struct Names<'a> {
+    plan: &'a Plan,
+}
 
 impl Names<'_> {
     fn name(&self, cell: usize) -> String {
-        self.0.cells.get(cell).map(|cell| cell.name.clone()).unwrap_or_default()
+        self.plan.cells.get(cell).map(|cell| cell.name.clone()).unwrap_or_default()
     }
 
     fn example(&self, set: &RunSet) -> Example {
         let first = &set.first;
-        let origin = first.origin.as_ref().filter(|_| first.cell < self.0.cells.len());
+        let origin = first.origin.as_ref().filter(|_| first.cell < self.plan.cells.len());
         Example {
             run: first.run,
             seed: first.seed,
@@ -517,7 +519,7 @@ impl Names<'_> {
             experiment: first.experiment.clone(),
             scenario: first.scenario(),
             seed_text: first.seed_text(),
-            branch: origin.map(|it| it.of(&self.0.scenario(first.cell))),
+            branch: origin.map(|it| it.of(&self.plan.scenario(first.cell))),
         }
     }
 
@@ -545,7 +547,7 @@ impl Names<'_> {
                 && key.signature.as_ref().is_some_and(shows)
                 && group.cells.keys().any(|it| cells.contains(&self.name(*it)))
         };
-        let candidates = Vec::from_iter(self.0.known_bugs.iter().filter(is_candidate));
+        let candidates = Vec::from_iter(self.plan.known_bugs.iter().filter(is_candidate));
 
         // A higher rate needs a change to the existing entry, and no new one.
         let objection = tally.objection(group);
@@ -577,7 +579,10 @@ impl Names<'_> {
             checks: group.checks.iter().cloned().collect(),
             is_known: key.is_known,
             count: group.all.count,
-            unsteered: (group.unsteered, tally.cells.iter().map(|it| it.unsteered.runs).sum()),
+            unsteered: FailureRate {
+                failed: group.unsteered,
+                runs: tally.cells.iter().map(|it| it.unsteered.runs).sum(),
+            },
             counting: tally.counting(group, today),
             recurrence: night.after_reruns(&unaccepted),
             reruns_passed: unaccepted.iter().filter(|it| night.has_passed(it)).count() as u64,
@@ -585,7 +590,7 @@ impl Names<'_> {
             rate: group.all.count as f64 / runs.max(1) as f64,
             interval_95: wilson(counts(group.all.count), counts(runs)),
             first: self.example(&group.all),
-            seeds: planned.take(LISTED_MAX).map(|(run, _)| self.0.seed_of(*run)).collect(),
+            seeds: planned.take(LISTED_MAX).map(|(run, _)| self.plan.seed_of(*run)).collect(),
             cells: group.cells.keys().map(|cell| self.name(*cell)).collect(),
             systems: group.systems.clone(),
             clues: clues.filter(|it| it.fault().is_none_or(|it| group.may_need(it))).collect(),
@@ -594,7 +599,7 @@ impl Names<'_> {
             omitted: tally.omitted_for(key),
             patterns,
             known: known.map(|(_, known)| known.reason.clone()).collect(),
-            kept: group.kept.as_ref().map(|(_, path)| path.clone()),
+            kept: group.kept.as_ref().map(|it| it.folder.clone()),
             shrunk: group.shrink_result().cloned(),
         }
     }
@@ -609,13 +614,16 @@ impl Names<'_> {
         let mut names: Vec<&String> = names.collect();
         names.sort();
         names.dedup();
+
         let check = |name: &String| {
-            let (violations, known) = of.violated.get(name).copied().unwrap_or_default();
+            let CheckTally { violations, known } =
+                of.violated.get(name).copied().unwrap_or_default();
             let undecided = of.undecided.get(name).copied().unwrap_or_default();
             // A run and its rerun may both have violated the check.
             let (violations, known) = (violations.min(of.counts.runs), known.min(of.counts.runs));
             CheckSummary { name: name.clone(), violations, known, undecided }
         };
+
         CellSummary {
             name: self.name(cell),
             scenario: scenario_of(cell),

@@ -9,9 +9,9 @@ use results::coverage::Coverage;
 
 use super::contrast::Contrast;
 use super::effort::Effort;
-use super::groups::{Accepted, FirstRun, Group, GroupKey, PATTERNS_MAX, RunSet, add_to};
+use super::groups::{Accepted, FirstRun, Group, GroupKey, KeptRun, PATTERNS_MAX, RunSet, add_to};
 use super::ineffective::Ineffective;
-use super::log::{Experiment, FaultTally, Faults, Inquiry, Record, ShrinkResult};
+use super::log::{Experiment, FaultTally, Faults, Inquiry, Record, ShrinkResult, Work};
 use super::observe::Thresholds;
 use super::pattern;
 use super::plan::Plan;
@@ -21,6 +21,7 @@ use crate::judge::keep_unchecked;
 use crate::judge::signature::Signature;
 use crate::nemesis;
 use crate::search::guide::Origin;
+use crate::search::stored::serde_as_array;
 use crate::triage::attribution::Attribution;
 use crate::triage::comparison::Objection;
 use crate::triage::finding::Failure;
@@ -32,8 +33,31 @@ use crate::triage::reruns::Occurrence;
 use crate::triage::statistics::Counts;
 use crate::triage::trial::Observation;
 
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct FailureRate {
+    pub failed: u64,
+    pub runs: u64,
+}
+
+serde_as_array!(FailureRate { failed, runs });
+
 /// The failures and the runs of each version; empty unless the soak tested several.
-pub type Rates = BTreeMap<String, (u64, u64)>;
+pub type Rates = BTreeMap<String, FailureRate>;
+
+/// A fault that runs omit to avoid a frequent failure.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Omission {
+    pub signature: Signature,
+    pub fault: String,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct CheckTally {
+    /// The runs that violated the check.
+    pub violations: u64,
+    /// How many of them are known failures.
+    pub known: u64,
+}
 
 /// The totals of one cell.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -44,9 +68,9 @@ pub struct CellTally {
     /// The work of the runs without episodes, and of those with them.
     pub effort: [Effort; 2],
     /// By frequent failure and by fault: the runs that omitted it.
-    pub omitted: BTreeMap<(Signature, String), u64>,
-    /// By check: the runs that violated it, and how many of them are known failures.
-    pub violated: BTreeMap<String, (u64, u64)>,
+    pub omitted: BTreeMap<Omission, u64>,
+    /// By check.
+    pub violated: BTreeMap<String, CheckTally>,
     /// By check: the runs in which it was undecided.
     pub undecided: BTreeMap<String, u64>,
     /// The protocol properties that no run checked.
@@ -227,11 +251,11 @@ impl Tally {
                 cell.unsteered.add(record.verdict);
             }
             cell.add_faults(record);
-            if let Some((syscalls, has_episodes)) = record.work {
+            if let Some(Work { syscalls, has_episodes }) = record.work {
                 cell.effort[usize::from(has_episodes)].add(syscalls);
             }
-            for omitted in record.omitted.clone() {
-                *cell.omitted.entry(omitted).or_default() += 1;
+            for (signature, fault) in record.omitted.clone() {
+                *cell.omitted.entry(Omission { signature, fault }).or_default() += 1;
             }
             for check in &record.undecided {
                 *cell.undecided.entry(check.clone()).or_default() += 1;
@@ -423,9 +447,9 @@ impl Tally {
                 *group.steps.entry(cause.steps.clone()).or_default() += 1;
             }
             if let Some(kept) = &record.kept
-                && group.kept.as_ref().is_none_or(|first| (run, kept) < (first.0, &first.1))
+                && group.kept.as_ref().is_none_or(|first| (run, kept) < (first.run, &first.folder))
             {
-                group.kept = Some((run, kept.clone()));
+                group.kept = Some(KeptRun { run, folder: kept.clone() });
             }
 
             // An experiment can start a group, but is no sample of its rate.
@@ -480,9 +504,9 @@ impl Tally {
 
         if let Some(cell) = self.cells.get_mut(cell) {
             for check in &record.violated {
-                let (all, are_known) = cell.violated.entry(check.clone()).or_default();
-                *all += 1;
-                *are_known += u64::from(!is_new(check));
+                let tally = cell.violated.entry(check.clone()).or_default();
+                tally.violations += 1;
+                tally.known += u64::from(!is_new(check));
             }
         }
     }
@@ -519,13 +543,15 @@ impl Tally {
     pub fn rates(&self, group: &Group) -> Rates {
         let failed = |name| group.systems.get(name).copied().unwrap_or(0);
         let versions = self.systems.iter().filter(|_| self.systems.len() > 1);
-        versions.map(|(name, all)| (name.clone(), (failed(name), all.runs))).collect()
+        versions
+            .map(|(name, all)| (name.clone(), FailureRate { failed: failed(name), runs: all.runs }))
+            .collect()
     }
 
     /// The runs that omitted each fault because of this group's failures.
     pub fn omitted_for(&self, key: &GroupKey) -> BTreeMap<String, u64> {
         let mut all = BTreeMap::new();
-        for ((signature, fault), runs) in self.cells.iter().flat_map(|it| &it.omitted) {
+        for (Omission { signature, fault }, runs) in self.cells.iter().flat_map(|it| &it.omitted) {
             if key.signature.as_ref() == Some(signature) {
                 *all.entry(fault.clone()).or_default() += runs;
             }

@@ -73,6 +73,7 @@ struct Record {
 pub fn run(run: &RunDir) -> anyhow::Result<Measured> {
     let manifest = Manifest::read(&run.manifest())?;
     ensure!(manifest.outcome == RunOutcome::Completed, "the run did not complete");
+
     let faults = read_fault_log(&run.faults())?.records;
     let find = |op| faults.iter().find(|it| it.op == op).context("there was no partition");
     let inject = find(FaultOp::Inject)?;
@@ -80,11 +81,13 @@ pub fn run(run: &RunDir) -> anyhow::Result<Measured> {
     let Some(LinkShape::Sides { sides }) = inject.link_params().shape else {
         anyhow::bail!("the partition has no sides")
     };
+
     let history = read_json_log::<Record>(&run.history(), "an operation")?.records;
     let traces = trace_file::family_of(&manifest)
         .map(|family| trace_file::read_family(run, &manifest, family, &|| false))
         .transpose()?
         .filter(|traces| traces.is_complete() && traces.has("decide"));
+
     let malformed = |why: Malformed| anyhow::anyhow!(why.0);
     let side = |mut nodes: Vec<NodeId>| {
         nodes.sort_by_key(|node| manifest.nodes.iter().position(|it| it == node));

@@ -64,6 +64,12 @@ pub struct Row {
     pub exit_code: u8,
 }
 
+/// Why a system has no measurement, and the exit code for that.
+struct Unmeasured {
+    code: u8,
+    why: String,
+}
+
 impl Partition {
     pub fn time_limit(&self) -> Duration {
         self.duration + 2 * (self.duration / MARGIN_DIVISOR)
@@ -77,12 +83,14 @@ impl Partition {
         let mut rest = nodes.iter().cloned();
         let side = |size: &u32| rest.by_ref().take(*size as usize).collect();
         let sides: Vec<Vec<NodeId>> = self.sides.iter().map(side).collect();
+
         let mut links = Vec::new();
         for side in &sides {
             for to in nodes.iter().filter(|node| !side.contains(node)) {
                 links.extend(side.iter().map(|it| Link::new(it.clone(), to.clone()).to_string()));
             }
         }
+
         let params = [("links", json!(links)), ("effect", json!("block")), ("sides", json!(sides))];
         let partition = update!(ScriptedFault {
             id: None,
@@ -96,6 +104,7 @@ impl Partition {
             params: Map::from_iter(params.map(|(name, value)| (name.to_owned(), value))),
             ..ScriptedFault::default()
         });
+
         update!(PartialSettings {
             system: Some(system.to_owned()),
             nodes: Some(count),
@@ -115,17 +124,19 @@ impl Comparison<'_> {
         let (system, exit_code) = (system.to_owned(), exit_code::VALID);
         let mut row =
             Row { system, measured: None, error: None, verdict: None, run: None, exit_code };
-        if let Err((code, why)) = self.fill(&mut row) {
+        if let Err(Unmeasured { code, why }) = self.fill(&mut row) {
             (row.exit_code, row.error) = (exit_code::worst(row.exit_code, code), Some(why));
         }
         row
     }
 
-    fn fill(&self, row: &mut Row) -> Result<(), (u8, String)> {
-        let interrupted = || (exit_code::UNKNOWN, "interrupted".to_owned());
+    fn fill(&self, row: &mut Row) -> Result<(), Unmeasured> {
+        let unknown = |why| Unmeasured { code: exit_code::UNKNOWN, why };
+        let interrupted = || unknown("interrupted".to_owned());
         if self.interrupts.was_signalled() {
             return Err(interrupted());
         }
+
         let scenario = run::resolve(self.partition.scenario(&row.system)).map_err(usage)?;
         let prepared = self.frontend.prepare(scenario).map_err(usage)?;
         let campaign = Campaign {
@@ -138,24 +149,28 @@ impl Comparison<'_> {
             until_violation: false,
             interrupts: self.interrupts,
         };
+
         let (seed, mut outcome) = (self.partition.seed, None);
         campaign.run(self.runtime, seed..seed + 1, |_, it| outcome.replace(it).is_none());
         let finished = match outcome.ok_or_else(interrupted)? {
             Ok(mut repeated) => repeated.runs.pop().ok_or_else(interrupted)?,
             Err(Failure::Usage(why)) => return Err(usage(why)),
-            Err(Failure::Panic(why)) => return Err((exit_code::HARNESS_FAILURE, why)),
+            Err(Failure::Panic(why)) => {
+                return Err(Unmeasured { code: exit_code::HARNESS_FAILURE, why });
+            }
         };
+
         row.run = Some(finished.run_dir.path().to_owned());
         match finished.result {
             RunResult::Judged(it) => (row.exit_code, row.verdict) = (it.exit_code(), Some(*it)),
             RunResult::NeverServed(why) | RunResult::Unsupported(why) => return Err(usage(why)),
         }
         let measured = measure::run(&finished.run_dir);
-        row.measured = Some(measured.map_err(|why| (exit_code::UNKNOWN, format!("{why:#}")))?);
+        row.measured = Some(measured.map_err(|why| unknown(format!("{why:#}")))?);
         Ok(())
     }
 }
 
-fn usage(why: impl ToString) -> (u8, String) {
-    (exit_code::USAGE, why.to_string())
+fn usage(why: impl ToString) -> Unmeasured {
+    Unmeasured { code: exit_code::USAGE, why: why.to_string() }
 }

@@ -110,7 +110,8 @@ impl<'a> Planner<'a> {
         let faults = &self.ledger.menu.faults;
         let weight = |name: &&String| match rival_row(name).filter(|_| faults.contains(*name)) {
             Some(row) => {
-                RIVALS[row].1 / faults.iter().filter(|it| rival_row(it) == Some(row)).count() as f64
+                let (_, row_weight) = RIVALS[row];
+                row_weight / faults.iter().filter(|it| rival_row(it) == Some(row)).count() as f64
             }
             None => OPERATIONS_WEIGHT / self.operations.len() as f64,
         };
@@ -141,7 +142,7 @@ impl<'a> Planner<'a> {
                     / f64::from(shared.subjects + 2).powi(2)
             };
             chosen = weighted(ledger.points_of(subject), weight, &mut self.draw)
-                .map(|it| (subject, it.0, rival));
+                .map(|(point, _)| (subject, point, rival));
             if chosen.is_some() {
                 break;
             }
@@ -178,7 +179,7 @@ impl<'a> Planner<'a> {
 /// released lock, and a crash a half-written state or an early acknowledgement.
 fn promise(point: &str, rival: &str) -> f64 {
     let hits_files = rival.starts_with("kill-") || rival.starts_with("disk-");
-    match point.rsplit_once('+').map(|it| it.1) {
+    match point.rsplit_once('+').map(|(_, kind)| kind) {
         _ if tracer::is_file_site(point) && hits_files => 24.0,
         _ if is_reply_point(point) && rival.starts_with("kill-") => 12.0,
         Some(kind) if kind.starts_with("unlock") => 4.0,

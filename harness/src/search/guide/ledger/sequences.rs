@@ -11,13 +11,16 @@ use serde::{Deserialize, Serialize};
 use workloads::random::Draw;
 
 use crate::nemesis::episode::{Menu, OUTAGE, Played, TRANSFER, reply_point};
+use crate::search::stored::serde_as_array;
 
 /// The faults that follow the reply to a request.
 pub const FAULTS: [&str; 5] =
     ["kill-one", "kill-all", "restart-graceful", TRANSFER, "partition-leader"];
 /// The recoveries of a node that has missed a request, and their names in reports.
-const CATCH_UPS: [(&str, &str); 2] =
-    [("catch-up", "catch-up after a partition"), ("restart", "catch-up after a kill")];
+const CATCH_UPS: [CatchUp; 2] = [
+    CatchUp { subject: "catch-up", name: "catch-up after a partition" },
+    CatchUp { subject: "restart", name: "catch-up after a kill" },
+];
 /// A sequence is set aside once it has failed to happen this often.
 const TRIES_MAX: u32 = 2;
 /// All are set aside once this many runs in a row have tried none.
@@ -25,11 +28,32 @@ const BARREN_MAX: u32 = 5;
 /// The number of episodes in a run. Each may include an election.
 const EPISODES: usize = 12;
 
+struct CatchUp {
+    subject: &'static str,
+    name: &'static str,
+}
+
+/// A request, and the fault or recovery that follows it.
+#[derive(Clone, Copy)]
+struct Sequence<'a> {
+    request: &'a str,
+    later: &'static str,
+}
+
+/// The attempts at one sequence. A merge keeps the greater, so the order of fields matters.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Attempts {
+    is_covered: bool,
+    tries: u32,
+}
+
+serde_as_array!(Attempts { is_covered, tries });
+
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Sequences {
-    /// By request, and by what follows it: whether that has happened, and the attempts.
-    tried: BTreeMap<String, BTreeMap<String, (bool, u32)>>,
+    /// By request, and by what follows it.
+    tried: BTreeMap<String, BTreeMap<String, Attempts>>,
     /// The latest runs of this process that tried none.
     #[serde(skip)]
     barren: u32,
@@ -61,19 +85,19 @@ impl SequenceCoverage {
 }
 
 /// Each request of a menu, with each fault or recovery that may follow it.
-fn all(menu: &Menu) -> impl Iterator<Item = (&str, &'static str)> {
+fn all(menu: &Menu) -> impl Iterator<Item = Sequence<'_>> {
     let faults = FAULTS.into_iter().filter(|it| menu.faults.contains(*it));
     // A catch-up needs a peer, as a partition does.
-    let has_peers = menu.subjects.contains(CATCH_UPS[0].0) || menu.faults.contains(TRANSFER);
-    let catch_ups = CATCH_UPS.into_iter().map(|it| it.0);
+    let has_peers = menu.subjects.contains(CATCH_UPS[0].subject) || menu.faults.contains(TRANSFER);
+    let catch_ups = CATCH_UPS.iter().map(|it| it.subject);
     let later = faults.chain(catch_ups.filter(move |it| has_peers && menu.subjects.contains(*it)));
 
     let actions = menu.faults.iter().filter(|it| it.starts_with("action-"));
     let requests = menu.operations.difference(&menu.unsupported).chain(actions);
-    requests.flat_map(move |request| later.clone().map(move |it| (request.as_str(), it)))
+    requests.flat_map(move |request| later.clone().map(move |later| Sequence { request, later }))
 }
 
-fn episode((request, later): (&str, &str)) -> Episode {
+fn episode(Sequence { request, later }: Sequence<'_>) -> Episode {
     let (subject, point, rival) = match FAULTS.contains(&later) {
         true => (request, reply_point(request), later),
         false => (later, OUTAGE.to_owned(), request),
@@ -87,16 +111,19 @@ impl Sequences {
         self.tried.is_empty()
     }
 
-    fn state(&self, (request, later): (&str, &str)) -> (bool, u32) {
+    fn attempts(&self, Sequence { request, later }: Sequence<'_>) -> Attempts {
         self.tried.get(request).and_then(|it| it.get(later)).copied().unwrap_or_default()
     }
 
     /// The episodes of a run, the least tried first; none once nothing is left to try.
     pub fn plan(&self, menu: &Menu, draw: &mut Draw) -> Vec<Episode> {
-        let is_open = |it: &(&str, &str)| matches!(self.state(*it), (false, ..TRIES_MAX));
+        let is_open = |it: &Sequence<'_>| {
+            let attempts = self.attempts(*it);
+            !attempts.is_covered && attempts.tries < TRIES_MAX
+        };
         let mut open = Vec::from_iter(all(menu).filter(|it| is_open(it) && !self.is_barren()));
         draw.shuffle(&mut open);
-        open.sort_by_key(|it| self.state(*it).1);
+        open.sort_by_key(|it| self.attempts(*it).tries);
         open.into_iter().take(EPISODES).map(episode).collect()
     }
 
@@ -110,11 +137,12 @@ impl Sequences {
         let is_survey = played.first().is_some_and(|it| it.episode.point.is_none());
         self.barren = self.barren.saturating_add((!is_survey).into());
 
-        for (request, later) in all(menu) {
-            let wanted = episode((request, later));
+        for sequence @ Sequence { request, later } in all(menu) {
+            let wanted = episode(sequence);
             for played in played.iter().filter(|it| it.episode == wanted) {
                 let of_request = self.tried.entry(request.to_owned()).or_default();
-                let (is_covered, tries) = of_request.entry(later.to_owned()).or_default();
+                let Attempts { is_covered, tries } =
+                    of_request.entry(later.to_owned()).or_default();
                 *is_covered |= played.is_reached && played.rivals.contains(&wanted.rivals[0]);
                 (*tries, self.barren) = (tries.saturating_add(1), 0);
             }
@@ -133,12 +161,13 @@ impl Sequences {
 
     pub fn coverage(&self, menu: &Menu) -> SequenceCoverage {
         let mut report = SequenceCoverage::default();
-        for (request, later) in all(menu) {
+        for sequence @ Sequence { request, later } in all(menu) {
             report.all += 1;
-            if self.state((request, later)).0 {
+            if self.attempts(sequence).is_covered {
                 report.covered += 1;
             } else {
-                let name = CATCH_UPS.iter().find(|it| it.0 == later).map_or(later, |it| it.1);
+                let name =
+                    CATCH_UPS.iter().find(|it| it.subject == later).map_or(later, |it| it.name);
                 report.missing.entry(request.to_owned()).or_default().insert(name.to_owned());
             }
         }

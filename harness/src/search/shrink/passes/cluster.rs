@@ -9,8 +9,8 @@ use super::Shrinker;
 use crate::system::node_names;
 use crate::system::options::DEFAULT;
 
-/// The node option, and its value, with which nodes draw one election timeout per term.
-pub const STEADY_TIMEOUTS: (&str, u64) = ("steady_timeouts", 1);
+/// With this node option set to 1, nodes draw one election timeout per term.
+pub const STEADY_TIMEOUTS: &str = "steady_timeouts";
 /// The smallest cluster that is tested.
 pub const NODES_MIN: u32 = 3;
 /// Seeds with which the deterministic oracle tests a smaller cluster.
@@ -38,8 +38,8 @@ pub fn remove_nodes(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
 
 /// Tries a script without faults on a single node, which makes all later candidates cheaper.
 pub fn keep_one_node(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
-    if !shrinker.runs_alone || best.op.is_empty() || !best.fault.is_empty() || has_fixed_size(&best)
-    {
+    let is_faultless_script = !best.op.is_empty() && best.fault.is_empty();
+    if !shrinker.runs_alone || !is_faultless_script || has_fixed_size(&best) {
         return best;
     }
     shrinker.report("removing nodes", &best);
@@ -112,8 +112,9 @@ fn resized(scenario: &Settings, nodes: u32) -> Settings {
 /// Resets node options to their defaults: all at once, then one by one.
 pub fn reset_options(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.report("setting options to their defaults", &best);
-    let is_set = |(name, value): &(&String, &Json)| *value != DEFAULT && *name != STEADY_TIMEOUTS.0;
-    let set: Vec<String> = best.options.iter().filter(is_set).map(|it| it.0.clone()).collect();
+    let is_set = |(name, value): &(&String, &Json)| *value != DEFAULT && *name != STEADY_TIMEOUTS;
+    let set: Vec<String> =
+        best.options.iter().filter(is_set).map(|(name, _)| name.clone()).collect();
     let reset = |scenario: &Settings, names: &[String]| {
         let mut reset = scenario.clone();
         reset.options.extend(names.iter().map(|name| (name.clone(), Json::from(DEFAULT))));

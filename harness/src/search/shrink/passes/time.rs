@@ -82,6 +82,7 @@ pub fn shorten_gaps(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     if best.op.is_empty() {
         return best;
     }
+
     shrinker.report("removing idle time", &best);
     let end_of = |it: &ScriptedFault| it.lasts.map(|lasts| Span(it.at.0 + lasts.0));
     let faults = best.fault.iter().flat_map(|it| [Some(it.at), end_of(it)]).flatten();
@@ -101,6 +102,7 @@ pub fn shorten_gaps(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
         }
         shorter
     };
+
     let mut sequential = with_gaps(GAPS[0]);
     sequential.op.iter_mut().for_each(|it| it.client = 0);
     // A candidate costs a run, so it must save a quarter of the time.

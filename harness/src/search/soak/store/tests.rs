@@ -151,7 +151,7 @@ fn every_signature_of_a_run_gets_a_kept_run_whatever_the_quota() {
     let mut store = store.with_quotas(0, u64::MAX);
     assert_eq!(take(&mut store, 3, &["stream: b"]), (0, false));
     assert_eq!(take(&mut store, 4, &["stream: a", "stream: c"]), (1, true));
-    let kept = |group: &Group| group.kept.as_ref().map(|(run, _)| *run);
+    let kept = |group: &Group| group.kept.as_ref().map(|it| it.run);
     let runs = Vec::from_iter(store.tally().groups.values().map(kept));
     assert_eq!(runs, [2, 2, 4, 0, 1].map(Some));
     assert_eq!(store.unshrunk_failures(Day::of(0)).len(), 3);
