@@ -6,6 +6,7 @@
 mod breach;
 mod host;
 mod quirks;
+mod rejections;
 mod service;
 mod start;
 mod states;
@@ -23,6 +24,7 @@ use workloads::Keys;
 pub use breach::BreachKind;
 pub use host::{Entry, Host, Interface, Listing};
 pub use quirks::Quirks;
+pub use rejections::REJECTIONS;
 pub use service::{
     Absences, BlindSpot, LivenessFailure, NodeAnswers, Outcomes, Periods, Response, Responses,
     Service, Unhealthy,

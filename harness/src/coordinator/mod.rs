@@ -83,7 +83,6 @@ use replicas::Replicas;
 use rounds::Rounds;
 pub use selection::Selection;
 use startup::Startup;
-pub use support::REJECTIONS;
 use support::Support;
 pub use totals::Totals;
 

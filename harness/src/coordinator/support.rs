@@ -11,9 +11,7 @@ use workloads::generator::Generators;
 
 use super::event::Complete;
 use super::limits::{REJECTIONS_BY_ALL, REJECTIONS_BY_SOME};
-
-/// The errors with which nodes reject a request that they do not implement.
-pub const REJECTIONS: [&str; 2] = ["not-supported", "malformed-request"];
+use crate::manifest::REJECTIONS;
 
 /// The one optional operation type: registers without compare-and-set are tested with reads and
 /// writes alone.

@@ -33,7 +33,6 @@ pub use run::context::{KNOWN_BUGS, LEAD_UP};
 pub use run::disruption::Disruption;
 pub use run::integrity::damaged_side_files;
 pub use run::liveness::{ELECTIONS_MIN, LIVENESS, OP_TIMEOUTS_MIN};
-pub use run::outside_files::{Access, OutsideFile};
 pub use run::parts::{Part, file as history_part, note as note_parts, note_answer};
 pub use run::regression::REGRESSION;
 pub use run::replicas::REPLICAS;

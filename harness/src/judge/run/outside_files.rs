@@ -8,8 +8,7 @@ use results::{Check, CheckVerdict};
 use serde::Serialize;
 use serde_json::json;
 
-use crate::manifest::Manifest;
-pub use crate::manifest::{Access, OutsideFile};
+use crate::manifest::{Access, Manifest, OutsideFile};
 
 /// The check's name.
 const NAME: &str = "outside-files";

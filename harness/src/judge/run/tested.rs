@@ -16,10 +16,9 @@ use results::{Check, CheckVerdict, FaultCount, FaultEvent};
 use super::activity::{Activity, Kind};
 use super::liveness::{self, Shortfall};
 use super::{commands, fault_effects, parts, under_faults};
-use crate::coordinator::REJECTIONS;
 use crate::judge::history::findings::Extent;
 use crate::judge::history::tally::Tally;
-use crate::manifest::{BlindSpot, Manifest, Service, may_write};
+use crate::manifest::{BlindSpot, Manifest, REJECTIONS, Service, may_write};
 use crate::words::plural;
 
 /// An operation kind that never succeeded makes a run vacuous if it failed this often.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use protocol::NodeId;
 use tracer::{AccessKind, OutsideAccess};
 
-use crate::judge::{Access, OutsideFile};
+use crate::manifest::{Access, OutsideFile};
 
 /// Both forms of a declared path: as written, and with its existing symlinks resolved. A private
 /// `/tmp` may lack these symlinks.

@@ -16,11 +16,11 @@ use serde_json::json;
 
 use super::integrity::FileDamage;
 use super::liveness::LATE_PERCENT_MAX;
-use crate::coordinator::event::{Nanos, nanos};
 use crate::manifest::Manifest;
 use crate::nemesis::availability::{OP_TIMEOUT_MIN, Terms};
 use crate::nemesis::heuristics::{Heuristic, Heuristics};
 use crate::nemesis::impact::{NodeSet, members};
+use crate::time::{Nanos, nanos};
 use crate::words::plural;
 use progress::{Attempt, CLASSES, Outage, Progress};
 use windows::{Statuses, Window};
