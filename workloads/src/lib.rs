@@ -5,6 +5,35 @@
 //! Each random choice is a function of the seed, a stream name and a counter ([`random`]), so a
 //! seed yields the same operations, except those that depend on earlier replies. [`catalogue`]
 //! lists the built-in workloads.
+//!
+//! # Example
+//!
+//! One operation of a built-in workload, from its request to its outcome:
+//!
+//! ```
+//! use protocol::any::AnyReply; // From the package `whitewater-protocol`.
+//! use serde_json::json;
+//! use whitewater_workloads::catalogue::{self, Common};
+//! use whitewater_workloads::{Keys, Outcome, ReplyOutcome, Settings};
+//!
+//! let settings = Settings { seed: 1, clients: 1, keys: 1, ops_per_key: 100, unknowns_per_key: 5 };
+//! let nodes = &["n1".into()];
+//! let common = Common { settings: &settings, keys: Keys::Text, nodes, has_stale_reads: false };
+//! let mut workload = catalogue::begin(&[catalogue::named("echo").unwrap()], &common);
+//!
+//! let client = 0;
+//! let operation = workload.next(client);
+//! let request = workload.request(client, &operation);
+//! assert_eq!(request.kind(), "echo");
+//!
+//! // The caller sends the request to a node, and receives this reply.
+//! let reply = AnyReply::new("echo_ok", json!({ "echo": operation.value }));
+//! let ReplyOutcome::Done(outcome) = workload.interpret(client, &operation, &reply) else {
+//!     panic!("the reply completes the operation");
+//! };
+//! workload.completed(client, &operation, &outcome);
+//! assert_eq!(outcome, Outcome::Ok(operation.value));
+//! ```
 
 #![forbid(unsafe_code)]
 
