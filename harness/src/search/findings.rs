@@ -52,13 +52,19 @@ pub fn wanted(patterns: &[Signature], prepared: &Prepared) -> Wanted {
     Wanted { lacks_detector, ..Wanted::any_of(patterns) }
 }
 
-/// What a run outside a soak showed, and the signatures that `known` does not accept.
+/// What a run outside a soak showed.
+pub struct Observed {
+    pub observation: Observation,
+    /// The signatures that no known failure accepts.
+    pub rejected: BTreeSet<Signature>,
+}
+
 pub fn observe(
     run: Option<&RunDir>,
     verdict: &RunVerdict,
     wanted: &Wanted,
     known: &Known,
-) -> (Observation, BTreeSet<Signature>) {
+) -> Observed {
     let named = |wanted| verdict.checks.iter().filter(move |it| it.verdict == wanted);
     let violated = named(CheckVerdict::Violation).filter(|it| !it.is_implied());
     let reason = violated.clone().next().map_or("", |it| &it.reason);
@@ -92,7 +98,7 @@ pub fn observe(
         lacks_effect: !verdict.faults.is_empty()
             && verdict.faults.iter().all(|it| it.effective == 0),
     };
-    (observation, rejected)
+    Observed { observation, rejected }
 }
 
 /// For each violated check: the faults up to its evidence, and the operations on its keys.

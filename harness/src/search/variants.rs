@@ -17,7 +17,7 @@ use serde::Serialize;
 use workloads::random::Stream;
 
 use super::executor;
-use super::findings::observe;
+use super::findings::{Observed, observe};
 use super::launcher::{Launcher, violations};
 use super::roles::{Casting, unpin_site};
 use super::undecided::Problem;
@@ -252,7 +252,8 @@ impl VariationResults {
     /// Adds a run, and returns whether it is the first recurrence or the first unexpected failure.
     pub fn add(&mut self, kind: Kind, role: Role, run: Judged<'_>) -> bool {
         let (verdict, patterns) = (run.verdict, self.wanted.signatures());
-        let (observation, mut rejected) = observe(run.dir, verdict, &self.wanted, &self.known);
+        let Observed { observation, mut rejected } =
+            observe(run.dir, verdict, &self.wanted, &self.known);
         let trial = self.wanted.classify(&observation);
         let has_failed = trial == Trial::Recurrence;
 

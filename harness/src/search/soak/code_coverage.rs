@@ -58,8 +58,12 @@ pub fn save(folder: &Path, coverage: &CodeCoverage) -> Result<(), Error> {
 ///
 /// # Errors
 /// [`Error::Io`].
-pub fn export(folder: &Path, content: Option<(&CodeCoverage, &Report)>) -> Result<(), Error> {
-    let (coverage, report) = content.unzip();
+pub fn export(
+    folder: &Path,
+    coverage: &CodeCoverage,
+    report: Option<&Report>,
+) -> Result<(), Error> {
+    let coverage = report.map(|_| coverage);
     // lcov rejects a tracefile without records.
     replace(&folder.join(LCOV_FILE), coverage.map(CodeCoverage::lcov).filter(|it| !it.is_empty()))?;
     replace(&folder.join(report::code_coverage::FILE_NAME), report.map(report::code_coverage::page))

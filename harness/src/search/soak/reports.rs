@@ -54,7 +54,7 @@ pub fn write_reports(folder: &Path, summary: &Summary) -> Result<(), Error> {
     // The coverage exports take megabytes, so interim reports omit them. They are written first, so
     // that no report says `passed` if they fill the disk.
     let report = summary.code_coverage.as_ref().filter(|_| summary.state != State::Running);
-    code_coverage::export(folder, report.map(|report| (&*summary.functions, report)))?;
+    code_coverage::export(folder, &summary.functions, report)?;
 
     // A merge has made none of its runs itself.
     let kept = summary.groups.iter().filter_map(|it| it.kept.as_ref());
