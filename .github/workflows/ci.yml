@@ -18,7 +18,7 @@ jobs:
         exclude:
           - steps: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 'nightly' || '' }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           # The step `semver` needs the commit of the last release.
           fetch-depth: ${{ matrix.steps == 'nightly' && '0' || '1' }}
@@ -45,7 +45,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: |
           version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
           docker run --rm --init --user "$(id -u)" --env HOME=/tmp --volume "$PWD:/source" --workdir /source \
@@ -62,7 +62,7 @@ jobs:
     env:
       CARGO_PROFILE_TEST_OPT_LEVEL: 1
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: rustup toolchain install stable --profile minimal && rustup default stable
       - uses: Swatinem/rust-cache@v2
       - name: Allow user namespaces, which Ubuntu 24.04 restricts

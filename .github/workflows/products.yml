@@ -14,8 +14,8 @@ jobs:
       matrix:
         part: [adapters, bugs]
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5
+      - uses: actions/checkout@v6
+      - uses: actions/setup-go@v6
         with:
           go-version: stable
           cache: false
@@ -38,7 +38,7 @@ jobs:
       - if: failure()
         run: mkdir -p target/ci-runs && tar -czf ci-runs.tar.gz -C target ci-runs
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: runs-${{ matrix.part }}
           path: ci-runs.tar.gz

@@ -6,13 +6,13 @@ permissions:
   contents: read
 env:
   # The URL of a release archive of whitewater. It stands here because pull requests from forks get no `vars`.
-  WHITEWATER_URL: ""
+  WHITEWATER_URL: "" # FILL IN: https://HOST/PATH/ARCHIVE.tar.gz
 jobs:
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 40
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           # A pull request is checked out as a merge commit, whose first parent is the base.
           fetch-depth: 2
@@ -45,7 +45,7 @@ jobs:
         # upload-artifact rejects a file name with a colon, which a node may create.
         if: failure()
         run: mkdir -p results && tar -czf results.tar.gz results
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: failure()
         with:
           name: results

@@ -13,7 +13,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 350
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - name: Install whitewater
         env:
           WHITEWATER_URL: ${{ vars.WHITEWATER_URL }}
@@ -25,15 +25,29 @@ jobs:
           pwd >> "$GITHUB_PATH"
       - name: Allow user namespaces, which Ubuntu 24.04 restricts
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+      # Build your server here.
       - name: Restore the last night
         # Only the default branch has scheduled runs. The first night has nothing to restore.
         continue-on-error: true
         env:
           GH_TOKEN: ${{ github.token }}
         run: |
-          last=$(gh run list --workflow soak --event schedule --status completed --limit 1 --json databaseId --jq '.[].databaseId')
-          gh run download "${last:?no earlier night}" --name soak --dir earlier
-          tar -xzf earlier/soak.tar.gz -C earlier
+          # A night that failed before its soak has no history, so go back to one that has.
+          nights=$(gh run list --workflow "$GITHUB_WORKFLOW" --event schedule --status completed --limit 30 --json databaseId --jq '.[].databaseId')
+          mkdir -p earlier
+          for night in $nights; do
+            dir=$(mktemp -d)
+            if gh run download "$night" --name soak --dir "$dir" && tar -xzf "$dir/soak.tar.gz" -C "$dir"; then
+              for out in soaks races; do
+                if [ ! -d "earlier/$out" ] && [ -f "$dir/$out/latest/plan.json" ] && [ -f "$dir/$out/latest/summary.json" ]; then
+                  mv "$dir/$out" earlier/
+                fi
+              done
+            fi
+            rm -rf "$dir"
+            if [ -d earlier/soaks ] && { [ -d earlier/races ] || [ ! -f server-race ]; }; then break; fi
+          done
+          test -d earlier/soaks || echo "::warning::There is no earlier soak to compare with."
       - name: Soak
         # Cancellation signals only the step's own process, hence `exec`.
         run: exec whitewater soak --for 4h --min-runs 100 --system ./system.toml --mode lockstep --out soaks --earlier earlier/soaks
@@ -48,7 +62,7 @@ jobs:
         # upload-artifact rejects a file name with a colon, which a node may create.
         if: always()
         run: mkdir -p soaks races && tar -czf soak.tar.gz soaks races
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: always()
         with:
           name: soak

@@ -14,6 +14,11 @@ soak:
   # GitLab.com's hosted runners end every job after 3 hours. One is left for builds and the upload.
   timeout: 3h
   script:
+    # Lockstep keeps the nodes' data in /dev/shm, which Docker limits to 64 MB. GitLab.com's privileged runners can remount it.
+    - |
+      if [ "$(df -k --output=size /dev/shm | tail -n 1)" -le 65536 ]; then
+        mount -o remount,size=50% /dev/shm || echo "warning: /dev/shm may fill up; raise shm_size in the runner's [runners.docker]"
+      fi
     - |
       (
         cd "$(mktemp -d)"
@@ -25,7 +30,11 @@ soak:
     - whitewater soak --for 2h --min-runs 50 --system ./system.toml --mode lockstep --out soaks --earlier earlier
   after_script:
     - mkdir -p soaks && tar -czf soak.tar.gz soaks
-    - mkdir -p earlier && cp soaks/latest/plan.json soaks/latest/summary.json soaks/latest/runs.jsonl earlier/
+    # A soak that could not start has a summary but no plan, and must not replace the history.
+    - |
+      if [ -f soaks/latest/plan.json ] && [ -f soaks/latest/summary.json ]; then
+        mkdir -p earlier && cp soaks/latest/plan.json soaks/latest/summary.json soaks/latest/runs.jsonl earlier/
+      fi
   artifacts:
     when: always
     expire_in: 2 weeks

@@ -31,7 +31,7 @@ spec:
           command: ["sh", "-c"]
           args:
             - >-
-              exec whitewater soak --runs 100000 --min-runs 4950 --system /my-raft.toml
+              exec whitewater soak --runs 100000 --min-runs 4950 --system /my-raft.toml --mode lockstep
               --seed "$(echo "$JOB" | cksum | cut -d ' ' -f 1)"
               --shard "$((JOB_COMPLETION_INDEX + 1))/20"
               --out "/soaks/$JOB/$JOB_COMPLETION_INDEX"

@@ -10,6 +10,7 @@
 #SBATCH --time=12:00:00
 #SBATCH --requeue
 # After a node failure, the task is requeued and resumes: `soaks` is on a shared file system.
-whitewater soak --runs 100000 --for 11h --system ./my-raft.toml \
-  --seed "$SLURM_ARRAY_JOB_ID" --shard "$SLURM_ARRAY_TASK_ID/$SLURM_ARRAY_TASK_COUNT" \
+# Runs count up from --seed, so each job gets a million seeds of its own.
+whitewater soak --runs 100000 --for 11h --system ./my-raft.toml --mode lockstep \
+  --seed "$((SLURM_ARRAY_JOB_ID * 1000000))" --shard "$SLURM_ARRAY_TASK_ID/$SLURM_ARRAY_TASK_COUNT" \
   --out "soaks/$SLURM_ARRAY_JOB_ID/$SLURM_ARRAY_TASK_ID"

@@ -7,10 +7,15 @@ whitewater:
     - if: $CI_PIPELINE_SOURCE == "merge_request_event" || $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
   variables:
     # The URL of a release archive of whitewater. It stands here because a fork lacks the project's variables.
-    WHITEWATER_URL: ""
+    WHITEWATER_URL: "" # FILL IN: https://HOST/PATH/ARCHIVE.tar.gz
     # The merge base may be any number of commits back.
     GIT_DEPTH: "0"
   script:
+    # Lockstep keeps the nodes' data in /dev/shm, which Docker limits to 64 MB. GitLab.com's privileged runners can remount it.
+    - |
+      if [ "$(df -k --output=size /dev/shm | tail -n 1)" -le 65536 ]; then
+        mount -o remount,size=50% /dev/shm || echo "warning: /dev/shm may fill up; raise shm_size in the runner's [runners.docker]"
+      fi
     - if [ -f go.mod ] || [ -f client/go.mod ]; then apt-get update && apt-get install -y golang-go; fi
     - if [ -f Main.java ]; then apt-get update && apt-get install -y default-jdk-headless; fi
     - |
