@@ -23,15 +23,21 @@ var (
 	rootTokens    sync.Map // By node. A node forgets its tokens when it restarts.
 )
 
-// credentialsKey marks a context to which asRoot must not add root's token.
+// credentialsKey marks a context to which asRoot must not add root's token. Its value is the user's name, or "".
 type credentialsKey struct{}
 
 func anonymous(ctx context.Context) context.Context {
-	return context.WithValue(ctx, credentialsKey{}, true)
+	return context.WithValue(ctx, credentialsKey{}, "")
 }
 
-func withToken(ctx context.Context, token string) context.Context {
-	return metadata.AppendToOutgoingContext(anonymous(ctx), rpctypes.TokenFieldNameGRPC, token)
+func withToken(ctx context.Context, user, token string) context.Context {
+	return metadata.AppendToOutgoingContext(context.WithValue(ctx, credentialsKey{}, user), rpctypes.TokenFieldNameGRPC, token)
+}
+
+// userOf returns the user whose token the context carries, or "".
+func userOf(ctx context.Context) string {
+	user, _ := ctx.Value(credentialsKey{}).(string)
+	return user
 }
 
 func asRoot(ctx context.Context, node string) (context.Context, error) {
@@ -39,7 +45,7 @@ func asRoot(ctx context.Context, node string) (context.Context, error) {
 		return ctx, nil
 	}
 	if token, found := rootTokens.Load(node); found {
-		return withToken(ctx, token.(string)), nil
+		return withToken(ctx, root, token.(string)), nil
 	}
 	response, err := at(node).Authenticate(anonymous(ctx), root, password)
 	if is(err, rpctypes.ErrAuthNotEnabled) || is(err, rpctypes.ErrAuthFailed) {
@@ -49,7 +55,7 @@ func asRoot(ctx context.Context, node string) (context.Context, error) {
 		return nil, Refuse(Unavailable, "cannot authenticate: %v", err)
 	}
 	rootTokens.Store(node, response.Token)
-	return withToken(ctx, response.Token), nil
+	return withToken(ctx, root, response.Token), nil
 }
 
 func dropInvalidToken(node string, err error) {
@@ -146,7 +152,7 @@ func checkGuests(ctx context.Context, node string) error {
 		}
 		login, err := at(node).Authenticate(anonymous(ctx), it.name, password)
 		if err == nil {
-			_, err = at(node).Get(withToken(ctx, login.Token), it.name)
+			_, err = at(node).Get(withToken(ctx, it.name, login.Token), it.name)
 		}
 		if err != nil && !is(err, rpctypes.ErrAuthFailed) && !is(err, rpctypes.ErrPermissionDenied) {
 			return err

@@ -14,9 +14,10 @@ import (
 	"google.golang.org/grpc"
 )
 
-const aboutCalls = "The commands need the servers' names to resolve to their addresses. " +
+const aboutCalls = "The commands need etcdctl 3.6, curl and jq, and the servers' names must resolve to their addresses. " +
+	"etcdctl prints keys and values in base64. It prints a lease's ID in decimal, but takes it in hexadecimal. " +
 	"Replies, and requests without a command, are messages of etcd's gRPC API in protobuf's text format. " +
-	"The members start with new IDs each time, so look them up with MemberList."
+	"The members start with new IDs each time, so look them up with MemberList. A lease from etcdctl has a new ID too."
 
 var (
 	readOnly = regexp.MustCompile(`^(Range|Watch|Authenticate|Snapshot|Hash.*|.*(List|Status|Get|Leases|TimeToLive))$`)
@@ -40,7 +41,7 @@ func render(message any) string {
 func beginCall(ctx context.Context, node, method string, request any) *Pending {
 	name := path.Base(method)
 	call := Call{Node: node, Name: name, Request: render(request), IsReadOnly: readOnly.MatchString(name)}
-	call.Shell = shellLine(node+":2379", request)
+	call.Shell = shellLine(node+":2379", userOf(ctx), request)
 	return call.Begin(RoleOf(ctx))
 }
 

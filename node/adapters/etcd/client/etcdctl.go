@@ -11,13 +11,28 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// shellLine returns a command that makes the request, or "" if there is none.
-func shellLine(endpoint string, request any) string {
-	etcdctl := []string{"etcdctl", "--endpoints=" + endpoint}
+// shellLine returns a command that makes the request, or "" if there is none. An empty user is anonymous.
+func shellLine(endpoint, user string, request any) string {
+	// The default format omits revisions, and --count-only accepts only `fields`.
+	format := "json"
+	if r, isRange := request.(*pb.RangeRequest); isRange && r.CountOnly {
+		format = "fields"
+	}
+	etcdctl := []string{"etcdctl", "--endpoints=" + endpoint, "-w", format}
+	if user != "" {
+		etcdctl = append(etcdctl, "--user="+user+":"+password)
+	}
+
 	switch r := request.(type) {
 	case *pb.LeaseGrantRequest:
 		// etcdctl cannot choose a lease's ID.
-		return ShellLine("curl", "http://"+endpoint+"/v3/lease/grant", "-d", fmt.Sprintf(`{"ID":"%d","TTL":%d}`, r.ID, r.TTL))
+		if r.ID != 0 {
+			return gatewayLine(endpoint, user, "lease/grant", fmt.Sprintf(`{"ID":"%d","TTL":%d}`, r.ID, r.TTL))
+		}
+	case *pb.AuthenticateRequest:
+		return loginLine(endpoint, r.Name, r.Password)
+	case *pb.AuthUserChangePasswordRequest:
+		return ShellLine("echo", r.Password) + " | " + ShellLine(append(etcdctl, "user", "passwd", "--interactive=false", r.Name)...)
 	case *pb.TxnRequest:
 		if input := txnInput(r); input != "" {
 			return input + " | " + ShellLine(append(etcdctl, "txn")...)
@@ -34,6 +49,19 @@ func shellLine(endpoint string, request any) string {
 		return ShellLine(append(etcdctl, words...)...)
 	}
 	return ""
+}
+
+// gatewayLine returns a command that posts to the JSON gateway, which takes a token instead of a password.
+func gatewayLine(endpoint, user, path, body string) string {
+	line := ShellLine("curl", "-sS", "http://"+endpoint+"/v3/"+path, "-d", body)
+	if user != "" {
+		line += ` -H "Authorization: $(` + loginLine(endpoint, user, password) + ` | jq -r .token)"`
+	}
+	return line
+}
+
+func loginLine(endpoint, user, password string) string {
+	return gatewayLine(endpoint, "", "auth/authenticate", fmt.Sprintf(`{"name":%q,"password":%q}`, user, password))
 }
 
 func flagIf(isSet bool, name string) []string {
@@ -70,14 +98,17 @@ func arguments(request any) []string {
 	case *pb.PutRequest:
 		return command("put", flagIf(r.Lease != 0, fmt.Sprintf("lease=%x", r.Lease)), string(r.Key), string(r.Value))
 	case *pb.RangeRequest:
-		options := slices.Concat(number("rev", r.Revision), number("limit", r.Limit), flagIf(r.Serializable, "consistency=s"))
-		return onRange("get", options, r.Key, r.RangeEnd)
+		return onRange("get", rangeOptions(r), r.Key, r.RangeEnd)
 	case *pb.DeleteRangeRequest:
-		return onRange("del", nil, r.Key, r.RangeEnd)
+		// Without --range, etcdctl warns and waits for two seconds.
+		hasEnd := len(r.RangeEnd) > 0 && string(r.RangeEnd) != "\x00"
+		return onRange("del", flagIf(hasEnd, "range"), r.Key, r.RangeEnd)
 	case *pb.CompactionRequest:
 		return command("compact", flagIf(r.Physical, "physical"), fmt.Sprint(r.Revision))
 	case *pb.DefragmentRequest:
 		return []string{"defrag"}
+	case *pb.LeaseGrantRequest:
+		return []string{"lease", "grant", fmt.Sprint(r.TTL)}
 	case *pb.LeaseRevokeRequest:
 		return []string{"lease", "revoke", fmt.Sprintf("%x", r.ID)}
 	case *pb.LeaseKeepAliveRequest:
@@ -86,6 +117,46 @@ func arguments(request any) []string {
 		return slices.Concat([]string{"lease", "timetolive", fmt.Sprintf("%x", r.ID)}, flagIf(r.Keys, "keys"))
 	case *pb.MemberAddRequest:
 		return slices.Concat([]string{"member", "add", "new", "--peer-urls=" + strings.Join(r.PeerURLs, ",")}, flagIf(r.IsLearner, "learner"))
+	}
+	return authArguments(request)
+}
+
+func rangeOptions(r *pb.RangeRequest) []string {
+	options := slices.Concat(
+		number("rev", r.Revision), number("limit", r.Limit), number("max-create-rev", r.MaxCreateRevision),
+		flagIf(r.Serializable, "consistency=s"), flagIf(r.CountOnly, "count-only"),
+	)
+	if r.SortOrder != pb.RangeRequest_NONE {
+		target := r.SortTarget.String()
+		if r.SortTarget == pb.RangeRequest_MOD {
+			target = "MODIFY"
+		}
+		options = append(options, "--sort-by="+target, "--order="+r.SortOrder.String())
+	}
+	return options
+}
+
+// authArguments covers the requests that manage users and roles. Each permission is for a single key.
+func authArguments(request any) []string {
+	switch r := request.(type) {
+	case *pb.AuthEnableRequest:
+		return []string{"auth", "enable"}
+	case *pb.AuthUserAddRequest:
+		return []string{"user", "add", r.Name + ":" + r.Password}
+	case *pb.AuthUserDeleteRequest:
+		return []string{"user", "delete", r.Name}
+	case *pb.AuthUserGrantRoleRequest:
+		return []string{"user", "grant-role", r.User, r.Role}
+	case *pb.AuthUserRevokeRoleRequest:
+		return []string{"user", "revoke-role", r.Name, r.Role}
+	case *pb.AuthRoleAddRequest:
+		return []string{"role", "add", r.Name}
+	case *pb.AuthRoleDeleteRequest:
+		return []string{"role", "delete", r.Role}
+	case *pb.AuthRoleGrantPermissionRequest:
+		return []string{"role", "grant-permission", r.Name, strings.ToLower(r.Perm.PermType.String()), string(r.Perm.Key)}
+	case *pb.AuthRoleRevokePermissionRequest:
+		return []string{"role", "revoke-permission", r.Role, string(r.Key)}
 	}
 	return nil
 }
@@ -117,7 +188,7 @@ func txnInput(txn *pb.TxnRequest) string {
 		case pb.Compare_VERSION:
 			target, value = "version", fmt.Sprint(c.GetVersion())
 		case pb.Compare_LEASE:
-			return "" // etcdctl cannot compare leases.
+			return "" // Not every release of etcdctl can compare leases.
 		}
 		lines = append(lines, fmt.Sprintf("%s(%q) %s %q", target, c.Key, []string{"=", ">", "<", "!="}[c.Result], value))
 	}
