@@ -5,6 +5,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -14,12 +15,13 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 )
 
 const aboutCalls = "The commands need the NATS CLI, and the servers' names must resolve to their addresses. " +
 	"A reply's headers are in brackets. " +
 	"A message's payload is a number, a newline and padding. Only the number is shown, and the size if that is large. " +
-	"To acknowledge a message, send the request to its reply subject. " +
+	"To acknowledge a message, send the request to its reply subject. `nats request` does not print that, but the one shown here works if the sequence numbers match. " +
 	"A direct get reads the replica of the server that receives it, whose state is also at /jsz?streams=true on port 8222. " +
 	"nats-server-sdk is nats-server, built with its assertions."
 
@@ -72,6 +74,18 @@ func (f frame) headerLines() (lines []string) {
 	return lines
 }
 
+// A delivery holds the fields of an API request that make the server send more than one reply.
+type delivery struct {
+	Batch   int
+	Expires time.Duration
+	// The subject for a snapshot's chunks.
+	Subject string `json:"deliver_subject"`
+	Config  struct {
+		// The subject for a push consumer's messages.
+		Subject string `json:"deliver_subject"`
+	}
+}
+
 // shellLine returns the command of the NATS CLI that publishes this frame, without the padding.
 func (f frame) shellLine(node string) string {
 	subject, words := f.words[1], []string{"nats", "--server=" + node, "request"}
@@ -85,9 +99,35 @@ func (f frame) shellLine(node string) string {
 		words = append(words, "--header="+header)
 	}
 
+	var wanted delivery
+	if strings.HasPrefix(subject, "$JS.API.") {
+		_ = json.Unmarshal(f.payload, &wanted) // Any other body has one reply.
+	}
+	if wanted.Batch > 1 {
+		// The CLI also stops at the empty status message that ends a shorter batch.
+		words = append(words, fmt.Sprint("--replies=", wanted.Batch))
+		if wanted.Expires > 0 {
+			words = append(words, fmt.Sprint("--reply-timeout=", wanted.Expires))
+		}
+	}
+
 	value, _, _ := bytes.Cut(f.payload, []byte("\n"))
+	if bytes.HasPrefix(value, []byte("-")) {
+		words = append(words, "--")
+	}
 	line := ShellLine(append(words, subject, strings.ReplaceAll(string(value), `\u003e`, ">"))...)
-	if line != "" && len(f.payload) > len(value)+1000 {
+	if line == "" {
+		return ""
+	}
+
+	// The server delivers only once the subject has a subscriber.
+	if inbox := cmp.Or(wanted.Subject, wanted.Config.Subject); inbox != "" {
+		line += " && " + ShellLine("nats", "--server="+node, "subscribe", "--wait=1s", inbox)
+	}
+	if wanted.Subject != "" {
+		line += " --headers-only" // A snapshot's chunks are binary.
+	}
+	if len(f.payload) > len(value)+1000 {
 		line += fmt.Sprintf(" # padded to %d bytes", len(f.payload))
 	}
 	return line

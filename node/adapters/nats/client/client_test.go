@@ -181,6 +181,31 @@ func TestARequestBecomesACommand(t *testing.T) {
 	}
 }
 
+func TestCommandsTakeAnyBodyAndShowAllReplies(t *testing.T) {
+	const subscribe = " && nats --server=n1 subscribe --wait=1s i"
+	for _, c := range []struct{ subject, body, want string }{
+		{"$JS.ACK.s", "-NAK", `-- '$JS.ACK.s' -NAK`},
+		{"s.end", "-9\npadding", `-- s.end -9`},
+		{"s.k", `{"batch":3}`, `s.k '{"batch":3}'`},
+		{"$JS.API.STREAM.INFO.s", "", `'$JS.API.STREAM.INFO.s' ''`},
+		{"$JS.API.DIRECT.GET.s", `{"batch":3}`, `--replies=3 '$JS.API.DIRECT.GET.s' '{"batch":3}'`},
+		{
+			"$JS.API.CONSUMER.MSG.NEXT.s.c", `{"expires":500000000,"batch":3}`,
+			`--replies=3 --reply-timeout=500ms '$JS.API.CONSUMER.MSG.NEXT.s.c' '{"expires":500000000,"batch":3}'`,
+		},
+		{
+			"$JS.API.CONSUMER.CREATE.s", `{"config":{"deliver_subject":"i"}}`,
+			`'$JS.API.CONSUMER.CREATE.s' '{"config":{"deliver_subject":"i"}}'` + subscribe,
+		},
+		{"$JS.API.STREAM.SNAPSHOT.s", `{"deliver_subject":"i"}`, `'$JS.API.STREAM.SNAPSHOT.s' '{"deliver_subject":"i"}'` + subscribe + " --headers-only"},
+	} {
+		request := frame{words: []string{"PUB", c.subject, "inbox"}, payload: []byte(c.body)}
+		if got := request.shellLine("n1"); got != "nats --server=n1 request "+c.want {
+			t.Error(got)
+		}
+	}
+}
+
 func FuzzTap(f *testing.F) {
 	f.Add([]byte("SUB i 1\r\nPUB a i 2\r\n{}\r\nHMSG i 1 4 6\r\nNATS{}\r\n"))
 	f.Fuzz(func(_ *testing.T, traffic []byte) {
