@@ -2,6 +2,7 @@
 """Counts the causes to which the failures of `night.py` were attributed. Needs Python 3.11."""
 
 import tomllib
+from collections import Counter
 from pathlib import Path
 from typing import Any
 
@@ -10,14 +11,29 @@ NIGHTS = Path(__file__).resolve().parent.parent / "results/bugs/nights"
 
 def figures(causes: list[dict[str, Any]]) -> dict[str, int]:
     real = [it for it in causes if it["kind"] in ("published", "new")]
+    distinct = [it for it in real if "duplicate_of" not in it]
+    doubts = Counter(it["doubt"] for it in distinct if "doubt" in it)
+    bugs = [it for it in distinct if "doubt" not in it]
+    signatures = Counter(signature for it in causes for signature in it["signatures"])
+
     return {
-        "real causes after 5 CPU minutes": sum(it["minute"] <= 5 for it in real),
-        "after 30 minutes": sum(it["minute"] <= 30 for it in real),
-        "after 4 hours": len(real),
-        "of these, reproduced by a script": sum(it["evidence"] == "reproduced" for it in real),
-        "fixed by a later release": sum("fixed_in" in it for it in real),
-        "false alarms": sum(it["kind"] == "false-alarm" for it in causes),
-        "runs with an unattributed failure": sum(it["runs"] for it in causes if it["kind"] == "unattributed"),
+        "signatures that the soak reported": len(signatures),
+        "false alarms, since corrected": sum(it["kind"] == "false-alarm" for it in causes),
+        "causes in the product": len(real),
+        "causes without a script": sum("scenario" not in it for it in real),
+        "causes that we knew beforehand": sum(it.get("known_before", False) for it in real),
+        "duplicates of another cause": len(real) - len(distinct),
+        "design limits": doubts["design-limit"],
+        "failed assertions without other harm": doubts["assertion-only"],
+        "**bugs**: the causes less the last three rows": len(bugs),
+        "bugs found within 5 CPU minutes": sum(it["minute"] <= 5 for it in bugs),
+        "bugs found within 30 CPU minutes": sum(it["minute"] <= 30 for it in bugs),
+        "bugs that we knew beforehand": sum(it.get("known_before", False) for it in bugs),
+        "bugs with a script": sum("scenario" in it for it in bugs),
+        "bugs whose script shows a later fix": sum(it.get("script_shows_fix", False) for it in bugs),
+        "further bugs whose fix we read in the source": sum("fixed_in" in it and not it.get("script_shows_fix") for it in bugs),
+        "signatures with several causes": sum(count > 1 for count in signatures.values()),
+        "causes with several signatures": sum(len(it["signatures"]) > 1 for it in real),
     }
 
 
@@ -25,9 +41,10 @@ def main() -> None:
     paths = sorted(NIGHTS.glob("*.toml"))
     columns = [figures(tomllib.loads(path.read_text(encoding="utf-8"))["cause"]) for path in paths]
 
-    print(f"| | {' | '.join(path.stem for path in paths)} |\n|---|{'---|' * len(paths)}")
+    print(f"| | {' | '.join(path.stem for path in paths)} | total |\n|---|---|{'---|' * len(paths)}")
     for name in columns[0]:
-        print(f"| {name} | {' | '.join(str(it[name]) for it in columns)} |")
+        counts = [it[name] for it in columns]
+        print(f"| {name} | {' | '.join(map(str, counts))} | {sum(counts)} |")
 
 
 if __name__ == "__main__":
