@@ -37,7 +37,7 @@ def excerpt(output: str, pattern: str) -> list[str]:
 
 
 def record(whitewater: Path) -> list[str]:
-    section = (HERE.parent.parent / "README.md").read_text().partition("## From a night")[2]
+    section = (HERE.parent.parent / "README.md").read_text().partition("## Find a bug")[2]
     lines = []
     with tempfile.TemporaryDirectory() as directory:
         for command in section.split("```")[1].splitlines()[1:]:
