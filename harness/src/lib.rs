@@ -35,5 +35,8 @@ mod time;
 mod triage;
 mod words;
 
+#[cfg(feature = "schema")]
+pub use {system::System, triage::known::Known};
+
 #[cfg(test)]
 mod testing;

@@ -17,6 +17,8 @@ pub(crate) const EPOCH: civil::DateTime = civil::datetime(1970, 1, 1, 0, 0, 0, 0
 
 /// A day of the Gregorian calendar, from 1970 to 2199.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(schema_with = "date_schema", inline))]
 pub struct Date {
     /// Since 1970-01-01.
     days: u32,
@@ -59,6 +61,16 @@ impl Serialize for Date {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(self)
     }
+}
+
+/// A TOML date, or a string.
+#[cfg(feature = "schema")]
+fn date_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
+    let pattern = r"^\s*\d{4}-\d{2}-\d{2}\s*$";
+    schemars::json_schema!({ "anyOf": [
+        { "type": "string", "pattern": pattern, "format": "date" },
+        { "type": "string", "pattern": pattern },
+    ] })
 }
 
 impl<'de> Deserialize<'de> for Date {

@@ -140,6 +140,7 @@ fn minority() -> String {
 
 /// Whether the system's peer protocol survives the loss of single messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum PeerDelivery {
     /// It relies on an ordered stream; only whole connections may break.

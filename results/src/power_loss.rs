@@ -12,13 +12,14 @@ pub const KEY: &str = "power_loss";
 
 /// The states that power loss can leave in traced lockstep.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum DiskModel {
     /// The crash states of ext4 or XFS with default mount options.
     #[default]
     Ext4Xfs,
-    /// The states of `Ext4Xfs`, plus reordered metadata and garbage in unsynced appends.
+    /// The states of `ext4-xfs`, plus reordered metadata and garbage in unsynced appends.
     Posix,
 }
 

@@ -51,17 +51,26 @@ pub const TABLES: &[&str] = &["options", "fault", "op", "expect"];
 macro_rules! scenario_keys {
     (
         with_default { $($(#[$doc:meta])* $key:ident: $ty:ty = $default:expr,)* }
-        optional { $($(#[doc = $text:literal])* $(#[serde($attribute:meta)])? $optional:ident: $value:ty,)* }
+        optional { $(
+            $(#[doc = $text:literal])*
+            $(#[serde($attribute:meta)] #[schemars($schema:meta)])?
+            $optional:ident: $value:ty,
+        )* }
     ) => {
         /// The keys of a scenario file. Each is optional.
         #[derive(Clone, Debug, Default, PartialEq, serde::Serialize, Deserialize)]
+        #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
         #[serde(default, deny_unknown_fields)]
         #[non_exhaustive]
         pub struct PartialSettings {
             $($(#[$doc])* pub $key: Option<$ty>,)*
             /// Raft's timeouts.
             pub timing: TimingKeys,
-            $($(#[doc = $text])* $(#[serde($attribute)])? pub $optional: $value,)*
+            $(
+                $(#[doc = $text])*
+                $(#[serde($attribute)] #[cfg_attr(feature = "schema", schemars($schema))])?
+                pub $optional: $value,
+            )*
             /// Node options, by the names in `describe` or the system file.
             pub options: BTreeMap<String, Json>,
             /// Additional environment variables of the nodes.
@@ -140,23 +149,23 @@ scenario_keys! {
         workload: String = "register".to_string(),
         /// The isolation level to check transactions against. Default: the system's promise.
         consistency: String = String::new(),
-        /// Concurrent clients. Default: 10.
+        /// Concurrent clients. Default: 10; in lockstep 12.
         clients: u32 = 10,
-        /// Active keys; a retired key is replaced by a fresh one. Default: 5.
+        /// Active keys; a retired key is replaced by a fresh one. Default: 5; in lockstep 2.
         keys: u32 = 5,
         /// Operations after which a key is retired. Default: 500.
         ops_per_key: u32 = 500,
         /// Indeterminate operations after which a key is retired. Default: 8.
         unknowns_per_key: u32 = 8,
-        /// The clients' request timeout. Default: 1s.
+        /// The clients' request timeout. Default: 1s; in lockstep 250ms.
         op_timeout: Span = Span(Duration::from_secs(1)),
         /// Names of faults and fault groups; empty for none. Default: `all`.
         faults: Vec<String> = vec!["all".to_string()],
-        /// The mean interval between fault injections. Default: 1500ms.
+        /// The mean interval between fault injections. Default: 1500ms; in lockstep 300ms.
         fault_interval: Span = Span(Duration::from_millis(1_500)),
-        /// The mean duration of a fault. Default: 2s.
+        /// The mean duration of a fault. Default: 2s; in lockstep 500ms.
         fault_duration: Span = Span(Duration::from_secs(2)),
-        /// The duration of the workload under faults. Default: 60s.
+        /// The duration of the workload under faults. Default: 60s; in lockstep 4s.
         time_limit: Span = Span(Duration::from_mins(1)),
         /// The timeout for the nodes to become ready at first start. Default: 60s.
         start_limit: Span = Span(Duration::from_mins(1)),
@@ -180,7 +189,7 @@ scenario_keys! {
         trace: bool = true,
         /// The time and memory limit of the checks. Default: `60s,4GiB`.
         budget: BudgetLimits = BudgetLimits::default(),
-        /// With fewer successful operations, the run is vacuous. Default: 100.
+        /// With fewer successful operations, the run is vacuous. Default: 100; in lockstep 20.
         min_ok: u64 = MIN_OK_DEFAULT,
     }
     optional {
@@ -189,7 +198,8 @@ scenario_keys! {
         /// Total operations per second. Without it, or with infinity, clients run in a closed loop.
         /// Default in lockstep: 100.
         rate: Option<f64>,
-        /// The wall-clock limit of the whole run; see [`Settings::wall_limit`] for the default.
+        /// The wall-clock limit of the whole run. The [default](Settings::wall_limit) is derived
+        /// from the other limits.
         wall_limit: Option<Span>,
         /// Scripted faults, in addition to the random ones.
         fault: Vec<ScriptedFault>,
@@ -208,6 +218,7 @@ scenario_keys! {
         gst: Option<Span>,
         /// The initial state of the workload's objects, as `check --init` takes it.
         #[serde(deserialize_with = "any_as_text")]
+        #[schemars(with = "Json")]
         init: Option<String>,
         /// The nodes that need not follow the protocol.
         byzantine: Option<ByzantineNodes>,

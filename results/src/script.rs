@@ -25,6 +25,7 @@ pub const SCRIPT_IDS: u32 = 1_000;
 
 /// A fault to inject at a given time or trigger.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct ScriptedFault {
@@ -63,6 +64,7 @@ pub struct ScriptedFault {
 
 /// The roles of nodes when a fault is injected.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Roles {
     /// The leader.
@@ -86,8 +88,11 @@ fn is_zero_span(span: &Span) -> bool {
 
 /// An operation for a client to invoke.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(try_from = "RawOp")]
 #[non_exhaustive]
+#[cfg_attr(feature = "schema", schemars(!try_from, deny_unknown_fields))]
+#[cfg_attr(feature = "schema", schemars(transform = as_raw_op))]
 pub struct ScriptedOp {
     /// The client, from 0. Each client's operations must be in time order.
     pub client: u32,
@@ -136,6 +141,16 @@ struct RawOp {
     position: Option<u64>,
 }
 
+/// Adds the differences of [`RawOp`] to the schema of [`ScriptedOp`], which documents the keys.
+#[cfg(feature = "schema")]
+fn as_raw_op(schema: &mut schemars::Schema) {
+    schema.insert("required".to_owned(), ["client", "f"].into());
+    schema.ensure_object()["properties"]["value_json"] = serde_json::json!({
+        "type": "string",
+        "description": "In place of `value`, the argument as JSON text: TOML has no null.",
+    });
+}
+
 impl TryFrom<RawOp> for ScriptedOp {
     type Error = String;
 
@@ -154,12 +169,13 @@ impl TryFrom<RawOp> for ScriptedOp {
 
 /// The `[expect]` table of a scenario file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Expectation {
     /// The check that the scenario violates.
     pub violation: String,
-    /// The signature of that failure, such as `linearizable: stale-read`; `None` accepts any.
+    /// The signature of that failure, such as `linearizable: stale-read`. Default: any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signature: Option<String>,
     /// What `shrink` measured. Old and handwritten files have none.
@@ -169,6 +185,7 @@ pub struct Expectation {
 
 /// The table `[expect.evidence]`: on which build a scenario failed, and how often.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct FailureEvidence {

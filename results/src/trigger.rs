@@ -9,6 +9,7 @@ use crate::{Error, Span};
 
 /// A condition on trace events, messages or sites. The trigger fires at an event that matches it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct EventTrigger {
@@ -46,6 +47,7 @@ pub struct EventTrigger {
 
 /// A point in the delivery of a message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Point {
     /// The sender has sent it.

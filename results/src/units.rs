@@ -114,12 +114,16 @@ pub fn format_size(bytes: u64) -> String {
     format!("{}{unit}", bytes / factor)
 }
 
-/// A [`Duration`] that reads and writes as text such as `60s`, in files and on the command line.
+/// A duration that is written as text, such as `500ms`, `60s` or `1h30m`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(schema_with = "span_schema"))]
 pub struct Span(pub Duration);
 
 /// The resource limits of checking, such as `60s,4GiB`. An omitted part keeps its default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(with = "String"))]
 pub struct BudgetLimits {
     /// The total time for the checks of one run.
     pub time: Duration,
@@ -171,6 +175,13 @@ impl fmt::Display for BudgetLimits {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{},{}", format_duration(self.time), format_size(self.bytes))
     }
+}
+
+#[cfg(feature = "schema")]
+fn span_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
+    let units = DURATION_UNITS.map(|(unit, _)| unit).join("|");
+    let pattern = format!(r"^\s*(\d+(\.\d+)?({units}))+\s*$");
+    schemars::json_schema!({ "type": "string", "pattern": pattern })
 }
 
 macro_rules! serde_as_text {

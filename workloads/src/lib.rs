@@ -137,6 +137,7 @@ pub struct Description {
 
 /// The JSON type of keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Keys {
     /// 0, 1, 2, … as in Maelstrom's `lin-kv` workload.

@@ -76,7 +76,7 @@ pub fn main(arguments: &Arguments) -> u8 {
         Language::Python => (kit::PYTHON, "my-raft"),
         Language::Java => (kit::JAVA, "my-raft"),
     };
-    let mut files = files.to_vec();
+    let mut files = [files, &kit::SCHEMAS].concat();
     files.extend(match arguments.ci {
         Ci::Github => Some(kit::GITHUB),
         Ci::Gitlab => Some(kit::GITLAB),

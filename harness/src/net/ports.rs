@@ -14,6 +14,8 @@ pub enum Protocol {
 
 /// A port and its protocols: `2380`, `"8301/udp"` or `"8301/tcp+udp"`.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(schema_with = "port_schema"))]
 pub struct Port {
     pub number: u16,
     pub protocols: Vec<Protocol>,
@@ -21,6 +23,7 @@ pub struct Port {
 
 /// The ports of a node, by name. If there are any, each node gets its own network namespace.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(transparent)]
 pub struct Ports(BTreeMap<String, Port>);
 
@@ -82,6 +85,14 @@ impl Serialize for Port {
             _ => to.collect_str(&format_args!("{}/tcp+udp", self.number)),
         }
     }
+}
+
+#[cfg(feature = "schema")]
+fn port_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
+    schemars::json_schema!({ "anyOf": [
+        { "type": "integer", "minimum": 1, "maximum": u16::MAX },
+        { "type": "string", "pattern": r"^\+?\d+(/(tcp|udp)(\+(tcp|udp))*)?$" },
+    ] })
 }
 
 impl<'de> Deserialize<'de> for Port {

@@ -16,6 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 /// An administrative operation. Without `run` or `http`, the client program performs it on a
 /// request of the same name.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Action {
     /// A one-sentence description.
@@ -27,38 +28,57 @@ pub struct Action {
     pub tool: Option<String>,
 
     // The keys of its first step. `flatten` would accept unknown keys.
+    /// The program and its arguments. No shell reads them. `{node}` is the host name of the
+    /// action's node, and `{peer}` that of another.
     run: Vec<String>,
+    /// The standard input of `run`.
     stdin: String,
+    /// In place of `run`, a request to the node: `METHOD /PATH BODY`.
     http: Option<String>,
+    /// Whether `run` runs in the node's namespaces and working directory.
     inside: bool,
+    /// A regular expression that matches the output of a success.
     ok: Option<Pattern>,
+    /// Codes and patterns that prove that the action had no effect. It then moves to the next node.
     unavailable: Vec<Sign>,
 
+    /// A test that is repeated after the first step, until it succeeds.
     done: Option<Step>,
+    /// Reverts the action when the fault ends. It may be repeated, so make it idempotent.
     undo: Option<Step>,
+    /// A test that is repeated after `undo`, until it succeeds.
     undone: Option<Step>,
+    /// The headers of HTTP requests.
     pub headers: BTreeMap<String, String>,
     /// The roles or services to which it applies. By default, those that take requests.
     pub nodes: Vec<String>,
-    /// Whether the cluster must keep its data and go on serving.
+    /// Whether the cluster must keep its data and go on serving. It is required for `run` or `http`
+    /// without `undo`, and otherwise true by default.
     pub keeps_state: Option<bool>,
+    /// Whether clients pause, so that no operation overlaps the action.
     pub stops_clients: bool,
     /// The node is stopped when the action is done, and gets this `[restart.NAME]` after `undo`.
     pub restart: Option<String>,
+    /// The timeout of each command, and of the wait for a test. Default: 15s.
     timeout: Option<Span>,
 }
 
 /// A command line or an HTTP request.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Step {
+    /// The program and its arguments. No shell reads them.
     pub run: Vec<String>,
+    /// The standard input of `run`.
     pub stdin: String,
+    /// In place of `run`, a request to the node: `METHOD /PATH BODY`.
     pub http: Option<String>,
+    /// Whether `run` runs in the node's namespaces and working directory.
     pub inside: bool,
-    /// Matches the output of a success.
+    /// A regular expression that matches the output of a success.
     pub ok: Option<Pattern>,
-    /// The step had no effect.
+    /// Codes and patterns that prove that the step had no effect.
     pub unavailable: Vec<Sign>,
 }
 

@@ -8,8 +8,10 @@ use super::{ClientCommand, Http, Role};
 
 /// A client program, which translates the harness's requests to the product's own protocol.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Client {
+    /// The client program and its arguments, or a table with a command line for each request.
     #[serde(default)]
     pub command: ClientCommand,
     /// The roles or services that take requests. By default, all do.

@@ -17,6 +17,7 @@ const LOCAL_READ: &str = "local-read";
 
 /// The key `client.command`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(untagged)]
 pub enum ClientCommand {
     /// The argv of a client program, with placeholders.
@@ -25,40 +26,49 @@ pub enum ClientCommand {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct CommandLines {
     /// Prepares the store, for example by creating a table.
     pub setup: Option<CommandLine>,
+    /// Writes `{value}` to `{key}`, and replaces any earlier value.
     pub write: CommandLine,
+    /// Prints the value of `{key}`.
     pub read: CommandLine,
+    /// Compare-and-set: changes `{key}` from `{from}` to `{to}`. It requires `refused`.
     pub cas: Option<CommandLine>,
     /// Reads a key from the node's own state.
     #[serde(default, alias = "local-read", skip_serializing_if = "Option::is_none")]
     pub local_read: Option<CommandLine>,
 }
 
-/// A command's template, and how to interpret its result. It takes the placeholders of
-/// [`super::Exchange`], and `{node}`.
+/// A command's template, and how to interpret its result. It takes `{node}`, and the placeholders
+/// of an [HTTP request](super::Exchange).
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct CommandLine {
+    /// The program and its arguments. No shell reads them. `{node}` is a node's host name.
     pub run: Vec<String>,
+    /// The standard input of `run`.
     pub stdin: String,
-    /// Matches the stdout of a successful write or compare-and-set.
+    /// A regular expression that matches the stdout of a successful write or compare-and-set.
     pub ok: Option<Pattern>,
-    /// Captures the value in the stdout of a read.
+    /// A regular expression whose one group captures the value in the stdout of a read.
     pub value: Option<Pattern>,
+    /// Whether the value that is read is base64-encoded.
     pub is_base64: bool,
-    /// The key does not exist.
+    /// Exit codes and patterns that mean that the key does not exist.
     pub missing: Vec<Sign>,
-    /// A failed precondition, such as a compare-and-set mismatch.
+    /// Exit codes and patterns of a failed precondition, such as a compare-and-set mismatch.
     pub refused: Vec<Sign>,
-    /// A definite failure: the request did not and will not take effect.
+    /// Exit codes and patterns of a definite failure: the request did not and will not take effect.
     pub unavailable: Vec<Sign>,
 }
 
 /// An exit code or an HTTP status, or a pattern in stdout or stderr.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(untagged, expecting = "expected an exit code, or a valid regular expression")]
 pub enum Sign {
     Code(u16),
@@ -67,6 +77,8 @@ pub enum Sign {
 
 /// A regular expression in which `^` and `$` match at each line.
 #[derive(Clone, Debug)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(with = "String"))]
 pub struct Pattern(pub Regex);
 
 impl PartialEq for Pattern {

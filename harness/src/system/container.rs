@@ -20,15 +20,19 @@ const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/s
 
 /// A directory or file that is mounted into a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Volume {
+    /// The mount point in the container.
     pub target: String,
     /// Volumes with the same name are shared between containers.
     pub name: Option<String>,
     /// The host path of its initial content.
     pub source: Option<String>,
+    /// Whether the mount is read-only.
     #[serde(default)]
     pub read_only: bool,
+    /// Whether the volume is a tmpfs.
     #[serde(default)]
     pub tmpfs: bool,
 }

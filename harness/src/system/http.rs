@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// The exchange for each request type.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(transparent)]
 pub struct Http(pub BTreeMap<String, Exchange>);
 
@@ -13,14 +14,17 @@ pub struct Http(pub BTreeMap<String, Exchange>);
 /// `{to}` expand to the request's fields as JSON, except that a string key is not quoted.
 /// `{key.base64}` and so on expand to the base64 of that text.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Exchange {
-    /// Such as `GET`.
+    /// The HTTP method, such as `GET`.
     pub method: String,
+    /// The path and query, such as `/v1/kv/{key}`.
     pub path: String,
+    /// The request body, such as `{value}`.
     #[serde(default)]
     pub body: String,
-    /// A JSON pointer (RFC 6901) to the value in the response. `None` if the reply has no value.
+    /// A JSON pointer (RFC 6901) to the value in the response of a read; `""` is the whole body.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
     /// Whether the value is base64-encoded JSON.

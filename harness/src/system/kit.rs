@@ -15,13 +15,24 @@ pub const GITHUB: File =
     (".github/workflows/whitewater.yml", include_str!("../../../node/kits/ci/github.yml"));
 pub const GITLAB: File = (".gitlab-ci.yml", include_str!("../../../node/kits/ci/gitlab.yml"));
 
+/// The JSON Schemas with which an editor completes and explains keys.
+pub const SCHEMAS: [File; 3] = [
+    (SYSTEM_SCHEMA, include_str!("../../../docs/schemas/system.json")),
+    ("schemas/scenario.json", include_str!("../../../docs/schemas/scenario.json")),
+    ("schemas/known-failures.json", include_str!("../../../docs/schemas/known-failures.json")),
+];
+const SYSTEM_SCHEMA: &str = "schemas/system.json";
+
 /// Writes files into a directory, and names the system after it. Nothing is overwritten. Files that
 /// already have the right content are accepted, so a second call completes an interrupted one.
 pub fn write(files: &[File], directory: &Path) -> Result<(), String> {
     let mut missing = Vec::new();
     for &(name, text) in files {
         let path = directory.join(name);
-        let text = if name == "system.toml" { renamed(text, directory) } else { text.to_owned() };
+        let text = match name {
+            "system.toml" => format!("#:schema ./{SYSTEM_SCHEMA}\n\n{}", renamed(text, directory)),
+            _ => text.to_owned(),
+        };
         match path.symlink_metadata() {
             Err(error) if error.kind() == ErrorKind::NotFound => missing.push((path, text)),
             Err(error) => return Err(format!("{}: {error}", shown(&path))),

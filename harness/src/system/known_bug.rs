@@ -8,19 +8,20 @@ use crate::manifest::OpenBug;
 
 /// An open bug of the system.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct KnownBug {
     /// The signature of the bug's failures.
     pub signature: String,
-    /// Other checks that the bug may violate in the same run. The field is serialised as `checks`,
-    /// for compatibility with released `plan.json` files.
+    /// Other checks that the bug may violate in the same run.
+    // Serialised as `checks`, for compatibility with released `plan.json` files.
     #[serde(default, rename = "checks", alias = "may_violate")]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub may_violate: Vec<String>,
     /// Text that the finding's reason must contain.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub contains: String,
-    /// What must precede the finding.
+    /// The faults and operations that must precede the finding.
     #[serde(default, skip_serializing_if = "Steps::is_empty")]
     pub needs: Steps,
     /// The affected releases; empty if all are affected.
@@ -28,6 +29,7 @@ pub struct KnownBug {
     pub versions: Vec<Releases>,
     /// Where the bug is described.
     pub link: String,
+    /// A one-line description of the bug.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub title: String,
     /// Other bugs can have this signature too, so a soak names this one and does not accept it.
@@ -38,9 +40,10 @@ pub struct KnownBug {
 /// The kinds of step that a bug needs, or that preceded a finding, in the order of their first
 /// occurrence.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields, expecting = "a table with `faults` and `operations`")]
 pub struct Steps {
-    /// Faults and actions.
+    /// Faults, groups of faults and actions, or `any restart` or `any delay`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub faults: Vec<String>,
     /// Operations other than reads.
@@ -75,6 +78,7 @@ impl From<&KnownBug> for OpenBug {
 
 /// One release, or an inclusive range such as `3.6.0..=3.6.17`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(try_from = "String")]
 pub struct Releases(String);
 

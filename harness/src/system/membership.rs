@@ -9,6 +9,7 @@ use super::System;
 
 /// How membership changes affect the processes of a system.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Membership {
@@ -31,9 +32,11 @@ pub struct Membership {
 /// An alternative way to start a node. Every key except `data` also applies to its later
 /// incarnations.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Restart {
+    /// The data directory that the node finds.
     pub data: RestartData,
     /// Prepended to `command`; with placeholders.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -46,11 +49,14 @@ pub struct Restart {
 
 /// The data directory that a restarted node finds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum RestartData {
+    /// The node keeps its data.
     #[default]
     Keep,
+    /// The data directory is emptied.
     Empty,
 }
 

@@ -96,11 +96,12 @@ const MAELSTROM_NODE: &str = "name = ''\nmodes = ['stdio']\nmaelstrom = true\n\
 
 /// A system file.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct System {
     /// The system's name in run records.
     pub name: String,
-    /// A node's argv, with placeholders (see [`fill`]).
+    /// A node's program and arguments, with placeholders such as `{id}` and `{data_dir}`.
     #[serde(default)]
     pub command: Vec<String>,
     /// The container image of the nodes.
@@ -160,7 +161,7 @@ pub struct System {
     /// The timeout of each build command.
     #[serde(default = "half_an_hour")]
     pub build_limit: Span,
-    /// A command that prints a [`Describe`] object.
+    /// A command that prints the nodes' version, features and seeded bugs as JSON.
     #[serde(default)]
     pub describe: Vec<String>,
     /// The modes that the nodes support: `tcp`, `stdio`, `lockstep`.
@@ -172,8 +173,7 @@ pub struct System {
     /// Added to the environment that nodes inherit.
     #[serde(default)]
     pub env: BTreeMap<String, String>,
-    /// Additions to `env`, by the first version that gets them. [`System::load`] merges them into
-    /// `env`.
+    /// Additions to `env`, by the first version that gets them.
     #[serde(default)]
     env_since: BTreeMap<String, BTreeMap<String, String>>,
     /// The optional parts of the node contract that the nodes implement, in addition to any that
@@ -183,7 +183,8 @@ pub struct System {
     /// If not empty, the nodes write a partial trace, of which only these events are judged.
     #[serde(default)]
     pub trace_events: Vec<String>,
-    /// Whether clients use strings or integers as keys; see [`System::keys`].
+    /// Whether clients use strings or integers as keys. Default: `text`, but `integers` for plain
+    /// Maelstrom nodes.
     #[serde(default)]
     pub keys: Option<Keys>,
     /// The nodes' tunable options, in addition to any that `describe` lists.
@@ -208,15 +209,16 @@ pub struct System {
     /// Test commands, as an alternative to a generated workload.
     #[serde(default)]
     pub commands: Option<test_commands::TestCommands>,
-    /// Command templates, as written. [`System::parse`] compiles them into `api`.
+    /// Templates of the product's commands, for the workload `api`.
     #[serde(default, rename = "api")]
     api_table: Option<Box<api::Table>>,
+    /// The compiled `api_table`.
     #[serde(skip)]
     pub api: Option<std::sync::Arc<api::Api>>,
     /// Administrative operations that the nemesis can request.
     #[serde(default)]
     pub action: BTreeMap<String, Action>,
-    /// This system's defaults for scenario settings.
+    /// This system's defaults for scenario settings, except `gst`.
     #[serde(default)]
     pub defaults: Option<Box<PartialSettings>>,
     /// Overrides `defaults` in `soak` and `score`.
@@ -268,6 +270,7 @@ pub struct System {
 
 /// How many leaders a term may have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Terms {
     /// One, as in Raft.

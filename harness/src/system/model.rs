@@ -5,19 +5,29 @@ use results::Span;
 use results::manifest::{PeerDelivery, SystemModel};
 use serde::{Deserialize, Serialize};
 
-/// The fault model of a system file. [`SystemModel`] describes the fields that it shares.
+/// The fault model of a system file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Model {
+    /// The protocol family, such as `raft`, or `none`.
     pub family: String,
+    /// Whether state survives `kill -9`. Otherwise the default faults kill no node.
     pub durable: bool,
+    /// Whether a duplicate request applies once. Clients then retry with the same `msg_id`.
     pub retry_safe: bool,
+    /// Whether nodes may forward requests. Unless `retry_safe`, peer messages are then never
+    /// duplicated or replayed.
     #[serde(default = "yes")]
     pub forwards: bool,
+    /// The delivery guarantee that the system needs from its peer links.
     pub peer_delivery: PeerDelivery,
+    /// The maximum skew between two clocks, such as `100ms`. Default: unbounded.
     pub clock_bound: Option<Span>,
+    /// Whether a node repairs a flipped bit at startup, or refuses to start.
     #[serde(default)]
     pub notices_damage: bool,
+    /// How many nodes may be faulty, as an integer formula of `n`.
     #[serde(default = "minority")]
     pub tolerates: String,
     /// The system needs an operator once it has lost its majority.

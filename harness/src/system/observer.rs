@@ -12,49 +12,69 @@ use crate::net::{Ports, Protocol};
 
 /// The state lines, log patterns and decoder that turn a product's output into trace events.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Observers {
+    /// Whether nodes print their Raft state as state lines, from which events are derived.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub state_lines: bool,
+    /// Patterns that map log lines to trace events.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub log: Vec<LogPattern>,
+    /// A program that derives trace events from TCP streams, files and log lines.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub decoder: Option<Decoder>,
 }
 
-/// Maps log lines to an event. docs/reference/observers.md describes the keys.
+/// Maps log lines to an event.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct LogPattern {
+    /// The type of the event, such as `leader`. Custom types, for triggers only, start with `x-`.
     pub event: String,
+    /// A regular expression that is searched in each log line. Named groups become fields.
     pub regex: Option<Expression>,
+    /// In place of `regex`, for JSON logs: a regular expression for each JSON pointer.
     #[serde(default)]
     pub json: BTreeMap<String, Expression>,
+    /// Constant fields of the event.
     #[serde(default)]
     pub fields: Map<String, Json>,
+    /// The named groups that are hexadecimal.
     #[serde(default)]
     pub hex: Vec<String>,
+    /// Whether the node logs the line only after it has synced the change.
     #[serde(default)]
     pub durable: bool,
+    /// Whether a run without this event is `unknown`. Default: true only for `leader`.
     pub required: Option<bool>,
+    /// Whether the event takes the term of the node's previous event.
     #[serde(default)]
     pub inherits_term: bool,
 }
 
-/// A program that decodes streams and files. docs/reference/observers.md describes the keys.
+/// A program that decodes streams and files.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Decoder {
+    /// The program and its arguments.
     pub command: Vec<String>,
+    /// A command that builds the program before a run.
     #[serde(default)]
     pub build: Vec<String>,
+    /// The names of the TCP ports to tap.
     #[serde(default)]
     pub ports: Vec<String>,
+    /// A regular expression that selects files, by their paths below the data directory.
     pub files: Option<Expression>,
+    /// A regular expression that selects log lines.
     pub logs: Option<Expression>,
+    /// The timeout for each batch of 256 KiB.
     #[serde(default = "half_a_minute")]
     pub timeout: Span,
 }
@@ -79,8 +99,10 @@ fn half_a_minute() -> Span {
 
 /// A compiled regular expression.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(try_from = "String", into = "String")]
 #[non_exhaustive]
+#[cfg_attr(feature = "schema", schemars(with = "String"))]
 pub struct Expression(pub Regex);
 
 impl TryFrom<String> for Expression {

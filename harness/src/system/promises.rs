@@ -23,12 +23,16 @@ const DISTURBANCE_MIN: Duration = Duration::from_millis(500);
 
 /// The table `[promises]` of a system file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Promises {
+    /// The consistency of reads: `linearizable`, `eventual`, or a staleness bound such as `5s`.
     #[serde(default)]
     pub reads: Reads,
-    /// The isolation level of transactions. `None`: the strongest that `reads` allows.
+    /// The isolation level of transactions, such as `snapshot-isolation`. Default: the strongest
+    /// that `reads` allows.
     #[serde(default, with = "level", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<String>"))]
     pub transactions: Option<Isolation>,
     /// Whether acknowledged writes survive the loss of unsynced data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -49,6 +53,7 @@ pub struct Promises {
 
 /// A guarantee that may depend on option values.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(untagged, expecting = "this promise must be a boolean or a table of option values")]
 #[non_exhaustive]
 pub enum Conditional {
@@ -141,14 +146,17 @@ impl Promises {
 
 /// The consistency of reads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(rename_all = "kebab-case"))]
 pub enum Reads {
     /// A read reflects every write that was acknowledged before it began.
     #[default]
     Linearizable,
-    /// Bounded staleness: a read returns a state that is at most this old.
-    Within(Span),
     /// A read may return any earlier state, but converges to the latest after writes stop.
     Eventual,
+    /// Bounded staleness: a read returns a state that is at most this old.
+    #[cfg_attr(feature = "schema", schemars(untagged))]
+    Within(Span),
 }
 
 impl fmt::Display for Reads {

@@ -15,11 +15,14 @@ pub const MAIN_PROCESS: &str = "main";
 
 /// Commands that run in order. A single one needs no outer list.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(from = "OneOrMany")]
 pub struct Commands(pub Vec<Vec<String>>);
 
 #[derive(Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(untagged, expecting = "expected a command (a list of strings), or a list of commands")]
+#[cfg_attr(feature = "schema", schemars(inline))]
 enum OneOrMany {
     Many(Vec<Vec<String>>),
     One(Vec<String>),
@@ -42,8 +45,10 @@ impl Commands {
 
 /// A supervised process beside the main one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Process {
+    /// The program and its arguments, with placeholders. It must stay in the foreground.
     pub command: Vec<String>,
     /// Overrides the node's environment.
     #[serde(default)]
@@ -53,29 +58,40 @@ pub struct Process {
 /// Overrides of the top-level keys for a group of nodes. Commands are replaced; tables are merged
 /// by key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Role {
-    /// The number of nodes. `None` takes all remaining nodes.
+    /// The number of nodes. One role may omit it, and takes the remaining nodes.
     pub count: Option<u32>,
+    /// Replaces the top-level `command`, or the image's entrypoint and command.
     pub command: Option<Vec<String>>,
     /// Appended to the command.
     pub args: Vec<String>,
+    /// Replaces the top-level `init`.
     pub init: Option<Commands>,
+    /// Environment variables, merged over the top-level `env`.
     pub env: BTreeMap<String, String>,
+    /// File templates, merged over the top-level `files`.
     pub files: BTreeMap<String, FileTemplate>,
+    /// Additional processes, merged over the top-level `processes`.
     pub processes: BTreeMap<String, Process>,
     /// Whether its nodes serve client requests; by default they do.
     pub clients: Option<bool>,
     /// Whether its nodes get no faults.
     pub spared: bool,
-    /// The container image. The keys below are valid only with an image.
+
+    // The keys below are valid only with an image.
+    /// The container image.
     pub image: Option<String>,
+    /// Replaces the image's user: a name, a uid or `uid:gid`.
     pub user: Option<super::User>,
+    /// Replaces the image's working directory.
     pub workdir: Option<String>,
     /// The node's host names. The first is its hostname, and the others are aliases.
     pub hostnames: Vec<String>,
+    /// The directories and files that are mounted into the container.
     pub volumes: Vec<super::Volume>,
-    /// An empty list disables the image's health check.
+    /// A command that replaces the image's health check. An empty list disables the check.
     pub healthcheck: Option<Vec<String>>,
     /// The domain that `hostname -f` appends to the hostname.
     pub domain: Option<String>,
@@ -83,6 +99,7 @@ pub struct Role {
     pub starts_after: Vec<String>,
     /// The roles that must be healthy, or have completed, before its command starts.
     pub depends_on: Vec<String>,
+    /// Ports that show readiness, beside the image's.
     pub expose: Vec<crate::net::Port>,
     /// Whether its command is a one-shot job, which must exit with 0.
     pub job: bool,
@@ -100,8 +117,10 @@ pub struct Role {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum RestartPolicy {
+    /// After any exit.
     Always,
     /// After any exit but one with code 0.
     OnFailure,
@@ -109,6 +128,7 @@ pub enum RestartPolicy {
 
 /// What a container with test commands holds besides them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Tests {
     /// The product, so it gets all faults.
@@ -135,6 +155,8 @@ impl Role {
 
 /// Roles by name, in file order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, Role>", inline))]
 pub struct Roles(pub Vec<(String, Role)>);
 
 impl<'de> Deserialize<'de> for Roles {

@@ -12,10 +12,12 @@ use crate::net::netns;
 
 /// Defines `{join.NAME}`: a template that is expanded for each node, and joined.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Join {
     /// The template. `{peer}`, `{peer.ip}` and `{peer.number}` refer to the listed node.
     pub each: String,
+    /// The text between two nodes.
     #[serde(default = "comma")]
     pub separator: String,
     /// Whether the node itself is left out.
@@ -31,12 +33,15 @@ pub struct Join {
 
 /// A value of `[files]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(untagged, deny_unknown_fields)]
 #[serde(expecting = "expected a string, or a table such as { text = \"...\", once = true }")]
 pub enum FileTemplate {
     Text(String),
     Table {
+        /// The file's content, with placeholders.
         text: String,
+        /// Whether the file is written only when the node is initialised, not before each start.
         #[serde(default)]
         once: bool,
     },

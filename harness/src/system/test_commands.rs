@@ -78,11 +78,17 @@ impl Kind {
 
 /// An outcome that is a violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(try_from = "toml::Value")]
+#[cfg_attr(feature = "schema", schemars(!try_from, rename_all = "kebab-case"))]
 pub enum Violation {
-    Code(i32),
+    /// Any failure but a hang, SIGKILL and the shell's codes 126 and 127.
     Nonzero,
+    /// The command exceeds `timeout`.
     Hang,
+    /// An exit code. A signal counts as 128 plus its number.
+    #[cfg_attr(feature = "schema", schemars(untagged, extend("minimum" = 1, "maximum" = 255)))]
+    Code(i32),
 }
 
 impl TryFrom<toml::Value> for Violation {
@@ -99,10 +105,15 @@ impl TryFrom<toml::Value> for Violation {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 struct Violations {
+    /// The outcomes of `before` that are violations. Default: none.
     before: Vec<Violation>,
+    /// The outcomes of `during` that are violations. Default: none, but `["nonzero"]` with
+    /// `directory` or `entrypoint`.
     during: Option<Vec<Violation>>,
+    /// The outcomes of `after` that are violations. Default: `["nonzero"]`.
     after: Option<Vec<Violation>>,
 }
 
@@ -123,20 +134,29 @@ type Templates = BTreeMap<String, Vec<TestCommand>>;
 
 /// The table `[commands]`.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct TestCommands {
+    /// Commands that run once each, before the faults.
     before: Commands,
+    /// Commands that run repeatedly under the faults.
     during: Commands,
+    /// Commands that run once each, after the last heal.
     after: Commands,
     /// An Antithesis test template, or a directory of templates.
     directory: Option<String>,
     /// Whether the entrypoint of `container` is the only driver.
     pub entrypoint: bool,
+    /// The outcomes that are violations: exit codes, `nonzero` or `hang`.
     violations: Violations,
+    /// A command that runs this long without faults hangs, and is killed. Default: 60s.
     timeout: Option<Span>,
-    /// Exits with 0 if the node `{node}` is ready.
+    /// A command that exits with 0 if the node `{node}` is ready.
     pub ready: Vec<String>,
+    /// Environment variables of the commands, in addition to the system's `env`.
     pub env: BTreeMap<String, String>,
+    /// How to check the history that the commands write to `$WHITEWATER_HISTORY`.
+    #[cfg_attr(feature = "schema", schemars(schema_with = "history_schema"))]
     pub history: HistoryModel,
     /// The image in which the commands run.
     pub container: Option<Role>,
@@ -155,6 +175,18 @@ pub struct TestCommands {
     /// The system's own client program, which still serves the health checks.
     #[serde(skip)]
     pub client: Option<Client>,
+}
+
+/// The keys of [`HistoryModel`].
+#[cfg(feature = "schema")]
+fn history_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
+    let key = |kind, description| serde_json::json!({ "type": kind, "description": description });
+    schemars::json_schema!({ "type": "object", "additionalProperties": false, "properties": {
+        "required": key("boolean", "Whether a run without a history is `unknown`."),
+        "model": key("string", "The model, as for `check --model`."),
+        "init": key("string", "The initial state, as for `check --init`."),
+        "consistency": key("string", "The consistency level, as for `check --consistency`."),
+    } })
 }
 
 /// A workload file with commands.

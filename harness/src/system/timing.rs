@@ -26,9 +26,12 @@ const FAULTS_MIN: u32 = 5;
 
 /// Election timeouts as a system declares them, in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ElectionTimeouts {
+    /// The minimum election timeout, in milliseconds.
     pub election_timeout_ms_min: u64,
+    /// The maximum election timeout, in milliseconds.
     pub election_timeout_ms_max: u64,
 }
 

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// A user name or a uid.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(untagged, expecting = "expected a user name or a numeric uid")]
 pub enum User {
     Uid(u32),

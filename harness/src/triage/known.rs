@@ -20,10 +20,12 @@ const LINES_MOVED_MAX: u32 = 30;
 
 /// The known failures of a soak or a regression test.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Known {
-    /// In file order, followed by the system files' bugs.
+    /// The accepted failures.
     #[serde(default)]
+    #[cfg_attr(feature = "schema", schemars(with = "Vec<FileEntry>"))]
     pub failure: Vec<KnownFailure>,
     /// `--no-known-bugs`.
     #[serde(skip)]
@@ -53,19 +55,33 @@ pub struct KnownFailure {
 
 /// A `[[failure]]` table of a `--known` file.
 #[derive(Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", schemars(rename = "Failure"))]
 struct FileEntry {
+    /// The signature of the accepted findings, as a soak prints it. Without it, the entry accepts
+    /// every run that violates only the checks in `may_violate`, which can hide new bugs.
+    #[cfg_attr(feature = "schema", schemars(with = "Option<String>"))]
     signature: Option<Signature>,
+    /// Other checks that the failure may violate in the same run.
     #[serde(default, alias = "checks")]
     may_violate: Vec<String>,
+    /// Text that the finding must contain.
     #[serde(default)]
     contains: String,
+    /// The faults and operations that must precede the finding. It requires `signature`.
     #[serde(default)]
     needs: Steps,
+    /// The accepted share of the random runs, from 0 to 1. It replaces a lower or missing baseline
+    /// of earlier soaks.
     rate: Option<f64>,
+    /// Limits the entry to runs with a value of `--vary`, such as `nodes=3`.
     #[serde(default)]
     only: String,
+    /// Why the failure is accepted, such as a link to the bug report.
     reason: String,
+    /// The last day on which the failure is accepted, in UTC, such as `2027-01-31`.
+    #[cfg_attr(feature = "schema", schemars(with = "results::Date"))]
     until: Day,
 }
 

@@ -23,6 +23,19 @@ fn init_completes_a_partial_kit_and_overwrites_nothing() {
 }
 
 #[test]
+fn init_writes_the_schema_that_the_system_file_names() {
+    let scene = Scene::new("init-schema");
+    scene.whitewater("init mine").expect(VALID);
+    fs::remove_dir_all(scene.path("mine/schemas")).unwrap();
+    scene.whitewater("init mine").expect(VALID);
+
+    let read = |name: &str| fs::read_to_string(scene.path("mine").join(name)).unwrap();
+    let system = read("system.toml");
+    let schema = system.lines().next().unwrap().strip_prefix("#:schema ").unwrap();
+    assert_eq!(read(schema), include_str!("../../../docs/schemas/system.json"));
+}
+
+#[test]
 #[ignore = "second tier"]
 fn leader_events_alone_decide_election_safety() {
     let scene = Scene::new("trace-events");

@@ -29,6 +29,7 @@ pub struct Describe {
 
 /// A node option. All nodes of a run get the same value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct NodeOption {
     /// A one-sentence description, with the unit.

@@ -10,6 +10,7 @@ pub const FRAME_BYTES_MAX: usize = 64 << 20;
 
 /// The framing of a peer byte stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Framing {
     /// Unknown framing: faults can only delay, block or reset whole connections.

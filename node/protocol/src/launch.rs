@@ -64,16 +64,17 @@ pub struct Lockstep {
 
 /// The effect of SIGKILL on unsynced writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Disk {
-    /// They survive in the page cache.
+    /// Unsynced writes survive in the page cache.
     #[default]
     Real,
-    /// They are lost, because the node buffers them in process memory until it syncs. Requires the
-    /// feature [`crate::lockstep::FEATURE_FORGETFUL_DISK`].
+    /// Unsynced writes are lost, because the node buffers them in process memory until it syncs.
+    /// Requires the feature [`forgetful-disk`](crate::lockstep::FEATURE_FORGETFUL_DISK).
     ForgetUnsynced,
-    /// They are lost, and syncs are asynchronous: one step requests a sync, and a later step
-    /// completes it. Requires the feature [`crate::lockstep::FEATURE_LATE_SYNC`].
+    /// Unsynced writes are lost, and syncs are asynchronous: one step requests a sync, and a later
+    /// step completes it. Requires the feature [`late-sync`](crate::lockstep::FEATURE_LATE_SYNC).
     LateSync,
 }
 

@@ -15,6 +15,7 @@ const BRANCHES_MAX: usize = 1_000;
 /// A change of seed during a lockstep run. Times count from the start of the run, as in its
 /// records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Branch {
@@ -44,6 +45,8 @@ pub struct Branch {
 
 /// The name of a site. It is interned, because a [`Branch`] is `Copy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline))]
 pub struct SiteName(&'static str);
 
 impl SiteName {

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// The Byzantine nodes of a run.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(untagged, expecting = "`byzantine` must be a number of nodes, or a list such as [\"n2\"]")]
 #[non_exhaustive]
 pub enum ByzantineNodes {

@@ -10,6 +10,7 @@ use crate::Error;
 
 /// The transport and the clock of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Mode {
     /// Real sockets and real time.
@@ -45,6 +46,7 @@ impl fmt::Display for Mode {
 /// The input from which a message's latency and loss and an fsync's duration are derived, together
 /// with the seed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Draws {
@@ -68,6 +70,7 @@ impl FromStr for Draws {
 
 /// The outcome that a scenario must have as a regression test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Mark {
@@ -99,6 +102,7 @@ impl fmt::Display for Mark {
 
 /// The table `[timing]`. An absent key keeps its default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct TimingKeys {
     /// The minimum election timeout, in milliseconds.

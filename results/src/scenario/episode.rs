@@ -10,6 +10,7 @@ const EPISODES_MAX: usize = 10_000;
 
 /// An `[[episode]]` of a scenario file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Episode {
@@ -29,6 +30,7 @@ pub struct Episode {
 
 /// What happens to the node of an episode's point once the cluster has recovered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Aftermath {

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// The distribution of `latency`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum LatencyDist {
@@ -18,6 +19,7 @@ pub enum LatencyDist {
 
 /// The neighbours that the `broadcast` workload suggests to nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Topology {

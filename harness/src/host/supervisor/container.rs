@@ -86,10 +86,14 @@ pub fn last_line(records: &Path, node: &str) -> Option<String> {
 
 /// A command of `post_start`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Hook {
+    /// The program and its arguments.
     pub command: Vec<String>,
+    /// Additional environment variables.
     pub env: BTreeMap<String, String>,
+    /// The working directory. Default: the container's.
     pub workdir: Option<String>,
 }
 

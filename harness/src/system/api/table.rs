@@ -8,65 +8,92 @@ use super::template::Domain;
 use crate::system::Sign;
 
 #[derive(Clone, Debug, PartialEq, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", schemars(rename = "Api"))]
 pub struct Table {
+    /// How commands reach a node. By default, they are HTTP requests.
     #[serde(default)]
     pub send: Tool,
+    /// The commands that write a number, and that read it from a node's own state.
     pub fence: Fence,
+    /// Commands that precede the first fence. Each is repeated until a node accepts it.
     #[serde(default)]
     pub setup: Texts,
+    /// How long after a burst the state may change by itself. Default: 1s.
     pub settle: Option<results::Span>,
+    /// Further templates, by group. The keys outside a group belong to every run.
     #[serde(default)]
     pub groups: BTreeMap<String, GroupTable>,
 
     // The keys of a group, which here apply to all. `flatten` would accept unknown keys.
+    /// The alternatives for each `<name>` in a template, as a list or separated by `|`.
     #[serde(default)]
     values: BTreeMap<String, Texts>,
+    /// Command templates, as a list or one per line.
     #[serde(default)]
     commands: Texts,
+    /// Local reads, whose replies are compared between nodes.
     #[serde(default)]
     state: Texts,
+    /// The fields that are not compared: names, JSON pointers or `READ: /POINTER`.
     #[serde(default)]
     ignore: Vec<String>,
+    /// The lists whose order is not compared, named as in `ignore`.
     #[serde(default)]
     unordered: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct GroupTable {
+    /// The alternatives for each `<name>` in a template, as a list or separated by `|`.
     pub values: BTreeMap<String, Texts>,
+    /// Command templates, as a list or one per line.
     pub commands: Texts,
+    /// Local reads, whose replies are compared between nodes.
     pub state: Texts,
+    /// The fields that are not compared: names, JSON pointers or `READ: /POINTER`.
     pub ignore: Vec<String>,
+    /// The lists whose order is not compared, named as in `ignore`.
     pub unordered: Vec<String>,
 }
 
 /// The commands that write a number, and that read it from a node's own state.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Fence {
+    /// Writes the integer `{value}` or `{value.base64}`.
     pub write: String,
+    /// Reads that integer from the node's own state.
     pub read: String,
 }
 
 /// How commands reach a node. Without `run`, they are HTTP requests.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Tool {
+    /// The product's command-line tool and its arguments.
     pub run: Vec<String>,
+    /// The standard input of `run`.
     pub stdin: String,
     /// In a session: a command that prints `{mark}`, which ends a reply of several lines.
     pub end: Option<String>,
+    /// Whether `run` runs in the node's namespaces and working directory.
     pub inside: bool,
+    /// The headers of HTTP requests.
     pub headers: BTreeMap<String, String>,
-    /// The node has rejected the command.
+    /// Codes and patterns that mean that the node has rejected the command.
     pub refused: Vec<Sign>,
-    /// The node cannot serve it now.
+    /// Codes and patterns that mean that the node cannot serve the command now.
     pub unavailable: Vec<Sign>,
 }
 
 #[derive(Clone, Debug, PartialEq, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(untagged, expecting = "expected a string, or a list of strings")]
 pub enum Texts {
     One(String),
