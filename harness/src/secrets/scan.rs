@@ -62,7 +62,7 @@ impl Syntax {
 #[derive(Default)]
 pub struct Scanner {
     /// The values of options and variables.
-    defined: BTreeMap<String, String>,
+    defined: BTreeMap<String, Vec<String>>,
     /// The values that were found, by name.
     found: BTreeMap<String, BTreeSet<String>>,
 }
@@ -70,7 +70,7 @@ pub struct Scanner {
 impl Scanner {
     /// Later values may refer to it as `{NAME}`, `${NAME}` or `$NAME`.
     pub fn define(&mut self, name: String, value: String) {
-        self.defined.insert(name, value);
+        self.defined.entry(name).or_default().push(value);
     }
 
     /// `system` is the name or path of the system, which most pages show.
@@ -102,8 +102,15 @@ impl Scanner {
     pub fn file(&mut self, path: &str, text: &str, syntax: Syntax) {
         let text = text.trim_start_matches('\u{feff}');
         if path.ends_with(".toml")
-            && let Ok(tree) = toml::from_str(text)
+            && let Ok(tree) = toml::from_str::<Json>(text)
         {
+            // A bug report names the default beside an option's value.
+            for (name, option) in tree["options"].as_object().into_iter().flatten() {
+                self.define(
+                    format!("options.{name}"),
+                    option["default"].as_str().unwrap_or_default().to_owned(),
+                );
+            }
             return self.tree("", &tree);
         }
 
@@ -244,7 +251,7 @@ impl Scanner {
             let target =
                 [1, 3, 4].iter().find_map(|it| reference.get(*it)).map_or("", |it| it.as_str());
             let default = reference.get(2).map(|it| it.as_str().to_owned());
-            for value in self.defined.get(target).cloned().into_iter().chain(default) {
+            for value in self.defined.get(target).cloned().into_iter().flatten().chain(default) {
                 self.add_literal(name, &value);
                 self.add_literal(target.trim_start_matches("options."), &value);
             }
@@ -324,6 +331,7 @@ fn is_secret_name(name: &str) -> bool {
 
     // Stores have keys, and Compose files list the names of their secrets.
     let is_harmless = name != "KEY" && ["key", "secrets"].contains(&letters.as_str())
+        || ["PWD", "OLDPWD"].contains(&name)
         || HARMLESS_ENDINGS.split_whitespace().any(|it| letters.ends_with(it));
     is_suggestive && !is_harmless && name.chars().all(is_name_char)
 }
@@ -332,10 +340,10 @@ fn is_name_char(char: char) -> bool {
     char.is_ascii_alphanumeric() || "_-.".contains(char)
 }
 
-/// A key in base64 may begin with a slash too, but has capitals and no dot.
+/// A key in base64 may begin with a slash too, but a capital follows soon.
 fn is_path(value: &str) -> bool {
-    let is_absolute =
-        value.starts_with('/') && (value.contains('.') || !value.contains(char::is_uppercase));
+    let top = value.strip_prefix('/').and_then(|it| it.split('/').next());
+    let is_absolute = top.is_some_and(|it| !it.contains(char::is_uppercase) || value.contains('.'));
     let is_relative = ["./", "../"].iter().any(|it| value.starts_with(it));
     let is_key_file = [".pem", ".key", ".crt"].iter().any(|it| value.ends_with(it));
     is_absolute || is_relative || is_key_file || value.contains("dir}/")

@@ -68,6 +68,7 @@ fn settings_about_secrets_and_keys_of_stores_are_no_secrets() {
     for text in [
         "POSTGRES_PASSWORD_FILE: db-password\nALLOW_EMPTY_PASSWORD=yes",
         "db --tls-key {system_dir}/tls/a --password-stdin --port 7000 --key {key}",
+        "PWD=/Users/Me TLS_KEY=/tmp/aB3/server",
         "key = user:1234567\nprimary_key: account_id\nsecrets: [db_password]",
         "# The password is in the vault\necho bad token: mismatch",
         "mkdir -p /var/lib/mysql && PGPASSWORD=$(cat f) psql http://n1:80/a@b",

@@ -242,7 +242,7 @@ fn nodes_see_the_hosts_name_services_except_for_hosts() {
     scene.file("ci/start", "#!/bin/sh\ncat /etc/nsswitch.conf >&2\nexec \"${0%/*}/shards\"");
     scene.file("nsswitch.conf", "passwd: files own\nhosts: absent [UNAVAIL=return] files\n");
     let has_seen = |out: &str| {
-        let log = shell(&scene, &format!("cat {out}/latest/nodes/n1/*.log"));
+        let log = shell(&scene, &format!("cat {out}/latest/nodes/n1/log*"));
         assert!(log.contains("passwd: files own\nhosts: files dns\n"), "{log}");
     };
 
