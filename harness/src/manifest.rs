@@ -393,14 +393,18 @@ pub struct CommandFailure {
 
 /// The flags of `check` for the history that test commands write.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct HistoryModel {
     /// Whether a run is undecided if the commands wrote no history. Setting any other key implies
     /// this flag.
     #[serde(default)]
     pub required: bool,
+    /// The model, as for `check --model`.
     pub model: Option<String>,
+    /// The initial state, as for `check --init`.
     pub init: Option<String>,
+    /// The isolation level, as for `check --consistency`.
     pub consistency: Option<String>,
 }
 

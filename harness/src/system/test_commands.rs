@@ -156,7 +156,6 @@ pub struct TestCommands {
     /// Environment variables of the commands, in addition to the system's `env`.
     pub env: BTreeMap<String, String>,
     /// How to check the history that the commands write to `$WHITEWATER_HISTORY`.
-    #[cfg_attr(feature = "schema", schemars(schema_with = "history_schema"))]
     pub history: HistoryModel,
     /// The image in which the commands run.
     pub container: Option<Role>,
@@ -175,18 +174,6 @@ pub struct TestCommands {
     /// The system's own client program, which still serves the health checks.
     #[serde(skip)]
     pub client: Option<Client>,
-}
-
-/// The keys of [`HistoryModel`].
-#[cfg(feature = "schema")]
-fn history_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
-    let key = |kind, description| serde_json::json!({ "type": kind, "description": description });
-    schemars::json_schema!({ "type": "object", "additionalProperties": false, "properties": {
-        "required": key("boolean", "Whether a run without a history is `unknown`."),
-        "model": key("string", "The model, as for `check --model`."),
-        "init": key("string", "The initial state, as for `check --init`."),
-        "consistency": key("string", "The consistency level, as for `check --consistency`."),
-    } })
 }
 
 /// A workload file with commands.
