@@ -303,6 +303,11 @@ impl System {
         };
 
         let Some((name, role)) = found else {
+            // The pack has the programs, whether or not this host does.
+            if places.relocation.traced_pack().is_some() {
+                return Ok(());
+            }
+
             let path = self
                 .client_env(places, Default::default())
                 .ok()
