@@ -84,6 +84,9 @@ pub fn main(arguments: &Arguments) -> u8 {
     for path in &arguments.paths {
         match crate::pack::records_at(path) {
             Ok(path) => found.add_path_or_logs(&path),
+            Err(why) if crate::driver::storage::lack_of_space(&why).is_some() => {
+                return usage_error(&why);
+            }
             Err(why) => found.errors.push(why),
         }
     }

@@ -145,7 +145,12 @@ fn issue(run: &RunDir, manifest: &Manifest, budget: Span) -> Result<String, Stri
     let trials = (!budget.0.is_zero()).then(|| trials(run, &pattern, budget)).transpose();
     let trials = trials.inspect_err(|why| output::print_note(&format!("nothing was run: {why}")));
     let scenario = update!(Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() });
-    Ok(issue.page(&trials.ok().flatten().unwrap_or_default(), &scenario))
+    let page = issue.page(&trials.ok().flatten().unwrap_or_default(), &scenario);
+
+    output::print_note(
+        "read the report before you publish it: a secret under an inconspicuous name is not masked",
+    );
+    Ok(crate::system::originals::restore(page, &scenario, &Default::default()))
 }
 
 /// Runs the run's faults and operations as a script, so that other seeds take the same steps.

@@ -11,6 +11,7 @@ use results::{BudgetLimits, RunDir, RunVerdict, ShouldStop, exit_code};
 
 use super::{output, usage_error};
 use crate::host::output_file;
+use crate::host::shell::quoted;
 use crate::judge::Watch;
 use crate::judge::subjects::Subject;
 use crate::manifest::Manifest;
@@ -103,7 +104,13 @@ fn write(
     should_stop: &ShouldStop,
 ) -> Result<(), String> {
     let page = match subject {
-        Subject::Run(run) => page::of_run(run, verdict, should_stop)?,
+        Subject::Run(run) => match pack::archive_of(run.path()) {
+            Some(pack) => {
+                let replay = format!("whitewater replay {} --trust-embedded", quoted(&pack));
+                page::render(run, verdict, &[(page::PACK_ADVICE, replay)], should_stop)?
+            }
+            None => page::of_run(run, verdict, should_stop)?,
+        },
         Subject::Logs(logs) => {
             report::logs::page(verdict, logs.pictures.get().map_or(&[], Vec::as_slice))
         }

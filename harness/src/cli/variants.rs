@@ -29,8 +29,8 @@ use crate::triage::trial::Wanted;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 const NO_EARLIER_RATE: &str = "the recorded files have changed, so the earlier failure rate cannot be \
     measured. To measure it, restore them, and name a corrected copy with --system or --binary";
-const PACKED_RATE: &str = "the run has a pack: with --trust-embedded and --binary, the earlier failure rate \
-    is measured on the packed programs";
+const PACKED_RATE: &str = "the run has a pack: with --trust-embedded and --binary or --system, the earlier \
+    failure rate is measured on the packed programs";
 
 /// Runs one branch as an ordinary run.
 pub fn branch(

@@ -124,7 +124,13 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
         cpu_time(page, Duration::from_millis(ms));
     }
 
-    if let Some(run) = run {
+    if let Some(pack) = directory.and_then(|it| crate::pack::archive_of(it.as_ref())) {
+        // The page in the pack is the sender's, and may have any script.
+        page.item(0, (BOLD, "next"), TEXT_AT, "Write its report:");
+        page.line(format!("{:TEXT_AT$}  whitewater report {}", "", quoted(&pack)));
+        page.paragraph(TEXT_AT, crate::run::page::PACK_ADVICE);
+        page.line(format!("{:TEXT_AT$}  whitewater replay {} --trust-embedded", "", quoted(&pack)));
+    } else if let Some(run) = run {
         page.item(0, (BOLD, "run"), TEXT_AT, &plain(&run));
         let report = Path::new(&run).join(report::FILE_NAME);
         if report.exists() {

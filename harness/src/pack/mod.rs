@@ -8,7 +8,7 @@ mod write;
 
 use std::path::{Path, PathBuf};
 
-pub use read::{is_archive, records_at, unpack};
+pub use read::{archive_of, is_archive, records_at, unpack};
 pub use write::{Scope, archive, keep};
 
 pub const CONTENTS: &str = "packed";

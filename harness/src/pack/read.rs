@@ -12,8 +12,8 @@ use nix::sys::time::TimeSpec;
 use super::{TOP, content_name};
 use crate::manifest::{Entry, Interface, Listing, Manifest};
 use crate::run::inputs;
-use crate::system::Unpacked;
 use crate::system::image::{self, Node, Tree, children};
+use crate::system::{Unpacked, originals};
 
 /// The mount points that every root needs.
 const DIRECTORIES: [&str; 5] = ["/dev", "/etc", "/proc", "/sys", "/tmp"];
@@ -37,10 +37,23 @@ pub fn records_at(path: &Path) -> Result<PathBuf, String> {
     if !is_archive(path) {
         return Ok(path.to_owned());
     }
-    open_archive(path).map_err(|error| {
+    let run = open_archive(path).map_err(|error| {
         let why = format!("{error:#}").replace(char::is_control, " ");
         format!("cannot open the pack {}: {why}", results::shown(path))
-    })
+    })?;
+
+    originals::remember(&run.to_string_lossy(), &path.to_string_lossy());
+    Ok(run)
+}
+
+/// The name of the archive from which a run directory was extracted.
+pub fn archive_of(run: &Path) -> Option<String> {
+    let store = Unpacked::store().canonicalize().ok()?;
+    let run = run
+        .canonicalize()
+        .ok()
+        .filter(|it| it.starts_with(store) && it.join(Listing::PACKED).exists())?;
+    Some(originals::name_of(&run.to_string_lossy()).unwrap_or("PACK".to_owned()))
 }
 
 /// Extracts an archive, and returns its run directory.

@@ -14,6 +14,9 @@ use crate::secrets::Secrets;
 /// keeps.
 pub const THRESHOLDS_STAT: &str = "thresholds";
 
+pub const PACK_ADVICE: &str =
+    "If you trust its source, replay it, which runs its programs with your rights:";
+
 /// The run's stored verdict. Without one, the run is judged now. If that fails too, the result is a
 /// harness failure, so that the remaining records still get a report.
 pub fn verdict_of(run: &RunDir) -> RunVerdict {

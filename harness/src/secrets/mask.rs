@@ -1,12 +1,12 @@
 //! Finds secrets in a finished page, where they may be escaped, quoted or truncated.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use base64::Engine as _;
 use memchr::memmem;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use rustc_hash::FxHashMap;
+use rustc_hash::FxHashSet;
 
 use super::Secret;
 use crate::manifest::OMITTED;
@@ -19,6 +19,9 @@ pub(super) const BYTES_MIN: usize = 6;
 const ESCAPE_DEPTH: usize = 3;
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 const ELLIPSES: [&str; 3] = ["…", " …", "..."];
+/// A signature is cut without an ellipsis. This much of a secret is masked before one of these ends.
+const CUT_BYTES_MIN: usize = 12;
+const ENDS: &[u8] = b"\n\"'`]<";
 /// What may stand between a name and its value.
 const SEPARATORS: [&str; 11] = [" ", "\t", "=", ":", ",", "\"", "'", "\\", ">", "&quot;", "&apos;"];
 
@@ -36,34 +39,35 @@ const ESCAPES: [fn(&str) -> String; 8] = [
 
 #[derive(Debug, Default)]
 pub struct Mask {
-    /// The spellings that are masked everywhere, by their first bytes.
-    values: FxHashMap<[u8; BYTES_MIN], BTreeSet<String>>,
-    named: Vec<Named>,
+    /// The spellings that are masked everywhere, in order.
+    values: Vec<String>,
+    /// Their first bytes.
+    starts: FxHashSet<[u8; BYTES_MIN]>,
+    /// The spellings that are masked only after a name, in order, by the name's spelling.
+    named: BTreeMap<String, Vec<String>>,
 }
 
-/// The spellings of a value that is masked only after its name.
-#[derive(Debug)]
-struct Named {
-    names: BTreeSet<String>,
-    values: BTreeSet<String>,
+/// The start of a text with which a spelling begins too.
+struct Prefix {
+    length: usize,
+    is_whole: bool,
 }
 
 impl Mask {
     pub(super) fn new<'a>(secrets: impl IntoIterator<Item = &'a Secret>) -> Mask {
         let mut mask = Mask::default();
         for Secret { name, value, needs_name } in secrets {
-            if *needs_name {
-                let (names, values) = (escapes([name.clone()]), escapes([value.clone()]));
-                mask.named.push(Named { names, values });
+            if !needs_name {
+                mask.values.extend(escapes(encodings(value)));
                 continue;
             }
-
-            for spelling in escapes(encodings(value)) {
-                if let Some(start) = spelling.as_bytes().first_chunk() {
-                    mask.values.entry(*start).or_default().insert(spelling);
-                }
+            for name in escapes([name.clone()]) {
+                mask.named.entry(name).or_default().extend(escapes([value.clone()]));
             }
         }
+
+        mask.named.values_mut().chain([&mut mask.values]).for_each(|it| it.sort());
+        mask.starts.extend(mask.values.iter().filter_map(|it| it.as_bytes().first_chunk()));
         mask
     }
 
@@ -84,9 +88,15 @@ impl Mask {
 
     /// The secrets in a text, in order and without overlaps.
     pub fn find(&self, text: &[u8]) -> Vec<Range<usize>> {
-        let mut found = Vec::from_iter(self.named.iter().flat_map(|it| it.find(text)));
+        let mut found = Vec::new();
+        for (name, values) in &self.named {
+            let ends = memmem::find_iter(text, name.as_bytes()).map(|at| at + name.len());
+            found.extend(ends.filter_map(|at| value_after_name(values, text, at)));
+        }
         if !self.values.is_empty() {
-            found.extend((0..text.len()).filter_map(|at| Some(at..at + self.length_at(text, at)?)));
+            found.extend(
+                (0..text.len()).filter_map(|at| Some(at..at + self.length_of(&text[at..])?)),
+            );
         }
 
         found.sort_by_key(|it| it.start);
@@ -100,42 +110,50 @@ impl Mask {
         found
     }
 
-    fn length_at(&self, text: &[u8], at: usize) -> Option<usize> {
-        let rest = &text[at..];
-        let matched = |value: &String| {
-            let common = value.bytes().zip(rest).take_while(|(own, seen)| own == *seen).count();
-            let length = value.floor_char_boundary(common);
-            let is_truncated = ELLIPSES.iter().any(|it| rest[length..].starts_with(it.as_bytes()));
+    /// The length of the secret with which a text begins.
+    fn length_of(&self, text: &[u8]) -> Option<usize> {
+        self.starts.get(text.first_chunk::<BYTES_MIN>()?)?;
 
-            let mut neighbours = text[..at].last().into_iter().chain(rest.get(length));
-            let is_part_of_number =
-                value.bytes().all(|it| it.is_ascii_digit()) && neighbours.any(u8::is_ascii_digit);
-            ((length == value.len() || is_truncated) && !is_part_of_number).then_some(length)
+        let is_secret = |prefix: &Prefix| {
+            let (value, after) = text.split_at(prefix.length);
+            if prefix.is_whole {
+                // A password that is a word may also begin another word, or be a key in JSON.
+                let is_other_use =
+                    after.first().is_some_and(u8::is_ascii_lowercase) || after.starts_with(b"\":");
+                let is_word =
+                    value.len() < CUT_BYTES_MIN && value.iter().all(u8::is_ascii_lowercase);
+                return !(is_word && is_other_use);
+            }
+            ELLIPSES.iter().any(|it| after.starts_with(it.as_bytes()))
+                || value.len() >= CUT_BYTES_MIN && after.first().is_none_or(|it| ENDS.contains(it))
         };
-        self.values.get(rest.first_chunk::<BYTES_MIN>()?)?.iter().filter_map(matched).max()
+        prefixes(&self.values, text)
+            .skip(BYTES_MIN - 1)
+            .filter(is_secret)
+            .last()
+            .map(|it| it.length)
     }
 }
 
-impl Named {
-    fn find(&self, text: &[u8]) -> impl Iterator<Item = Range<usize>> {
-        let ends = self.names.iter().flat_map(move |name| {
-            memmem::find_iter(text, name.as_bytes()).map(|at| at + name.len())
-        });
-        ends.filter_map(move |at| self.value_after(text, at))
-    }
-
-    fn value_after(&self, text: &[u8], mut at: usize) -> Option<Range<usize>> {
-        loop {
-            let is_whole = |value: &&String| {
-                let after = text[at..].strip_prefix(value.as_bytes());
-                after.is_some_and(|it| !it.first().is_some_and(u8::is_ascii_alphanumeric))
-            };
-            if let Some(length) = self.values.iter().filter(is_whole).map(String::len).max() {
-                return Some(at..at + length);
-            }
-            at += SEPARATORS.iter().find(|it| text[at..].starts_with(it.as_bytes()))?.len();
+fn value_after_name(values: &[String], text: &[u8], mut at: usize) -> Option<Range<usize>> {
+    loop {
+        let is_value = |it: &Prefix| {
+            it.is_whole && !text.get(at + it.length).is_some_and(u8::is_ascii_alphanumeric)
+        };
+        if let Some(value) = prefixes(values, &text[at..]).filter(is_value).last() {
+            return Some(at..at + value.length);
         }
+        at += SEPARATORS.iter().find(|it| text[at..].starts_with(it.as_bytes()))?.len();
     }
+}
+
+/// Walks sorted spellings like a trie, and yields the shortest prefix first.
+fn prefixes(mut sorted: &[String], text: &[u8]) -> impl Iterator<Item = Prefix> {
+    text.iter().enumerate().map_while(move |(at, byte)| {
+        sorted = &sorted[sorted.partition_point(|it| it.as_bytes().get(at) < Some(byte))..];
+        sorted = &sorted[..sorted.partition_point(|it| it.as_bytes().get(at) == Some(byte))];
+        Some(Prefix { length: at + 1, is_whole: sorted.first()?.len() == at + 1 })
+    })
 }
 
 /// A value as it is, and as a URL, a header and a signature have it.
@@ -143,7 +161,7 @@ fn encodings(value: &str) -> impl Iterator<Item = String> {
     let in_url = utf8_percent_encode(value, RESERVED).to_string();
     let in_base64 = base64::engine::general_purpose::STANDARD_NO_PAD.encode(value);
     let in_signature = Some(without_numbers(&value.replace('*', "")))
-        .filter(|it| it.chars().filter(|it| it.is_alphabetic()).count() >= BYTES_MIN);
+        .filter(|it| it.len() >= BYTES_MIN && it.contains(char::is_alphabetic));
     [value.to_owned(), in_url, in_base64].into_iter().chain(in_signature)
 }
 

@@ -4,6 +4,7 @@
 //! and a later command finds the same ones. Records keep their values, because replays need them.
 
 mod mask;
+mod rules;
 mod scan;
 pub mod seen;
 #[cfg(test)]

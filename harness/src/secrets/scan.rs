@@ -10,21 +10,12 @@ use serde_json::Value as Json;
 
 use super::Secret;
 use super::mask::BYTES_MIN;
+use super::rules::{self, is_name_char, is_path, is_secret_name, is_token};
 use crate::manifest::{Input, suggests_secret};
+use crate::system::parse_yaml;
 
-const NAME_PARTS: [&str; 4] = ["passw", "passphrase", "secret", "credential"];
-const NAME_ENDINGS: [&str; 8] =
-    ["pass", "pw", "pwd", "token", "auth", "authorization", "cookie", "key"];
-/// A name with one of these endings is about a secret, or is a key of a table.
-const HARMLESS_ENDINGS: &str = "file path dir method type policy plugin encryption timeout ttl length \
-    name bypass primarykey partitionkey routingkey sortkey shardkey publickey";
-
-/// Values that switch a feature.
-const SWITCHES: &str = "true false yes no on off none null nil trust md5 scram-sha-256 simple";
-/// Passwords of examples. As words, they also occur in paths and logs.
-const COMMON: &str = "password secret example postgres mongodb rabbitmq default whitewater 123456";
-/// A word of at least this length in a private file is taken for a token.
-const TOKEN_BYTES_MIN: usize = 12;
+/// An ambiguous name with more values is a column of data.
+const AMBIGUOUS_VALUES_MAX: usize = 16;
 
 /// The short flags that take a password, by the start of the program's name.
 const TOOLS: [(&str, &str); 8] = [
@@ -63,6 +54,8 @@ impl Syntax {
 pub struct Scanner {
     /// The values of options and variables.
     defined: BTreeMap<String, Vec<String>>,
+    /// The names of the environment files and secrets of the Compose files so far.
+    private_files: BTreeSet<String>,
     /// The values that were found, by name.
     found: BTreeMap<String, BTreeSet<String>>,
 }
@@ -74,11 +67,12 @@ impl Scanner {
     }
 
     /// `system` is the name or path of the system, which most pages show.
-    pub fn finish(self, system: &str) -> BTreeSet<Secret> {
+    pub fn finish(mut self, system: &str) -> BTreeSet<Secret> {
+        self.found
+            .retain(|name, all| all.len() <= AMBIGUOUS_VALUES_MAX || !rules::is_ambiguous(name));
+
         let secret = |name: &String, value: &String| {
-            let is_word = |text: &str| text.to_lowercase().contains(&value.to_lowercase());
-            let is_common = is_listed(COMMON, value) || is_word(name) || is_word(system);
-            let needs_name = value.len() < BYTES_MIN || is_common;
+            let needs_name = rules::needs_name(name, value, system);
             Secret { name: name.clone(), value: value.clone(), needs_name }
         };
         self.found.iter().flat_map(|(name, all)| all.iter().map(|it| secret(name, it))).collect()
@@ -93,7 +87,7 @@ impl Scanner {
 
     /// A value from a private source, which is secret under any name if it looks like a token.
     pub fn opaque(&mut self, name: &str, value: &str) {
-        if value.len() >= TOKEN_BYTES_MIN && !value.contains([' ', '/', ':', ',']) {
+        if is_token(value) {
             self.add(name, value);
         }
         self.named(name, value);
@@ -114,13 +108,19 @@ impl Scanner {
             return self.tree("", &tree);
         }
 
-        if syntax == Syntax::Private {
+        if [".yml", ".yaml"].iter().any(|it| path.ends_with(it))
+            && let Ok((tree, _)) = parse_yaml(text)
+        {
+            self.private_files.extend(private_files(&tree));
+            return self.tree("", &tree);
+        }
+
+        if syntax == Syntax::Private || self.private_files.contains(file_name(path)) {
             let is_one_line = text.trim().lines().count() == 1;
             for line in text.lines().map(str::trim) {
-                let is_token = line.len() >= TOKEN_BYTES_MIN && is_base64(line);
                 match assignment(line) {
                     Some((name, value)) => self.opaque(&name, &value),
-                    None if is_one_line || is_token => self.add(path, line),
+                    None if is_one_line || is_token(line) => self.add(path, line),
                     None => {}
                 }
             }
@@ -128,15 +128,21 @@ impl Scanner {
         self.text(text, syntax);
     }
 
-    /// A value of a TOML file, and its key.
+    /// A value of a TOML or YAML file, and its key.
     fn tree(&mut self, name: &str, value: &Json) {
         match value {
             // The key of a template is its path.
-            Json::String(text) if name.contains(['/', '.']) => {
+            Json::String(text)
+                if name.contains('/') || name.contains('.') && !is_secret_name(name) =>
+            {
                 let is_private = name.split('/').any(suggests_secret);
                 self.file(name, text, if is_private { Syntax::Private } else { Syntax::Settings });
             }
-            Json::String(text) => self.named(name, text),
+            Json::String(text) => match assignment(text).filter(|_| name == "environment") {
+                Some((name, value)) => self.named(&name, &value),
+                None => self.named(name, text),
+            },
+            Json::Number(number) => self.named(name, &number.to_string()),
             Json::Array(items) => {
                 let words = items.iter().filter_map(Json::as_str).map(str::to_owned);
                 self.flags(&Vec::from_iter(words));
@@ -161,8 +167,7 @@ impl Scanner {
     fn flags(&mut self, words: &[String]) {
         let mut short = None;
         for (at, word) in words.iter().enumerate() {
-            let program = word.rsplit('/').next().unwrap_or_default();
-            let tool = TOOLS.iter().find(|(start, _)| program.starts_with(start));
+            let tool = TOOLS.iter().find(|(start, _)| file_name(word).starts_with(start));
             short = tool.map(|(_, flag)| *flag).or(short);
 
             let next = words.get(at + 1).filter(|it| !it.starts_with('-')).map_or("", |it| it);
@@ -267,14 +272,26 @@ impl Scanner {
     }
 
     fn add_literal(&mut self, name: &str, value: &str) {
-        let is_small_number = value.len() < 4 && value.parse::<i16>().is_ok();
-        let is_syntax = value.len() < 3 && !value.contains(char::is_alphanumeric);
-        let is_setting =
-            is_small_number || is_syntax || is_listed(SWITCHES, value) || is_path(value);
-        if !is_setting && !name.is_empty() {
-            self.found.entry(name.to_owned()).or_default().insert(value.to_owned());
+        if !rules::is_setting(name, value) && !name.is_empty() {
+            // A Compose file doubles a dollar sign.
+            let spellings = [value.to_owned(), value.replace("$$", "$")];
+            self.found.entry(name.to_owned()).or_default().extend(spellings);
         }
     }
+}
+
+fn private_files(compose: &Json) -> impl Iterator<Item = String> {
+    let entries = |key| compose[key].as_object().into_iter().flat_map(|it| it.values());
+    let env_files = entries("services").map(|it| &it["env_file"]);
+    let env_files =
+        env_files.flat_map(|it| it.as_array().map_or(std::slice::from_ref(it), Vec::as_slice));
+
+    let all = env_files.chain(entries("secrets").map(|it| &it["file"]));
+    all.filter_map(|it| it.as_str().or(it["path"].as_str())).map(|it| file_name(it).to_owned())
+}
+
+fn file_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or_default()
 }
 
 /// The value of the name that stands between two parts of a line, with its quotes.
@@ -322,39 +339,6 @@ pub fn assignment(line: &str) -> Option<(String, String)> {
     let is_padding = value.chars().all(|it| it == '=');
     (name.chars().all(is_name_char) && !is_padding)
         .then(|| (name.to_owned(), unquoted(value.trim())))
-}
-
-fn is_secret_name(name: &str) -> bool {
-    let letters = name.to_lowercase().replace(|it: char| !it.is_alphabetic(), "");
-    let is_suggestive = NAME_PARTS.iter().any(|it| letters.contains(it))
-        || NAME_ENDINGS.iter().any(|it| letters.ends_with(it));
-
-    // Stores have keys, and Compose files list the names of their secrets.
-    let is_harmless = name != "KEY" && ["key", "secrets"].contains(&letters.as_str())
-        || ["PWD", "OLDPWD"].contains(&name)
-        || HARMLESS_ENDINGS.split_whitespace().any(|it| letters.ends_with(it));
-    is_suggestive && !is_harmless && name.chars().all(is_name_char)
-}
-
-fn is_name_char(char: char) -> bool {
-    char.is_ascii_alphanumeric() || "_-.".contains(char)
-}
-
-/// A key in base64 may begin with a slash too, but a capital follows soon.
-fn is_path(value: &str) -> bool {
-    let top = value.strip_prefix('/').and_then(|it| it.split('/').next());
-    let is_absolute = top.is_some_and(|it| !it.contains(char::is_uppercase) || value.contains('.'));
-    let is_relative = ["./", "../"].iter().any(|it| value.starts_with(it));
-    let is_key_file = [".pem", ".key", ".crt"].iter().any(|it| value.ends_with(it));
-    is_absolute || is_relative || is_key_file || value.contains("dir}/")
-}
-
-fn is_base64(text: &str) -> bool {
-    text.chars().all(|it| it.is_ascii_alphanumeric() || "+/=-_".contains(it))
-}
-
-fn is_listed(words: &str, word: &str) -> bool {
-    words.split_whitespace().any(|it| it.eq_ignore_ascii_case(word))
 }
 
 fn unquoted(word: &str) -> String {

@@ -69,6 +69,7 @@ fn settings_about_secrets_and_keys_of_stores_are_no_secrets() {
         "POSTGRES_PASSWORD_FILE: db-password\nALLOW_EMPTY_PASSWORD=yes",
         "db --tls-key {system_dir}/tls/a --password-stdin --port 7000 --key {key}",
         "PWD=/Users/Me TLS_KEY=/tmp/aB3/server",
+        "password_hash_iterations = 100000\nmax_bytes_per_key = 1000000",
         "key = user:1234567\nprimary_key: account_id\nsecrets: [db_password]",
         "# The password is in the vault\necho bad token: mismatch",
         "mkdir -p /var/lib/mysql && PGPASSWORD=$(cat f) psql http://n1:80/a@b",
@@ -87,7 +88,51 @@ fn a_short_or_common_value_is_masked_only_after_its_name() {
         let expected = format!("/bin/{value}: DB_PASS = &quot;OMITTED&quot; DB\\_PASS=OMITTED");
         assert_eq!(mask_of("DB_PASS", value).text(&text), expected);
     }
-    assert_eq!(mask_of("PIN_PW", "770011").text("770011 at 17700112"), "OMITTED at 17700112");
+}
+
+#[test]
+fn the_words_and_numbers_of_other_texts_stay() {
+    let json = r#"{"clients": 12345678, "client": "leader-completeness"}"#;
+    for (name, value) in [("DB_PASS", "12345678"), ("DB_PASS", "client"), ("lock_key", "leader")] {
+        let masked = mask_of(name, value).text(&format!("{name}={value} {json}"));
+        assert_eq!(masked, format!("{name}=OMITTED {json}"));
+    }
+
+    let rows = String::from_iter((0..99).map(|it| format!("{{\"row_key\": \"k{it}\"}}\n")));
+    assert_eq!(values(&found_in("rows", &rows, Syntax::Settings)), [].into());
+}
+
+#[test]
+fn a_signature_reveals_no_part_of_a_secret() {
+    assert_eq!(mask_of("TOKEN", "Hush_2024!").text("with Hush_#!"), "with OMITTED");
+    assert_eq!(mask_of("TOKEN", "correcthorsebattery").text("`correcthorseba`"), "`OMITTED`");
+}
+
+#[test]
+fn a_compose_project_is_read_as_compose_reads_it() {
+    let compose = "
+secrets: {db: {file: ./db.txt}}
+services:
+  a: {env_file: [{path: vars.txt}], environment: [A_PASS=two words]}
+  b:
+    environment:
+      B_PASS: &shared anchored
+      C_PASS: >-
+        dollar$$sign
+";
+    let variables = "D_PASS=more words\nLICENCE=aB3/dE6+gH9jK==\nPROJECT=linearizable";
+    let mut scanner = Scanner::default();
+    for (path, text) in [("compose.yml", compose), ("vars.txt", variables), ("db.txt", "mounted\n")]
+    {
+        scanner.file(path, text, Syntax::Settings);
+    }
+
+    let log =
+        "two words, anchored, dollar$sign, more words, aB3/dE6+gH9jK==, mounted, linearizable";
+    assert_eq!(
+        Secrets(scanner.finish("")).mask().text(log),
+        "OMITTED, ".repeat(6) + "linearizable"
+    );
 }
 
 proptest! {

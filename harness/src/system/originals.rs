@@ -27,12 +27,16 @@ pub fn remember(copy: &str, original: &str) {
     store(&file(copy), original);
 }
 
+pub fn name_of(copy: &str) -> Option<String> {
+    std::fs::read_to_string(file(copy)).ok()
+}
+
 /// The original name of each copy that a scenario refers to.
 pub fn of(scenario: &Settings) -> BTreeMap<String, String> {
     let (system, _) = split_version(&scenario.system);
     let binaries = scenario.binary.iter().chain(&scenario.upgrade_to).map(String::as_str);
     let names = binaries.chain([system]).chain(scenario.workload.split(','));
-    names.filter_map(|it| Some((it.to_owned(), std::fs::read_to_string(file(it)).ok()?))).collect()
+    names.filter_map(|it| Some((it.to_owned(), name_of(it)?))).collect()
 }
 
 /// Replaces the scenario's copies in a text about it. `build` is that of its `[expect.evidence]`.

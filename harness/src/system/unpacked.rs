@@ -65,9 +65,11 @@ impl Unpacked {
         };
 
         files.iter().filter(|(path, _)| is_of_project(path)).find_map(|(path, entry)| {
-            let (packed, local) = (entry.digest()?, path.strip_prefix(directory).unwrap_or(path));
-            local.metadata().ok().filter(|it| it.is_file() && it.len() > 0)?;
-            (results::manifest::file_digest(local).ok()? != packed).then(|| local.to_owned())
+            // The checkout may be elsewhere, or the user in one of its subdirectories.
+            let is_file = |it: &&Path| it.metadata().is_ok_and(|it| it.is_file() && it.len() > 0);
+            let local = path.strip_prefix(directory).into_iter().chain([&**path]).find(is_file)?;
+            (entry.digest()? != results::manifest::file_digest(local).ok()?)
+                .then(|| local.to_owned())
         })
     }
 

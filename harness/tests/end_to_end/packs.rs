@@ -190,7 +190,8 @@ fn a_fix_is_tested_after_the_replay_of_a_pack() {
 #[ignore = "second tier"]
 fn a_pack_is_read_without_trust_and_refused_by_an_older_harness() {
     let Some(scene) = packed() else { return };
-    expect(&scene, "rm -r ci out; whitewater check bug.pack", VIOLATION, "CORRUPT index");
+    expect(&scene, "rm -r ci out; whitewater check bug.pack", VIOLATION, "replay bug.pack --trust");
+    expect(&scene, "whitewater replay cache/packs-1/*/root/*/2*", USAGE, "with your rights");
     expect(&scene, "whitewater logs bug.pack", VALID, "CORRUPT index");
     expect(&scene, "whitewater report bug.pack --out bug.pack", USAGE, "is a pack");
     expect(&scene, "whitewater report bug.pack && grep -c CORRUPT bug.pack.html", VALID, "");
@@ -256,4 +257,44 @@ fn nodes_see_the_hosts_name_services_except_for_hosts() {
 
     expect(&scene, "whitewater replay out/latest --out again", VIOLATION, "CORRUPT");
     has_seen("again");
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_fix_in_the_source_is_built_after_the_replay_of_a_pack() {
+    let Some(scene) = project() else { return };
+    let build = "build = ['sh', '-c', 'cd {system_dir}; cc -o shards ../shards.c -DFIXED -DTWO']";
+    scene.file("ci/system.toml", [SYSTEM, build].concat());
+    scene.whitewater(RUN).expect(VIOLATION);
+
+    let replay =
+        "whitewater export out/latest --format pack >bug; whitewater replay bug --trust-embedded";
+    expect(&scene, replay, VIOLATION, "identical");
+    let variants =
+        "sed -i s/CORRUPT/sound/ shards.c; whitewater replay results/runs/latest --variants 1";
+    expect(&scene, variants, UNKNOWN, "your own build, not the pack");
+}
+
+#[test]
+#[ignore = "second tier"]
+fn the_tool_of_a_command_client_need_not_be_installed() {
+    let Some(scene) = project() else { return };
+    let client = "client.command = { write.run = ['tool', '{node}', '{key}', '{value}'], read.run = ['tool', '{node}', '{key}'] }";
+    let system = SYSTEM.replace(r#""commands" }"#, r#""read-write" }"#);
+    scene.file("ci/system.toml", system.replace("commands.during", &format!("{client}\n#")));
+
+    let tool = format!(
+        "#!/bin/sh\n[ $1 = n1 ] && {} ask || exit 1\nif [ $# = 3 ]; then echo $3 >$2; elif [ -e $2 ]; then cat $2; fi",
+        scene.path("ci/shards").display()
+    );
+    scene.file("ci/tool", tool);
+    expect(
+        &scene,
+        &format!("chmod +x ci/tool; PATH=$PWD/ci:$PATH whitewater {RUN}"),
+        VIOLATION,
+        "CORRUPT",
+    );
+
+    let replay = "whitewater export out/latest --format pack >bug; rm -r ci; whitewater replay bug --trust-embedded";
+    expect(&scene, replay, VIOLATION, "identical");
 }

@@ -49,6 +49,7 @@ fn no_page_shows_a_secret_and_files_for_replays_say_that_they_do() {
     for (command, code, text) in [
         (&*format!("run {FLAGS}"), VIOLATION, "login with OMITTED"),
         ("check results/runs/latest --report check.html --format json", VIOLATION, "OMITTED"),
+        (&format!("run {FLAGS} --repeat 2 --format json"), VIOLATION, "login with OMITTED"),
         ("logs", VALID, "me:OMITTED@n1"),
         ("runs", VALID, "violation"),
         ("export --format issue --budget 0s", VALID, "supply your own values"),

@@ -242,7 +242,7 @@ fn row(scenario: &Settings, record: Record) -> Row {
         verdict: record.verdict.as_str().to_owned(),
         violated: record.violated.join(","),
         undecided: record.undecided.join(","),
-        reason: record.reason,
+        reason: record.masked_reason.unwrap_or(record.reason),
         ok: record.ok,
         p99_ms: record.p99_ms,
         outage_ms: record.outage_ms,

@@ -15,7 +15,7 @@ use super::table::{Condition, Table};
 use super::{Page, Server};
 use crate::manifest::Manifest;
 use crate::run::page;
-use crate::secrets::seen;
+use crate::secrets::{Secrets, seen};
 
 /// Runs per page.
 const PAGE_SIZE: usize = 100;
@@ -259,7 +259,8 @@ impl Server {
         let kept = path.join(report::FILE_NAME);
         let is_inside = kept.canonicalize().is_ok_and(|file| file.starts_with(&path));
         if let Some(text) = is_inside.then(|| std::fs::read_to_string(&kept).ok()).flatten() {
-            return Ok(Page::of(StatusCode::OK, text));
+            // Earlier versions did not mask their pages.
+            return Ok(Page::of(StatusCode::OK, Secrets::of_run(&run).mask().html(text)));
         }
         let verdict = page::verdict_of(&run);
         let text = page::render(&run, &verdict, &[], &(std::sync::Arc::new(|| false) as _))?;

@@ -1,6 +1,6 @@
 //! The heuristic `slow-syncs`: a short disk stall on the victims precedes a kill.
 //!
-//! An fsync takes no virtual time, so a kill rarely falls between an early acknowledgement and the
+//! An fsync takes a few milliseconds, so a kill rarely falls between an early acknowledgement and the
 //! fsync. A system that promises to survive power loss must tolerate a slow one.
 
 use std::ops::Range;

@@ -43,6 +43,9 @@ pub fn locate(
     // The replay of a pack names copies in the cache. Another build cannot run among those.
     let leaves_pack = is_own_build || Unpacked::of(manifest.scenario.system.as_ref()).is_none();
     let unpacked = leaves_pack.then(|| packed::with_originals(manifest)).flatten();
+    if unpacked.is_some() {
+        frontend.note("this tests your own build, not the pack that the run replayed");
+    }
     let manifest = unpacked.as_ref().unwrap_or(manifest);
 
     manifest.internal.inputs.iter().for_each(|it| crate::system::recall_images(&it.programs));

@@ -10,11 +10,12 @@ use crate::manifest::{Entry, Listing, Manifest};
 use crate::pack;
 use crate::run::{UsageError, inputs};
 use crate::search::frontend::{Frontend, usage};
-use crate::system::{Unpacked, built_in_text, cache, originals, split_version};
+use crate::system::{System, Unpacked, built_in_text, cache, originals, split_version};
 
 /// The run directory of an archive; any other path as it is.
 pub fn extracted(path: &Path, overrides: &Overrides) -> Result<PathBuf, UsageError> {
-    if pack::is_archive(path) && !overrides.trust_embedded {
+    let is_pack = pack::is_archive(path) || pack::archive_of(path).is_some();
+    if is_pack && !overrides.trust_embedded {
         return Err(usage(format!(
             "cannot run the pack {}: it holds programs, which would run with your rights; if you \
              trust its source, pass --trust-embedded. `check`, `logs` and `report` only read it",
@@ -53,16 +54,21 @@ pub fn with_originals(manifest: &Manifest) -> Option<Manifest> {
     Some(manifest)
 }
 
-/// The user's own system, if `run` replayed a pack and they have changed one of its files since.
+/// The user's own system, if `run` replayed a pack and they may have changed the system since.
 pub fn fixed_in_place(run: &Path) -> Option<String> {
     let manifest = Manifest::read(&RunDir::open(run).ok()?.manifest()).ok()?;
-    Unpacked::of(manifest.scenario.system.as_ref())?.changed_file()?;
+    let pack = Unpacked::of(manifest.scenario.system.as_ref())?;
 
     // A link in the cache is this machine's own record, whereas the manifest may be anyone's.
     let (copy, _) = split_version(&manifest.scenario.system);
     let original = originals::of(&manifest.scenario).remove(copy)?;
-    let exists = built_in_text(&original).is_some() || Path::new(&original).is_file();
-    exists.then(|| manifest.scenario.system.replacen(copy, &original, 1))
+    let is_file = Path::new(&original).is_file();
+
+    // A pack lacks the sources, so only a build shows whether they have changed.
+    let is_built = || is_file && System::load(&original).is_ok_and(|it| !it.build.is_empty());
+    let is_changed =
+        (is_file || built_in_text(&original).is_some()) && pack.changed_file().is_some();
+    (is_changed || is_built()).then(|| manifest.scenario.system.replacen(copy, &original, 1))
 }
 
 /// The scenario that runs from the pack. `None` if the run has none, or this host serves it better.

@@ -569,7 +569,7 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
                 out,
                 "  - omitted: {}, which {}",
                 code(&results::shown(path)),
-                escaped(why)
+                escaped(&why.replace('`', ""))
             );
         }
     }

@@ -14,7 +14,7 @@ mod syntax;
 #[cfg(test)]
 mod tests;
 mod workload;
-mod yaml;
+pub(super) mod yaml;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
