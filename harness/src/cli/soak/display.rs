@@ -86,6 +86,14 @@ fn seconds(duration: Duration) -> Span {
     Span(Duration::from_secs(duration.as_secs()))
 }
 
+fn pace(is_shrinking: bool, per_second: f64, elapsed: Duration) -> String {
+    match is_shrinking {
+        true => format!(", shrinking and examining failures, {} so far", seconds(elapsed)),
+        false if per_second < 1.0 => format!(", {:.1}/min", per_second * 60.0),
+        false => format!(", {per_second:.1}/s"),
+    }
+}
+
 fn describe(
     tally: &Tally,
     plan: &Plan,
@@ -102,11 +110,7 @@ fn describe(
     };
     let are_runs_over =
         plan.shard_runs().is_some_and(|all| runs >= all) || left == Some(Duration::ZERO);
-    line += &match are_runs_over && !tally.groups.is_empty() {
-        true => format!(", shrinking and examining failures at {}", seconds(elapsed)),
-        false if per_second < 1.0 => format!(", {:.1}/min", per_second * 60.0),
-        false => format!(", {per_second:.1}/s"),
-    };
+    line += &pace(are_runs_over && !tally.groups.is_empty(), per_second, elapsed);
     if let Some(left) = left.filter(|_| !are_runs_over) {
         line += &format!(", {} left", seconds(left));
     }
@@ -383,6 +387,13 @@ mod tests {
     fn an_annotation_has_no_control_characters() {
         let text = "\u{1b}[31m\0\r\u{7}\u{9b}\u{202e}";
         assert!(!command("error", text, text).contains(results::is_control));
+    }
+
+    #[test]
+    fn a_slow_or_shrinking_soak_does_not_seem_to_stand_still() {
+        let elapsed = Duration::from_secs(50);
+        assert_eq!(pace(false, 0.04, elapsed), ", 2.4/min");
+        assert!(pace(true, 0.04, elapsed).contains("shrinking"));
     }
 
     #[test]
