@@ -94,7 +94,7 @@ impl Scanner {
     }
 
     pub fn file(&mut self, path: &str, text: &str, syntax: Syntax) {
-        let text = text.trim_start_matches('\u{feff}');
+        let text = &text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
         if path.ends_with(".toml")
             && let Ok(tree) = toml::from_str::<Json>(text)
         {
@@ -188,7 +188,7 @@ impl Scanner {
     fn text(&mut self, text: &str, syntax: Syntax) {
         static URL: LazyLock<Regex> =
             LazyLock::new(|| regex(r#"(://(?:\$\{[^}\s]*\}|[^\s/@:"'])*:)([^\s/"]+)@"#));
-        static CONTINUATION: LazyLock<Regex> = LazyLock::new(|| regex(r"[\\,]\r?\n|\n[ \t]*- "));
+        static CONTINUATION: LazyLock<Regex> = LazyLock::new(|| regex(r"[\\,]\n|\n[ \t]*- "));
 
         for url in URL.captures_iter(text) {
             self.add(&url[1], &url[2]);

@@ -31,7 +31,7 @@ fn each_way_to_write_a_secret_is_found() {
         "  POSTGRES_PASSWORD: @@ # for tests\r\n",
         "  POSTGRES_PASSWORD: ${WORD:?}",
         "  POSTGRES_PASSWORD: ${UNSET:-@@}",
-        "\u{feff}requirepass @@",
+        "\u{feff}requirepass @@\rport 1",
         "default_pass = @@",
         "users: [{user: a, password: @@}]",
         r#"{"apiKey": "@@", "size": 5}"#,
