@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use checker::invariants::Invariant;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use results::coverage::Coverage;
-use results::evidence::Evidence;
+use results::evidence::{Evidence, Examined, FindingRecord};
 use results::history::HistorySource;
 use results::manifest::{RunManifest, RunOutcome};
 use results::timeline::Subject;
@@ -56,7 +56,7 @@ pub struct Page<'a> {
     next: &'a [Command],
     pub records: Vec<(u64, String)>,
     /// The violated checks, the earliest finding first.
-    findings: Vec<&'a Check>,
+    findings: Vec<Check>,
     /// Whether operations are identified by the positions of their events instead of their lines.
     by_position: bool,
     /// Whether a budget or a signal stopped the reading of the records.
@@ -73,7 +73,8 @@ pub fn of_run(
     next: &[Command],
     should_stop: &ShouldStop,
 ) -> String {
-    let lines = lines_of(verdict);
+    let mut findings = distinct_findings(verdict);
+    let lines = Vec::from_iter(findings.iter().flat_map(|check| Evidence::of(check).lines));
     let selection = Selection {
         clients: Some(manifest.scenario.clients.into()),
         operations: operations(verdict),
@@ -87,9 +88,10 @@ pub fn of_run(
     let end = manifest.times.end.map(|end| end / 1_000);
     let end = end.or(overview.as_ref().ok().map(|it| it.span[1])).unwrap_or(0);
 
-    let findings =
-        if should_stop() { violations(verdict).collect() } else { sorted_by_time(run, verdict) };
-    let (run, group) = &results::trace_file::shown_group(run, findings.iter().copied());
+    if !should_stop() {
+        findings.sort_by_cached_key(|check| onset(run, check));
+    }
+    let (run, group) = &results::trace_file::shown_group(run, &findings);
     let activity =
         if should_stop() { Activity::default() } else { activity::of_run(run, manifest, end) };
     let records = if should_stop() { Vec::new() } else { records(run, &lines) };
@@ -126,10 +128,11 @@ pub fn of_history(
     verdict: &RunVerdict,
     should_stop: &ShouldStop,
 ) -> Result<String, Error> {
+    let findings = distinct_findings(verdict);
     // Prefer event positions to line numbers, because the whole history may be on one line.
-    let by_position = violations(verdict).all(|check| Evidence::of(check).order.is_some());
+    let by_position = findings.iter().all(|check| Evidence::of(check).order.is_some());
     let events =
-        violations(verdict).flat_map(|check| events_of(check, by_position)).collect::<Vec<_>>();
+        findings.iter().flat_map(|check| events_of(check, by_position)).collect::<Vec<_>>();
     let operations = operations(verdict);
     let selection = Selection { clients: None, operations, events: &events, by_position };
     let overview = overview::read(source, &selection, should_stop)?;
@@ -161,7 +164,7 @@ pub fn of_history(
         next: &[],
         embedded: Vec::new(),
         records: Vec::new(),
-        findings: violations(verdict).collect(),
+        findings,
         by_position,
     };
     Ok(page.render().into_string())
@@ -179,11 +182,20 @@ fn is_running(verdict: &RunVerdict) -> bool {
     matches!(&verdict.checks[..], [check] if check.name == IN_PROGRESS)
 }
 
-/// The violated checks, sorted by the time of their first symptom. Checks without a time come last.
-fn sorted_by_time<'a>(run: &RunDir, verdict: &'a RunVerdict) -> Vec<&'a Check> {
-    let mut findings: Vec<&Check> = violations(verdict).collect();
-    findings.sort_by_cached_key(|check| Subject::onset_of(run, check).unwrap_or(u64::MAX));
-    findings
+/// The first finding of each signature of each check.
+fn distinct_findings(verdict: &RunVerdict) -> Vec<Check> {
+    let mut seen = BTreeSet::new();
+    let all = violations(verdict).flat_map(Check::findings);
+    all.filter(|it| seen.insert((it.name.clone(), FindingRecord::of(it).map(|it| it.signature))))
+        .collect()
+}
+
+/// The time of a finding's first symptom. One without a time comes last.
+fn onset(run: &RunDir, check: &Check) -> u64 {
+    match FindingRecord::of(check) {
+        Some(finding) => finding.onset_ns.unwrap_or(u64::MAX),
+        None => Subject::of(run, check).onset,
+    }
 }
 
 /// The positions or lines of each cited operation's events.
@@ -192,11 +204,6 @@ fn events_of(check: &Check, by_position: bool) -> Vec<Vec<u64>> {
         true => Evidence::of(check).order.unwrap_or_default(),
         false => Evidence::of(check).lines,
     }
-}
-
-/// The lines of the operations that any finding cites.
-fn lines_of(verdict: &RunVerdict) -> Vec<Vec<u64>> {
-    violations(verdict).flat_map(|check| Evidence::of(check).lines).collect()
 }
 
 impl Page<'_> {
@@ -322,7 +329,7 @@ impl Page<'_> {
     /// The verdict in one sentence.
     fn headline(&self) -> String {
         let of = |wanted| match (wanted, self.findings.first()) {
-            (CheckVerdict::Violation, Some(first)) => Some(*first),
+            (CheckVerdict::Violation, Some(first)) => Some(first),
             _ => self.verdict.checks.iter().find(|check| check.verdict == wanted),
         };
         match self.verdict.verdict {
@@ -357,9 +364,7 @@ impl Page<'_> {
         let cited = self.cited(first);
         let clients: BTreeSet<&str> = cited.iter().map(|one| one.client.as_str()).collect();
         let evidence = Evidence::of(first);
-        let traced = evidence.places.iter().map(|place| &place.node);
-        let exited = evidence.records().iter().filter_map(|record| record.node.as_ref());
-        let nodes: BTreeSet<&str> = traced.chain(exited).map(|node| node.as_str()).collect();
+        let nodes: BTreeSet<&str> = evidence.named_nodes().map(|node| node.as_str()).collect();
         let listed = |what: &str, names: Vec<&str>| match names.len() {
             0 => None,
             1 => Some(format!("{what} {}", names[0])),
@@ -524,7 +529,10 @@ impl Page<'_> {
             section {
                 h2 { "Faults at sites" }
                 p .hint { "The latest before the violation; shrinking finds those that matter." }
-                ul { @for stall in stalls.iter().filter_map(Json::as_str) { li { (Shown(stall)) } } }
+                details {
+                    summary { "Their source lines, which may be unrelated" }
+                    ul { @for stall in stalls.iter().filter_map(Json::as_str) { li { (Shown(stall)) } } }
+                }
             }
         }
     }
@@ -538,6 +546,11 @@ impl Page<'_> {
         };
         html! {
             (self.finding(first))
+            @for check in violations(self.verdict).filter(|it| !it.is_implied()) {
+                @if let Some(rest) = Examined::of(check).and_then(|it| it.rest()) {
+                    p .hint { "Not examined by " code { (Shown(&check.name)) } ": " (Shown(&rest)) "." }
+                }
+            }
             (self.lost_writes())
             (self.stalls())
             @if !others.is_empty() {

@@ -4,6 +4,7 @@
 //! write, and [`Check::add_evidence`] updates individual fields.
 
 pub(crate) mod fields;
+mod findings;
 mod times;
 
 use crate::{Check, compat};
@@ -12,7 +13,9 @@ pub use compat::evidence::{
     group, in_group, lines, of_events, of_operations, order, place_in, places, times,
 };
 pub use fields::{Basis, Budget, Call, EventPlace, Evidence, Omitted, Record};
+pub use findings::{Examined, FindingRecord, Repeats};
 pub use times::event_times;
+pub(crate) use times::line_times;
 
 impl Evidence {
     /// The evidence of a check. Fields that a verdict of an earlier version lacks are recovered

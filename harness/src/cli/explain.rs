@@ -73,7 +73,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     else {
         return Err(usage("the run violates no check: there is nothing to explain").into());
     };
-    let Some(name) = check.find(&verdict).map(|found| found.name.clone()) else {
+    let Some(name) = check.find(&verdict).map(|found| found.check.name) else {
         let violated = Vec::from_iter(violated.iter().map(Signature::to_string)).join(", ");
         return Err(usage(format!("the run violates {violated}, not {check}")).into());
     };

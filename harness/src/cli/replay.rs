@@ -13,7 +13,8 @@ use super::reproduce::{self, HistoryFlags, OutputFlags};
 use super::terminal::Terminal;
 use super::verdict_text::{self, TEXT_AT, plural, shown};
 use super::{Format, help, output, runtime, variants};
-use crate::judge::signature::{Signature, causes, findings};
+use crate::judge::causes::{causes, findings};
+use crate::judge::signature::Signature;
 use crate::run::{Finished, RunResult};
 use crate::search::executor::processors;
 use crate::search::frontend::usage;
@@ -282,7 +283,7 @@ fn measure_rate(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
 
         let violated = violations(verdict);
         let mut again = findings(verdict);
-        again.retain(|finding| signatures.iter().any(|it| it.describes(finding)));
+        again.retain(|finding| signatures.iter().any(|it| finding.matches(it)));
         for (count, check) in of_check.iter_mut().zip(&wanted) {
             *count += u32::from(again.iter().any(|finding| finding.check.name == *check));
         }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use clap::builder::styling::Style;
 use report::meaning::{self, Remedy};
 use results::coverage::{Coverage, Report};
-use results::evidence::Evidence;
+use results::evidence::{Evidence, Examined};
 use results::{Check, CheckVerdict, Overall, RunDir, RunManifest, RunVerdict};
 use serde_json::Value as Json;
 
@@ -18,8 +18,9 @@ use super::output::{BOLD, DIM, GREEN, PLAIN, RED, YELLOW};
 use super::text::{Page, plain};
 use crate::host::cpu_meter::CPU_STAT;
 use crate::host::shell::quoted;
+use crate::judge::causes::{causes, findings};
+use crate::judge::finding::Finding;
 use crate::judge::logs;
-use crate::judge::signature::{Finding, findings};
 use crate::judge::{
     Disruption, EXCEPTIONS, EXCLUSIONS, KNOWN_BUGS, LEAD_UP, OK_UNDER_FAULTS, unchecked_in,
     unchecked_text,
@@ -56,6 +57,7 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
         Overall::Valid => valid(page, verdict),
         Overall::Violation => {
             violations(page, verdict, verbose);
+            unexamined(page, verdict);
             if verdict.stats.get(logs::CLUSTERS).and_then(Json::as_u64) > Some(1) {
                 listed(
                     page,
@@ -294,11 +296,17 @@ pub fn not_covered(verdict: &RunVerdict) -> impl Iterator<Item = String> {
 
 fn violations(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
     let mut findings = findings(verdict);
+    let causes = causes(verdict);
+    findings.sort_by_cached_key(|own| {
+        let is_own =
+            |it: &Finding| it.signature == own.signature && it.check.name == own.check.name;
+        causes.iter().position(is_own).unwrap_or(usize::MAX)
+    });
+
     // Print each check only once. The `assertions` check can have several findings, but its reason
     // describes them all.
-    findings.dedup_by(|later, first| {
-        (&later.check.name, &later.check.reason) == (&first.check.name, &first.check.reason)
-    });
+    let mut seen = BTreeSet::new();
+    findings.retain(|it| seen.insert((it.check.name.clone(), it.check.detail())));
     let Some((first, others)) = findings.split_first() else { return };
     finding(page, &first.check, verbose);
     if verbose {
@@ -314,6 +322,16 @@ fn violations(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
             page.item(2, (RED, &check.name), 4, &check.reason);
         }
         page.gap();
+    }
+}
+
+/// Writes what the violated checks did not examine.
+fn unexamined(page: &mut Page, verdict: &RunVerdict) {
+    for check in verdict.checks.iter().filter(|it| !it.is_implied()) {
+        if let Some(rest) = Examined::of(check).and_then(|it| it.rest()) {
+            page.paragraph(0, &format!("Not examined by {}: {rest}.", check.name));
+            page.gap();
+        }
     }
 }
 
@@ -388,12 +406,13 @@ fn evidence(page: &mut Page, check: &Check, verbose: bool) {
     let Evidence { operations, events, around, implies, events_in_around: marked, to_do, .. } =
         Evidence::of(check);
     if operations.is_empty() && events.is_empty() {
-        let mut shown = check.evidence.clone();
-        let records = shown.as_array_mut().into_iter().flatten().filter(|_| !verbose);
-        records.filter_map(|it| it.as_object_mut()).for_each(|it| _ = it.remove("more"));
+        let mut shown = check.evidence.get(0).unwrap_or(&check.evidence).clone();
+        if let Some(fields) = shown.as_object_mut() {
+            fields.retain(|name, _| name != "finding" && (verbose || name != "more"));
+        }
 
         outline(page, &shown, &check.reason, 2);
-        if !check.evidence.is_null() {
+        if !shown.is_null() {
             page.gap();
         }
         return;

@@ -15,6 +15,7 @@ use protocol::any::AnyReply;
 use protocol::error_code::TEMPORARILY_UNAVAILABLE;
 use protocol::message::Reply;
 use results::evidence::Omitted;
+use serde::Serialize;
 use serde_json::{Value as Json, json};
 
 use super::event::{Action, ClientIndex, Nanos, nanos};
@@ -35,7 +36,9 @@ const OUTAGE_PAUSE: Duration = Duration::from_secs(3);
 const UNSERVED_MAX: usize = 100;
 
 /// A key that a node did not serve.
+#[derive(Serialize)]
 struct Unserved {
+    node: NodeId,
     key: Json,
     problem: String,
     /// The time of the last attempt, if the client program said that the node is unavailable. Any
@@ -189,6 +192,7 @@ impl Replicas {
 
         let node = &self.nodes[std::mem::take(&mut self.answers).len()];
         self.unserved.push(Unserved {
+            node: node.clone(),
             key: self.queue.pop_front().unwrap_or_default(),
             problem: format!("{node} did not answer `{LOCAL_READ}`: {why}"),
             unavailable_at: is_unavailable.then_some(now),
@@ -236,6 +240,9 @@ impl Replicas {
 
             if let Some(Unserved { key, unavailable_at: Some(at), .. }) = self.unserved.first() {
                 (result["unserved"], result["unavailable_at"]) = (key.clone(), json!(at));
+            }
+            if !self.unserved.is_empty() {
+                result["all_unserved"] = json!(self.unserved);
             }
             if self.unserved.len() >= UNSERVED_MAX {
                 result["omitted"] = json!(Omitted::Findings);

@@ -3,7 +3,9 @@
 //! Each check is a function of only the records that it needs. An undecided check is `unknown`, and
 //! never masks another.
 
+pub mod causes;
 pub mod compat;
+pub mod finding;
 pub mod history;
 pub mod logs;
 mod run;
@@ -27,8 +29,9 @@ pub use history::init::Init;
 pub(crate) use history::split::workloads as history_workloads;
 pub use history::write_verify::MODEL as WRITE_VERIFY;
 pub use run::EXCLUSIONS;
+use run::assertions::ASSERTIONS;
 pub use run::availability::AVAILABILITY;
-pub use run::commands::histories as command_histories;
+pub use run::commands::{COMMANDS, histories as command_histories, sources as command_sources};
 pub use run::context::{KNOWN_BUGS, LEAD_UP};
 pub use run::disruption::Disruption;
 pub use run::integrity::damaged_side_files;
@@ -84,7 +87,7 @@ pub struct Options {
     pub at_once: usize,
     /// Overrides the isolation level of a run's transactions.
     pub level: Option<Requirement>,
-    /// Whether a standalone history's other keys are checked after a violation, as a run's are.
+    /// Whether a standalone history's other keys get the whole budget after a violation, as a run's do.
     pub every_key: bool,
 }
 

@@ -85,6 +85,13 @@ impl Watch {
         })
     }
 
+    /// A monitor of the same budget that also ends after this time from now.
+    pub fn within(&self, time: std::time::Duration) -> Arc<Watch> {
+        let time = self.limits.time.min(self.began.elapsed() + time);
+        let limits = BudgetLimits { time, ..self.limits };
+        Arc::new(Watch { limits, next_rss_ms: AtomicU64::new(0), ended: AtomicU8::new(0), ..*self })
+    }
+
     /// The time of [`Watch::start`].
     pub fn began(&self) -> Instant {
         self.began

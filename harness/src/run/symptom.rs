@@ -9,11 +9,10 @@ use results::{Check, RunDir, RunManifest, RunVerdict};
 
 use crate::host::shell::quoted;
 use crate::judge::UNEXPECTED_EXIT;
-use crate::judge::signature::causes;
+pub use crate::judge::causes::EXIT_DELAY_NS;
+use crate::judge::causes::causes;
 
-/// An exit is recorded at most this long after it happened.
-pub const EXIT_DELAY_NS: u64 = 10_000_000;
-/// Other records get the time at which their thread blocked. Moments are also multiples of this.
+/// Records other than exits get the time at which their thread blocked. Moments are also multiples of this.
 const MARGIN_NS: u64 = 1_000_000;
 /// Each finding takes a pass over the history.
 const FINDINGS_MAX: usize = 16;

@@ -2,12 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use results::evidence::Evidence;
+use results::evidence::{Evidence, Omitted};
 use results::fault_log::read_fault_log;
 use results::timeline::Op;
-use results::{Check, CheckVerdict, FaultOp, RunDir, RunVerdict};
+use results::{CheckVerdict, FaultOp, RunDir, RunVerdict};
 
-use crate::judge::signature::{self, Finding, Signature};
+use crate::host::crash_log;
+use crate::judge::causes;
+use crate::judge::finding::{Examined, Finding, locate};
+use crate::judge::signature::Signature;
 use crate::run::Prepared;
 use crate::secrets::seen;
 use crate::triage::finding::Cause;
@@ -20,25 +23,47 @@ const REASON_BYTES_MAX: usize = 2_000;
 /// The kinds of operation that are recorded for a finding.
 const OPERATIONS_MAX: usize = 100;
 
-/// Every finding of a verdict, the most specific first. Only with its `run` do they have steps.
+/// Every finding of a verdict, the earliest first. Only with its `run` do they have steps.
 pub fn read(verdict: &RunVerdict, run: Option<&RunDir>) -> Vec<Cause> {
-    let all = signature::every_cause(verdict);
-    let checks = Vec::from_iter(all.iter().map(|it| &*it.check));
-    let mut steps = run.map(|run| steps_before(run, &checks)).unwrap_or_default().into_iter();
+    let all = causes::every_cause(verdict);
+    let mut steps = run.map(|run| steps_before(run, &all)).unwrap_or_default().into_iter();
+    all.iter()
+        .map(|it| cause(it, causes::examined(verdict, it), steps.next().unwrap_or_default()))
+        .collect()
+}
 
-    let cause = |found: &Finding<'_>| {
-        let cut = |text: &str| text[..text.floor_char_boundary(REASON_BYTES_MAX)].to_owned();
-        let reason = &found.check.reason;
-        Cause {
-            signature: found.signature.clone(),
-            by_log: found.by_log(),
-            reason: cut(reason),
-            masked_reason: masked(reason).map(|it| cut(&it)),
-            steps: steps.next().unwrap_or_default(),
-            omitted: found.omitted(),
-        }
+fn cause(found: &Finding, examined: Examined, steps: Steps) -> Cause {
+    let omitted = match examined {
+        Examined::Partial { .. } => Some(Omitted::Findings),
+        _ => found.repeats.as_ref().map(|_| Omitted::Repeats),
     };
-    all.iter().map(cause).collect()
+    // Repeats are later, so they follow the same faults, but they may be on other keys.
+    let is_shared = |step: &Need<'_>| match (step, &found.repeats) {
+        (_, None) => false,
+        (Need::Fault(_), Some(_)) => true,
+        (Need::Operation(kind), Some(repeats)) => repeats.operations.contains(*kind),
+    };
+
+    let cut = |text: &str| text[..text.floor_char_boundary(REASON_BYTES_MAX)].to_owned();
+    let (reason, evidence) = (&found.check.reason, Evidence::of(&found.check));
+    let record = evidence.records().first().filter(|_| found.signature.is_message());
+    let text = record.and_then(|it| match it.text.is_empty() {
+        true => crash_log::cause(&it.log_tail).map(|line| seen::masked(&line)),
+        false => it.stacks.is_empty().then(|| seen::masked(&it.text)),
+    });
+    let mut aliases = found.aliases.iter().cloned();
+    Cause {
+        signature: found.signature.clone(),
+        by_log: aliases.next(),
+        further_aliases: aliases.collect(),
+        reason: cut(reason),
+        masked_reason: masked(reason).map(|it| cut(&it)),
+        steps_of_repeats: steps.iter().filter(is_shared).collect(),
+        steps,
+        omitted,
+        examined: Some(examined),
+        text: text.map(|it| cut(&it)),
+    }
 }
 
 /// The reason without its secrets, if it has any.
@@ -78,9 +103,9 @@ pub fn observe(
         part.signature().filter(|it| part.entry.is_none() || is_other_line(it)).cloned()
     }));
 
-    let aliases = signature::findings(verdict).into_iter().flat_map(|it| {
-        it.by_log().into_iter().chain([it.check.name.as_str().into(), it.signature])
-    });
+    let aliases = causes::findings(verdict)
+        .into_iter()
+        .flat_map(|it| it.aliases.into_iter().chain([it.check.name.as_str().into(), it.signature]));
     let has_run = |name: &&str| {
         verdict.checks.iter().any(|it| it.name == *name && it.verdict != CheckVerdict::Skipped)
     };
@@ -101,9 +126,9 @@ pub fn observe(
     Observed { observation, rejected }
 }
 
-/// For each violated check: the faults up to its evidence, and the operations on its keys.
-pub fn steps_before(run: &RunDir, checks: &[&Check]) -> Vec<Steps> {
-    circumstances(run, checks).into_iter().map(|it| it.steps).collect()
+/// For each finding: the faults up to its evidence, and the operations on its keys.
+pub fn steps_before(run: &RunDir, findings: &[Finding]) -> Vec<Steps> {
+    circumstances(run, findings).into_iter().map(|it| it.steps).collect()
 }
 
 /// What a run's records say about one of its findings.
@@ -117,34 +142,32 @@ pub struct Circumstances {
     pub time: Option<u64>,
 }
 
-pub fn circumstances(run: &RunDir, checks: &[&Check]) -> Vec<Circumstances> {
-    if checks.is_empty() {
+pub fn circumstances(run: &RunDir, findings: &[Finding]) -> Vec<Circumstances> {
+    if findings.is_empty() {
         return Vec::new();
     }
 
-    let evidence = Vec::from_iter(checks.iter().map(|it| Evidence::of(it)));
-    let history = Operations::read(run, &evidence.iter().flat_map(cited_lines).collect());
+    // The verdict of an earlier version has no times.
+    let mut findings = findings.to_vec();
+    locate(run, &mut findings);
+    let history =
+        Operations::read(run, &findings.iter().flat_map(|it| &it.operations).copied().collect());
     let mut faults = read_fault_log(&run.faults()).map(|it| it.records).unwrap_or_default();
     faults.retain(|it| it.op == FaultOp::Inject);
 
-    let of_check = |(check, evidence): (&&Check, &Evidence)| {
-        let cited = Vec::from_iter(cited_lines(evidence).filter_map(|it| history.cited.get(&it)));
-        let end = |op: &&Op| op.completed["time"].as_u64().unwrap_or(op.time());
-        let first_record = evidence.records().first().and_then(|it| it.time);
-        let time = cited.iter().map(end).max().or(first_record).or_else(|| evidence.last_time(run));
+    let of_finding = |finding: &Finding| {
+        let cited =
+            Vec::from_iter(finding.operations.iter().filter_map(|it| history.cited.get(it)));
+        let time = finding.time_ns;
         let until = time.unwrap_or(u64::MAX);
 
         let faults = faults.iter().filter(|it| it.time <= until).map(|it| Need::Fault(&it.fault));
-        let keys = history.keys_of(check, &cited);
+        let keys = history.keys_of(finding, &cited);
         let steps = faults.chain(history.kinds(&keys, until).map(Need::Operation)).collect();
         let writes = cited.iter().filter(|it| !it.is_read()).map(|it| it.request()).collect();
         Circumstances { steps, keys, writes, time }
     };
-    checks.iter().zip(&evidence).map(of_check).collect()
-}
-
-fn cited_lines(evidence: &Evidence) -> impl Iterator<Item = u64> {
-    evidence.lines.iter().filter_map(|it| it.first().copied())
+    findings.iter().map(of_finding).collect()
 }
 
 /// The JSON text of an operation's key. An operation without one concerns every key.
@@ -176,12 +199,10 @@ impl Operations {
         all
     }
 
-    /// The keys of a finding's operations, or those in the key of `replicas`.
-    fn keys_of(&self, check: &Check, cited: &[&Op]) -> BTreeSet<Option<String>> {
-        let differing =
-            check.evidence.pointer("/differing/0/key").unwrap_or(&check.evidence["unserved"]);
-        let names = differing.as_object().into_iter().flat_map(|it| it.values()).chain([differing]);
-        let names = names.map(|it| Some(it.to_string())).filter(|it| self.firsts.contains_key(it));
+    /// The keys of a finding's operations, and its own keys if operations have changed them.
+    fn keys_of(&self, finding: &Finding, cited: &[&Op]) -> BTreeSet<Option<String>> {
+        let names =
+            finding.keys.iter().cloned().map(Some).filter(|it| self.firsts.contains_key(it));
         cited.iter().map(|it| key_of(it)).chain(names).collect()
     }
 
@@ -242,12 +263,12 @@ mod tests {
             (json!({ "lines": [[7, 8]] }), "stall, put, compact"),
             (json!([{ "time": 2 }]), "stall, put, purge"),
             (
-                json!({ "differing": [{ "key": { "stream": "b" } }] }),
+                json!({ "calls": [{ "f": "read", "key": "\"b\"" }] }),
                 "stall, kill-one, purge, compact",
             ),
         ] {
-            let check = Check::new("x", CheckVerdict::Violation, "").with_evidence(evidence);
-            assert_eq!(steps_before(&run, &[&check])[0].to_string(), steps);
+            let finding = Finding::new("x", "x".into(), "", evidence);
+            assert_eq!(steps_before(&run, &[finding])[0].to_string(), steps);
         }
     }
 }

@@ -14,7 +14,9 @@ use super::early_stop::{EarlyStop, Question};
 use crate::coordinator::Snapshot;
 use crate::driver::{Watcher, storage};
 use crate::host::{doctor, panics};
-use crate::judge::signature::{Signature, causes, findings};
+use crate::judge::causes::{causes, findings};
+use crate::judge::finding::Finding;
+use crate::judge::signature::Signature;
 use crate::run::{Finished, Prepared, Repeated, RunResult, UsageError};
 
 /// Runs scenarios of one system.
@@ -46,7 +48,7 @@ pub struct Launcher<'a> {
 /// Narrows a search to some of the findings with its signature.
 pub trait Filter: Sync {
     /// The finding of a run that the search is about.
-    fn find(&self, run: &RunDir, verdict: &RunVerdict) -> Option<results::Check>;
+    fn find(&self, run: &RunDir, verdict: &RunVerdict) -> Option<Finding>;
     /// Whether a complete run counts as failed. The filter must delete the run.
     fn accepts(&self, launcher: &Launcher<'_>, finished: Finished) -> bool;
 }

@@ -9,7 +9,6 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use results::evidence::Evidence;
 use results::scenario::{Branch, Mark, Mode};
 use results::script::{SCRIPT_IDS, ScriptedFault};
 use results::{Error, RunDir, RunVerdict, Settings, Span, exit_code};
@@ -21,7 +20,9 @@ use super::findings::{Observed, observe};
 use super::launcher::{Launcher, violations};
 use super::roles::{Casting, unpin_site};
 use super::undecided::Problem;
-use crate::judge::signature::{Finding, Signature, causes, every_cause};
+use crate::judge::causes::{causes, every_cause};
+use crate::judge::finding::Finding;
+use crate::judge::signature::Signature;
 use crate::manifest::Manifest;
 use crate::nemesis::stage;
 use crate::run::RunResult;
@@ -167,13 +168,12 @@ fn example_name(verdict: &RunVerdict, recorded: &[Signature]) -> String {
 /// The failures of a run that cannot be consequences of the wanted one. One bug often causes several
 /// anomalies, but a message or another key points to another bug.
 fn distinct_failures(verdict: &RunVerdict, wanted: &[Signature]) -> BTreeSet<Signature> {
-    let key_of = |it: &Finding<'_>| Evidence::of(&it.check).calls.pop()?.key;
     let all = every_cause(verdict);
-    let own = all.iter().filter(|it| wanted.iter().any(|pattern| pattern.describes(it)));
-    let keys = BTreeSet::from_iter(own.filter_map(key_of));
+    let own = all.iter().filter(|it| wanted.iter().any(|pattern| it.matches(pattern)));
+    let keys = BTreeSet::from_iter(own.flat_map(|it| it.keys.clone()));
 
     let is_elsewhere =
-        |it: &Finding<'_>| !keys.is_empty() && key_of(it).is_some_and(|key| !keys.contains(&key));
+        |it: &Finding| !keys.is_empty() && !it.keys.is_empty() && it.keys.is_disjoint(&keys);
     all.iter()
         .filter(|it| it.signature.is_message() || is_elsewhere(it))
         .map(|it| it.signature.clone())
@@ -264,7 +264,7 @@ impl VariationResults {
         self.violated.extend(new);
         self.signatures.extend(rejected.clone());
         for cause in causes(verdict) {
-            if patterns.iter().any(|it| it.describes(&cause)) {
+            if patterns.iter().any(|it| cause.matches(it)) {
                 rejected.remove(&cause.signature);
                 self.signatures.insert(cause.signature);
             } else if !patterns.is_empty() {

@@ -133,6 +133,8 @@ impl Night {
             let mut track = track.clone();
             if let Some(moved) = moves.get(&track.finding.signature) {
                 track.finding.signature.clone_from(moved);
+            } else if let Some(renamed) = self.renamed(&track.finding).next() {
+                track.finding = Cause { steps: track.finding.steps, ..renamed.clone() };
             }
 
             if track.lacks_steps {
@@ -171,6 +173,19 @@ impl Night {
             moves.extend(nearest.map(|old| (old, new)));
         }
         moves
+    }
+
+    /// This soak's findings that an earlier version would have given the signature of this one.
+    fn renamed<'a>(&'a self, old: &Cause) -> impl Iterator<Item = &'a Cause> + use<'a> {
+        let is_current =
+            old.examined.is_some() || self.examples.keys().any(|it| it.signature == old.signature);
+        let pattern = old.signature.clone();
+        let findings = self
+            .examples
+            .values()
+            .map(|it| &it.finding)
+            .filter(move |it| !is_current && it.examined.is_some());
+        findings.filter(move |it| it.names().any(|name| pattern.matches(name)))
     }
 
     /// Adds this soak's runs to the evidence on an earlier failure.
@@ -341,7 +356,10 @@ impl Night {
 
     /// Maps a signature to the one under which earlier soaks had its failure.
     fn former_names<'a>(&'a self) -> impl Fn(&'a Signature) -> &'a Signature {
-        let former = BTreeMap::from_iter(self.moves().into_iter().map(|(old, new)| (new, old)));
+        let mut former = BTreeMap::from_iter(self.moves().into_iter().map(|(old, new)| (new, old)));
+        for Track { finding, .. } in self.earlier.iter().flat_map(|it| &it.failures) {
+            former.extend(self.renamed(finding).map(|new| (&new.signature, &finding.signature)));
+        }
         move |it| former.get(it).copied().unwrap_or(it)
     }
 }

@@ -1,6 +1,6 @@
 //! A finding of one run, and the failure that it is an instance of.
 
-use results::evidence::Omitted;
+use results::evidence::{Examined, Omitted};
 use serde::{Deserialize, Serialize};
 
 use super::needs::Steps;
@@ -10,9 +10,11 @@ use crate::judge::signature::Signature;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Cause {
     pub signature: Signature,
-    /// See [`crate::judge::signature::Finding::by_log`].
+    /// See [`crate::judge::finding::Finding::aliases`]. The first keeps its released name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by_log: Option<Signature>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub further_aliases: Vec<Signature>,
     pub reason: String,
     /// The reason for reports, if it has a secret. Known failures are matched with the exact one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -22,9 +24,33 @@ pub struct Cause {
     pub steps: Steps,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub omitted: Option<Omitted>,
+    /// The steps that all of its omitted repeats have too.
+    #[serde(default, skip_serializing_if = "Steps::is_empty")]
+    pub steps_of_repeats: Steps,
+    /// How far its check examined; `None` in older records.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub examined: Option<Examined>,
+    /// For an alarm or a crash: its line of the log, without secrets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub text: Option<String>,
 }
 
 impl Cause {
+    /// Its signature and its aliases.
+    pub fn names(&self) -> impl Iterator<Item = &Signature> {
+        [&self.signature].into_iter().chain(&self.by_log).chain(&self.further_aliases)
+    }
+
+    /// Stands in for a later finding with the same signature, which is not recorded.
+    pub fn absorb(&mut self, later: &Cause) {
+        let has = |cause: &Cause, step| {
+            cause.steps.has(step) && (cause.omitted.is_none() || cause.steps_of_repeats.has(step))
+        };
+        self.steps_of_repeats =
+            self.steps.iter().filter(|it| has(self, *it) && has(later, *it)).collect();
+        self.omitted = self.omitted.max(later.omitted).max(Some(Omitted::Repeats));
+    }
+
     pub fn shown_reason(&self) -> &String {
         self.masked_reason.as_ref().unwrap_or(&self.reason)
     }

@@ -127,7 +127,7 @@ pub enum Refusal {
 pub struct Acceptance<'a> {
     /// If every failure of the run is accepted: the index of the entry that expires first.
     pub entry: Option<usize>,
-    /// The run's findings, most specific first. Empty unless the run is a violation.
+    /// The run's findings, the earliest first. Empty unless the run is a violation.
     pub parts: Vec<Part<'a>>,
 }
 
@@ -171,28 +171,56 @@ impl KnownFailure {
             distance.is_some_and(|it| it <= LINES_MOVED_MAX) && own.in_any_build().matches(found)
         };
 
-        let mut signatures = cause.by_log.iter().chain([&cause.signature]);
-        signatures.any(|found| {
+        cause.names().any(|found| {
             self.pattern.shown_by.iter().any(|it| it.matches(found) || has_moved(it, found))
         })
     }
 
     fn refusal(&self, cause: &Cause) -> Option<Refusal> {
-        // A later alarm has all the steps of the first, but an anomaly of another key does not.
-        let needs_details = !self.pattern.contains.is_empty()
-            || !self.needs.is_empty() && !cause.signature.is_message();
+        if !self.pattern.matches_reason(&cause.reason) {
+            return Some(Refusal::Text);
+        }
+        if !cause.steps.meet(&self.needs) {
+            return Some(Refusal::Lacks(cause.steps.lack(&self.needs)));
+        }
+
+        // A later alarm has all the steps of the first, but an anomaly of another key may not.
+        let do_repeats_match = self.pattern.contains.is_empty()
+            && (cause.signature.is_message() || cause.steps_of_repeats.meet(&self.needs));
         match cause.omitted {
-            _ if !self.pattern.matches_reason(&cause.reason) => Some(Refusal::Text),
-            _ if !cause.steps.meet(&self.needs) => {
-                Some(Refusal::Lacks(cause.steps.lack(&self.needs)))
-            }
-            Some(Omitted::Repeats) if !needs_details => None,
-            omitted => omitted.map(|_| Refusal::Unlisted),
+            None => None,
+            Some(Omitted::Repeats) if do_repeats_match => None,
+            Some(_) => Some(Refusal::Unlisted),
         }
     }
 
     fn matches(&self, cause: &Cause) -> bool {
         self.names(cause) && self.refusal(cause).is_none()
+    }
+
+    /// Whether it has no signature, and accepts these findings of these checks.
+    fn accepts_checks(
+        &self,
+        checks: &[&String],
+        first_reasons: &[&str],
+        findings: &[&Cause],
+    ) -> bool {
+        let pattern = &self.pattern;
+        if !pattern.shown_by.is_empty() || !checks.iter().all(|it| pattern.may_violate.contains(it))
+        {
+            return false;
+        }
+        if pattern.contains.is_empty() {
+            return true;
+        }
+
+        // The first finding must have the text, and so must all others of its check.
+        if !first_reasons.iter().any(|it| pattern.matches_reason(it)) {
+            return false;
+        }
+        let quoted = findings.iter().find(|it| pattern.matches_reason(&it.reason));
+        let check = quoted.map(|it| it.signature.check());
+        findings.iter().all(|it| Some(it.signature.check()) != check || self.refusal(it).is_none())
     }
 
     pub fn is_expired(&self, today: Day) -> bool {
@@ -421,26 +449,19 @@ impl Known {
         reason: &str,
         cell: &str,
     ) -> Option<usize> {
-        let open = || parts.iter().filter(|part| part.entry.is_none());
-        let is_partly_known = open().count() < parts.len();
-        let is_open = |check: &&String| !is_partly_known || open().any(|part| part.is_of(check));
-        let findings = || open().filter_map(|part| part.cause);
+        let open = Vec::from_iter(parts.iter().filter(|part| part.entry.is_none()));
+        let findings = Vec::from_iter(open.iter().filter_map(|part| part.cause));
+        let mut checks = Vec::from_iter(violated);
+        let mut first_reasons = vec![reason];
 
-        // The first finding must have the text, and so must all others of its check.
-        let has_text = |known: &KnownFailure| {
-            let has = |reason: &str| known.pattern.matches_reason(reason);
-            let check = findings().find(|it| has(&it.reason)).map(|it| it.signature.check());
-            let mut of_check = findings().filter(|it| Some(it.signature.check()) == check);
-            let is_first =
-                has(reason) || is_partly_known && findings().take(1).any(|it| has(&it.reason));
-            is_first && of_check.all(|it| known.refusal(it).is_none())
-        };
+        // If other entries accept a part of the run, this one need only describe the rest.
+        if open.len() < parts.len() {
+            checks.retain(|check| open.iter().any(|part| part.is_of(check)));
+            let most_specific = findings.iter().min_by_key(|it| it.signature.rank());
+            first_reasons.extend(most_specific.map(|it| it.reason.as_str()));
+        }
 
-        self.latest(cell, |known @ KnownFailure { pattern, .. }| {
-            pattern.shown_by.is_empty()
-                && violated.iter().filter(is_open).all(|check| pattern.may_violate.contains(check))
-                && (pattern.contains.is_empty() || has_text(known))
-        })
+        self.latest(cell, |known| known.accepts_checks(&checks, &first_reasons, &findings))
     }
 }
 

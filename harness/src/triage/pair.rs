@@ -39,6 +39,8 @@ pub struct Instance {
     pub writes: BTreeSet<String>,
     /// A digest of its details and of the history around it, without times.
     pub context: [u8; 32],
+    /// The number of unlisted findings for which it stands.
+    pub repeats: usize,
     /// For a finding without keys and operations, such as a crash. Its details vary with the schedule.
     pub onset: Option<Onset>,
 }
@@ -75,7 +77,7 @@ impl Instance {
 #[derive(Clone, Debug, Default)]
 pub struct Side {
     pub findings: Vec<Instance>,
-    /// The checks that are valid or violated.
+    /// The checks that are valid, or that list all their kinds of violation.
     pub decided: BTreeSet<String>,
     /// The number of successful operations.
     pub ok: u64,
@@ -89,7 +91,11 @@ pub struct Side {
 impl Side {
     /// The number of findings with the symptom's signature, on any key.
     fn count(&self, symptom: &Symptom) -> usize {
-        self.findings.iter().filter(|it| it.symptom.is_kind_of(symptom)).count()
+        self.findings
+            .iter()
+            .filter(|it| it.symptom.is_kind_of(symptom))
+            .map(|it| 1 + it.repeats)
+            .sum()
     }
 
     pub fn has(&self, finding: &Instance) -> bool {

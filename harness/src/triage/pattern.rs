@@ -7,7 +7,8 @@
 use serde::Serialize;
 
 use crate::judge::compat::reason_contains;
-use crate::judge::signature::{Finding, Signature, is_built_in};
+use crate::judge::finding::Finding;
+use crate::judge::signature::{Signature, is_built_in};
 use crate::system::KnownBug;
 
 /// Recognises the findings of one bug.
@@ -29,10 +30,10 @@ impl FailurePattern {
 
     /// Whether a finding shows the bug. If `shown_by` is empty, a finding of any check matches,
     /// unless the violation of another check implies it.
-    pub fn matches_finding(&self, finding: &Finding<'_>) -> bool {
+    pub fn matches_finding(&self, finding: &Finding) -> bool {
         let is_shown = match self.shown_by.is_empty() {
             true => !finding.check.is_implied(),
-            false => self.shown_by.iter().any(|it| it.describes(finding)),
+            false => self.shown_by.iter().any(|it| finding.matches(it)),
         };
         is_shown && self.matches_reason(&finding.check.reason)
     }

@@ -11,7 +11,8 @@ use crate::evidence::fields::{Call, EventPlace, Evidence, summary};
 /// Reads evidence, and recovers absent fields from its sentences.
 pub(crate) fn read(json: &Json) -> Evidence {
     let mut it = Evidence::of_json(json);
-    if it.lines.is_empty() {
+    // A current finding without lines cites another history than that of its run.
+    if it.lines.is_empty() && json.get("finding").is_none() {
         it.lines = it.operations.iter().filter_map(|sentence| parse_lines(sentence)).collect();
     }
     if it.calls.is_empty() {

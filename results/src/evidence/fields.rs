@@ -186,7 +186,7 @@ lenient! {
         pub message: String,
         /// For the alarm of a data race: its report, up to the end of the second stack.
         pub stacks: Vec<String>,
-        /// The texts of later alarms with the same signature.
+        /// In the verdicts of earlier versions: the texts of later alarms with the same signature.
         pub more: Vec<String>,
         /// What a limit has left out.
         pub omitted: Option<Omitted>,
@@ -360,6 +360,13 @@ impl Evidence {
     /// The items, if the evidence is a JSON array, as for `unexpected-exit` and `log-alarms`.
     pub fn records(&self) -> &[Record] {
         &self.records
+    }
+
+    /// The nodes of its events and of its first record, and the offending ones.
+    pub fn named_nodes(&self) -> impl Iterator<Item = &NodeId> {
+        let recorded =
+            self.records.first().or(self.failures.first()).and_then(|it| it.node.as_ref());
+        self.places.iter().map(|it| &it.node).chain(&self.nodes).chain(recorded)
     }
 
     /// Reads the fields that `json` has.

@@ -21,7 +21,13 @@ impl Evidence {
     /// The times of all cited invocations, completions, trace events and records, in nanoseconds of
     /// the run.
     pub fn times(&self, run: &RunDir) -> Vec<u64> {
-        let mut times = line_times(run, &self.lines.iter().flatten().copied().collect());
+        self.times_with(run, &line_times(run, &self.lines.iter().flatten().copied().collect()))
+    }
+
+    /// The same, given the times of the history's lines.
+    pub(crate) fn times_with(&self, run: &RunDir, lines: &BTreeMap<u64, u64>) -> Vec<u64> {
+        let cited = BTreeSet::from_iter(self.lines.iter().flatten());
+        let mut times = Vec::from_iter(cited.into_iter().filter_map(|it| lines.get(it).copied()));
         times.extend(event_times(&self.traces_in(run), &self.places).into_values());
         times.extend(self.records().iter().filter_map(|record| record.time));
         times.extend(self.failures.first().and_then(|record| record.time));
@@ -46,18 +52,19 @@ impl Evidence {
     }
 }
 
-fn line_times(run: &RunDir, cited: &BTreeSet<u64>) -> Vec<u64> {
+/// The times of these lines of the history.
+pub(crate) fn line_times(run: &RunDir, cited: &BTreeSet<u64>) -> BTreeMap<u64, u64> {
     let (Some(last), Ok(file)) = (cited.last(), File::open(run.history())) else {
-        return Vec::new();
+        return BTreeMap::new();
     };
-    let (mut file, mut line, mut times) = (BufReader::new(file), Vec::new(), Vec::new());
+    let (mut file, mut line, mut times) = (BufReader::new(file), Vec::new(), BTreeMap::new());
     for at in 1..=*last {
         line.clear();
         if !file.read_until(b'\n', &mut line).is_ok_and(|read| read > 0) {
             break;
         }
         if cited.contains(&at) {
-            times.extend(time_of(&line, "time"));
+            times.extend(time_of(&line, "time").map(|time| (at, time)));
         }
     }
     times

@@ -8,13 +8,15 @@ use serde_json::Value as Json;
 use super::Step;
 use crate::calls::ApiCalls;
 use crate::entry_ops::{number, operation_label, text};
-use crate::evidence::Evidence;
+use crate::evidence::{Evidence, FindingRecord, line_times};
 use crate::time_scan::{self, ALWAYS};
 use crate::{Check, RunDir};
 
 /// The latest steps of each kind that [`Subject::lead_up`] keeps, and its limit for all kinds.
 const STEPS_PER_KIND: usize = 2;
 const STEPS_MAX: usize = 20;
+/// The findings whose failed attempts are traced back. Each takes a pass over the history.
+const TRACED_MAX: usize = 16;
 
 /// An operation of a run's history.
 #[derive(Clone, Debug)]
@@ -91,6 +93,7 @@ pub struct Subject {
     pub onset: u64,
     /// The operations of the counterexample.
     pub cited: Vec<Op>,
+    keys: BTreeSet<String>,
     reason: String,
     revision: Option<i64>,
 }
@@ -107,10 +110,17 @@ fn has_field(value: &Json, name: &str, is_it: &dyn Fn(&Json) -> bool) -> bool {
     }
 }
 
+fn is_ok(op: &Op) -> bool {
+    op.completed["type"] == "ok"
+}
+
+fn are_failures(cited: &[Op]) -> bool {
+    !cited.is_empty() && !cited.iter().any(is_ok)
+}
+
 /// If no cited operation succeeded: when the unbroken series of such failures began.
 fn first_attempt(cited: &[Op], history: impl Iterator<Item = Op>) -> Option<u64> {
-    let is_ok = |it: &Op| it.completed["type"] == "ok";
-    let last = cited.last().filter(|_| !cited.iter().any(is_ok))?;
+    let last = cited.last().filter(|_| are_failures(cited))?;
 
     // A read's argument may select a replica, whereas each write has a new one.
     let fields = if last.is_read() { &["f", "key", "value"][..] } else { &["f", "key"] };
@@ -120,22 +130,51 @@ fn first_attempt(cited: &[Op], history: impl Iterator<Item = Op>) -> Option<u64>
 }
 
 impl Subject {
-    /// The subject of a violated check.
+    /// The subject of a violated check's first finding.
     pub fn of(run: &RunDir, check: &Check) -> Subject {
-        let evidence = Evidence::of(check);
-        let lines = BTreeSet::from_iter(evidence.lines.iter().filter_map(|it| it.first()));
-        let cited = Op::all(run).filter(|it| lines.contains(&it.line)).take(lines.len());
-        let cited = Vec::from_iter(cited);
-        let records = evidence.records().iter().chain(&evidence.failures);
-        let served = cited.iter().filter_map(|it| it.completed["node"].as_str().map(NodeId::new));
-        let placed = evidence.places.iter().map(|it| &it.node).chain(&evidence.nodes);
-        let nodes = placed.chain(records.flat_map(|it| &it.node)).cloned().chain(served).collect();
-        let (reason, revision) = (check.reason.clone(), evidence.revision);
-        let time = evidence.time(run).unwrap_or(u64::MAX);
-        let onset = first_attempt(&cited, Op::all(run))
-            .or(evidence.onset_ns)
-            .map_or(time, |it| it.min(time));
-        Subject { nodes, time, onset, cited, reason, revision }
+        Subject::all(run, &[check]).remove(0)
+    }
+
+    /// The subjects of several findings, for which the history is read together.
+    pub fn all(run: &RunDir, checks: &[&Check]) -> Vec<Subject> {
+        let evidence = Vec::from_iter(checks.iter().map(|it| Evidence::of(it)));
+        let findings =
+            Vec::from_iter(checks.iter().map(|it| FindingRecord::of(it).unwrap_or_default()));
+
+        let lines = evidence.iter().flat_map(|it| &it.lines);
+        let invoked = BTreeSet::from_iter(lines.clone().filter_map(|it| it.first()));
+        let ops = Op::all(run).filter(|it| invoked.contains(&it.line)).take(invoked.len());
+        let ops = Vec::from_iter(ops);
+        let onsets = findings.iter().flat_map(|it| &it.onset_line);
+        let times = line_times(run, &lines.flatten().chain(onsets).copied().collect());
+
+        let (mut all, mut traced) = (Vec::new(), 0);
+        for ((check, evidence), finding) in checks.iter().zip(&evidence).zip(findings) {
+            let own = BTreeSet::from_iter(evidence.lines.iter().filter_map(|it| it.first()));
+            let cited = Vec::from_iter(ops.iter().filter(|it| own.contains(&it.line)).cloned());
+
+            let mut nodes = finding.nodes;
+            nodes.extend(evidence.named_nodes().cloned());
+            nodes.extend(
+                cited.iter().filter_map(|it| it.completed["node"].as_str().map(NodeId::new)),
+            );
+
+            let time = finding.time_ns.or(evidence.first_record_time());
+            let time = time.or_else(|| evidence.times_with(run, &times).into_iter().max());
+            let time = time.unwrap_or(u64::MAX);
+
+            let stated = finding.onset_line.and_then(|it| times.get(&it).copied());
+            let mut onset = finding.onset_ns.or(stated).or(evidence.onset_ns);
+            if onset.is_none() && are_failures(&cited) && traced < TRACED_MAX {
+                traced += 1;
+                onset = first_attempt(&cited, Op::all(run));
+            }
+
+            let onset = onset.map_or(time, |it| it.min(time));
+            let (reason, revision, keys) = (check.reason.clone(), evidence.revision, finding.keys);
+            all.push(Subject { nodes, time, onset, cited, keys, reason, revision });
+        }
+        all
     }
 
     /// The time of a violated check's first symptom. A check of the whole run, such as a
@@ -153,7 +192,8 @@ impl Subject {
     /// Whether this key is an object of the finding.
     pub fn has_key(&self, key: &Json) -> bool {
         let is_cited = !key.is_null() && self.cited.iter().any(|it| it.invoked["key"] == *key);
-        is_cited || key.is_string() && self.reason.contains(&key.to_string())
+        let text = key.to_string();
+        is_cited || self.keys.contains(&text) || key.is_string() && self.reason.contains(&text)
     }
 
     /// Whether an operation requests the finding's revision, or a write returns it.
@@ -263,6 +303,7 @@ mod tests {
             time: 9,
             onset: 9,
             cited: Vec::new(),
+            keys: BTreeSet::new(),
             reason: String::new(),
             revision: Some(81),
         };

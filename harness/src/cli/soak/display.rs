@@ -185,6 +185,9 @@ fn result(summary: &Summary, folder: &Path) -> Page {
         page.item(0, (YELLOW, "reason"), TEXT_AT, why);
     }
     summary.known_failures.iter().for_each(|entry| known(&mut page, entry));
+    for clause in summary.unexamined.clauses() {
+        page.item(0, (YELLOW, "untested"), TEXT_AT, &clause);
+    }
 
     if summary.runs > 0 {
         page.item(
@@ -256,6 +259,8 @@ fn known(page: &mut Page, known: &KnownSummary) {
         _ => note(YELLOW, format!("{title}: {runs}, {reason}; it matches {basis}")),
     }
     known.breadth_warning().into_iter().for_each(|warning| note(YELLOW, warning));
+    known.texts_warning().into_iter().for_each(|warning| note(YELLOW, warning));
+    known.texts.iter().for_each(|text| page.hanging(TEXT_AT + 2, TEXT_AT + 4, text));
 }
 
 fn failure(page: &mut Page, summary: &Summary, group: &GroupSummary, folder: &Path) {

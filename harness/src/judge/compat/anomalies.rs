@@ -1,13 +1,16 @@
 //! Names the anomalies of stored verdicts whose evidence has no `anomaly`.
 
-use crate::judge::signature::anomaly::OTHER;
+use results::Check;
+use results::evidence::Evidence;
+
+use crate::judge::signature::OTHER;
 
 /// Phrases of a check's findings, each with the name of its anomaly. The first phrase that occurs
 /// decides.
-pub type Phrases = &'static [(&'static str, &'static str)];
+type Phrases = &'static [(&'static str, &'static str)];
 
 /// The phrases of the checks that now record their anomaly, in the current wording.
-pub const PHRASES: &[(&str, Phrases)] = &[
+const PHRASES: &[(&str, Phrases)] = &[
     (
         "linearizable",
         &[
@@ -81,11 +84,108 @@ pub const PHRASES: &[(&str, Phrases)] = &[
     ),
 ];
 
+const RAFT_PHRASES: &[(&str, Phrases)] = &[
+    (
+        "election-safety",
+        &[
+            ("at most one leader", "two-leaders"),
+            ("they lead term", "two-leaders"),
+            ("double vote", "double-vote"),
+            ("not a quorum", "no-quorum"),
+            ("never gave", "vote-not-granted"),
+        ],
+    ),
+    ("leader-append-only", &[(" removes index", "truncation"), (" overwrites index", "overwrite")]),
+    (
+        "log-matching",
+        &[
+            ("two different entries", "different-entries"),
+            ("the previous index", "different-prefix"),
+        ],
+    ),
+    (
+        "leader-completeness",
+        &[("does not hold it", "missing-entry"), ("grants its vote", "vote-for-stale-log")],
+    ),
+    (
+        "state-machine-safety",
+        &[
+            ("with different entries", "different-entries"),
+            ("out of order", "out-of-order"),
+            ("after a hole", "skipped-entry"),
+        ],
+    ),
+    ("commit-safety", &[("not a quorum", "no-quorum"), ("an entry of term", "older-term")]),
+    (
+        "monotonicity",
+        &[
+            ("vote of term", "vote"),
+            ("commit index", "commit-index"),
+            ("applies index", "applied-index"),
+            ("applied index", "applied-index"),
+            ("truncates its log", "truncated-commit"),
+            ("term", "term"),
+        ],
+    ),
+    (
+        "durable-before-sent",
+        &[
+            ("grants its vote", "vote"),
+            ("counts itself", "leader-entry"),
+            (", counted ", "follower-entry"),
+            ("lost durable entry", "lost-entry"),
+        ],
+    ),
+    (
+        "membership-safety",
+        &[
+            ("disjoint quorums", "disjoint-quorums"),
+            ("before the change at", "overlapping-changes"),
+            ("single-server change", "change-before-commit"),
+            ("its snapshot covers", "stale-configuration"),
+        ],
+    ),
+    (
+        "snapshot-matching",
+        &[
+            ("holds the configuration", "configuration"),
+            ("different states", "state"),
+            ("has applied only", "beyond-applied"),
+            ("its log begins only", "gap"),
+            ("snapshot", "last-entry"),
+        ],
+    ),
+    (
+        "read-safety",
+        &[
+            ("not a quorum", "no-quorum"),
+            ("has applied only", "beyond-applied"),
+            ("before it has committed", "stale-index"),
+            ("was committed by term", "stale-index"),
+        ],
+    ),
+];
+
 const BANK: Phrases = &[
     ("wrong total", "wrong-total"),
     ("unexpected account", "unexpected-account"),
     (" holds ", "wrong-balance"),
 ];
+
+/// The name of a violated check's first anomaly; empty if the check has one kind of finding.
+pub fn anomaly_name(check: &Check) -> String {
+    let Evidence { anomaly, guarantee, unmet, .. } = Evidence::of(check);
+    let classify = || {
+        let (_, phrases) =
+            RAFT_PHRASES.iter().chain(PHRASES).find(|(name, _)| *name == check.name)?;
+        let text = if unmet.is_empty() { &check.reason } else { &unmet.join("\n") };
+        // Stored verdicts and manifests may have an earlier wording.
+        let text = super::current_wording(text);
+        let name = phrases.iter().find(|(phrase, _)| text.contains(phrase)).map(|(_, name)| *name);
+        Some(name.unwrap_or(OTHER).to_owned())
+    };
+    anomaly.or(guarantee).or_else(classify).unwrap_or_default()
+}
 
 /// The name under which a workload checker's anomaly appears in signatures. Releases did not
 /// classify two anomalies of `kafka`, so users' files have them as `other`.
@@ -100,7 +200,7 @@ mod tests {
     use checker::workload_checkers::{CheckOutcome, CheckerKind, WorkloadChecker};
     use results::{Check, CheckVerdict};
 
-    use crate::judge::signature::anomaly;
+    use super::anomaly_name;
 
     /// The anomalies of a sequential history. Asserts that the phrase table yields the same names.
     fn anomalies(kind: CheckerKind, steps: &[(&str, Value, Value)]) -> Vec<&'static str> {
@@ -117,7 +217,7 @@ mod tests {
         for (outcome, name) in [found.answer].into_iter().chain(found.others).zip(&names) {
             let CheckOutcome::Violated { why, .. } = outcome else { panic!("{outcome:?}") };
             let stored = Check::new(kind.name(), CheckVerdict::Violation, why);
-            assert_eq!(anomaly::name(&stored), *name, "{stored:?}");
+            assert_eq!(anomaly_name(&stored), *name, "{stored:?}");
         }
         names
     }

@@ -6,10 +6,11 @@
 //! template, it extends to the beginning or end of the text.
 
 mod anomalies;
+pub(super) mod findings;
 
 use std::sync::LazyLock;
 
-pub(super) use anomalies::{PHRASES, Phrases, released_name};
+pub(super) use anomalies::{anomaly_name, released_name};
 
 /// Bounds the work on a long text, such as the reason given by a user's checker.
 const REPLACEMENTS_MAX: usize = 64;
@@ -24,13 +25,6 @@ pub fn reason_contains(reason: &str, part: &str) -> bool {
         || [Wording::Old, Wording::New]
             .iter()
             .any(|&to| translate(&REWORDINGS, reason, to).contains(part))
-}
-
-/// A check's own reason. `verdict.json` stores that of a finding outside the fault model only after
-/// the list of missing promises.
-pub(super) fn own_reason(check: &results::Check) -> &str {
-    let parts = check.reason.split_once("): ").filter(|_| check.outside_model);
-    parts.map_or(&check.reason, |(_, reason)| reason)
 }
 
 /// A finding's text in the current wording.

@@ -1,6 +1,7 @@
 //! Judges a standalone history file, inferring its checker if none is named.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use checker::model::ModelKind;
 use checker::transactions::{Level, Requirement};
@@ -56,6 +57,11 @@ pub fn history_file(
     };
     Ok(conclude(source, rules, judged, &watch))
 }
+
+/// A violation already decides a file's verdict, so the search for more is brief: it takes this
+/// long, in histories of this many operations.
+const OTHER_KEYS_TIME: Duration = Duration::from_secs(2);
+const REREAD_MAX: u64 = 100_000;
 
 const MULTI_REGISTER: Model = Model::Standard(ModelKind::MultiRegister);
 
@@ -251,6 +257,8 @@ impl HistoryFile<'_> {
         let mut found = object::judge(&request, self.watch)?;
         if self.every_key {
             found.check_other_keys(&request, self.watch);
+        } else if !found.violations().is_empty() && found.tally.invoked <= REREAD_MAX {
+            found.check_other_keys(&request, &self.watch.within(OTHER_KEYS_TIME));
         }
 
         let (mut checks, failures) = found.checks(self.watch, &Entries::new());

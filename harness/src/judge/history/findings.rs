@@ -9,6 +9,7 @@ use results::evidence::Evidence;
 use results::{Check, CheckVerdict};
 use serde_json::{Map, Value as Json};
 
+use crate::judge::finding::Finding;
 use crate::judge::watch::Ended;
 
 /// Name of the check.
@@ -29,25 +30,16 @@ pub enum Extent {
     },
 }
 
-/// The check `linearizable`. `ended` is the reason why checking stopped early, if it did.
-pub fn of_verdict(
-    verdict: &Verdict,
-    extent: Extent,
-    ended: Option<Ended>,
-    entries: &Entries,
-) -> Check {
-    match (verdict, extent) {
-        // Linearizability is prefix-closed, so a violation in a prefix is final.
-        (Verdict::Violation(violation), _) => of_violation(violation, entries),
-        (Verdict::Valid(stats), Extent::Whole) => {
-            Check::new(CHECK, CheckVerdict::Valid, decided(stats))
-        }
-        (Verdict::Valid(stats), Extent::UpTo { line }) => {
+/// The check of a history that is valid as far as it was read. `ended` is the reason why checking
+/// stopped early, if it did.
+pub fn of_valid(stats: &Stats, extent: Extent, ended: Option<Ended>) -> Check {
+    match extent {
+        Extent::Whole => Check::new(CHECK, CheckVerdict::Valid, decided(stats)),
+        Extent::UpTo { line } => {
             let reason =
                 format!("after line {line}: the prefix up to there is valid: {}", decided(stats));
             ended.unwrap_or(Ended::Time).explain(of_open_question(&reason))
         }
-        (Verdict::Unknown(unknown), _) => of_unknown(unknown, extent, ended),
     }
 }
 
@@ -118,7 +110,7 @@ fn places(operation: &Operation) -> Vec<u64> {
     [operation.invoked.position].into_iter().chain(end).collect()
 }
 
-pub fn of_violation(violation: &Violation, entries: &Entries) -> Check {
+pub fn of_violation(violation: &Violation, anomaly: &str, entries: &Entries) -> Finding {
     let key = violation.key.as_ref().map(|key| format!("key {key}: ")).unwrap_or_default();
     let reason = format!("{key}{}", violation.why);
     let mut evidence = Evidence::of_operations(&violation.operations);
@@ -132,10 +124,11 @@ pub fn of_violation(violation: &Violation, entries: &Entries) -> Check {
     // be linearized.
     let ends_there = |operation: &Operation| operation.completed == Some(violation.cut);
     evidence.marked = violation.operations.iter().position(ends_there);
-    Check::new(CHECK, CheckVerdict::Violation, reason).with_evidence(evidence.into())
+    evidence.anomaly = Some(anomaly.to_owned());
+    Finding { onset_line: Some(violation.cut.line), ..Finding::of_anomaly(CHECK, reason, evidence) }
 }
 
-fn of_unknown(unknown: &Unknown, extent: Extent, ended: Option<Ended>) -> Check {
+pub fn of_unknown(unknown: &Unknown, extent: Extent, ended: Option<Ended>) -> Check {
     let place = match extent {
         Extent::Whole => String::new(),
         Extent::UpTo { line } => format!("after line {line} "),

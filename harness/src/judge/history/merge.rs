@@ -1,14 +1,12 @@
 //! Merges the findings of a history's workloads.
 
-use std::collections::BTreeMap;
-
 use results::{Check, CheckVerdict};
 use serde_json::Map;
 
 use super::findings::Extent;
 use super::tally::Tally;
 use crate::judge::HistoryJudged;
-use crate::judge::signature::anomaly;
+use crate::judge::finding::{Examined, Findings};
 
 /// Merges the parts. Checks with the same name become one check with the worst verdict, whose
 /// reason names the workloads with that verdict.
@@ -17,21 +15,16 @@ pub fn merge(parts: Vec<(String, HistoryJudged)>) -> HistoryJudged {
     if parts.len() == 1 {
         return parts.remove(0).1;
     }
-    let mut checks: Vec<Check> = Vec::new();
-    let mut reasons: BTreeMap<String, Vec<(u8, String)>> = BTreeMap::new();
+
+    let mut by_name: Vec<Vec<Check>> = Vec::new();
     let (mut failures, mut stats) = (Vec::new(), Map::new());
     let (mut tally, mut extent) = (Tally::default(), Extent::Whole);
     for (workload, part) in parts {
-        for check in part.checks {
-            let reason = (severity(check.verdict), format!("{workload}: {}", check.reason));
-            reasons.entry(check.name.clone()).or_default().push(reason);
-            match checks.iter_mut().find(|other| other.name == check.name) {
-                Some(other) if severity(check.verdict) > severity(other.verdict) => *other = check,
-                Some(other) if check.verdict == CheckVerdict::Violation => {
-                    anomaly::add(other, [check])
-                }
-                Some(_) => {}
-                None => checks.push(check),
+        for mut check in part.checks {
+            check.reason = format!("{workload}: {}", check.reason);
+            match by_name.iter_mut().find(|it| it[0].name == check.name) {
+                Some(same) => same.push(check),
+                None => by_name.push(vec![check]),
             }
         }
         failures.extend(part.failures);
@@ -41,15 +34,36 @@ pub fn merge(parts: Vec<(String, HistoryJudged)>) -> HistoryJudged {
         }
         stats.insert(workload, part.stats.into());
     }
-    for check in &mut checks {
+
+    let mut checks = Vec::new();
+    for same in by_name {
+        let Some(mut check) = worst(&same) else { continue };
         // The reason omits workloads with a better verdict.
-        let decisive = |(one, reason)| (one == severity(check.verdict)).then_some(reason);
-        let all = reasons.remove(&check.name).unwrap_or_default().into_iter();
-        check.reason = all.filter_map(decisive).collect::<Vec<String>>().join("; ");
+        let decisive = same.iter().filter(|it| it.verdict == check.verdict);
+        let mut reasons = Vec::from_iter(decisive.map(|it| it.reason.as_str()));
+        reasons.sort_by_key(|it| *it != check.reason);
+        check.reason = reasons.join("; ");
+        checks.push(check);
     }
+
     let mut all = tally.stats();
     all.insert("workloads".to_owned(), stats.into());
     HistoryJudged { checks, failures, stats: all, tally, extent }
+}
+
+/// One check for these results of it on several histories: all their findings, or else the first
+/// result with the worst verdict.
+pub fn worst(same: &[Check]) -> Option<Check> {
+    let Some(mut found) = same.iter().filter_map(Findings::of).reduce(Findings::and) else {
+        return same.iter().rev().max_by_key(|it| severity(it.verdict)).cloned();
+    };
+
+    // The violation takes the place of an undecided result, which must not vanish with it.
+    if let Some(open) = same.iter().find(|it| it.verdict == CheckVerdict::Unknown) {
+        found.examined =
+            Examined::Partial { rest: format!("an undecided history ({})", open.reason) };
+    }
+    found.sorted_by_line().into_check()
 }
 
 pub fn severity(verdict: CheckVerdict) -> u8 {
@@ -64,6 +78,7 @@ pub fn severity(verdict: CheckVerdict) -> u8 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::judge::finding::Finding;
 
     fn part(verdict: CheckVerdict, reason: &str) -> HistoryJudged {
         HistoryJudged {
@@ -95,10 +110,24 @@ mod tests {
 
     #[test]
     fn the_anomaly_of_one_workload_hides_none_of_another() {
-        let parts = ["Lost write", "Stale read", "Lost write"];
-        let all = merge(parts.map(|it| ("w".to_owned(), part(CheckVerdict::Violation, it))).into());
-        let checks = [all.checks[0].clone()].into_iter().chain(anomaly::others(&all.checks[0]));
-        let names = Vec::from_iter(checks.map(|it| anomaly::name(&it)));
-        assert_eq!(names, ["lost-write", "stale-read", "lost-write"]);
+        let violated = |anomaly: &str, line: u64| {
+            let evidence = serde_json::json!({ "anomaly": anomaly, "lines": [[line]] });
+            let found = Finding::of_anomaly("linearizable", anomaly, evidence.into());
+            HistoryJudged {
+                checks: vec![found.into_check(Examined::Whole)],
+                ..part(CheckVerdict::Valid, "")
+            }
+        };
+
+        for third in [CheckVerdict::Valid, CheckVerdict::Unknown] {
+            let parts = [violated("lost-write", 9), violated("stale-read", 4), part(third, "")];
+            let all = merge(parts.map(|it| ("w".to_owned(), it)).into());
+            let Findings { all, examined } = Findings::of(&all.checks[0]).unwrap();
+            assert_eq!(
+                Vec::from_iter(all.iter().map(|it| it.signature.cause())),
+                ["stale-read", "lost-write"]
+            );
+            assert_eq!(examined == Examined::Whole, third == CheckVerdict::Valid);
+        }
     }
 }

@@ -1,13 +1,13 @@
 //! A cluster that the user's own action left broken is no finding.
 
-use results::evidence::Evidence;
 use results::manifest::UnexpectedExit;
-use results::{Check, CheckVerdict, RunDir};
+use results::{Check, CheckVerdict};
 
 use super::assertions::ASSERTIONS;
 use super::liveness::LIVENESS;
 use super::run_checks::{LOG_ALARMS, UNEXPECTED_EXIT};
 use crate::host::crash_log;
+use crate::judge::finding::Findings;
 use crate::manifest::{Manifest, Unrestored};
 
 const ADVICE: &str =
@@ -19,7 +19,7 @@ fn unrestored(manifest: &Manifest) -> Option<&Unrestored> {
 
 /// Makes the violations that follow such an action undecided. No action excuses a crash, or a failed
 /// assertion of the product.
-pub fn excuse(run: &RunDir, manifest: &Manifest, checks: &mut [Check]) {
+pub fn excuse(manifest: &Manifest, checks: &mut [Check]) {
     let Some(Unrestored { since, why }) = unrestored(manifest) else { return };
     let is_orderly = |it: &UnexpectedExit| {
         it.time >= *since
@@ -29,7 +29,10 @@ pub fn excuse(run: &RunDir, manifest: &Manifest, checks: &mut [Check]) {
     let may_follow = |check: &Check| match check.name.as_str() {
         LOG_ALARMS | ASSERTIONS => false,
         UNEXPECTED_EXIT => !manifest.exits.is_empty() && manifest.exits.iter().all(is_orderly),
-        _ => Evidence::of(check).last_time(run).is_none_or(|time| time >= *since),
+        _ => {
+            let mut all = Findings::of(check).into_iter().flat_map(|it| it.all);
+            all.all(|it| it.time_ns.is_none_or(|time| time >= *since))
+        }
     };
 
     let not_undone = manifest.internal.actions.as_ref().and_then(|it| it.not_undone.as_ref());

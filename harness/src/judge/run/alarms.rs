@@ -9,7 +9,7 @@ use std::io::{BufRead as _, BufReader, Read as _};
 
 use protocol::NodeId;
 use results::assertions::CLIENT_PROGRAM;
-use results::evidence::Omitted;
+use results::evidence::Repeats;
 use results::marks::RunTimes;
 use results::{Check, CheckVerdict, RunDir};
 use rustc_hash::{FxBuildHasher, FxHashMap};
@@ -19,18 +19,19 @@ use serde_json::json;
 use super::integrity::FileDamage;
 use super::run_checks::LOG_ALARMS;
 use crate::host::crash_log::{self, Race};
+use crate::judge::finding::{Examined, Finding, Findings};
 use crate::judge::signature::Signature;
 use crate::manifest::Manifest;
 use crate::system::test_commands::ENTRYPOINT;
 
 /// Longer lines are read in chunks of this many bytes.
 const LINE_MAX: u64 = 64 << 10;
-/// Beyond this many alarms, only the first of each signature is listed.
+/// Beyond this many alarms, an alarm is listed only if its node has not logged that text before.
 const SHOWN_MAX: usize = 20;
-/// The maximum number of alarms listed beyond `SHOWN_MAX`.
-const SIGNATURES_MAX: usize = 100;
-/// The maximum number of further texts, which known failures may have to match.
-const REPEATS_MAX: usize = 200;
+/// The maximum number of signatures that are listed for one log.
+const SIGNATURES_MAX: usize = 120;
+/// The maximum number of further texts of one log, which known failures may have to match.
+const REPEATS_MAX: usize = 220;
 /// Lines of an alarm and its stack trace that are read for its signature.
 const REPORT_LINES: usize = 300;
 const REPORT_CHARS: usize = 4_096;
@@ -54,21 +55,45 @@ struct Alarm {
     signature: Signature,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     stacks: Vec<String>,
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    more: BTreeSet<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    omitted: Option<Omitted>,
+    /// Whether later alarms with its signature and other texts are not listed.
+    #[serde(skip)]
+    has_repeats: bool,
     /// The message of its crash report, which may be on a later line.
     #[serde(skip)]
     cause: String,
 }
 
-/// The alarms of a run.
+impl Alarm {
+    /// The first alarm of a run also counts the `others`.
+    fn finding(&self, others: Option<usize>) -> Finding {
+        let Alarm { node, line, text, stacks, .. } = self;
+        let reason = match others {
+            None => format!("{node} logged: {text}"),
+            Some(0) => format!("{node} logged in line {line}: {text}"),
+            Some(others) => {
+                format!("{node} logged in line {line} (and {others} other lines): {text}")
+            }
+        };
+
+        Finding {
+            // Earlier versions knew a race only as a plain alarm.
+            aliases: Vec::from_iter((!stacks.is_empty()).then(|| Signature::of_alarm(stacks))),
+            repeats: self.has_repeats.then(Repeats::default),
+            ..Finding::new(LOG_ALARMS, self.signature.clone(), reason, json!([self]))
+        }
+    }
+}
+
+/// The alarms of one log. Each log has its own limits, so that the late alarms of one node cannot
+/// crowd out an early one of another.
 #[derive(Default)]
 struct Collector {
     count: usize,
     shown: Vec<Alarm>,
+    /// How many of those are not the first of their signature.
     repeats: usize,
+    /// Whether alarms of any signature may be missing.
+    is_full: bool,
     /// The signatures by a hash of their message without its digits, which is much cheaper.
     seen: FxHashMap<u64, Signature>,
     /// The latest alarm, and its lines so far.
@@ -96,8 +121,7 @@ impl Collector {
             text: text.chars().take(SHOWN_CHARS).collect(),
             signature: Signature::default(),
             stacks: Vec::new(),
-            more: BTreeSet::new(),
-            omitted: None,
+            has_repeats: false,
             cause: String::new(),
         };
         self.open = Some((alarm, vec![text.to_owned()]));
@@ -113,8 +137,8 @@ impl Collector {
     fn close(&mut self) {
         let Some((mut alarm, report)) = self.open.take() else { return };
         self.count += 1;
-        if self.shown.len() >= SHOWN_MAX + SIGNATURES_MAX {
-            self.shown[0].omitted = Some(Omitted::Findings);
+        if self.shown.len() - self.repeats >= SIGNATURES_MAX {
+            self.is_full = true;
             return;
         }
 
@@ -126,15 +150,15 @@ impl Collector {
             None => self.identify(&mut alarm, &report),
         }
 
-        let is_early = self.count <= SHOWN_MAX && alarm.stacks.is_empty();
-        match self.shown.iter_mut().find(|it| it.signature == alarm.signature && !is_early) {
+        let is_same = |it: &Alarm| it.text == alarm.text && it.signature == alarm.signature;
+        let is_listed = self.count > SHOWN_MAX && self.shown.iter().any(is_same);
+        match self.shown.iter_mut().find(|it| it.signature == alarm.signature) {
             None => self.shown.push(alarm),
             // The reports of one race differ only in addresses and ids.
-            Some(_) if !alarm.stacks.is_empty() => {}
-            Some(first) if first.text == alarm.text || first.more.contains(&alarm.text) => {}
-            Some(first) if self.repeats >= REPEATS_MAX => first.omitted = Some(Omitted::Repeats),
-            Some(first) => {
-                first.more.insert(alarm.text);
+            Some(_) if is_listed || !alarm.stacks.is_empty() => {}
+            Some(first) if self.repeats >= REPEATS_MAX => first.has_repeats = true,
+            Some(_) => {
+                self.shown.push(alarm);
                 self.repeats += 1;
             }
         }
@@ -164,14 +188,16 @@ pub fn check(run: &RunDir, manifest: &Manifest, damage: &FileDamage) -> Option<C
     let alarms = |text: &str| {
         manifest.alarms.iter().find_map(|alarm| text.find(alarm)).or_else(|| Race::start(text))
     };
-    let (mut collector, mut unread) = (Collector::default(), None);
+    let (mut logs, mut unread) = (Vec::new(), None);
     let mut scan = |node: &NodeId, label: &str, find: Find<'_>| {
         if let Some(why) = damage.of_file(&run.node_log(node)) {
             unread.get_or_insert(why.to_owned());
         }
+        let mut collector = Collector::default();
         if let Err(error) = scan_log(run, manifest, (node, label), find, &mut collector) {
             unread.get_or_insert(format!("the log of {node} cannot be read: {error}"));
         }
+        logs.push(collector);
     };
     manifest.correct_nodes().iter().for_each(|node| scan(node, "", &alarms));
 
@@ -181,27 +207,41 @@ pub fn check(run: &RunDir, manifest: &Manifest, damage: &FileDamage) -> Option<C
         let find = |text: &str| alarms(text).or(crash_log::is_panic(text).then_some(0));
         scan(&CLIENT_PROGRAM.into(), &format!("{ENTRYPOINT}#0: "), &find);
     }
-    if manifest.alarms.is_empty() && collector.count == 0 {
+    if manifest.alarms.is_empty() && logs.iter().all(|it| it.count == 0) {
         return None;
     }
 
-    let clock = LazyCell::new(|| RunTimes::read(run));
-    collector.shown.iter_mut().for_each(|it| it.time = clock.of_log(&it.node, it.offset));
-    collector.shown.sort_by_key(|it| it.time.unwrap_or(u64::MAX));
-
-    let check = |verdict, reason: String| Check::new(LOG_ALARMS, verdict, reason);
-    Some(match (collector.shown.first(), unread) {
-        (Some(Alarm { node, line, text, .. }), _) => {
-            let others = match collector.count - 1 {
-                0 => String::new(),
-                others => format!(" (and {others} other lines)"),
-            };
-            let reason = format!("{node} logged in line {line}{others}: {text}");
-            check(CheckVerdict::Violation, reason).with_evidence(json!(collector.shown))
+    let examined = match &unread {
+        Some(why) => Examined::Partial { rest: format!("a part of the logs, because {why}") },
+        None if logs.iter().any(|it| it.is_full) => {
+            Examined::Partial { rest: format!("the alarms after {SIGNATURES_MAX} signatures") }
         }
-        (None, Some(unread)) => check(CheckVerdict::Unknown, unread),
-        (None, None) => check(CheckVerdict::Valid, String::new()),
-    })
+        None => Examined::Whole,
+    };
+    let violated = Findings { all: findings(run, logs), examined }.into_check();
+    Some(violated.unwrap_or_else(|| match unread {
+        Some(why) => Check::new(LOG_ALARMS, CheckVerdict::Unknown, why),
+        None => Check::new(LOG_ALARMS, CheckVerdict::Valid, ""),
+    }))
+}
+
+/// The alarms of all logs, the earliest first.
+fn findings(run: &RunDir, logs: Vec<Collector>) -> Vec<Finding> {
+    let count: usize = logs.iter().map(|it| it.count).sum();
+    let mut alarms = Vec::from_iter(logs.into_iter().flat_map(|it| it.shown));
+    let clock = LazyCell::new(|| RunTimes::read(run));
+    alarms.iter_mut().for_each(|it| it.time = clock.of_log(&it.node, it.offset));
+    alarms.sort_by_key(|it| it.time.unwrap_or(u64::MAX));
+
+    let (mut all, mut texts, mut races) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+    for (at, alarm) in alarms.iter().enumerate() {
+        let is_listed = match alarm.stacks.is_empty() {
+            true => texts.insert((&alarm.node, &alarm.signature, &alarm.text)) || at < SHOWN_MAX,
+            false => races.insert(&alarm.signature),
+        };
+        all.extend(is_listed.then(|| alarm.finding((at == 0).then(|| count - 1))));
+    }
+    all
 }
 
 /// A sentence for each distinct uncaught exception that a node survived. Such an exception often
@@ -323,23 +363,22 @@ mod tests {
             (0..500).map(|at| format!("ALARM slow {at}\n")).collect::<String>() + "ALARM gap\n";
         let check = check_of(Some(&log), None);
         assert!(check.reason.contains("(and 500 other lines)"), "{}", check.reason);
-        assert_eq!(signatures(&check)[SHOWN_MAX], "log-alarms: ALARM gap");
+        assert_eq!(signatures(&check).last().unwrap(), "log-alarms: ALARM gap");
     }
 
     #[test]
     fn every_text_is_a_finding_and_a_limit_leaves_a_mark() {
         let findings = |lines: Vec<String>| {
-            let verdict =
-                results::RunVerdict::new("x", vec![check_of(Some(&lines.concat()), None)], vec![]);
-            let all = crate::judge::signature::every_cause(&verdict);
-            (all.len(), all[0].omitted())
+            let Findings { all, examined } =
+                Findings::of(&check_of(Some(&lines.concat()), None)).unwrap();
+            (all.len(), all[0].repeats.is_some(), examined == Examined::Whole)
         };
         let numbered = |count| (0..count).map(|at| format!("ALARM {at}\n")).collect();
         let distinct = (1..150).map(|at| format!("ALARM {}\n", "x".repeat(at))).collect();
 
-        assert_eq!(findings(numbered(100)), (100, None));
-        assert_eq!(findings(numbered(500)), (220, Some(Omitted::Repeats)));
-        assert_eq!(findings(distinct), (120, Some(Omitted::Findings)));
+        assert_eq!(findings(numbered(100)), (100, false, true));
+        assert_eq!(findings(numbered(500)), (221, true, true));
+        assert_eq!(findings(distinct), (120, false, false));
     }
 
     #[test]
@@ -356,7 +395,7 @@ mod tests {
         let named = |it| format!("log-alarms: data race between main.get and main.{it}");
         assert_eq!(signatures(&verdict.checks[0]), ["put", "trim"].map(named));
         let released = Signature::from("log-alarms: WARNING: DATA RACE");
-        assert!(crate::judge::signature::causes(&verdict).iter().all(|it| released.describes(it)));
+        assert!(crate::judge::causes::causes(&verdict).iter().all(|it| it.matches(&released)));
     }
 
     #[test]

@@ -3,12 +3,13 @@
 
 use results::assertions::{CLIENT_PROGRAM, Failure, Kind};
 use results::coverage::Scanned;
-use results::evidence::Omitted;
 use results::{Check, CheckVerdict};
 use serde::Serialize;
 use serde_json::json;
 
 use super::integrity::FileDamage;
+use crate::judge::finding::{Examined, Finding, Findings};
+use crate::judge::signature::{Signature, text};
 use crate::words::plural;
 
 /// The check's name.
@@ -29,35 +30,60 @@ pub fn check(scanned: &Scanned, damage: &FileDamage) -> Option<Check> {
         return None;
     }
     let check = |verdict, reason: &str| Check::new(ASSERTIONS, verdict, reason);
-    let failures = &scanned.assertions.failures;
     let lost = || scanned.files.iter().find_map(|path| damage.of_file(path));
-    let unreached = scanned.assertions.always.values().filter(|is_reached| !**is_reached).count();
-    Some(match (scanned.gap.as_deref().or_else(lost), scanned.assertions.known.len() - unreached) {
-        _ if !failures.is_empty() => {
-            let reason = failures.iter().map(describe).collect::<Vec<_>>().join("; ");
-            let evidence = json!(Details { failures });
-            let mut check = check(CheckVerdict::Violation, &reason).with_evidence(evidence);
-            let omitted = scanned.assertions.is_full().then_some(Omitted::Findings);
-            check.add_evidence(|it| it.omitted = omitted);
+    let gap = scanned.gap.as_deref().or_else(lost);
+    if let Some(violated) = findings(scanned, gap).into_check() {
+        return Some(violated);
+    }
 
-            if failures[0].node.as_str() == CLIENT_PROGRAM {
-                let headline = "Assertion failure: an assertion of the client program failed.";
-                return Some(check.with_headline(headline));
-            }
-            let Failure { node, observer: Some(observer), .. } = &failures[0] else {
-                return Some(check);
-            };
-            check.with_headline(&format!(
-                "Assertion failure: an assertion of the {observer} about {node} failed. It is not \
-                 one of the node's own."
-            ))
-        }
+    let unreached = scanned.assertions.always.values().filter(|is_reached| !**is_reached).count();
+    Some(match (gap, scanned.assertions.known.len() - unreached) {
         (Some(gap), _) => check(CheckVerdict::Unknown, gap),
         (None, 0) => check(
             CheckVerdict::Skipped,
             "no node reported an assertion: none was reached, or the build has them disabled",
         ),
         (None, known) => check(CheckVerdict::Valid, &plural(known as u64, "assertion")),
+    })
+}
+
+/// The earliest failure of each assertion. Every reason describes them all.
+fn findings(scanned: &Scanned, gap: Option<&str>) -> Findings {
+    let mut failures = scanned.assertions.failures.clone();
+    failures.sort_by_key(|it| it.time.unwrap_or(u64::MAX));
+    let reason = failures.iter().map(describe).collect::<Vec<_>>().join("; ");
+
+    let mut all = Vec::new();
+    for (at, failure) in failures.iter().enumerate() {
+        let failures = if at == 0 { &failures[..] } else { std::slice::from_ref(failure) };
+        let signature = Signature::new(ASSERTIONS, text::of(&failure.assertion.message));
+        let finding = Finding::new(ASSERTIONS, signature, &reason, json!(Details { failures }));
+        all.push(match headline(failure) {
+            Some(headline) => finding.with_headline(&headline),
+            None => finding,
+        });
+    }
+
+    let examined = match gap {
+        Some(gap) => Examined::Partial { rest: format!("some assertions, because {gap}") },
+        None if scanned.assertions.is_full() => {
+            Examined::Partial { rest: format!("the assertions after {} failed ones", all.len()) }
+        }
+        None => Examined::EachKind,
+    };
+    Findings { all, examined }
+}
+
+/// `None` for a node's own assertion.
+fn headline(Failure { node, observer, .. }: &Failure) -> Option<String> {
+    if node.as_str() == CLIENT_PROGRAM {
+        return Some("Assertion failure: an assertion of the client program failed.".to_owned());
+    }
+    observer.map(|observer| {
+        format!(
+            "Assertion failure: an assertion of the {observer} about {node} failed. It is not one \
+             of the node's own."
+        )
     })
 }
 

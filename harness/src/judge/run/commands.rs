@@ -18,8 +18,10 @@ use serde_json::json;
 
 use super::activity::Activity;
 use crate::host::crash_log;
+use crate::judge::finding::{Examined, Finding, Findings};
+use crate::judge::history::merge;
 use crate::judge::history::tally::Tally;
-use crate::judge::signature::anomaly::{self, OTHER};
+use crate::judge::signature::{OTHER, Signature};
 use crate::judge::subjects::{Discovery, Subject};
 use crate::judge::{HistoryRules, Init, Options, history_file};
 use crate::manifest::{CommandFailure, CommandResults, HistoryModel, Manifest};
@@ -55,24 +57,35 @@ pub fn describe(failure: &CommandFailure) -> String {
     format!("{name}#{invocation} failed {:.3} s into the run ({status}){said}", *time as f64 / 1e9)
 }
 
+fn finding(failure: &CommandFailure) -> Finding {
+    let CommandFailure { time, name, status, log_tail, .. } = failure;
+    let record = json!({ "time": time, "message": name, "status": status, "log_tail": log_tail });
+    let signature = Signature::new(COMMANDS, format!("{name}, {status}"));
+    Finding::new(COMMANDS, signature, describe(failure), json!([record]))
+}
+
 /// The check `commands`.
 pub fn exits(results: &CommandResults) -> Check {
-    for verdict in [CheckVerdict::Violation, CheckVerdict::Unknown] {
-        let failures = Vec::from_iter(results.failures.iter().filter(|it| it.verdict == verdict));
-        let Some(first) = failures.first() else { continue };
-        let check = Check::new(COMMANDS, verdict, describe(first));
-        if verdict == CheckVerdict::Unknown {
-            return check.with_advice(
-                "Its output is in `whitewater logs`. Raise `commands.timeout` for a slow command, \
-                 or list this outcome in `commands.violations`.",
-            );
-        }
-        let record = |it: &&CommandFailure| {
-            let CommandFailure { time, name, status, log_tail, .. } = it;
-            json!({ "time": time, "message": name, "status": status, "log_tail": log_tail })
-        };
-        return check.with_evidence(failures.iter().map(record).collect::<serde_json::Value>());
+    let with = |verdict| results.failures.iter().filter(move |it| it.verdict == verdict);
+    let undecided = with(CheckVerdict::Unknown).next();
+    let examined = match undecided {
+        Some(it) => Examined::UpTo {
+            unexamined: 0,
+            rest: format!("the rest of {} ({})", it.name, it.status),
+        },
+        None => Examined::EachKind,
+    };
+    let found = Findings { all: with(CheckVerdict::Violation).map(finding).collect(), examined };
+    if let Some(violated) = found.into_check() {
+        return violated;
     }
+    if let Some(failure) = undecided {
+        return Check::new(COMMANDS, CheckVerdict::Unknown, describe(failure)).with_advice(
+            "Its output is in `whitewater logs`. Raise `commands.timeout` for a slow command, \
+             or list this outcome in `commands.violations`.",
+        );
+    }
+
     let ran = results.invocations.iter().map(|(name, count)| format!("{name} ({count})"));
     let ran = format!("ran {}", ran.collect::<Vec<_>>().join(", "));
     match results.can_fail {
@@ -117,6 +130,21 @@ pub fn not_covered(manifest: &Manifest) -> Option<String> {
     ))
 }
 
+/// The histories that the commands wrote.
+///
+/// # Errors
+/// There is none, or one cannot be read.
+pub fn sources(run: &RunDir) -> Result<Vec<HistorySource>, String> {
+    let mut found = Discovery::default();
+    found.add_path(&run.path().join(DIRECTORY).join(HISTORY));
+    if let Some(error) = found.errors.pop() {
+        return Err(error);
+    }
+
+    let source = |it| if let Subject::History(source) = it { Some(source) } else { None };
+    Ok(found.subjects.into_iter().filter_map(source).collect())
+}
+
 /// The histories that the commands wrote, each with its verdict.
 ///
 /// # Errors
@@ -132,17 +160,12 @@ pub fn histories(
         let missing = "no command wrote to WHITEWATER_HISTORY";
         return if model.is_inferred() { Ok(Vec::new()) } else { Err(missing.to_owned()) };
     }
-    let mut found = Discovery::default();
-    found.add_path(&path);
-    if let Some(error) = found.errors.pop() {
-        return Err(error);
-    }
+    let sources = sources(run)?;
     let rules = model.rules()?;
     let mut limits = options.limits.unwrap_or(manifest.scenario.budget);
-    limits.time /= found.subjects.len().max(1) as u32;
+    limits.time /= sources.len().max(1) as u32;
     let mut all = Vec::new();
-    for subject in found.subjects {
-        let Subject::History(source) = subject else { continue };
+    for source in sources {
         let verdict = history_file(&source, &rules, Options { limits: Some(limits), ..options });
         all.push((source, verdict.map_err(|error| error.to_string())?));
     }
@@ -152,7 +175,7 @@ pub fn histories(
 /// The worst result of each check of these histories.
 pub fn history_checks(run: &RunDir, manifest: &Manifest, options: Options) -> Vec<Check> {
     let unknown = |why: String| Check::new(HISTORY, CheckVerdict::Unknown, why);
-    let options = Options { every_key: has_all_operations(manifest), ..options };
+    let options = Options { every_key: true, ..options };
     let mut checks = Vec::new();
     for (source, verdict) in histories(run, manifest, options).unwrap_or_else(|why| {
         checks.push(unknown(why));
@@ -160,33 +183,36 @@ pub fn history_checks(run: &RunDir, manifest: &Manifest, options: Options) -> Ve
     }) {
         let name = source.name().strip_prefix(run.path()).unwrap_or(source.name()).display();
         checks.extend(verdict.harness_failures.into_iter().map(|it| unknown(it.reason)));
+
+        let doubts = Doubts::of(manifest, &source);
         for mut check in verdict.checks {
-            check.reason += &format!(" (in {name})");
-            if check.verdict == CheckVerdict::Violation
-                && may_be_explained(manifest, &source, &check)
-            {
+            let Some(mut found) = Findings::of(&check) else {
+                check.reason += &format!(" (in {name})");
+                checks.push(check);
+                continue;
+            };
+
+            found.all.iter_mut().for_each(|it| it.check.reason += &format!(" (in {name})"));
+            let doubtful = Vec::from_iter(found.all.extract_if(.., |it| doubts.may_explain(it)));
+            if let Some(first) = doubtful.first() {
                 let why = "a command was killed, and its missing operations may explain this";
-                check = unknown(format!("{why}: {}", check.reason));
+                checks.push(unknown(format!("{why}: {}", first.check.reason)));
             }
-            // Drop the line numbers: they refer to the commands' history, but readers of the
-            // verdict would look them up in the run's own history.
-            let unlink =
-                |it: &mut serde_json::Value| _ = it.as_object_mut().map(|it| it.remove("lines"));
-            let others = check.evidence.get_mut("others").and_then(|it| it.as_array_mut());
-            others.into_iter().flatten().for_each(unlink);
-            unlink(&mut check.evidence);
-            checks.push(check);
+
+            found.all.iter_mut().for_each(unlink);
+            checks.extend(found.into_check());
         }
     }
-    checks.sort_by_key(|it| {
-        (it.name.clone(), u8::MAX - crate::judge::history::merge::severity(it.verdict))
-    });
-    let same_name = checks.chunk_by(|one, next| one.name == next.name);
-    let merged = same_name.map(|all| {
-        let violations = all.iter().filter(|it| it.verdict == CheckVerdict::Violation);
-        anomaly::combine(violations.cloned()).unwrap_or_else(|| all[0].clone())
-    });
-    merged.collect()
+
+    checks.sort_by(|one, other| one.name.cmp(&other.name));
+    checks.chunk_by(|one, next| one.name == next.name).filter_map(merge::worst).collect()
+}
+
+/// Drops the line numbers. They refer to the commands' history, but readers of the verdict would
+/// look them up in the run's own history.
+fn unlink(finding: &mut Finding) {
+    (finding.operations, finding.onset_line) = (Vec::new(), None);
+    finding.check.evidence.as_object_mut().map(|it| it.remove("lines"));
 }
 
 /// Whether every command ran to its end, and so recorded all its operations.
@@ -195,11 +221,11 @@ fn has_all_operations(manifest: &Manifest) -> bool {
     manifest.outcome == RunOutcome::Completed && results.is_some_and(|it| it.killed == 0)
 }
 
-/// Whether a read finds a register empty after an acknowledged write, in a history without deletes.
-/// An unrecorded write cannot explain such a read.
-fn has_lost_register(source: &HistorySource) -> bool {
+/// The keys that a read finds empty after an acknowledged write, in a history without deletes. An
+/// unrecorded write cannot explain such a read.
+fn lost_registers(source: &HistorySource) -> HashSet<Option<String>> {
     let events = HistoryReader::open_source(source, &(Arc::new(|| false) as _));
-    let (mut written, mut later_reads, mut is_lost) = (HashSet::new(), HashSet::new(), false);
+    let (mut written, mut later_reads, mut lost) = (HashSet::new(), HashSet::new(), HashSet::new());
     for Event { process, kind, f, key, value, .. } in
         events.into_iter().flatten().map_while(Result::ok)
     {
@@ -209,52 +235,68 @@ fn has_lost_register(source: &HistorySource) -> bool {
                 later_reads.insert(process);
             }
             ("read", _) => {
-                is_lost |= later_reads.remove(&process) && kind == EventKind::Ok && is_empty(&value)
+                if later_reads.remove(&process) && kind == EventKind::Ok && is_empty(&value) {
+                    lost.insert(key.map(|it| it.to_string()));
+                }
             }
-            ("write", EventKind::Invoke) if is_empty(&value) => return false,
+            ("write", EventKind::Invoke) if is_empty(&value) => return HashSet::new(),
             ("write", EventKind::Ok) => written.extend([key]),
             ("cas", _) if value.as_list().and_then(|it| it.last()).is_some_and(is_empty) => {
-                return false;
+                return HashSet::new();
             }
             ("write" | "cas", _) => {}
-            _ => return false,
+            _ => return HashSet::new(),
         }
     }
-    is_lost
+    lost
 }
 
-/// Whether a violation could disappear if a killed command had recorded all its operations.
-fn may_be_explained(manifest: &Manifest, source: &HistorySource, check: &Check) -> bool {
-    let results = manifest.internal.commands.as_ref();
-    let is_completed = manifest.outcome == RunOutcome::Completed;
-    if has_all_operations(manifest) {
-        return false;
-    }
-    if manifest.quirks().no_service_evidence {
-        return true;
-    }
-    let evidence = Evidence::of(check);
-    let has_only = |explainable: &[&str]| {
-        let mut all = [check.clone()].into_iter().chain(anomaly::others(check));
-        all.all(|it| explainable.contains(&anomaly::name(&it).as_str()))
-    };
-    match check.name.as_str() {
-        "unique-ids" | "long-fork" | "causal-reverse" | "echo" => false,
-        "bank" | "ledger" => has_only(&["unexpected-account", OTHER]),
-        "set-full" | "g-set" => has_only(&["unexpected-element", OTHER]),
-        "lock" => has_only(&["two-holders", "refusal", OTHER]),
-        // An unrecorded write of any value could explain a read, unless the killed command began
-        // after the counterexample.
-        "linearizable" if evidence.others.is_none() => {
-            let bytes =
-                results.and_then(|it| it.history_bytes_before_kill).filter(|_| is_completed);
-            let last_line = evidence.lines.iter().flatten().max();
-            last_line.is_none_or(|line| *line > lines_within(source, bytes.unwrap_or(0)))
-                && !has_lost_register(source)
+/// Which findings could disappear if a killed command had recorded all its operations.
+enum Doubts {
+    None,
+    /// An old run did not record enough to tell.
+    All,
+    After {
+        /// The lines that the history had before the first killed command began.
+        lines: u64,
+        /// See [`lost_registers`].
+        lost: HashSet<Option<String>>,
+    },
+}
+
+impl Doubts {
+    fn of(manifest: &Manifest, source: &HistorySource) -> Doubts {
+        if has_all_operations(manifest) {
+            return Doubts::None;
         }
-        // Values are unique, so an unrecorded transaction cannot remove a dependency.
-        name if name.parse::<Isolation>().is_ok() => has_only(&["garbage-read", OTHER]),
-        _ => true,
+        if manifest.quirks().no_service_evidence {
+            return Doubts::All;
+        }
+
+        let bytes = manifest.internal.commands.as_ref().and_then(|it| it.history_bytes_before_kill);
+        let bytes = bytes.filter(|_| manifest.outcome == RunOutcome::Completed).unwrap_or(0);
+        Doubts::After { lines: lines_within(source, bytes), lost: lost_registers(source) }
+    }
+
+    fn may_explain(&self, finding: &Finding) -> bool {
+        let Doubts::After { lines, lost } = self else { return matches!(self, Doubts::All) };
+        let anomaly = finding.signature.anomaly();
+        match finding.check.name.as_str() {
+            "unique-ids" | "long-fork" | "causal-reverse" | "echo" => false,
+            "bank" | "ledger" => matches!(anomaly, "unexpected-account" | OTHER),
+            "set-full" | "g-set" => matches!(anomaly, "unexpected-element" | OTHER),
+            "lock" => matches!(anomaly, "two-holders" | "refusal" | OTHER),
+            // An unrecorded write of any value could explain a read, unless the killed command began
+            // after the counterexample.
+            "linearizable" => {
+                let cited = Evidence::of(&finding.check);
+                let last_line = cited.lines.iter().flatten().max();
+                last_line.is_none_or(|it| it > lines) && !lost.contains(&cited.key)
+            }
+            // Values are unique, so an unrecorded transaction cannot remove a dependency.
+            name if name.parse::<Isolation>().is_ok() => matches!(anomaly, "garbage-read" | OTHER),
+            _ => true,
+        }
     }
 }
 

@@ -9,6 +9,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::integrity::FileDamage;
+use crate::judge::finding::{Examined, Finding};
 use crate::nemesis::mitm;
 use crate::words::plural;
 
@@ -47,10 +48,12 @@ fn judge(faults: &[FaultEvent]) -> Option<Check> {
             let read = plural(sum(|it| it.messages_decrypted), "message");
             let reason = format!("mitm substituted {substituted}, and decrypted {read}");
             let times = || events().filter(|it| it.id == fault).map(|it| it.time);
-            let mut check = Check::new(NAME, CheckVerdict::Violation, reason)
-                .with_evidence(json!(Details { fault, plaintext }));
-            check.add_evidence(|it| (it.onset_ns, it.seen_ns) = (times().min(), times().max()));
-            check
+            let mut found =
+                Finding::new(NAME, NAME.into(), reason, json!(Details { fault, plaintext }));
+            found
+                .check
+                .add_evidence(|it| (it.onset_ns, it.seen_ns) = (times().min(), times().max()));
+            found.into_check(Examined::EachKind)
         }
         None if refused > 0 => {
             let reason = format!("mitm substituted {substituted}, and nodes refused {refused}");

@@ -1,19 +1,19 @@
 //! Adds to a violation the events that preceded it, and the known bugs that match it.
 
 use protocol::NodeId;
-use results::evidence::Evidence;
 use results::fault_log::Cause;
 use results::marks::RunTimes;
 use results::timeline::{Op, Step, Subject, describe_fault, own_steps};
-use results::{CheckVerdict, FaultEvent, FaultOp, RunDir, RunVerdict};
+use results::{FaultEvent, FaultOp, RunDir, RunVerdict};
 
 use super::run_checks::{LOG_ALARMS, UNEXPECTED_EXIT};
+use crate::judge::causes::{BEFORE_EXIT, causes, findings};
 use crate::judge::compat::reason_contains;
-use crate::judge::signature::{BEFORE_EXIT, Signature, findings};
+use crate::judge::signature::Signature;
 use crate::manifest::{Manifest, OpenBug};
 use crate::system::api::FENCE;
 
-/// The stat with the steps that touched the object of the first violated check.
+/// The stat with the steps that touched the object of the earliest finding.
 pub const LEAD_UP: &str = "lead_up";
 /// The stats with the known bugs that a finding identifies, and with those that it may show.
 pub const KNOWN_BUGS: [&str; 2] = ["known_bugs", "candidate_bugs"];
@@ -25,13 +25,11 @@ const COMMANDS_MAX: usize = 20;
 const OWN_STEPS_PER_KIND: usize = 2;
 
 pub fn explain(run: &RunDir, manifest: &Manifest, faults: &[FaultEvent], verdict: &mut RunVerdict) {
-    let mut violated = verdict.checks.iter().filter(|it| it.verdict == CheckVerdict::Violation);
-    let Some(mut subject) = violated.clone().next().map(|it| Subject::of(run, it)) else { return };
-    let until = super::power_loss::first_violation(run, verdict);
-    if subject.cited.is_empty() {
-        // A finding without an object, such as a hang, often follows from an earlier one.
-        subject.onset = subject.onset.min(until.unwrap_or(u64::MAX));
-    }
+    let causes = causes(verdict);
+    let Some(first) = causes.first() else { return };
+    let subject = Subject::of(run, &first.check);
+    let until = causes.iter().filter_map(|it| it.time_ns).min().unwrap_or(u64::MAX);
+    super::power_loss::explain(faults, until, verdict);
     let timed = |time: u64, text: &str| format!("{:.3}s {text}", time as f64 / 1e9);
 
     let mut steps = subject.lead_up(run);
@@ -51,17 +49,16 @@ pub fn explain(run: &RunDir, manifest: &Manifest, faults: &[FaultEvent], verdict
         let Cause::Fired { when, .. } = event.cause() else { return false };
         event.op == FaultOp::Inject && when.site.is_some() && when.after.is_none()
     };
-    let sites = faults.iter().filter(is_at_site).filter(|it| Some(it.time) <= until);
+    let sites = faults.iter().filter(is_at_site).filter(|it| it.time <= until);
     let mut sites = Vec::from_iter(sites.map(|it| timed(it.time, &describe_fault(it))));
     sites.drain(..sites.len().saturating_sub(LISTED_MAX));
 
     let [known, candidates] = known_bugs(&manifest.internal.known_bugs, verdict);
     // A crash logs its alarm just before its exit.
-    if violated.clone().any(|it| it.name == UNEXPECTED_EXIT)
-        && let Some(first) = violated.find(|it| Evidence::of(it).last_time(run) == until)
-        && ![UNEXPECTED_EXIT, LOG_ALARMS].contains(&&*first.name)
+    if causes.iter().any(|it| it.check.name == UNEXPECTED_EXIT)
+        && ![UNEXPECTED_EXIT, LOG_ALARMS].contains(&&*first.check.name)
     {
-        verdict.stats.insert(BEFORE_EXIT.to_owned(), first.name.clone().into());
+        verdict.stats.insert(BEFORE_EXIT.to_owned(), first.check.name.clone().into());
     }
 
     let names = [LEAD_UP, RunVerdict::SITES].into_iter().chain(KNOWN_BUGS);
@@ -112,7 +109,7 @@ fn known_bugs(bugs: &[OpenBug], verdict: &RunVerdict) -> [Vec<String>; 2] {
     let mut names = [Vec::new(), Vec::new()];
     for finding in findings(verdict) {
         let matching = bugs.iter().filter(|it| {
-            Signature::from(it.signature.as_str()).describes(&finding)
+            finding.matches(&Signature::from(it.signature.as_str()))
                 && reason_contains(&finding.check.reason, &it.contains)
         });
         let is_open = matching.clone().all(|it| it.is_candidate);

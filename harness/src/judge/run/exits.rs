@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::run_checks::UNEXPECTED_EXIT;
 use crate::host::crash_log;
+use crate::judge::finding::{Examined, Finding, Findings};
 use crate::judge::signature::Signature;
 use crate::manifest::{ChildCrash, Manifest};
 
@@ -38,26 +39,37 @@ impl Exit {
         let exit = UnexpectedExit { time, node, incarnation, status, excuse, log_tail };
         Exit { exit, signature, is_of_child: true }
     }
+
+    fn finding(&self) -> Finding {
+        let UnexpectedExit { node, incarnation, status, time, log_tail, .. } = &self.exit;
+        let subject = if self.is_of_child { "a child process of node" } else { "node" };
+        let origin =
+            self.signature.as_ref().map(|it| format!(", after {}", it.cause())).unwrap_or_default();
+        let said = crash_log::cause(log_tail).map(|line| format!(": {line}")).unwrap_or_default();
+        let seconds = *time as f64 / 1e9;
+        let reason = format!(
+            "{subject} {node} (incarnation {incarnation}) exited unexpectedly {seconds:.3} s into the run{origin}: {status}{said}"
+        );
+
+        let by_log = Signature::of_exit(status, log_tail);
+        let (signature, aliases) = match &self.signature {
+            Some(traced) => (traced.clone(), vec![by_log]),
+            None => (by_log, Vec::new()),
+        };
+        Finding { aliases, ..Finding::new(UNEXPECTED_EXIT, signature, reason, json!([self])) }
+    }
 }
 
 pub fn check(manifest: &Manifest) -> Check {
     let of_nodes = manifest.exits.iter().map(|exit| Exit::of_node(manifest, exit));
     let of_children = manifest.internal.child_crashes.iter().map(Exit::of_child);
-    let exits = Vec::from_iter(of_nodes.chain(of_children).filter(|it| it.exit.excuse.is_none()));
-    let Some(Exit { exit: first, signature, is_of_child }) = exits.first() else {
-        return Check::new(UNEXPECTED_EXIT, CheckVerdict::Valid, "");
-    };
+    let mut exits =
+        Vec::from_iter(of_nodes.chain(of_children).filter(|it| it.exit.excuse.is_none()));
+    exits.sort_by_key(|it| it.exit.time);
 
-    let UnexpectedExit { node, incarnation, status, .. } = first;
-    let subject = if *is_of_child { "a child process of node" } else { "node" };
-    let origin = signature.as_ref().map(|it| format!(", after {}", it.cause())).unwrap_or_default();
-    let said =
-        crash_log::cause(&first.log_tail).map(|line| format!(": {line}")).unwrap_or_default();
-    let seconds = first.time as f64 / 1e9;
-    let reason = format!(
-        "{subject} {node} (incarnation {incarnation}) exited unexpectedly {seconds:.3} s into the run{origin}: {status}{said}"
-    );
-    Check::new(UNEXPECTED_EXIT, CheckVerdict::Violation, reason).with_evidence(json!(exits))
+    let found =
+        Findings { all: exits.iter().map(Exit::finding).collect(), examined: Examined::Whole };
+    found.into_check().unwrap_or_else(|| Check::new(UNEXPECTED_EXIT, CheckVerdict::Valid, ""))
 }
 
 /// A sentence for each crash of a child process that is no finding.

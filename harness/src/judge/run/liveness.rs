@@ -14,6 +14,8 @@ use serde_json::json;
 use super::activity::{Activity, Kind};
 use crate::host::suspensions;
 use crate::judge::compat;
+use crate::judge::finding::{Examined, Finding};
+use crate::judge::signature::Signature;
 use crate::manifest::LivenessFailure::{self, ClosedPort, RefusedOperation, UnresponsiveNode};
 use crate::manifest::{Absences, Manifest, Part, Periods, Response, Responses, Service, Unhealthy};
 use crate::nemesis::heuristics::Heuristic;
@@ -252,11 +254,11 @@ pub fn check(manifest: &Manifest, activity: &Activity, shortfall: &Shortfall) ->
         (failures.unwrap_or_default(), recovery.unmet.clone())
     };
     if !unmet.is_empty() {
-        let mut check = stuck(manifest, activity, &Recovery { unmet, ..recovery.clone() });
-        if check.verdict == CheckVerdict::Violation {
-            check.add_evidence(|it| it.anomaly = LivenessFailure::anomaly(&failures));
-        }
-        return check;
+        let check = stuck(manifest, activity, &Recovery { unmet, ..recovery.clone() });
+        return match check.verdict {
+            CheckVerdict::Violation => finding(check, &failures).into_check(Examined::Whole),
+            _ => check,
+        };
     }
     let waited_s = recovery.waited_ns as f64 / 1e9;
     if !shortfall.doubts.is_empty() {
@@ -271,6 +273,15 @@ pub fn check(manifest: &Manifest, activity: &Activity, shortfall: &Shortfall) ->
         && manifest.internal.service.as_ref().is_none_or(|it| it.served_again.is_empty());
     let what = if is_only_ready { "all nodes were ready" } else { "progress" };
     Check::new(LIVENESS, CheckVerdict::Valid, format!("{what} {waited_s:.2} s after the last heal"))
+}
+
+/// The unmet conditions are one finding, because each usually follows from those before it. An old
+/// run recorded only their sentences.
+fn finding(mut stuck: Check, failures: &[LivenessFailure]) -> Finding {
+    let anomaly =
+        LivenessFailure::anomaly(failures).unwrap_or_else(|| compat::anomaly_name(&stuck));
+    stuck.add_evidence(|it| it.anomaly = Some(anomaly.clone()));
+    Finding::new(LIVENESS, Signature::new(LIVENESS, anomaly), stuck.reason, stuck.evidence)
 }
 
 /// The check of a run with unmet conditions.
@@ -419,7 +430,6 @@ mod tests {
     use results::manifest::UnexpectedExit;
 
     use super::*;
-    use crate::judge::signature::anomaly;
     use crate::manifest::Outcomes;
     use crate::testing::manifest;
 
@@ -505,7 +515,7 @@ mod tests {
             let (unmet, sentences): (Vec<_>, Vec<_>) = all[..count].iter().copied().unzip();
             let mut manifest = manifest();
             manifest.recovery = Some(recovery(&sentences, 30, 600, 0));
-            let of_old_run = anomaly::name(&liveness(&manifest));
+            let of_old_run = compat::anomaly_name(&liveness(&manifest));
             manifest.internal.service = Some(Service { unmet, ..Service::default() });
             assert_eq!(Evidence::of(&liveness(&manifest)).anomaly, Some(of_old_run));
         }
@@ -560,7 +570,7 @@ mod tests {
         let check = check(manifest, &activity, &Shortfall::of(manifest, &activity, true));
         if check.verdict == CheckVerdict::Violation {
             let stored = Check::new(LIVENESS, check.verdict, check.reason.clone());
-            assert_eq!(Evidence::of(&check).anomaly, Some(anomaly::name(&stored)));
+            assert_eq!(Evidence::of(&check).anomaly, Some(compat::anomaly_name(&stored)));
         }
         check.verdict
     }

@@ -46,6 +46,8 @@ use results::manifest::RunOutcome;
 use results::{BudgetLimits, Check, CheckVerdict, FaultEvent, HarnessFailure, RunDir, RunVerdict};
 use serde_json::Value as Json;
 
+use super::causes::causes;
+use super::finding::{self, Findings};
 use super::history::findings::{Entries, Extent};
 use super::history::model::Model;
 use super::history::object::{self, CheckRequest, Claim, Judged};
@@ -53,7 +55,6 @@ use super::history::tally::{FaultTimes, Origin};
 use super::history::transactions::{self, Kind};
 use super::history::write_verify;
 use super::history::{durability, durability::Lists, events, workload_checks};
-use super::signature::causes;
 use super::watch::{Ended, Watch};
 use super::{CheckerChoice, HistoryJudged, Init, JudgeError, Options, Part, add_duration};
 use crate::host::suspensions;
@@ -97,7 +98,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     let damage = &FileDamage::of(run, &manifest);
     let judge = RunJudge { run, manifest: &manifest, faults: &faults, damage, limits, options };
 
-    let mut found = Findings::default();
+    let mut found = Collected::default();
     found.failures.extend(run_checks::harness_failures(&manifest));
     let activity = &Activity::of(run, &manifest, under_faults::times(&manifest, &faults));
     let tested = judge.check_history(activity, &mut found);
@@ -147,7 +148,7 @@ struct RunJudge<'a> {
 }
 
 #[derive(Default)]
-struct Findings {
+struct Collected {
     checks: Vec<Check>,
     failures: Vec<HarnessFailure>,
     stats: serde_json::Map<String, Json>,
@@ -157,9 +158,9 @@ struct Findings {
 
 impl RunJudge<'_> {
     /// Checks what the clients saw, and decides whether the run tested anything.
-    fn check_history(&self, activity: &Activity, found: &mut Findings) -> Tested {
+    fn check_history(&self, activity: &Activity, found: &mut Collected) -> Tested {
         let RunJudge { run, manifest, faults, damage, limits, options } = *self;
-        let Findings { checks, failures, stats, idle } = found;
+        let Collected { checks, failures, stats, idle } = found;
         let fault_times = under_faults::times(manifest, faults);
         let lost_history = damage.of_file(&run.history());
         // A truncated history may lack the final reads.
@@ -226,7 +227,7 @@ impl RunJudge<'_> {
     }
 
     /// Checks the protocol's invariants, and returns the timing that the traces show.
-    fn check_traces(&self, activity: &Activity, found: &mut Findings) -> Json {
+    fn check_traces(&self, activity: &Activity, found: &mut Collected) -> Json {
         let RunJudge { run, manifest, damage, limits, options, .. } = *self;
         let (invariants, timing) =
             traces::check(run, manifest, activity, damage, limits, options.at_once);
@@ -252,7 +253,7 @@ impl RunJudge<'_> {
     }
 
     /// Adds the remaining checks, in the order of the report.
-    fn check_system(&self, tested: Tested, scanned: &Scanned, found: &mut Findings) {
+    fn check_system(&self, tested: Tested, scanned: &Scanned, found: &mut Collected) {
         let RunJudge { run, manifest, faults, damage, .. } = *self;
         let checks = &mut found.checks;
         checks.extend(assertions::check(scanned, damage));
@@ -280,14 +281,15 @@ impl RunJudge<'_> {
     }
 
     /// The verdict on the findings, with its caveats and explanations.
-    fn conclude(&self, Findings { mut checks, failures, stats, .. }: Findings) -> RunVerdict {
+    fn conclude(&self, Collected { mut checks, failures, stats, .. }: Collected) -> RunVerdict {
         let RunJudge { run, manifest, faults, .. } = *self;
         let mut caveats = outside_files::judge(manifest, &mut checks);
         caveats.extend(manifest.caveats.clone());
         caveats.extend(exits::notes(manifest));
         caveats.extend(run_checks::unclear_outputs(manifest, false));
         caveats.extend(manifest.internal.commands.iter().flat_map(|it| it.notes.clone()));
-        actions::excuse(run, manifest, &mut checks);
+        locate(run, &mut checks);
+        actions::excuse(manifest, &mut checks);
         actions::explain_vacuity(manifest, &mut checks);
         mark_outside_model(manifest, &mut checks);
 
@@ -303,7 +305,6 @@ impl RunJudge<'_> {
             verdict.stats.insert(EXCLUSIONS.to_owned(), lines.into());
         }
 
-        power_loss::explain(run, faults, &mut verdict);
         context::explain(run, manifest, faults, &mut verdict);
         verdict
     }
@@ -524,11 +525,18 @@ fn judge_history_of(
 
 /// Notes on the operations of a counterexample. They are only informative, so errors are ignored.
 fn entries(run: &RunDir, manifest: &Manifest, judged: &Judged) -> Entries {
-    match &judged.verdict {
-        Some(Verdict::Violation(violation)) => {
-            log_join::entries(run, manifest, &violation.operations).unwrap_or_default()
+    let first =
+        judged.violations().first().map(|it| log_join::entries(run, manifest, &it.operations));
+    first.and_then(Result::ok).unwrap_or_default()
+}
+
+/// Gives each finding its times.
+fn locate(run: &RunDir, checks: &mut [Check]) {
+    for check in checks {
+        if let Some(mut found) = Findings::of(check) {
+            finding::locate(run, &mut found.all);
+            found.into_check().into_iter().for_each(|it| *check = it);
         }
-        _ => Entries::new(),
     }
 }
 

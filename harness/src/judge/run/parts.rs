@@ -14,7 +14,10 @@ use serde::Deserialize;
 use serde_json::Value as Json;
 
 use crate::judge::JudgeError;
+use crate::judge::compat;
+use crate::judge::finding::{Examined, Finding};
 use crate::judge::history::checker_choice::CheckerChoice;
+use crate::judge::signature::{Signature, is_built_in, text};
 use crate::manifest::Manifest;
 pub use crate::manifest::Part;
 use crate::programs::Answer;
@@ -158,7 +161,17 @@ pub fn of_program(source: &HistorySource, manifest: &Manifest, workload: &str) -
                 .to_owned(),
         )
     };
-    answer.unwrap_or_else(not_run).check(workload, &operations(source))
+    let check = answer.unwrap_or_else(not_run).check(workload, &operations(source));
+    if check.verdict != results::CheckVerdict::Violation {
+        return check;
+    }
+
+    // The checker has seen the whole history, but gives one reason.
+    let signature = match is_built_in(workload) {
+        true => Signature::new(workload, compat::anomaly_name(&check)),
+        false => Signature::new(workload, text::of_verdict(&check.reason)),
+    };
+    Finding::new(workload, signature, check.reason, check.evidence).into_check(Examined::EachKind)
 }
 
 /// The operations of a run's history, up to the first unreadable event.

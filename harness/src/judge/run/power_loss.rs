@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use results::evidence::Evidence;
+use results::RunVerdict;
 use results::fault_log::FaultEvent;
 use results::power_loss::{self, PowerLoss};
-use results::{Check, CheckVerdict, RunDir, RunVerdict};
 use serde_json::{Value as Json, json};
 
 /// The maximum number of files or kills that a verdict names.
@@ -21,19 +20,10 @@ pub fn not_covered(faults: &[FaultEvent]) -> Option<String> {
 }
 
 /// Adds the writes that were lost before the first violation to the verdict's `stats`.
-pub fn explain(run: &RunDir, faults: &[FaultEvent], verdict: &mut RunVerdict) {
-    if !faults.iter().any(|event| PowerLoss::of(event).is_some()) {
-        return;
-    }
-    if let Some(summary) = first_violation(run, verdict).and_then(|until| summary(faults, until)) {
+pub fn explain(faults: &[FaultEvent], first_violation: u64, verdict: &mut RunVerdict) {
+    if let Some(summary) = summary(faults, first_violation) {
         verdict.stats.insert(power_loss::KEY.to_owned(), summary);
     }
-}
-
-/// The time of the first violation; `u64::MAX` if its evidence has no time.
-pub(super) fn first_violation(run: &RunDir, verdict: &RunVerdict) -> Option<u64> {
-    let time = |check: &Check| Evidence::of(check).time(run).unwrap_or(u64::MAX);
-    verdict.checks.iter().filter(|it| it.verdict == CheckVerdict::Violation).map(time).min()
 }
 
 fn summary(faults: &[FaultEvent], until: u64) -> Option<Json> {

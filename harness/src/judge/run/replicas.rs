@@ -2,51 +2,93 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use results::evidence::Evidence;
+use protocol::NodeId;
+use results::evidence::{Evidence, Omitted, Repeats};
 use results::manifest::Recovery;
 use results::{Check, CheckVerdict};
-use serde_json::{Map, Value as Json};
+use serde::Deserialize;
+use serde_json::{Map, Value as Json, json};
 
 use super::liveness::{LIVENESS, WERE_ALL_RUNNING, is_settled, why_undecided};
 use crate::difference::{self, Difference, pointer};
+use crate::judge::finding::{Examined, Finding, Findings};
+use crate::judge::signature::{OTHER, Signature, UNANSWERED};
 use crate::manifest::Manifest;
 use crate::words::{plural, truncate};
 
 /// The check's name.
 pub const REPLICAS: &str = "replicas";
-/// The anomaly of a replica that stays unavailable.
-pub const UNANSWERED: &str = "unanswered";
 /// Longer values are truncated in the reason. The evidence has them in full.
 const CHARS_MAX: usize = 80;
 /// A reason lists this many paths.
 const PATHS_MAX: usize = 4;
 const SIGNATURE_CHARS: usize = 400;
 
-/// `None` if the replicas were not compared. The `earlier` checks may explain why one is unavailable.
-pub fn check(manifest: &Manifest, earlier: &[Check]) -> Option<Check> {
-    let mut comparison = manifest.replicas.clone()?;
-    let is_down = manifest.exits.iter().any(|it| Some(it.time) >= manifest.times.healed_at);
-    let is_explained = is_down || earlier.iter().any(|it| is_outage(it, &comparison["unserved"]));
-    let is_late = is_settled(manifest) && is_overdue(manifest, &comparison);
-    if is_late && !is_explained {
-        comparison[UNANSWERED] = true.into();
+/// A key that a node did not serve, as the coordinator records it.
+#[derive(Deserialize)]
+struct Unserved {
+    node: Option<NodeId>,
+    key: Json,
+    problem: String,
+    /// The time of the last attempt, if the client program said that the node is unavailable.
+    unavailable_at: Option<u64>,
+}
+
+impl Unserved {
+    /// An old run recorded only the first.
+    fn all(comparison: &Json) -> Vec<Unserved> {
+        let first = comparison["problem"].as_str().map(|problem| Unserved {
+            node: None,
+            key: comparison["unserved"].clone(),
+            problem: problem.to_owned(),
+            unavailable_at: comparison["unavailable_at"].as_u64(),
+        });
+        Vec::deserialize(&comparison["all_unserved"]).unwrap_or_else(|_| Vec::from_iter(first))
     }
 
-    let mut check = judge(comparison.clone(), is_settled(manifest));
-    // An implied violation needs the one that implies it, which an excused exit is not.
-    let has_cause = !is_explained || earlier.iter().any(|it| it.verdict == CheckVerdict::Violation);
-    if is_late && has_cause && check.verdict != CheckVerdict::Violation {
-        check = unanswered(&comparison);
-        check.add_evidence(|it| it.implied = is_explained);
+    fn finding(&self) -> Finding {
+        let Unserved { node, key, problem, .. } = self;
+        let reason = format!("{key} is still unavailable after the recovery limit: {problem}");
+        let evidence = json!({ UNANSWERED: true, "unserved": key, WERE_ALL_RUNNING: true });
+        let found = Finding::new(REPLICAS, Signature::new(REPLICAS, UNANSWERED), reason, evidence);
+        Finding { keys: names(key), nodes: node.iter().cloned().collect(), ..found }.with_headline(
+            "Unavailable replica: a node could not read its copy after the last heal.",
+        )
     }
-    Some(check)
+}
+
+/// `None` if the replicas were not compared. The `earlier` checks may explain why one is unavailable.
+pub fn check(manifest: &Manifest, earlier: &[Check]) -> Option<Check> {
+    let comparison = manifest.replicas.as_ref()?;
+    let is_down = manifest.exits.iter().any(|it| Some(it.time) >= manifest.times.healed_at);
+    let earlier = Vec::from_iter(earlier.iter().filter_map(Findings::of).flat_map(|it| it.all));
+
+    let (mut unanswered, mut explained) = (Vec::new(), None);
+    for unserved in Unserved::all(comparison) {
+        if !is_settled(manifest) || !is_overdue(manifest, unserved.unavailable_at) {
+            continue;
+        }
+        match is_down || earlier.iter().any(|it| is_outage(it, &unserved.key)) {
+            true => _ = explained.get_or_insert(unserved),
+            false => unanswered.push(unserved.finding()),
+        }
+    }
+
+    let check = judge(comparison.clone(), is_settled(manifest), unanswered);
+    match explained {
+        // An implied violation needs the one that implies it, which an excused exit is not.
+        Some(unserved) if check.verdict != CheckVerdict::Violation && !earlier.is_empty() => {
+            Some(unserved.finding().into_check(examined(comparison)).implied())
+        }
+        _ => Some(check),
+    }
 }
 
 /// Whether a replica was still unavailable after a wait that would decide `liveness`. Without a
 /// fault, a misconfigured client is the likelier cause.
-fn is_overdue(manifest: &Manifest, comparison: &Json) -> bool {
+fn is_overdue(manifest: &Manifest, unavailable_at: Option<u64>) -> bool {
     let (Some(at), Some(healed), Some(recovery)) =
-        (comparison["unavailable_at"].as_u64(), manifest.times.healed_at, &manifest.recovery)
+        (unavailable_at, manifest.times.healed_at, &manifest.recovery)
     else {
         return false;
     };
@@ -58,112 +100,152 @@ fn is_overdue(manifest: &Manifest, comparison: &Json) -> bool {
         && why_undecided(manifest, &wait).is_none()
 }
 
-/// Whether a check already reports that the cluster is down, or an object that this key names.
-fn is_outage(check: &Check, key: &Json) -> bool {
-    let (first, key) = (Evidence::of(check), key.to_string());
-    let is_of_key = |it: &Evidence| {
-        it.anomaly.as_ref().is_some_and(|it| it.starts_with("unavailable-"))
-            && it.calls.iter().flat_map(|it| &it.key).any(|it| key.contains(it))
-    };
-    check.verdict == CheckVerdict::Violation
-        && (check.name == LIVENESS || first.others.iter().flatten().chain([&first]).any(is_of_key))
+/// Whether a finding says that the cluster is down, or an object that this key names.
+fn is_outage(finding: &Finding, key: &Json) -> bool {
+    let is_of_key = finding.keys.iter().any(|it| key.to_string().contains(it));
+    finding.check.name == LIVENESS
+        || is_of_key && finding.signature.anomaly().starts_with("unavailable-")
 }
 
-fn unanswered(comparison: &Json) -> Check {
-    let (key, problem) =
-        (&comparison["unserved"], comparison["problem"].as_str().unwrap_or_default());
-    let reason = format!("{key} is still unavailable after the recovery limit: {problem}");
-    let evidence = serde_json::json!({ UNANSWERED: true, "unserved": key, WERE_ALL_RUNNING: true });
-    let mut check = Check::new(REPLICAS, CheckVerdict::Violation, reason).with_evidence(evidence);
-    check.add_evidence(|it| it.omitted = Evidence::from(comparison.clone()).omitted);
-    check.with_headline("Unavailable replica: a node could not read its copy after the last heal.")
-}
+fn judge(mut comparison: Json, is_settled: bool, unanswered: Vec<Finding>) -> Check {
+    let check = |verdict, reason: String| Check::new(REPLICAS, verdict, reason);
+    let mut examined = examined(&comparison);
 
-fn judge(mut comparison: Json, is_settled: bool) -> Check {
     // A slow host can explain a difference at the end of the run, but not a difference between
     // replicas at the same version.
-    let has_version = |it: &Json| !it["version"].is_null();
-    if let Some(differing) = comparison.get_mut("differing").and_then(Json::as_array_mut)
-        && !is_settled
-        && differing.iter().any(has_version)
-    {
-        differing.retain(has_version);
+    if !is_settled && !differing(&comparison).iter().all(has_version) {
+        let proven =
+            Vec::from_iter(differing(&comparison).iter().filter(|it| has_version(it)).cloned());
+        if proven.is_empty() {
+            let reason = divergences(&comparison).remove(0).check.reason;
+            return check(CheckVerdict::Unknown, reason).with_evidence(comparison);
+        }
+
+        comparison["differing"] = proven.into();
+        let rest =
+            "the differences at the end of the run, which a slow host may explain".to_owned();
+        examined = examined.and(Examined::UpTo { unexamined: 0, rest });
     }
 
-    let differing = differing(&comparison);
-    let check = |verdict, reason: String| Check::new(REPLICAS, verdict, reason);
-    let Some(first) = differing.first() else {
-        let earlier = comparison["versioned"].as_u64().map_or(String::new(), |count| {
-            format!("; {} at equal versions during the workload", plural(count, "comparison"))
-        });
-        return match comparison["problem"].as_str() {
-            Some(problem) => check(CheckVerdict::Unknown, problem.to_owned()),
-            None if comparison["compared"] == 0 && comparison["versioned"].as_u64() <= Some(0) => {
-                check(CheckVerdict::Skipped, "no key had replicas to compare".to_owned())
-            }
-            None => check(
-                CheckVerdict::Valid,
-                format!("{} keys are the same on all nodes{earlier}", comparison["compared"]),
-            ),
-        };
-    };
-
-    let keys: BTreeSet<String> = differing.iter().map(|it| it["key"].to_string()).collect();
-    let others = match keys.len() - 1 {
-        0 => String::new(),
-        others => format!(" (and {others} other keys)"),
-    };
-    let held = first["values"].as_object().map(difference).unwrap_or_default();
-
-    if has_version(first) {
-        let seen_ns = first["time"].as_u64();
-        let reason =
-            format!("{} diverges at version {}{others}: {held}", first["key"], first["version"]);
-        let mut check = check(CheckVerdict::Violation, reason).with_evidence(comparison);
-        check.add_evidence(|it| it.seen_ns = seen_ns);
-        return check.with_headline(
-            "Replica divergence: nodes held different values for the same version of a key.",
-        );
+    if !unanswered.is_empty() {
+        comparison[UNANSWERED] = true.into();
+    }
+    let all = [divergences(&comparison), unanswered].concat();
+    if let Some(violated) = (Findings { all, examined }).into_check() {
+        return violated;
     }
 
-    let reason = format!("{} diverges permanently{others}: {held}", first["key"]);
-    let verdict = if is_settled { CheckVerdict::Violation } else { CheckVerdict::Unknown };
-    check(verdict, reason).with_evidence(comparison)
+    let earlier = comparison["versioned"].as_u64().map_or(String::new(), |count| {
+        format!("; {} at equal versions during the workload", plural(count, "comparison"))
+    });
+    match comparison["problem"].as_str() {
+        Some(problem) => check(CheckVerdict::Unknown, problem.to_owned()),
+        None if comparison["compared"] == 0 && comparison["versioned"].as_u64() <= Some(0) => {
+            check(CheckVerdict::Skipped, "no key had replicas to compare".to_owned())
+        }
+        None => check(
+            CheckVerdict::Valid,
+            format!("{} keys are the same on all nodes{earlier}", comparison["compared"]),
+        ),
+    }
+}
+
+fn examined(comparison: &Json) -> Examined {
+    let unserved = Unserved::all(comparison);
+    let keys = plural(unserved.len() as u64, "unavailable key");
+    if omitted(comparison) == Some(Omitted::Findings) {
+        return Examined::Partial { rest: format!("the keys after {keys}") };
+    }
+
+    match unserved.first() {
+        None => Examined::Whole,
+        // Any other error than a refusal ends the comparison.
+        Some(Unserved { unavailable_at: None, problem, .. }) => {
+            Examined::UpTo { unexamined: 0, rest: format!("the remaining keys, after {problem}") }
+        }
+        Some(_) => Examined::UpTo { unexamined: 0, rest: format!("the copies of {keys}") },
+    }
+}
+
+fn omitted(comparison: &Json) -> Option<Omitted> {
+    Omitted::deserialize(&comparison["omitted"]).ok()
 }
 
 fn differing(comparison: &Json) -> &[Json] {
     comparison["differing"].as_array().map_or(&[], Vec::as_slice)
 }
 
-/// A check for each differing key. The cause in its signature is the part of the state that the key
-/// names, and the paths that differ within it.
-pub fn parts(check: &Check) -> Vec<(String, Check)> {
-    let keys = differing(&check.evidence).iter().map(|it| {
-        // An empty cause would match the findings of every part.
-        let part = it["key"]["part"].as_str().or(it["key"]["store"].as_str()).unwrap_or("other");
-        let paths = it["values"].as_object().map(fields).unwrap_or_default();
-        let cause = match Vec::from_iter(paths.into_keys()).join(", ") {
-            paths if paths.is_empty() => part.to_owned(),
-            paths => format!(
-                "{part} ({})",
-                truncate(
-                    &paths.replace(results::is_control, " ").replace('*', "#"),
-                    SIGNATURE_CHARS
-                )
-            ),
-        };
-        (
-            cause,
-            judge(
-                serde_json::json!({ "differing": [it], "omitted": check.evidence["omitted"] }),
-                true,
-            ),
-        )
-    });
+fn has_version(difference: &Json) -> bool {
+    !difference["version"].is_null()
+}
 
-    let is_unanswered = check.evidence[UNANSWERED] == true;
-    keys.chain(is_unanswered.then(|| (UNANSWERED.to_owned(), unanswered(&check.evidence))))
-        .collect()
+/// The findings in the evidence of an earlier version's verdict.
+pub fn findings(evidence: &Json) -> Vec<Finding> {
+    let mut all = divergences(evidence);
+    if evidence[UNANSWERED] == true {
+        let (key, problem) =
+            (evidence["unserved"].clone(), evidence["problem"].as_str().unwrap_or_default().into());
+        let mut found = Unserved { node: None, key, problem, unavailable_at: None }.finding();
+        found.check.add_evidence(|it| it.implied = Evidence::from(evidence.clone()).implied);
+        all.push(found);
+    }
+    all
+}
+
+/// A finding for each differing key. The evidence of the first is the whole comparison.
+fn divergences(comparison: &Json) -> Vec<Finding> {
+    let mut all = Vec::new();
+    for (at, it) in differing(comparison).iter().enumerate() {
+        let evidence = if at == 0 { comparison.clone() } else { json!({ "differing": [it] }) };
+        let repeats = (omitted(comparison) == Some(Omitted::Repeats)).then(Repeats::default);
+        all.push(Finding { repeats, ..divergence(it, evidence) });
+    }
+    all
+}
+
+fn divergence(own: &Json, evidence: Json) -> Finding {
+    let (key, values) = (&own["key"], own["values"].as_object().cloned().unwrap_or_default());
+    let keys = BTreeSet::from_iter(differing(&evidence).iter().map(|it| it["key"].to_string()));
+    let others = match keys.len() - 1 {
+        0 => String::new(),
+        others => format!(" (and {others} other keys)"),
+    };
+    let when = match has_version(own) {
+        true => format!("at version {}", own["version"]),
+        false => "permanently".to_owned(),
+    };
+
+    let reason = format!("{key} diverges {when}{others}: {}", difference(&values));
+    let mut found = Finding {
+        keys: names(key),
+        nodes: values.keys().map(|it| NodeId::new(it)).collect(),
+        ..Finding::new(REPLICAS, signature(key, &values), reason, evidence)
+    };
+    if !has_version(own) {
+        return found;
+    }
+
+    found.check.add_evidence(|it| it.seen_ns = own["time"].as_u64());
+    found.with_headline(
+        "Replica divergence: nodes held different values for the same version of a key.",
+    )
+}
+
+/// The part of the state that a key names, and the paths that differ within it.
+fn signature(key: &Json, values: &Map<String, Json>) -> Signature {
+    // An empty cause would match the findings of every part.
+    let part = key["part"].as_str().or(key["store"].as_str()).unwrap_or(OTHER);
+    let paths = Vec::from_iter(fields(values).into_keys()).join(", ");
+    let paths =
+        truncate(&paths.replace(results::is_control, " ").replace('*', "#"), SIGNATURE_CHARS);
+    Signature::of_anomaly(REPLICAS, part, Some(&*paths).filter(|it| !it.is_empty()))
+}
+
+/// A key, and the objects that its fields name, such as the stream of a consumer.
+fn names(key: &Json) -> BTreeSet<String> {
+    let fields = key.as_object().into_iter().flatten();
+    let objects = fields.filter(|(name, _)| *name != "part" && *name != "store").map(|(_, it)| it);
+    objects.chain([key]).map(Json::to_string).collect()
 }
 
 /// The fields in which nodes differ from the first one, by general path, each as a clause. Values
@@ -231,9 +313,11 @@ fn lacks(values: &Map<String, Json>) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+
+    fn judge(comparison: Json, is_settled: bool) -> Check {
+        super::judge(comparison, is_settled, Vec::new())
+    }
 
     fn describe(values: Json) -> String {
         difference(values.as_object().unwrap())
@@ -249,7 +333,12 @@ mod tests {
         {
             let check = judge(json!({ "differing": [early, late, { "key": "k0" }] }), is_settled);
             assert_eq!(check.verdict, CheckVerdict::Violation);
-            assert_eq!(Vec::from_iter(parts(&check).into_iter().map(|it| it.0)), named);
+            assert_eq!(
+                Vec::from_iter(
+                    Findings::of(&check).unwrap().all.iter().map(|it| it.signature.cause())
+                ),
+                named
+            );
         }
     }
 
@@ -270,7 +359,8 @@ mod tests {
             let check = check(&manifest, earlier).unwrap();
             (check.verdict, check.is_implied())
         };
-        let stuck = [Check::new(LIVENESS, CheckVerdict::Violation, "")];
+        let stuck =
+            [Finding::new(LIVENESS, LIVENESS.into(), "", Json::Null).into_check(Examined::Whole)];
 
         assert_eq!(judged(Some(90), Some(0), &[]), (CheckVerdict::Violation, false));
         assert_eq!(judged(Some(90), Some(0), &stuck), (CheckVerdict::Violation, true));

@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use protocol::NodeId;
 use results::evidence::Evidence;
 use results::manifest::Recovery;
 use results::{Check, CheckVerdict};
 
 use super::liveness::{LIVENESS, is_settled, why_undecided};
 use super::replicas::REPLICAS;
+use crate::judge::finding::{Examined, Finding, Findings};
 use crate::manifest::{DifferingField, Divergence, FinalState, Manifest, StateResults};
 use crate::words::{plural, truncate};
 
@@ -22,7 +24,8 @@ pub fn check(manifest: &Manifest, earlier: &[Check]) -> Option<Check> {
     let results = manifest.internal.states.as_deref()?;
     let unknown = |reason: String| Check::new(REPLICAS, CheckVerdict::Unknown, reason);
     if let Some(divergence) = &results.divergence {
-        let check = diverged(divergence);
+        let check = diverged(divergence).into_check();
+        let check = check.unwrap_or_else(|| unknown("a divergence has no fields".into()));
         let was_slow = manifest.recovery.is_some()
             && manifest.outcome == results::manifest::RunOutcome::Completed
             && !is_settled(manifest);
@@ -51,7 +54,7 @@ pub fn check(manifest: &Manifest, earlier: &[Check]) -> Option<Check> {
                 "{node} does not show a write {:.0} s after another node of the healed cluster did: it gives `{reply}`",
                 *waited_ns as f64 / 1e9
             );
-            lagging(manifest, *waited_ns, reason)
+            lagging(manifest, node, *waited_ns, reason)
         }
 
         Some(FinalState::NotLocal(why)) => unknown(format!("the comparison is vacuous: {why}")).with_advice(
@@ -75,20 +78,25 @@ pub fn check(manifest: &Manifest, earlier: &[Check]) -> Option<Check> {
 }
 
 /// It takes the wait that would decide `liveness`.
-fn lagging(manifest: &Manifest, waited_ns: u64, reason: String) -> Check {
+fn lagging(manifest: &Manifest, node: &NodeId, waited_ns: u64, reason: String) -> Check {
     let wait = manifest.recovery.clone().map(|it| update!(Recovery { waited_ns, ..it }));
     if let Some(why) = wait.and_then(|it| why_undecided(manifest, &it)) {
         return Check::new(REPLICAS, CheckVerdict::Unknown, format!("{reason}; but {why}"));
     }
 
-    let mut check = Check::new(REPLICAS, CheckVerdict::Violation, reason);
-    check.add_evidence(|it| it.anomaly = Some(LAGGING.to_owned()));
-    check.with_headline("Lagging replica: a node no longer applies writes.")
+    let (anomaly, nodes) = (Some(LAGGING.to_owned()), vec![node.clone()]);
+    Finding::of_anomaly(
+        REPLICAS,
+        reason,
+        update!(Evidence { anomaly, nodes, ..Evidence::default() }),
+    )
+    .with_headline("Lagging replica: a node no longer applies writes.")
+    .into_check(Examined::UpTo { unexamined: 0, rest: format!("the last state of {node}") })
 }
 
 /// Each differing field is a finding, so that a known one hides no other. They share their time, by
 /// which a soak shows them as one row.
-fn diverged(Divergence { times, is_across_recovery, fields }: &Divergence) -> Check {
+fn diverged(Divergence { times, is_across_recovery, fields }: &Divergence) -> Findings {
     let describe = |field: &DifferingField| {
         let (place, [one, other]) = (field.place(), &field.values);
         let [first, second] = &field.nodes;
@@ -104,7 +112,6 @@ fn diverged(Divergence { times, is_across_recovery, fields }: &Divergence) -> Ch
         update!(Evidence {
             anomaly: Some(field.group.clone()),
             circumstance: Some(circumstance(&field.path)),
-            reason: Some(describe(field)),
             seen_ns: times.iter().max().copied(),
             nodes: Vec::from_iter(BTreeSet::from(field.nodes.clone())),
             events: fields.iter().map(describe).collect(),
@@ -112,19 +119,20 @@ fn diverged(Divergence { times, is_across_recovery, fields }: &Divergence) -> Ch
         })
     };
 
-    let mut all = fields.iter().map(evidence);
-    let mut first = all.next().unwrap_or_default();
-    first.others = Some(Vec::from_iter(all)).filter(|it| !it.is_empty());
-    let check =
-        Check::new(REPLICAS, CheckVerdict::Violation, first.reason.take().unwrap_or_default())
-            .with_evidence(first.into());
-
-    check.with_headline(match is_across_recovery {
+    let headline = match is_across_recovery {
         true => {
             "Changed state: a restart or an action changed the state, with no command in between."
         }
         false => "Replica divergence: nodes hold different states after the same commands.",
-    })
+    };
+    let mut all = fields.iter().map(|it| Finding::of_anomaly(REPLICAS, describe(it), evidence(it)));
+    let first = all.next().map(|it| it.with_headline(headline));
+
+    let rest = "the rest of the run, which sends no commands after a divergence".to_owned();
+    Findings {
+        all: first.into_iter().chain(all).collect(),
+        examined: Examined::UpTo { unexamined: 0, rest },
+    }
 }
 
 /// In a signature, `*` would be a wildcard.

@@ -1,7 +1,7 @@
 //! Failure signatures: the cause of a finding, without run-specific details.
 //!
 //! A signature is `CHECK: CAUSE`. The cause is a message without its numbers (`text`), or the name
-//! of an anomaly (`anomaly`). A crash has the signature `crash: MESSAGE`, whether it was seen as an
+//! of an anomaly. A crash has the signature `crash: MESSAGE`, whether it was seen as an
 //! exit, as a line of the log, or both. As a pattern, `CHECK` alone matches every cause, an anomaly
 //! alone matches each of its circumstances, and `*` any text.
 //!
@@ -11,22 +11,14 @@
 pub(super) mod anomaly;
 pub(super) mod text;
 
-use std::borrow::Cow;
 use std::fmt;
 
 use checker::invariants::Invariant;
 use checker::transactions::Isolation;
-use results::evidence::{Evidence, Omitted, Record};
-use results::{Check, CheckVerdict, RunVerdict};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value as Json, json};
 
-use super::run::assertions::ASSERTIONS;
-use super::run::commands::COMMANDS;
-use super::run::liveness::WERE_ALL_RUNNING;
-use super::run::replicas::{self, REPLICAS};
 use super::run::run_checks::{LOG_ALARMS, UNEXPECTED_EXIT};
-use super::{AVAILABILITY, CheckerChoice, LIVENESS, REGRESSION};
+use super::{ASSERTIONS, AVAILABILITY, COMMANDS, CheckerChoice, LIVENESS, REGRESSION, REPLICAS};
 use crate::host::crash_log;
 use crate::manifest::{Crash, OMITTED};
 use crate::secrets::seen;
@@ -34,11 +26,14 @@ use crate::secrets::seen;
 /// The check name in the signature of a crash, which `unexpected-exit` or `log-alarms` reports.
 const CRASH: &str = "crash";
 
+/// The name of an anomaly that its check does not classify.
+pub const OTHER: &str = "other";
+
+/// The anomaly of a replica that stays unavailable.
+pub const UNANSWERED: &str = "unanswered";
+
 /// Begins the cause of a data race.
 pub const RACE: &str = "data race";
-
-/// The stat that names the earliest violated check, if a node crashed later.
-pub const BEFORE_EXIT: &str = "violated_before_exit";
 
 /// The check names under which a soak reports exceeded performance limits.
 pub const THRESHOLDS: [&str; 3] = ["outage", "latency", "throughput"];
@@ -92,173 +87,28 @@ pub struct Signature {
     cause: String,
 }
 
-/// One distinct failure of a violated check.
-#[derive(Clone, Debug)]
-pub struct Finding<'a> {
-    pub signature: Signature,
-    /// The violated check. For each failure after its first, this is a copy with that failure's
-    /// reason and evidence.
-    pub check: Cow<'a, Check>,
-}
-
-/// The first finding of each signature of each check, in the order of the checks.
-pub fn findings(verdict: &RunVerdict) -> Vec<Finding<'_>> {
-    let mut seen = std::collections::BTreeSet::new();
-    let mut all = every_finding(verdict);
-    all.retain(|it| seen.insert((it.check.name.clone(), it.signature.clone())));
-    all
-}
-
-fn every_finding(verdict: &RunVerdict) -> Vec<Finding<'_>> {
-    let violated = verdict.checks.iter().filter(|check| check.verdict == CheckVerdict::Violation);
-    let mut all: Vec<Finding<'_>> = violated.flat_map(Finding::all).collect();
-    // If an alarm's text is part of an exit's message, both are the same crash, and share the
-    // exit's signature.
-    let exits = all.iter().filter(|it| it.check.name == UNEXPECTED_EXIT);
-    let exits = Vec::from_iter(
-        exits.map(|it| (it.by_log().unwrap_or(it.signature.clone()), it.signature.clone())),
-    );
-    for Finding { signature, .. } in all.iter_mut().filter(|it| it.check.name == LOG_ALARMS) {
-        let exact = exits.iter().find(|exit| exit.0.cause == signature.cause);
-        if let Some(exit) = exact.or_else(|| exits.iter().find(|exit| exit.0.has_part(signature))) {
-            signature.clone_from(&exit.1);
-        }
-    }
-    all
-}
-
-/// The distinct failures of a verdict: one that preceded a crash, then the most specific. Two kinds
-/// of consequence are omitted: violations that another check implies, and a lack of progress after
-/// a crash if some node was still down.
-pub fn causes(verdict: &RunVerdict) -> Vec<Finding<'_>> {
-    let mut seen = std::collections::BTreeSet::new();
-    let mut all = every_cause(verdict);
-    all.retain(|it| seen.insert(it.signature.clone()));
-    all
-}
-
-/// Like [`causes`], with a finding for each key, object, exit or alarm.
-pub fn every_cause(verdict: &RunVerdict) -> Vec<Finding<'_>> {
-    let mut all = every_finding(verdict);
-    let exits = all.iter().filter(|it| it.check.name == UNEXPECTED_EXIT);
-    let exits = Vec::from_iter(exits.map(|it| it.signature.clone()));
-    all.retain(|finding @ Finding { signature, check }| {
-        let is_explained = !exits.is_empty() && check.evidence[WERE_ALL_RUNNING] != true;
-        let is_consequence = check.is_implied() || is_explained && signature.is_about_progress();
-        let repeats_exit = check.name == LOG_ALARMS
-            && exits.contains(signature)
-            && finding.omitted() != Some(Omitted::Findings);
-        !is_consequence && !repeats_exit
-    });
-
-    let first = verdict.stats.get(BEFORE_EXIT).and_then(Json::as_str);
-    all.sort_by_cached_key(|it| (Some(it.check.name.as_str()) != first, it.signature.rank()));
-    all
-}
-
-impl Finding<'_> {
-    /// For a crash that the tracer has identified: the signature that its log alone gives, as in
-    /// real time and in the files of earlier versions. For a data race: the signature of its first
-    /// line as a plain alarm, which those files have too.
-    pub fn by_log(&self) -> Option<Signature> {
-        let record = Record::from(self.check.evidence.get(0)?.clone());
-        match self.check.name.as_str() {
-            UNEXPECTED_EXIT if record.signature.is_some() => Some(Signature::of_exit(&record)),
-            LOG_ALARMS if !record.stacks.is_empty() => Some(Signature::of_alarm(&record.stacks)),
-            _ => None,
-        }
-    }
-
-    /// What its check left out, besides this finding.
-    pub fn omitted(&self) -> Option<Omitted> {
-        let evidence = Evidence::of(&self.check);
-        evidence.records().first().map_or(evidence.omitted, |it| it.omitted)
-    }
-
-    /// The findings of a violated check, of which there is at least one.
-    fn all(check: &Check) -> Vec<Finding<'_>> {
-        let mut parts = parts(check).into_iter();
-        let signature = parts.next().map_or_else(|| Signature::new(&check.name, ""), |it| it.0);
-        let others = parts.map(|(signature, mut own)| {
-            own.outside_model = check.outside_model;
-            Finding { signature, check: Cow::Owned(own) }
-        });
-        [Finding { signature, check: Cow::Borrowed(check) }].into_iter().chain(others).collect()
-    }
-}
-
-/// The failures in the evidence of a violated check, each with a check that describes it alone.
-fn parts(check: &Check) -> Vec<(Signature, Check)> {
-    let name = check.name.as_str();
-    // The signature and the reason of each record.
-    let of_records = |describe: &dyn Fn(&Record) -> (Signature, String)| {
-        let records = check.evidence.as_array().into_iter().flatten();
-        let repeats = records.clone().flat_map(|it| {
-            let Record { node, signature, more, .. } = Record::from(it.clone());
-            let record = move |text| json!({ "node": node, "signature": signature, "text": text });
-            more.into_iter().map(record)
-        });
-
-        let part = |json: Json| {
-            let (signature, reason) = describe(&json.clone().into());
-            (signature, Check::new(name, check.verdict, reason).with_evidence(json!([json])))
-        };
-        records.cloned().chain(repeats).map(part).collect()
-    };
-
-    let node = |it: &Record| it.node.as_ref().map_or_else(String::new, ToString::to_string);
-    let ending = |it: &Record| {
-        let seconds = it.time.unwrap_or(0) as f64 / 1e9;
-        let said = crash_log::cause(&it.log_tail).map(|line| format!(": {line}"));
-        format!("{seconds:.3} s into the run: {}{}", it.status, said.unwrap_or_default())
-    };
-
-    match name {
-        UNEXPECTED_EXIT => of_records(&|it| match it.signature.as_deref().map(Signature::from) {
-            Some(traced) => {
-                let reason =
-                    format!("node {} crashed with {}, {}", node(it), traced.cause, ending(it));
-                (traced, reason)
-            }
-            None => (
-                Signature::of_exit(it),
-                format!("node {} exited unexpectedly {}", node(it), ending(it)),
-            ),
-        }),
-        LOG_ALARMS => of_records(&|it| {
-            let of_text = || Signature::of_alarm(std::slice::from_ref(&it.text));
-            let signature = it.signature.as_deref().map_or_else(of_text, Signature::from);
-            (signature, format!("{} logged: {}", node(it), it.text))
-        }),
-        COMMANDS => of_records(&|it| {
-            let signature = Signature::new(name, format!("{}, {}", it.message, it.status));
-            (signature, format!("{} failed {}", it.message, ending(it)))
-        }),
-        // The reason already describes every assertion, but each has its own time.
-        ASSERTIONS => (Evidence::of(check).failures.iter().enumerate())
-            .map(|(at, failure)| {
-                let mut own = check.clone();
-                own.evidence["failures"].as_array_mut().into_iter().for_each(|it| it.swap(0, at));
-                (Signature::new(name, text::of(&failure.message)), own)
-            })
-            .collect(),
-        REPLICAS if check.evidence["anomaly"].is_null() => (replicas::parts(check).into_iter())
-            .map(|(cause, own)| (Signature::new(name, cause), own))
-            .collect(),
-        _ if is_built_in(name) => ([check.clone()].into_iter().chain(anomaly::others(check)))
-            .map(|own| (Signature::new(name, anomaly::cause(&own)), own))
-            .collect(),
-        _ => vec![(Signature::new(name, text::of_verdict(check)), check.clone())],
-    }
-}
-
 impl Signature {
     pub(crate) fn new(check: &str, cause: impl Into<String>) -> Signature {
         Signature { check: check.to_owned(), cause: cause.into() }
     }
 
-    fn of_exit(exit: &Record) -> Signature {
-        let (log, status) = (&exit.log_tail, exit.status.replace(" (core dumped)", ""));
+    /// `CHECK: ANOMALY (REFINEMENT)`. A check with one kind of finding has an empty anomaly.
+    pub(super) fn of_anomaly(check: &str, anomaly: &str, refinement: Option<&str>) -> Signature {
+        match refinement {
+            Some(it) => Signature::new(check, format!("{anomaly} ({it})").trim_start()),
+            None => Signature::new(check, anomaly),
+        }
+    }
+
+    /// Reads the signature of a stored finding, which is already normalised.
+    pub(super) fn stored(text: &str) -> Signature {
+        let (check, cause) = text.split_once(": ").unwrap_or((text, ""));
+        Signature::new(check, cause)
+    }
+
+    /// The signature that an exit's status and log give.
+    pub(super) fn of_exit(status: &str, log: &[String]) -> Signature {
+        let status = status.replace(" (core dumped)", "");
         let plain = || crash_log::identify_plain(log, status.starts_with("exit code"));
         let message = crash_log::identify(log).or_else(plain);
         let cause = message.map(|it| text::of(&it)).filter(|it| !it.is_empty());
@@ -280,17 +130,9 @@ impl Signature {
     }
 
     /// Whether it has the form of [`Signature::of_crash`].
-    fn is_traced(&self) -> bool {
+    pub(super) fn is_traced(&self) -> bool {
         self.check == CRASH
             && matches!(Vec::from_iter(self.cause.split(' '))[..], [signal, "in", place, ..] if signal.starts_with("SIG") && place != "process")
-    }
-
-    /// Whether a run may have this crash under another signature, because no tracer saw it.
-    pub fn may_be_untraced_in(&self, verdict: &RunVerdict) -> bool {
-        self.is_traced()
-            && findings(verdict)
-                .iter()
-                .any(|it| it.signature.check == CRASH && !it.signature.is_traced())
     }
 
     /// The signature of an alarm, given its log line and the lines that follow.
@@ -304,6 +146,15 @@ impl Signature {
     /// The signature of a data race between these functions.
     pub(super) fn of_race(race: &crash_log::Race) -> Signature {
         Signature::new(LOG_ALARMS, text::of(&format!("{RACE} {race}")))
+    }
+
+    pub(super) fn is_crash(&self) -> bool {
+        self.check == CRASH
+    }
+
+    /// The name of its anomaly, without the refinement.
+    pub fn anomaly(&self) -> &str {
+        self.cause.split_once(" (").map_or(&self.cause, |(anomaly, _)| anomaly)
     }
 
     pub fn is_race(&self) -> bool {
@@ -337,7 +188,7 @@ impl Signature {
 
     /// Whether the cause of `other` is one of this crash's messages, perhaps without the source
     /// location.
-    fn has_part(&self, other: &Signature) -> bool {
+    pub(super) fn has_part(&self, other: &Signature) -> bool {
         let whole = format!("; {}; ", self.cause);
         ["; ", " in ", " ["].iter().any(|end| whole.contains(&format!("; {}{end}", other.cause)))
     }
@@ -351,14 +202,14 @@ impl Signature {
         self.check == CRASH && (is_status || self.cause.ends_with(crash_log::LAST_LINE))
     }
 
-    fn is_about_progress(&self) -> bool {
+    pub(super) fn is_about_progress(&self) -> bool {
         [LIVENESS, AVAILABILITY].contains(&self.check.as_str())
-            || self.check == REPLICAS && self.cause == replicas::UNANSWERED
+            || self.check == REPLICAS && self.cause == UNANSWERED
     }
 
     /// Orders by specificity: crashes, other messages of the system, protocol invariants, history
     /// anomalies, and lack of progress.
-    fn rank(&self) -> u8 {
+    pub fn rank(&self) -> u8 {
         match self.check.as_str() {
             CRASH => 0,
             _ if self.is_message() => 1,
@@ -372,7 +223,7 @@ impl Signature {
     /// matches every cause, because a smaller or later run may classify the anomaly.
     #[must_use]
     pub fn recurrence(&self) -> Signature {
-        let is_unnamed = self.cause == anomaly::OTHER && !self.is_message();
+        let is_unnamed = self.cause == OTHER && !self.is_message();
         if is_unnamed { Signature::new(&self.check, "") } else { self.clone() }
     }
 
@@ -436,26 +287,6 @@ impl Signature {
         let has_cause = text::matches(&self.cause, &found.cause)
             || found.cause.split_once(" (").is_some_and(has_anomaly);
         has_cause && is_same_check()
-    }
-
-    /// Whether this pattern describes the finding. A bare check name matches only findings of that
-    /// check.
-    pub fn describes(&self, finding: &Finding<'_>) -> bool {
-        match self.is_check() {
-            true => self.check == finding.check.name,
-            false => {
-                self.matches(&finding.signature)
-                    || finding.by_log().is_some_and(|it| self.matches(&it))
-            }
-        }
-    }
-
-    /// The check of the first finding that this pattern describes.
-    pub fn find<'a>(&self, verdict: &'a RunVerdict) -> Option<Cow<'a, Check>> {
-        every_finding(verdict)
-            .into_iter()
-            .find(|finding| self.describes(finding))
-            .map(|it| it.check)
     }
 }
 

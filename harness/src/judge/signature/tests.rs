@@ -1,7 +1,10 @@
 use proptest::prelude::*;
+use results::evidence::Evidence;
+use results::{Check, CheckVerdict, RunVerdict};
 use serde_json::{Value as Json, json};
 
 use super::*;
+use crate::judge::causes::{BEFORE_EXIT, causes, findings};
 
 fn violated(name: &str, reason: &str, evidence: Json) -> Check {
     Check::new(name, CheckVerdict::Violation, reason).with_evidence(evidence)
@@ -181,11 +184,11 @@ fn each_failure_of_a_check_has_its_own_reason_and_evidence() {
     let exits =
         [exit("n1", 1, "panic: gap"), exit("n1", 2, "panic: gap"), exit("n2", 3, "panic: nil")];
     let differing = json!({ "differing": [{ "key": "k0" }, { "key": { "store": "leases" } }] });
-    let sets = ["lost elements: 1", "lost elements: 2", "a read returned 3 twice"];
+    let sets = ["lost elements: 2", "a read returned 3 twice"].map(|it| json!({ "reason": it }));
     let checks = vec![
         violated(UNEXPECTED_EXIT, "first", json!(exits)),
         violated(REPLICAS, "first", differing),
-        anomaly::combine(sets.map(|why| violated("set-full", why, Json::Null))).unwrap(),
+        violated("set-full", "lost elements: 1", json!({ "others": sets })),
     ];
     let verdict = RunVerdict::new("x", checks, Vec::new());
     let found =
@@ -202,7 +205,7 @@ fn each_failure_of_a_check_has_its_own_reason_and_evidence() {
         ]
     );
     let second = Signature::from("crash: nil").find(&verdict).unwrap();
-    assert_eq!(Evidence::of(&second).first_record_time(), Some(3));
+    assert_eq!(Evidence::of(&second.check).first_record_time(), Some(3));
 }
 
 #[test]
@@ -244,8 +247,9 @@ proptest! {
 
 #[test]
 fn an_anomaly_matches_each_of_its_circumstances() {
-    let lost = |it: &str| violated("stream", "", json!({ "anomaly": "lost", "circumstance": it }));
-    let both = anomaly::combine([lost("a b"), lost("c"), lost("a b")]).unwrap();
+    let lost = |it: &str| json!({ "anomaly": "lost", "circumstance": it });
+    let mut both = violated("stream", "", lost("a b"));
+    both.evidence["others"] = json!([lost("c"), lost("a b")]);
     assert_eq!(signatures(vec![both]), ["stream: lost (a b)", "stream: lost (c)"]);
     let matches = |pattern: &str| Signature::from(pattern).matches(&"stream: lost (a b)".into());
     assert!(

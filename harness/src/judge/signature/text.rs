@@ -7,7 +7,6 @@
 use std::sync::LazyLock;
 
 use regex_lite::Regex;
-use results::Check;
 
 use crate::manifest::OMITTED;
 use crate::words::without_numbers;
@@ -29,9 +28,8 @@ pub fn of(message: &str) -> String {
 }
 
 /// Normalises the reason that a user's checker gave into the cause of a signature.
-pub fn of_verdict(check: &Check) -> String {
+pub fn of_verdict(reason: &str) -> String {
     static VALUES: LazyLock<Regex> = LazyLock::new(|| regex(r#""(?:[^"\\]|\\.)*""#));
-    let reason = crate::judge::compat::own_reason(check);
     of(&VALUES.replace_all(&reason[..reason.floor_char_boundary(INPUT_BYTES_MAX)], "#"))
 }
 

@@ -1,10 +1,14 @@
 //! A run's history without its times, which every change moves.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
+use checker::history::Event;
 use results::RunDir;
+use results::history::HistoryReader;
 use results::timeline::Op;
 
+use crate::judge::command_sources;
 use crate::search::findings::key_of;
 use crate::secrets::seen;
 use crate::words::truncate;
@@ -49,6 +53,7 @@ impl History {
                 by_key.entry(key.clone()).or_default().update(text.as_bytes());
             }
         }
+        hash_recorded(run, by_key.entry(None).or_default());
         History { entries, by_key }
     }
 
@@ -86,6 +91,17 @@ impl History {
             false => truncate(text, SHOWN_CHARS),
         };
         Some(Difference { operation: at + 1, candidate: excerpt(&candidate), base: excerpt(&base) })
+    }
+}
+
+/// Hashes the histories that test commands wrote, without their times and processes.
+fn hash_recorded(run: &RunDir, hasher: &mut blake3::Hasher) {
+    for source in command_sources(run).unwrap_or_default() {
+        let events = HistoryReader::open_source(&source, &(Arc::new(|| false) as _));
+        for Event { kind, f, key, value, .. } in events.into_iter().flatten().map_while(Result::ok)
+        {
+            hasher.update(format!("{kind:?} {f} {key:?} {value}\n").as_bytes());
+        }
     }
 }
 

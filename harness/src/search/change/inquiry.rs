@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use results::timeline::{Detail, Subject};
+use results::timeline::Detail;
 use serde::{Deserialize, Serialize};
 
 use super::history::Difference;
@@ -227,7 +227,7 @@ impl Inquiry<'_> {
         };
 
         let mut all = shrunk.save(job)?.confirmation.steps;
-        let found_at = Subject::of(&shown.run, &violation).time;
+        let found_at = violation.time_ns.unwrap_or(u64::MAX);
         all.retain(|it| it.time <= Some(found_at));
 
         let text = |text: &str| truncate(&seen::masked(text), STEP_CHARS);
@@ -235,7 +235,7 @@ impl Inquiry<'_> {
         let omitted = (earlier > 0).then(|| format!("({earlier} earlier steps)"));
         Ok(Conclusion {
             scenario: Some(self.out.to_owned()),
-            reason: text(&violation.reason),
+            reason: text(&violation.check.reason),
             size: size(&shown.scenario),
             steps: omitted
                 .into_iter()

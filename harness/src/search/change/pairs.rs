@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
 
-use results::evidence::{Evidence, Omitted};
+use results::evidence::{Evidence, Examined};
 use results::{Check, CheckVerdict, RunDir, RunVerdict, Settings};
 
 use super::base::Base;
 use super::history::{Difference, History};
-use crate::judge::signature::{Finding, every_cause};
+use crate::judge::COMMANDS;
+use crate::judge::causes::{every_cause, examined};
+use crate::judge::finding::Finding;
 use crate::manifest::Manifest;
 use crate::run::{Finished, RunResult};
 use crate::search::findings::{Circumstances, circumstances};
@@ -113,26 +115,26 @@ impl Builds<'_> {
 }
 
 /// The first finding of a run with this symptom, or else with its signature.
-pub fn find(run: &RunDir, verdict: &RunVerdict, wanted: &Symptom) -> Option<Check> {
+pub fn find(run: &RunDir, verdict: &RunVerdict, wanted: &Symptom) -> Option<Finding> {
     let all = findings(run, verdict).filter(|it| it.finding.signature == wanted.signature);
     let Located { finding, .. } =
         all.min_by_key(|it| symptom(&it.finding, &it.around) != *wanted)?;
-    Some(finding.check.into_owned())
+    Some(finding)
 }
 
 /// A finding, and its circumstances in the run.
-struct Located<'a> {
-    finding: Finding<'a>,
+struct Located {
+    finding: Finding,
     around: Circumstances,
 }
 
-fn findings<'a>(run: &RunDir, verdict: &'a RunVerdict) -> impl Iterator<Item = Located<'a>> {
+fn findings(run: &RunDir, verdict: &RunVerdict) -> impl Iterator<Item = Located> {
     let all = every_cause(verdict);
-    let around = circumstances(run, &Vec::from_iter(all.iter().map(|it| &*it.check)));
+    let around = circumstances(run, &all);
     all.into_iter().zip(around).map(|(finding, around)| Located { finding, around })
 }
 
-fn symptom(finding: &Finding<'_>, Circumstances { keys, .. }: &Circumstances) -> Symptom {
+fn symptom(finding: &Finding, Circumstances { keys, .. }: &Circumstances) -> Symptom {
     let key = keys.first().filter(|_| keys.len() == 1).cloned().flatten();
     Symptom { signature: finding.signature.clone(), key }
 }
@@ -140,15 +142,18 @@ fn symptom(finding: &Finding<'_>, Circumstances { keys, .. }: &Circumstances) ->
 fn side(run: &RunDir, verdict: &RunVerdict, history: &History) -> Side {
     let instance = |Located { finding, around }| Instance {
         symptom: symptom(&finding, &around),
-        context: context(&finding, &around, history),
-        onset: around.keys.is_empty().then(|| Onset {
+        context: context(&finding, &examined(verdict, &finding), &around, history),
+        repeats: finding.repeats.as_ref().map_or(0, |it| it.count as usize),
+        onset: (around.keys.is_empty() && !cites_operations(&finding)).then(|| Onset {
             faults: around.steps.faults.iter().cloned().collect(),
             operations: history.until(around.time.unwrap_or(u64::MAX)).count(),
         }),
         writes: around.writes,
     };
-    let is_decided =
-        |it: &&Check| matches!(it.verdict, CheckVerdict::Valid | CheckVerdict::Violation);
+    let is_decided = |it: &&Check| match it.verdict {
+        CheckVerdict::Violation => !matches!(Examined::of(it), Some(Examined::Partial { .. })),
+        verdict => verdict == CheckVerdict::Valid,
+    };
     let is_cut = |it: &&Check| it.name == "completed" && it.verdict == CheckVerdict::Unknown;
     let problem = (verdict.harness_failures.first().map(|it| &it.reason)).or(verdict
         .checks
@@ -167,24 +172,39 @@ fn side(run: &RunDir, verdict: &RunVerdict, history: &History) -> Side {
     }
 }
 
+/// Whether it is an anomaly of the run's history, or of one that test commands wrote.
+fn cites_operations(finding: &Finding) -> bool {
+    !Evidence::of(&finding.check).operations.is_empty()
+}
+
 /// What two findings of a symptom must share to be equal.
-fn context(finding: &Finding<'_>, around: &Circumstances, history: &History) -> [u8; 32] {
-    let (mut hasher, evidence) = (blake3::Hasher::new(), Evidence::of(&finding.check));
-    let is_message = finding.signature.is_message() || !evidence.records().is_empty();
+fn context(
+    finding: &Finding,
+    examined: &Examined,
+    around: &Circumstances,
+    history: &History,
+) -> [u8; 32] {
+    let mut hasher = blake3::Hasher::new();
+    let is_message = finding.signature.is_message() || finding.signature.is_of(COMMANDS);
 
     // The reason of a message has times and source lines, and that of an anomaly has line numbers.
-    if let Some(node) = evidence.records().first().and_then(|it| it.node.as_ref()) {
-        hasher.update(node.as_str().as_bytes());
-    } else if !is_message && evidence.lines.is_empty() {
+    if is_message {
+        finding.nodes.iter().for_each(|it| _ = hasher.update(it.as_str().as_bytes()));
+    } else if finding.operations.is_empty() {
         hasher.update(finding.check.reason.as_bytes());
     }
 
-    // A checker lists only the first anomaly of a kind on each key. A regression may add a later
-    // one, so the rest of the key's history must be equal too.
-    let has_unlisted = finding.omitted().is_some_and(|it| it == Omitted::Findings || !is_message);
+    // A regression may lie in whatever the check did not examine or list, so that must be equal too.
+    let has_unlisted = match examined {
+        Examined::Partial { .. } => true,
+        // Another message would have been listed.
+        _ if is_message => false,
+        Examined::Whole | Examined::EachKey { .. } => finding.repeats.is_some(),
+        _ => true,
+    };
     match around.time {
         _ if has_unlisted => history.hash_keys(&BTreeSet::new(), &mut hasher),
-        Some(time) if evidence.lines.is_empty() => {
+        Some(time) if finding.operations.is_empty() => {
             history.until(time).for_each(|it| _ = hasher.update(it.as_bytes()))
         }
         None if is_message => {}

@@ -2,10 +2,11 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use results::{Check, RunDir, RunVerdict};
+use results::{RunDir, RunVerdict};
 
 use super::base::Base;
 use super::pairs::{Builds, Compared, find};
+use crate::judge::finding::Finding;
 use crate::run::{Finished, RunResult};
 use crate::search::launcher::{Filter, Launcher};
 use crate::search::shrink::job::Job;
@@ -62,7 +63,7 @@ impl Ratchet<'_> {
 }
 
 impl Filter for Ratchet<'_> {
-    fn find(&self, run: &RunDir, verdict: &RunVerdict) -> Option<Check> {
+    fn find(&self, run: &RunDir, verdict: &RunVerdict) -> Option<Finding> {
         find(run, verdict, &self.finding.symptom)
     }
 

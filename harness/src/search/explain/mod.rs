@@ -19,6 +19,7 @@ use super::frontend::{Frontend, usage};
 use super::launcher::{Launcher, shows_failure};
 use super::replay::Replay;
 use super::shrink::job::NotReproduced;
+use crate::judge::finding::locate;
 use crate::judge::signature::Signature;
 use crate::manifest::Manifest;
 use crate::run::RunResult;
@@ -114,7 +115,7 @@ pub fn explain(
     let (mut before, mut events, mut after) = (Vec::new(), Vec::new(), Vec::new());
     if let Some(Rise { from, to }) = rise {
         let finding = check.find(verdict);
-        let run = &finding.map_or_else(|| run.clone(), |it| Evidence::of(&it).traces_in(run));
+        let run = &finding.map_or_else(|| run.clone(), |it| Evidence::of(&it.check).traces_in(run));
         before = timeline::outline_between(run, &(0..=from.time.saturating_sub(1)));
         // Read a wider interval, because describing a completion needs its invocation, which may
         // precede the rise.
@@ -130,8 +131,9 @@ pub fn explain(
 
 /// When a check's evidence first proved a failure.
 pub fn found_at(run: &results::RunDir, verdict: &RunVerdict, check: &Signature) -> Option<u64> {
-    let check = check.find(verdict)?;
-    Evidence::of(&check).time(run)
+    let mut found = [check.find(verdict)?];
+    locate(run, &mut found);
+    found[0].time_ns
 }
 
 /// Runs branches at one time. All probes use the same seeds, which reduces the variance of their

@@ -22,7 +22,8 @@ use results::{Check, RunDir, RunVerdict, Settings};
 
 use crate::driver::container::NODE_FOLDER;
 use crate::judge::KNOWN_BUGS;
-use crate::judge::signature::{Signature, causes};
+use crate::judge::causes::causes;
+use crate::judge::signature::Signature;
 use crate::manifest::Manifest;
 use crate::secrets::Secrets;
 use crate::words::markdown::{block, code, escaped};
@@ -198,11 +199,10 @@ pub struct FirstCause {
 
 pub fn first_cause(verdict: &RunVerdict) -> Option<FirstCause> {
     let all = causes(verdict);
-    let (first, seen) =
-        (all.first()?, all.iter().find(|it| !Evidence::of(&it.check).lines.is_empty()));
+    let (first, seen) = (all.first()?, all.iter().find(|it| !it.operations.is_empty()));
     let pattern =
         seen.map_or_else(|| first.signature.recurrence(), |it| it.check.name.as_str().into());
-    Some(FirstCause { pattern, check: first.check.clone().into_owned() })
+    Some(FirstCause { pattern, check: first.check.clone() })
 }
 
 /// The name of the page of a cause that is not its run's first.

@@ -6,7 +6,8 @@ use std::fmt;
 use results::RunVerdict;
 use serde::Serialize;
 
-use crate::judge::signature::{Signature, findings};
+use crate::judge::causes::findings;
+use crate::judge::signature::Signature;
 
 pub const LINEARIZABLE: &str = "linearizable";
 pub const STALE_READ: &str = "stale-read";

@@ -7,7 +7,8 @@ use results::scenario::{Mode, parse_toml};
 use results::{PartialSettings, RunVerdict, Settings};
 use serde::{Deserialize, Serialize};
 
-use crate::judge::signature::{Signature, findings};
+use crate::judge::causes::findings;
+use crate::judge::signature::Signature;
 use crate::run::resolve_for_search;
 use crate::search::frontend::Frontend;
 use crate::search::soak::lifecycle::own_checks;
@@ -74,7 +75,7 @@ impl Bug {
         let mut found = findings(verdict);
         found.retain(|finding| {
             self.pattern.matches_finding(finding)
-                && !self.ignore.iter().any(|it| it.describes(finding))
+                && !self.ignore.iter().any(|it| finding.matches(it))
         });
         let mut names = Vec::from_iter(found.iter().map(|finding| finding.check.name.clone()));
         names.dedup();

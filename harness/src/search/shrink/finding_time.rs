@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use results::evidence::Evidence;
-use results::{Check, RunDir, Settings};
+use results::{RunDir, Settings};
 
 use super::passes::time::truncated;
+use crate::judge::finding::Finding;
 use crate::manifest::Manifest;
 use crate::nemesis::episode::{Log, Played};
 
@@ -42,19 +43,19 @@ pub fn workload_end(manifest: &Manifest) -> u64 {
     manifest.times.healed_at.map_or(u64::MAX, |healed| healed.saturating_add(waited))
 }
 
-/// The time, since the start of the workload, of the last event in the check's evidence before the
+/// The time, since the start of the workload, of the last event in the finding's evidence before the
 /// [`workload_end`]. `None` if there is none, in which case the finding may depend on the whole run.
-pub fn finding_time(run: &RunDir, manifest: &Manifest, check: &Check) -> Option<Duration> {
+pub fn finding_time(run: &RunDir, manifest: &Manifest, finding: &Finding) -> Option<Duration> {
     let ready_ns = manifest.times.ready?;
-    let evidence = Evidence::of(check);
-    let times = evidence.first_record_time().map_or_else(|| evidence.times(run), |it| vec![it]);
-    let last = times.into_iter().filter(|time| *time < workload_end(manifest)).max()?;
+    let is_in_workload = |time: &u64| *time < workload_end(manifest);
+    let last_cited =
+        || Evidence::of(&finding.check).times(run).into_iter().filter(is_in_workload).max();
+    let last = finding.time_ns.filter(is_in_workload).or_else(last_cited)?;
     Some(Duration::from_nanos(last.saturating_sub(ready_ns)))
 }
 
 #[cfg(test)]
 mod tests {
-    use results::CheckVerdict;
     use results::evidence::EventPlace;
     use results::manifest::TimeMarks;
     use serde_json::{Value as Json, json};
@@ -73,8 +74,8 @@ mod tests {
         let times = TimeMarks { ready: Some(500), healed_at: Some(8_500), ..TimeMarks::default() };
         let manifest = update!(Manifest { times, ..crate::testing::manifest() });
         let at = |evidence: Json| {
-            let check = Check::new("x", CheckVerdict::Violation, "").with_evidence(evidence);
-            finding_time(&run, &manifest, &check).map(|at| at.as_nanos())
+            let finding = Finding::new("x", "x".into(), "", evidence);
+            finding_time(&run, &manifest, &finding).map(|at| at.as_nanos())
         };
         let operations = |lines: &[Vec<u64>]| json!({ "lines": lines });
         assert_eq!(at(operations(&[vec![2, 6], vec![3, 5]])), Some(5_500));
@@ -82,10 +83,7 @@ mod tests {
         assert_eq!(at(operations(&[vec![2, 4], vec![9]])), Some(3_500));
         let place = |seq| EventPlace { node: "n2".into(), incarnation: 1, seq };
         assert_eq!(at(json!({ "places": [place(1), place(5)] })), Some(3_000));
-        assert_eq!(
-            at(json!([{ "node": "n1", "time": 2_500 }, { "node": "n1", "time": 4_000 }])),
-            Some(2_000)
-        );
+        assert_eq!(at(json!([{ "node": "n1", "time": 2_500 }])), Some(2_000));
         assert_eq!(at(operations(&[vec![9]])), None);
         assert_eq!(at(Json::Null), None);
     }

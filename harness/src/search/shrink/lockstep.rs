@@ -3,7 +3,6 @@
 //! The passes stop at a local minimum. Until the result is small, they are restarted from other
 //! failing runs ([`seed_search`]), and the best scenario of all restarts is kept.
 
-use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -518,13 +517,13 @@ fn start_from_run(
 
     let verdict = RunVerdict::read(&run.verdict()).map_err(text)?;
     let violated = match job.launcher.filter {
-        Some(filter) => filter.find(run, &verdict).map(Cow::Owned),
+        Some(filter) => filter.find(run, &verdict),
         None => check.find(&verdict),
     };
-    let violated = violated.as_deref();
+    let violated = violated.as_ref();
     // Truncating after the finding shortens every later run.
     let found_at = violated.and_then(|found| finding_time(run, manifest, found));
-    let subject = violated.map(|found| Subject::of(run, found));
+    let subject = violated.map(|found| Subject::of(run, &found.check));
 
     let own = update!(Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() });
     let mut candidates = Vec::from_iter(episodes_until(run, &own, found_at));

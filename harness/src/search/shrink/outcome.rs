@@ -10,6 +10,7 @@ use results::timeline::{self, Detail, Op};
 use results::{RunDir, RunVerdict, Settings};
 
 use super::job::Job;
+use crate::judge::finding::Finding;
 use crate::judge::signature::Signature;
 use crate::run::RunResult;
 use crate::search::findings::steps_before;
@@ -227,7 +228,7 @@ pub fn confirm_once(
         && let Some(fails) = shows_failure(verdict, check)
     {
         confirmation.rate.add(fails);
-        if let Some(violation) = check.find(verdict).as_deref() {
+        if let Some(violation) = check.find(verdict).as_ref() {
             confirmation =
                 Confirmation::of(&finished.run_dir, verdict, violation, scenario, detail);
         }
@@ -243,14 +244,14 @@ impl Confirmation {
     pub fn of(
         run: &RunDir,
         verdict: &RunVerdict,
-        violation: &results::Check,
+        finding: &Finding,
         scenario: &Settings,
         detail: Detail,
     ) -> Confirmation {
-        let mut confirmation = Confirmation::default();
+        let (mut confirmation, violation) = (Confirmation::default(), &finding.check);
         confirmation.rate.add(true);
         confirmation.violated = Some(violation.clone());
-        confirmation.before = steps_before(run, &[violation]).remove(0);
+        confirmation.before = steps_before(run, std::slice::from_ref(finding)).remove(0);
         confirmation.issue = Issue::of(run, verdict, violation).ok();
 
         let line = |it: timeline::Step| Step { time: Some(it.time), text: it.text };

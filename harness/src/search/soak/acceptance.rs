@@ -7,6 +7,7 @@ use serde::Serialize;
 use super::groups::{Group, GroupKey};
 use super::log::ShrinkResult;
 use super::tally::Tally;
+use super::texts::Texts;
 use crate::judge::signature::Signature;
 use crate::search::known_file::Suggestion;
 use crate::triage::comparison::{Absence, Objection, Status};
@@ -32,6 +33,9 @@ pub struct KnownSummary {
     pub count: u64,
     /// The number of accepted runs, by signature.
     pub accepted: BTreeMap<Signature, u64>,
+    /// The accepted messages that share a signature, but differ in a number that may be a code.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub texts: Vec<String>,
     /// Whether `until` has passed, so that its failures count again.
     pub is_expired: bool,
     /// Why it accepted no run, if it is one of the user's.
@@ -81,6 +85,7 @@ impl KnownSummary {
                 reason: known.reason.clone(),
                 until: known.until.map(|day| day.to_string()).unwrap_or_default(),
                 count: accepted.runs,
+                texts: accepted.texts.values().flat_map(Texts::quotes).take(LISTED_MAX).collect(),
                 accepted: accepted.signatures,
                 is_expired: known.is_expired(today),
             }
@@ -111,6 +116,13 @@ impl KnownSummary {
     /// Whether it is a bug that the system file lists.
     pub fn is_upstream(&self) -> bool {
         self.until.is_empty()
+    }
+
+    /// The sentence that precedes its `texts`, if it has any.
+    pub fn texts_warning(&self) -> Option<String> {
+        (!self.texts.is_empty()).then(|| {
+            format!("the known failure \"{}\" accepts several texts; give it `contains` if they are different bugs:", self.reason)
+        })
     }
 
     /// A warning if the entry accepted several signatures, because they may be different bugs.
@@ -191,7 +203,7 @@ pub fn remarks(key: &GroupKey, group: &Group, tally: &Tally) -> Vec<String> {
             Refusal::Text => "its finding lacks the text of `contains`".to_owned(),
             Refusal::Lacks(steps) => format!("it occurred without {steps}"),
             Refusal::Unlisted => {
-                "its check reached a limit, and did not list every finding".to_owned()
+                "its check reached a limit or a doubt, and did not list every finding".to_owned()
             }
         };
         format!("the entry \"{}\" does not accept it: {why}", entry.reason)

@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::host::crash_log;
 use crate::judge::REPLICAS;
-use crate::judge::signature::{Signature, causes};
+use crate::judge::causes::causes;
+use crate::judge::signature::Signature;
 use crate::manifest::Manifest;
 use crate::nemesis::heuristics::Heuristic;
 use crate::search::issue::{OF_ALL_NODES, fault_name};

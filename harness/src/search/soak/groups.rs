@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::log::{Experiment, Record, ShrinkResult};
+use super::texts::Texts;
 use crate::judge::signature::Signature;
 use crate::search::guide::Origin;
 use crate::triage::known::Part;
@@ -113,6 +114,7 @@ pub struct Accepted {
     pub runs: u64,
     /// Runs by signature.
     pub signatures: BTreeMap<Signature, u64>,
+    pub texts: BTreeMap<Signature, Texts>,
 }
 
 /// A run whose directory the soak keeps.

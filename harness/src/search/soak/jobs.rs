@@ -226,6 +226,8 @@ fn record_of(finished: &Finished, place: Place, origin: &Origin, limits: Thresho
     let is_dense = origin.stage == Some(crate::triage::origin::Stage::Dense);
     let has_episodes = !origin.episodes.is_empty();
     record.work = syscalls.filter(|_| !is_dense).map(|syscalls| Work { syscalls, has_episodes });
+    // Such a run has done all its work, but has tested as little.
+    record.cut_short |= matches!(&finished.result, crate::run::RunResult::Judged(it) if super::unexamined::is_most(it));
     record.cost_ms = observe::cost_ms(finished);
 
     if !record.causes.is_empty()

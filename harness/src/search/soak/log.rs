@@ -126,7 +126,8 @@ pub struct Record {
     /// The undecided checks, sorted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub undecided: Vec<String>,
-    /// Whether a crash left the system down for most of the workload phase.
+    /// Whether a crash left the system down for most of the workload phase, or a divergence left
+    /// nearly all of the history unexamined.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cut_short: bool,
     /// Why the run failed or is undecided.

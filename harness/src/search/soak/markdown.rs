@@ -108,6 +108,14 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
         for warning in summary.known_failures.iter().filter_map(KnownSummary::breadth_warning) {
             let _ = write!(out, "\nWarning: {}\n", escaped(&warning));
         }
+        for known in &summary.known_failures {
+            out.extend(known.texts_warning().map(|it| format!("\nWarning: {}\n\n", escaped(&it))));
+            out.extend(known.texts.iter().map(|it| format!("- {}\n", escaped(it))));
+        }
+    }
+
+    for clause in summary.unexamined.clauses() {
+        let _ = write!(out, "\nNot covered: {}.\n", escaped(&clause));
     }
 
     if let Some(failure) = &summary.harness_failure {

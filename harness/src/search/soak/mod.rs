@@ -54,3 +54,5 @@ mod strategy;
 pub mod summary;
 mod suspicions;
 pub mod tally;
+mod texts;
+mod unexamined;

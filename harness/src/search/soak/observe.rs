@@ -234,8 +234,7 @@ fn add_findings(record: &mut Record, findings: Vec<Cause>) {
 
         bytes += serde_json::to_vec(&finding).map_or(0, |it| it.len());
         if bytes > FURTHER_BYTES_MAX {
-            first.omitted =
-                first.omitted.max(finding.omitted).max(Some(results::evidence::Omitted::Repeats));
+            first.absorb(&finding);
         } else if *first != finding {
             record.further.push(finding);
         }

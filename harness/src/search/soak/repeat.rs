@@ -51,7 +51,7 @@ pub fn debug_command(group: &GroupSummary, folder: &Path) -> Option<String> {
     let path = folder.join(group.kept.as_ref()?);
     let run = RunDir::open(&path).ok()?;
     let verdict = RunVerdict::read(&run.verdict()).ok()?;
-    let moment = Moment::of(&run, &*group.signature.as_ref()?.find(&verdict)?)?;
+    let moment = Moment::of(&run, &group.signature.as_ref()?.find(&verdict)?.check)?;
 
     let trust = crate::pack::contents_of(&path).map_or("", |_| " --trust-embedded");
     Some(moment.command(&quoted(&shown(&path))) + trust)

@@ -21,6 +21,7 @@ use super::observe::Thresholds;
 use super::plan::Plan;
 use super::plan::Shard;
 use super::tally::{CheckTally, FailureRate, Rates, Tally, add_faults};
+use super::unexamined::Unexamined;
 use crate::host::shell::quoted;
 use crate::judge::REPLICAS;
 use crate::judge::signature::Signature;
@@ -84,6 +85,8 @@ pub struct Summary {
     pub known_runs: u64,
     /// Runs with only known failures that were vacuous, incomplete or cut short by a crash.
     pub untested_runs: u64,
+    /// What known failures, or a comparison with the base, cannot vouch for.
+    pub unexamined: Unexamined,
     /// Runs with a failure of an earlier version that is fixed.
     #[serde(skip)]
     pub fixed_runs: u64,
@@ -406,6 +409,7 @@ impl Summary {
             ineffective_runs: criteria.ineffective_runs(tally),
             known_runs: tally.runs_in(|key, it| key.is_known && tally.counting(it, today) == 0),
             untested_runs: tally.untested_runs(),
+            unexamined: tally.unexamined.clone(),
             fixed_runs: tally.runs_in(|key, it| {
                 plan.base.is_none() && !key.is_known && tally.counting(it, today) == 0
             }),

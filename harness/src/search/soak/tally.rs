@@ -16,6 +16,7 @@ use super::observe::Thresholds;
 use super::pattern;
 use super::plan::Plan;
 use super::suspicions::Suspicions;
+use super::unexamined::Unexamined;
 use crate::judge::Disruption;
 use crate::judge::keep_unchecked;
 use crate::judge::signature::Signature;
@@ -24,7 +25,7 @@ use crate::search::guide::Origin;
 use crate::search::stored::serde_as_array;
 use crate::triage::attribution::Attribution;
 use crate::triage::comparison::Objection;
-use crate::triage::finding::Failure;
+use crate::triage::finding::{Cause, Failure};
 use crate::triage::known::{Acceptance, Day, Known, Part};
 use crate::triage::memory::Memory;
 use crate::triage::night::{CellSetting, Night, Run, RunKind, Source};
@@ -143,6 +144,7 @@ pub struct Tally {
     pub last_unix_ms: u64,
     /// Runs with a known failure in which another check is undecided.
     pub known_undecided: u64,
+    pub unexamined: Unexamined,
     /// `None` if no run recorded what it exercised.
     pub exercised: Option<Coverage>,
     /// The functions reached. Summaries share the table, which is large.
@@ -197,6 +199,7 @@ impl Tally {
             systems: BTreeMap::new(),
             last_unix_ms: 0,
             known_undecided: 0,
+            unexamined: Unexamined::default(),
             exercised: None,
             code_coverage: Arc::default(),
             contrast: Contrast::default(),
@@ -274,6 +277,9 @@ impl Tally {
             Overall::Valid => {}
             Overall::Violation => {
                 self.add_failure(record, &acceptance, cell_name, false);
+                if acceptance.entry.is_some() || record.suspects.is_some() {
+                    self.unexamined.add(record);
+                }
                 if is_untested(record, &acceptance)
                     && let Some(cell) = self.cells.get_mut(record.cell)
                 {
@@ -519,6 +525,20 @@ impl Tally {
                 self.identify(record, part, cell_name).entries.into_iter().chain(part.entry)
             {
                 matched.entry(entry).or_default().extend(part.signature());
+            }
+
+            if let Part {
+                entry: Some(entry),
+                cause: Some(Cause { signature, text: Some(text), .. }),
+            } = part
+            {
+                self.accepted
+                    .entry(entry)
+                    .or_default()
+                    .texts
+                    .entry(signature.clone())
+                    .or_default()
+                    .add(text);
             }
         }
 

@@ -190,3 +190,14 @@ fn a_race_is_gone_only_on_a_build_with_a_detector() {
     };
     assert_eq!([RACE, "panic"].map(status), [[Status::Gone], [Status::NotSeen]]);
 }
+
+#[test]
+fn a_signature_that_this_version_refines_is_neither_gone_nor_worse() {
+    let before = Night::numbered(1, entries(&[ACCEPTED]), None).with(STALE, 100, 200);
+    let mut night = before.next(&[ACCEPTED]);
+    let examined = Some(results::evidence::Examined::Whole);
+    let found = [Cause { examined, ..finding(&format!("{STALE} (by a lease)"), "") }];
+    (0..200).for_each(|run| night.add_run(Source::Random, None, &found[..run % 2]));
+
+    assert_eq!(night.statuses(), [Status::Recurring]);
+}

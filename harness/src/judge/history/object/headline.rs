@@ -8,7 +8,7 @@ use checker::history::{Operation, Outcome};
 use checker::value::Value;
 use checker::verdict::{Method, Violation};
 
-use crate::judge::signature::anomaly::OTHER;
+use crate::judge::signature::OTHER;
 use crate::words::truncate;
 
 /// Larger counterexamples are not classified, because classification takes up to cubic time.
@@ -145,7 +145,7 @@ mod tests {
     use results::{Check, CheckVerdict};
 
     use super::*;
-    use crate::judge::signature::anomaly;
+    use crate::judge::compat::anomaly_name;
 
     /// A read, write or cas that observes `seen` and writes `new`. 0 stands for null.
     fn op(seen: Option<i64>, new: Option<i64>, span: [u64; 2]) -> Operation {
@@ -206,7 +206,7 @@ mod tests {
             let (name, headline) = of(&found, Some(&Value::Null), Some(3));
             assert_eq!(headline, expected);
             let stored = Check::new("linearizable", CheckVerdict::Violation, headline);
-            assert_eq!(name, anomaly::name(&stored), "a stored verdict has the same signature");
+            assert_eq!(name, anomaly_name(&stored), "a stored verdict has the same signature");
             assert!(of(&found, None, None).1.starts_with("Not linearizable on k1: "));
         }
     }

@@ -24,7 +24,6 @@ use checker::history::{Event, History, Operation};
 use checker::model::{ModelKind, ModelSpec};
 use checker::value::Value;
 use checker::verdict::{Stats, Unknown, Verdict, Violation};
-use results::evidence::Omitted;
 use results::history::HistorySource;
 use results::{Check, CheckVerdict, HarnessFailure};
 use serde_json::{Map, Value as Json};
@@ -34,7 +33,7 @@ use super::init::Init;
 use super::model::{Model, renamed};
 use super::tally::Tally;
 use crate::judge::JudgeError;
-use crate::judge::signature::anomaly;
+use crate::judge::finding::Findings;
 use crate::judge::watch::Watch;
 use buffered::Rules;
 use format_quirks::FormatQuirks;
@@ -89,7 +88,8 @@ pub struct Judged {
     pub clients: Option<i64>,
     /// `None` if the budget ran out before any verdict, or if two checkers disagree.
     pub verdict: Option<Verdict>,
-    other_keys: other_keys::OtherKeys,
+    /// `None` unless the history was read again after a violation.
+    other_keys: Option<other_keys::OtherKeys>,
     /// The first observation that the model may have ignored.
     pub ignored: Option<Event>,
     /// The servers added metadata, such as versions, to the values, and it was not compared.
@@ -121,7 +121,7 @@ impl Judged {
             initial,
             clients: None,
             verdict: None,
-            other_keys: Default::default(),
+            other_keys: None,
             ignored: None,
             drops_versions: false,
             note: None,
@@ -141,25 +141,15 @@ impl Judged {
             Some(Verdict::Valid(_)) if self.tally.invoked == 0 && self.tally.skipped > 0 => {
                 findings::of_other_processes(self.tally.skipped)
             }
-            Some(verdict) => findings::of_verdict(verdict, self.extent, watch.ended(), entries),
+            // Linearizability is prefix-closed, so a violation in a prefix is final.
+            Some(Verdict::Violation(_)) => {
+                self.findings(entries).into_check().expect("it has that violation")
+            }
+            Some(Verdict::Valid(stats)) => findings::of_valid(stats, self.extent, watch.ended()),
+            Some(Verdict::Unknown(it)) => findings::of_unknown(it, self.extent, watch.ended()),
             None if matches!(self.verification, Some(Err(_))) => findings::of_contradiction(),
             None => findings::of_no_verdict(watch.ended(), "the history was read"),
         };
-        if let (Some(Verdict::Violation(found)), CheckVerdict::Violation) =
-            (&self.verdict, first.verdict)
-        {
-            let named = |violation: &Violation| {
-                let (name, headline) = headline::of(violation, self.initial.as_ref(), self.clients);
-                let mut check = findings::of_violation(violation, entries);
-                check.add_evidence(|it| it.anomaly = Some(name.to_owned()));
-                check.with_headline(&headline)
-            };
-
-            let others = &self.other_keys;
-            first = named(found);
-            first.add_evidence(|it| it.omitted = others.is_partial.then_some(Omitted::Findings));
-            anomaly::add(&mut first, others.violations.iter().map(named));
-        }
         if let Some(note) = &self.note {
             first.reason += &format!("; {note}");
         }
@@ -167,6 +157,17 @@ impl Judged {
             None => (vec![first], Vec::new()),
             Some(Ok(verified)) => (vec![first, verified.clone()], Vec::new()),
             Some(Err(failure)) => (vec![first], vec![failure.clone()]),
+        }
+    }
+
+    fn findings(&self, entries: &Entries) -> Findings {
+        let finding = |violation: &Violation| {
+            let (name, headline) = headline::of(violation, self.initial.as_ref(), self.clients);
+            findings::of_violation(violation, name, entries).with_headline(&headline)
+        };
+        Findings {
+            all: self.violations().into_iter().map(finding).collect(),
+            examined: self.examined(),
         }
     }
 

@@ -13,16 +13,18 @@ use checker::verdict::{Verdict, Violation};
 use super::buffered::{self, Rules};
 use super::reading::{Sink, read};
 use super::{CheckRequest, Judged, earliest, prepare};
+use crate::judge::finding::Examined;
 use crate::judge::history::findings::Extent;
 use crate::judge::history::model::Model;
 use crate::judge::watch::Watch;
+use crate::words::plural;
 
 #[derive(Default)]
 pub struct OtherKeys {
-    /// The earliest first.
-    pub violations: Vec<Violation>,
-    /// Whether some key is undecided.
-    pub is_partial: bool,
+    violations: Vec<Violation>,
+    undecided: u64,
+    /// The operations that complete after the violation of their key.
+    unexamined: u64,
 }
 
 /// The operations of one key, and their claimed order as indexes into them.
@@ -34,19 +36,65 @@ struct Key {
 
 impl Judged {
     pub fn has_undecided_key(&self) -> bool {
-        self.other_keys.is_partial || matches!(self.verdict, None | Some(Verdict::Unknown(_)))
+        match self.verdict {
+            None | Some(Verdict::Unknown(_)) => true,
+            Some(Verdict::Valid(_)) => false,
+            Some(Verdict::Violation(_)) => matches!(self.examined(), Examined::Partial { .. }),
+        }
     }
 
     /// After a violation, reads the history again and checks the other keys.
     pub fn check_other_keys(&mut self, request: &CheckRequest<'_>, watch: &Arc<Watch>) {
         if let Some(Verdict::Violation(first)) = &self.verdict
-            && first.key.is_some()
-            && self.model != Model::Standard(ModelKind::MultiRegister)
+            && request.source.is_lasting()
         {
-            let unread = OtherKeys { is_partial: true, ..OtherKeys::default() };
-            self.other_keys = check(request, self.model, first, watch).unwrap_or(unread);
+            self.other_keys = check(request, self.model, first, watch);
         }
     }
+
+    /// The first violation of each key, the earliest first.
+    pub fn violations(&self) -> Vec<&Violation> {
+        let Some(Verdict::Violation(first)) = &self.verdict else { return Vec::new() };
+        let others = self.other_keys.iter().flat_map(|it| &it.violations);
+        let mut all = Vec::from_iter(others.chain([&**first]));
+        all.sort_by_key(|it| it.cut);
+        all
+    }
+
+    pub(super) fn examined(&self) -> Examined {
+        let Some(Verdict::Violation(first)) = &self.verdict else { return Examined::Whole };
+        if is_one_object(self.model, first) {
+            return match self.other_keys.as_ref().map(|it| it.unexamined) {
+                Some(0) => Examined::Whole,
+                count => Examined::UpTo {
+                    unexamined: count.unwrap_or(0),
+                    rest: format!("the history after line {}", first.cut.line),
+                },
+            };
+        }
+
+        match self.other_keys {
+            Some(OtherKeys { undecided: 0, unexamined, .. }) => Examined::EachKey { unexamined },
+            Some(OtherKeys { undecided, .. }) => {
+                Examined::Partial { rest: plural(undecided, "undecided key") }
+            }
+            None => Examined::Partial { rest: "the other keys".to_owned() },
+        }
+    }
+}
+
+/// Whether a violation leaves the state of the whole history undefined.
+fn is_one_object(model: Model, violation: &Violation) -> bool {
+    violation.key.is_none() || model == Model::Standard(ModelKind::MultiRegister)
+}
+
+/// The positions at which these operations complete.
+fn completions(operations: &[Operation]) -> Vec<u64> {
+    operations.iter().filter_map(|it| Some(it.completed?.position)).collect()
+}
+
+fn count_after(violation: &Violation, completions: &[u64]) -> u64 {
+    completions.iter().filter(|it| **it > violation.cut.position).count() as u64
 }
 
 fn check(
@@ -63,20 +111,33 @@ fn check(
     };
 
     let history = builder.finish();
+    if is_one_object(model, first) {
+        let unexamined = count_after(first, &completions(history.operations()));
+        return Some(OtherKeys { unexamined, ..OtherKeys::default() });
+    }
+
     let claimed = request.claim.map(|claim| claim(&history)).unwrap_or_default();
     let mut operations = history.operations().to_vec();
     drop(history);
     prepare(request, model, &mut operations, watch).ok()?;
 
     let (rules, mut found) = (request.rules(model, budget), OtherKeys::default());
-    for key in by_key(operations, &claimed).filter(|it| it.operations[0].key != first.key) {
+    for key in by_key(operations, &claimed) {
+        let completions = completions(&key.operations);
+        if key.operations[0].key == first.key {
+            found.unexamined += count_after(first, &completions);
+            continue;
+        }
+
         match check_key(key, &rules, request.is_of_run) {
             Some(Verdict::Valid(_)) => {}
-            Some(Verdict::Violation(violation)) => found.violations.push(*violation),
-            Some(Verdict::Unknown(_)) | None => found.is_partial = true,
+            Some(Verdict::Violation(violation)) => {
+                found.unexamined += count_after(&violation, &completions);
+                found.violations.push(*violation);
+            }
+            Some(Verdict::Unknown(_)) | None => found.undecided += 1,
         }
     }
-    found.violations.sort_by_key(|it| it.cut);
     Some(found)
 }
 
@@ -122,16 +183,15 @@ fn check_key(
 
 #[cfg(test)]
 mod tests {
-    use results::evidence::Omitted;
     use results::history::HistorySource;
     use serde_json::json;
 
-    use crate::judge::signature::every_cause;
+    use crate::judge::causes::every_cause;
     use crate::judge::{Options, history_file};
 
     #[test]
     fn stale_reads_on_any_number_of_keys_hide_no_garbage_on_another() {
-        for (stale, listed, omitted) in [(1, 2, None), (300, 202, Some(Omitted::Repeats))] {
+        for (stale, listed, omitted) in [(1, 2, None), (300, 251, Some(50))] {
             let events = (0..=stale).flat_map(|key| {
                 let ops = [("write", 1), ("write", 2), ("read", if key < stale { 1 } else { 99 })];
                 ops.into_iter().flat_map(move |(f, value)| {
@@ -148,7 +208,7 @@ mod tests {
                 history_file(&HistorySource::path(file.path()), &Default::default(), options)
                     .unwrap();
             let all = every_cause(&verdict);
-            assert_eq!((all.len(), all[0].omitted()), (listed, omitted));
+            assert_eq!((all.len(), all[0].repeats.as_ref().map(|it| it.count)), (listed, omitted));
             assert_eq!(all[listed - 1].signature.cause(), "unwritten-value");
         }
     }

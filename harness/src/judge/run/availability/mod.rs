@@ -16,6 +16,7 @@ use serde_json::json;
 
 use super::integrity::FileDamage;
 use super::liveness::LATE_PERCENT_MAX;
+use crate::judge::finding::{Examined, Finding, Findings};
 use crate::manifest::Manifest;
 use crate::nemesis::availability::{OP_TIMEOUT_MIN, Terms};
 use crate::nemesis::heuristics::{Heuristic, Heuristics};
@@ -71,14 +72,18 @@ fn judge(
     let effective: BTreeSet<u64> =
         faults.iter().filter(|event| event.shows_effect()).map(|event| event.id).collect();
     let (mut passed, mut longest, mut undecided) = (0, 0, None);
+    let mut found = Findings { all: Vec::new(), examined: Examined::Whole };
     for (window, outages) in windows.iter().zip(outages) {
         for ((class, _), outage) in CLASSES.iter().zip(outages).filter(|it| it.1.is_suspect(limit))
         {
-            let check = finding(manifest, terms, window, class, outage);
-            if check.verdict == CheckVerdict::Violation {
-                return Ok(check);
+            match finding(manifest, terms, window, class, outage) {
+                Ok(finding) => {
+                    // The other classes share this window's outage.
+                    found.all.push(finding);
+                    break;
+                }
+                Err(check) => _ = undecided.get_or_insert(check),
             }
-            undecided.get_or_insert(check);
         }
 
         if outages[0].length() < limit && window.faults.iter().any(|it| effective.contains(&it.id))
@@ -91,7 +96,7 @@ fn judge(
         format!("; not required after {} at {}", event.fault, seconds(event.time))
     });
     let limit = terms.outage_limit;
-    Ok(undecided.unwrap_or_else(|| {
+    Ok(found.into_check().or(undecided).unwrap_or_else(|| {
         if passed > 0 {
             let (windows, longest) = (plural(passed, "window"), seconds(longest));
             let reason =
@@ -222,13 +227,14 @@ struct Details<'a> {
     attempts: u64,
 }
 
+/// The finding of a long outage, or the undecided check if the system may not be to blame.
 fn finding(
     manifest: &Manifest,
     terms: Terms,
     window: &Window<'_>,
     class: &str,
     outage: Outage,
-) -> Check {
+) -> Result<Finding, Check> {
     let majority: Vec<&str> =
         members(window.majority).map(|at| manifest.nodes[at].as_str()).collect();
     let describe = |event: &&FaultEvent| {
@@ -250,30 +256,36 @@ fn finding(
     let lagging = window.lagging.map(|at| {
         format!("{} may not have caught up from an earlier fault", manifest.nodes[at].as_str())
     });
-    let check = match lagging.or_else(|| why_undecided(manifest, outage)) {
-        None => Check::new(AVAILABILITY, CheckVerdict::Violation, what),
-        Some(why) => Check::new(AVAILABILITY, CheckVerdict::Unknown, format!("{what}, but {why}")),
-    };
-    let mut check = check.with_evidence(json!(Details {
-        window_ns: [window.from, window.to],
-        outage_ns: [outage.from, outage.to],
-        faults,
-        majority,
-        attempts: outage.attempts,
-    }));
+    let mut check =
+        Check::new(AVAILABILITY, CheckVerdict::Unknown, "").with_evidence(json!(Details {
+            window_ns: [window.from, window.to],
+            outage_ns: [outage.from, outage.to],
+            faults,
+            majority,
+            attempts: outage.attempts,
+        }));
     check.add_evidence(|it| (it.onset_ns, it.seen_ns) = (Some(outage.from), Some(outage.to)));
 
-    if window.lagging.is_some() {
+    let Some(why) = lagging.or_else(|| why_undecided(manifest, outage)) else {
+        let nodes = members(window.majority).map(|at| manifest.nodes[at].clone()).collect();
+        return Ok(Finding {
+            nodes,
+            ..Finding::new(AVAILABILITY, AVAILABILITY.into(), what, check.evidence)
+        });
+    };
+
+    check.reason = format!("{what}, but {why}");
+    Err(if window.lagging.is_some() {
         check.with_advice("Raise --fault-interval.")
     } else if !outage.is_proven {
         check.with_advice("Raise --clients, --rate or --fault-duration.")
-    } else if check.verdict == CheckVerdict::Unknown && manifest.breaches.is_empty() {
+    } else if manifest.breaches.is_empty() {
         let timeout = Span(OP_TIMEOUT_MIN);
         check
             .with_advice(&format!("Rerun on an idle machine, with --op-timeout {timeout} or more."))
     } else {
         check
-    }
+    })
 }
 
 /// The reason, if any, why an outage may not be the system's fault.

@@ -1,0 +1,128 @@
+//! The findings of a whole verdict: which are distinct failures, and which one leads.
+
+use std::collections::BTreeSet;
+
+use results::{Check, CheckVerdict, RunVerdict};
+use serde_json::Value as Json;
+
+use super::compat;
+use super::finding::{Examined, Finding, Findings};
+use super::run::liveness::WERE_ALL_RUNNING;
+use super::signature::Signature;
+use super::{LOG_ALARMS, UNEXPECTED_EXIT};
+
+/// The stat that names the earliest violated check, if a node crashed later.
+pub const BEFORE_EXIT: &str = "violated_before_exit";
+
+/// An exit is recorded at most this long after it happened.
+pub const EXIT_DELAY_NS: u64 = 10_000_000;
+
+fn violated(verdict: &RunVerdict) -> impl Iterator<Item = &Check> {
+    verdict.checks.iter().filter(|check| check.verdict == CheckVerdict::Violation)
+}
+
+fn of_check(check: &Check) -> Findings {
+    Findings::of(check).unwrap_or_else(|| compat::findings::recover(check))
+}
+
+/// How far the check of one of the verdict's findings examined.
+pub fn examined(verdict: &RunVerdict, finding: &Finding) -> Examined {
+    let own = violated(verdict).filter(|it| it.name == finding.check.name);
+    let own = own.map(|it| Examined::of(it).unwrap_or_else(|| compat::findings::examined(it)));
+    own.fold(Examined::Whole, Examined::and)
+}
+
+/// The first finding of each signature of each check, in the order of the checks.
+pub fn findings(verdict: &RunVerdict) -> Vec<Finding> {
+    let mut seen = BTreeSet::new();
+    let mut all = every_finding(verdict);
+    all.retain(|it| seen.insert((it.check.name.clone(), it.signature.clone())));
+    all
+}
+
+fn every_finding(verdict: &RunVerdict) -> Vec<Finding> {
+    let mut all = Vec::from_iter(violated(verdict).flat_map(|it| of_check(it).all));
+
+    // If an alarm's text is part of an exit's message, both are the same crash, and share the
+    // exit's signature.
+    let exits = exits(&all);
+    let by_log = |exit: &Finding| exit.aliases.first().unwrap_or(&exit.signature).clone();
+    for Finding { signature, .. } in all.iter_mut().filter(|it| it.check.name == LOG_ALARMS) {
+        let exact = exits.iter().find(|exit| by_log(exit).cause() == signature.cause());
+        if let Some(exit) = exact.or_else(|| exits.iter().find(|it| by_log(it).has_part(signature)))
+        {
+            signature.clone_from(&exit.signature);
+        }
+    }
+    all
+}
+
+/// The distinct failures of a verdict, the earliest first, without mere consequences.
+pub fn causes(verdict: &RunVerdict) -> Vec<Finding> {
+    let mut seen = BTreeSet::new();
+    let mut all = every_cause(verdict);
+    all.retain(|it| seen.insert(it.signature.clone()));
+    all
+}
+
+/// Like [`causes`], with a finding for each key, object, exit or alarm.
+pub fn every_cause(verdict: &RunVerdict) -> Vec<Finding> {
+    let mut all = every_finding(verdict);
+    let exits = exits(&all);
+    all.retain(|it| !is_consequence(verdict, it, &exits));
+
+    // The most specific leads among findings of one moment, and among those without times.
+    let before_exit = verdict.stats.get(BEFORE_EXIT).and_then(Json::as_str);
+    all.sort_by_cached_key(|it| {
+        (beginning(it, &exits), Some(it.check.name.as_str()) != before_exit, it.signature.rank())
+    });
+    all
+}
+
+/// The time by which a finding is ordered. An alarm just before an exit is part of that crash, and
+/// must not displace it.
+fn beginning(finding: &Finding, exits: &[Finding]) -> u64 {
+    let Some(onset) = finding.onset_ns else { return u64::MAX };
+    if finding.check.name != LOG_ALARMS {
+        return onset;
+    }
+
+    let soon = onset..=onset.saturating_add(EXIT_DELAY_NS);
+    let own = exits.iter().filter(|it| it.nodes == finding.nodes);
+    own.filter_map(|it| it.onset_ns).find(|it| soon.contains(it)).unwrap_or(onset)
+}
+
+fn exits(all: &[Finding]) -> Vec<Finding> {
+    all.iter().filter(|it| it.check.name == UNEXPECTED_EXIT).cloned().collect()
+}
+
+/// Whether another finding accounts for this one, in a run with these exits.
+fn is_consequence(verdict: &RunVerdict, finding: &Finding, exits: &[Finding]) -> bool {
+    let Finding { signature, check, .. } = finding;
+    if check.is_implied() {
+        return true;
+    }
+
+    // A crash explains a lack of progress, unless every node was running again.
+    if signature.is_about_progress() {
+        return !exits.is_empty() && check.evidence[WERE_ALL_RUNNING] != true;
+    }
+
+    // The alarm of a crash adds nothing to its exit, except that further alarms may be unlisted.
+    check.name == LOG_ALARMS
+        && exits.iter().any(|it| it.signature == *signature)
+        && !matches!(examined(verdict, finding), Examined::Partial { .. })
+}
+
+impl Signature {
+    /// The first finding that this pattern describes.
+    pub fn find(&self, verdict: &RunVerdict) -> Option<Finding> {
+        every_finding(verdict).into_iter().find(|finding| finding.matches(self))
+    }
+
+    /// Whether a run may have this crash under another signature, because no tracer saw it.
+    pub fn may_be_untraced_in(&self, verdict: &RunVerdict) -> bool {
+        let is_untraced = |it: &Finding| it.signature.is_crash() && !it.signature.is_traced();
+        self.is_traced() && findings(verdict).iter().any(is_untraced)
+    }
+}
