@@ -126,3 +126,30 @@ impl Signature {
         self.is_traced() && findings(verdict).iter().any(is_untraced)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_earliest_finding_leads_but_an_alarm_does_not_displace_its_crash() {
+        let check = |(signature, millis): (&str, Option<u64>)| {
+            let signature = Signature::from(signature);
+            let found = Finding::new(signature.check(), signature.clone(), "", Json::Null);
+            Finding { onset_ns: millis.map(|it| it * 1_000_000), ..found }
+                .into_check(Examined::Whole)
+        };
+        let expected = [
+            ("linearizable: stale-read", Some(100)),
+            ("election-safety: two-leaders", Some(200)),
+            ("crash: gap", Some(300)),
+            ("log-alarms: dying", Some(299)),
+            ("replicas: other", None),
+        ];
+
+        let verdict =
+            RunVerdict::new("x", expected.into_iter().rev().map(check).collect(), Vec::new());
+        let order = Vec::from_iter(causes(&verdict).iter().map(|it| it.signature.to_string()));
+        assert_eq!(order, expected.map(|(signature, _)| signature));
+    }
+}

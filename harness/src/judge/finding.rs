@@ -231,3 +231,47 @@ pub fn locate(run: &RunDir, findings: &mut [Finding]) {
         finding.nodes.extend(subject.nodes);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn finding(anomaly: &str, kinds: &[&str]) -> Finding {
+        let calls = Vec::from_iter(kinds.iter().map(|it| json!({ "f": it, "key": "7" })));
+        Finding::of_anomaly(
+            "durability",
+            anomaly,
+            json!({ "anomaly": anomaly, "calls": calls }).into(),
+        )
+    }
+
+    #[test]
+    fn findings_survive_both_stored_forms() {
+        for evidence in [json!({ "nodes": ["n2"], "custom": 1 }), json!([{ "node": "n2" }])] {
+            let all = ["x: a", "x: b (c: d)"].map(|it| Finding {
+                aliases: vec!["x: old".into()],
+                onset_ns: Some(5),
+                ..Finding::new("x", it.into(), it, evidence.clone())
+            });
+            let mut found =
+                Findings { all: all.into(), examined: Examined::EachKey { unexamined: 3 } };
+            let check = found.clone().into_check().unwrap();
+
+            found.all.iter_mut().for_each(Finding::store);
+            assert_eq!(check.evidence.is_array(), evidence.is_array());
+            assert_eq!(Findings::of(&check), Some(found));
+        }
+    }
+
+    #[test]
+    fn a_full_list_counts_repeats_and_still_takes_a_new_signature() {
+        let mut all = vec![finding("lost-write", &["write", "purge"]); LISTED_MAX + 2];
+        all.extend([finding("lost-write", &["write"]), finding("diverged-replicas", &[])]);
+        let check = Findings { all, examined: Examined::Whole }.into_check().unwrap();
+
+        let all = Findings::of(&check).unwrap().all;
+        assert_eq!(all[LISTED_MAX].signature.cause(), "diverged-replicas");
+        assert_eq!(json!(all[0].repeats), json!({ "count": 3, "operations": ["write"] }));
+        assert_eq!(check.evidence["omitted"], "repeats");
+    }
+}

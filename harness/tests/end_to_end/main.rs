@@ -38,6 +38,7 @@ mod etcd_reports;
 #[cfg(target_arch = "x86_64")]
 mod exec;
 mod false_passes;
+mod findings;
 mod fixes;
 mod foreign_workloads;
 mod formats;

@@ -342,16 +342,40 @@ mod tests {
         }
     }
 
+    const SECOND: u64 = 1_000_000_000;
+
+    fn recovered(first_fault: Option<u64>) -> Manifest {
+        let mut manifest = crate::testing::manifest();
+        manifest.outcome = results::manifest::RunOutcome::Completed;
+        manifest.scenario.mode = results::scenario::Mode::Lockstep;
+        (manifest.times.first_fault, manifest.times.healed_at) = (first_fault, Some(0));
+        let recovery = json!({ "waited_ns": 1, "limit_ns": 90 * SECOND, "unmet": [], "probes": 0, "late_probes": 0 });
+        manifest.recovery = serde_json::from_value(recovery).unwrap();
+        manifest
+    }
+
+    #[test]
+    fn an_unavailable_object_explains_only_its_own_replica() {
+        let unserved = ["a", "b", "c"].map(|it| {
+            json!({ "node": "n2", "key": { "stream": it }, "problem": "down", "unavailable_at": 90 * SECOND })
+        });
+        let mut manifest = recovered(Some(0));
+        manifest.replicas = Some(json!({ "problem": "down", "all_unserved": unserved }));
+        let evidence =
+            json!({ "anomaly": "unavailable-stream", "calls": [{ "f": "scan", "key": "\"a\"" }] });
+        let outage = Finding::of_anomaly("stream", "", evidence.into()).into_check(Examined::Whole);
+
+        let check = check(&manifest, &[outage]).unwrap();
+        let keys =
+            Findings::of(&check).unwrap().all.into_iter().filter_map(|mut it| it.keys.pop_first());
+        assert_eq!(Vec::from_iter(keys), ["\"b\"", "\"c\""]);
+        assert!(!check.is_implied());
+    }
+
     #[test]
     fn a_replica_that_stays_unavailable_after_a_fault_is_a_finding() {
-        const SECOND: u64 = 1_000_000_000;
         let judged = |seconds: Option<u64>, first_fault, earlier: &[Check]| {
-            let mut manifest = crate::testing::manifest();
-            manifest.outcome = results::manifest::RunOutcome::Completed;
-            manifest.scenario.mode = results::scenario::Mode::Lockstep;
-            (manifest.times.first_fault, manifest.times.healed_at) = (first_fault, Some(0));
-            let recovery = json!({ "waited_ns": 1, "limit_ns": 90 * SECOND, "unmet": [], "probes": 0, "late_probes": 0 });
-            manifest.recovery = serde_json::from_value(recovery).unwrap();
+            let mut manifest = recovered(first_fault);
             manifest.replicas = Some(
                 json!({ "problem": "no leader", "unavailable_at": seconds.map(|it| it * SECOND) }),
             );

@@ -212,3 +212,50 @@ fn context(
     }
     hasher.finalize().into()
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::programs::runner::{DIRECTORY, HISTORY};
+
+    fn reads(of_b: u64) -> String {
+        let events = [("a", 1), ("b", of_b)].into_iter().flat_map(|(key, value)| {
+            ["invoke", "ok"].map(|it| json!({ "process": 0, "type": it, "f": "read", "key": key, "value": value, "time": 1 }))
+        });
+        events.map(|it| it.to_string() + "\n").collect()
+    }
+
+    /// A run with a finding on the key `a`. The values are those of `b`, in the run's history and in
+    /// that of its test commands.
+    fn side_with(examined: &Examined, [own, recorded]: [u64; 2]) -> Side {
+        let out = tempfile::tempdir().unwrap();
+        let run = RunDir::create_unlinked(out.path(), 0, || 0).unwrap();
+        std::fs::write(run.history(), reads(own)).unwrap();
+        std::fs::create_dir_all(run.path().join(DIRECTORY)).unwrap();
+        std::fs::write(run.path().join(DIRECTORY).join(HISTORY), reads(recorded)).unwrap();
+
+        let found = Finding::new("x", "x".into(), "", json!({ "lines": [[1, 2]] }));
+        let verdict = RunVerdict::new("run", vec![found.into_check(examined.clone())], Vec::new());
+        side(&run, &verdict, &History::read(&run))
+    }
+
+    #[test]
+    fn an_equal_finding_of_the_base_excuses_only_what_was_examined() {
+        for (examined, values, is_excused) in [
+            (Examined::Whole, [2, 1], true),
+            (Examined::EachKey { unexamined: 1 }, [2, 1], true),
+            (Examined::EachKind, [1, 1], true),
+            (Examined::EachKind, [2, 1], false),
+            (Examined::EachKind, [1, 2], false),
+            (Examined::UpTo { unexamined: 1, rest: String::new() }, [2, 1], false),
+        ] {
+            let pair = Pair {
+                candidate: side_with(&examined, values),
+                base: side_with(&examined, [1, 1]),
+            };
+            assert_eq!(pair.suspects().is_empty(), is_excused, "{examined:?} {values:?}");
+        }
+    }
+}

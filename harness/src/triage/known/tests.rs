@@ -177,6 +177,7 @@ fn every_finding_must_have_the_text_and_the_steps_of_an_entry() {
         (cut(Omitted::Repeats, &slow), None),
         (cut(Omitted::Repeats, &full), Some(Refusal::Unlisted)),
         (cut(Omitted::Repeats, &lost), Some(Refusal::Unlisted)),
+        (Cause { steps_of_repeats: lost.steps.clone(), ..cut(Omitted::Repeats, &lost) }, None),
         (cut(Omitted::Findings, &slow), Some(Refusal::Unlisted)),
     ] {
         let run = [lost.clone(), full.clone(), second];
