@@ -128,18 +128,23 @@ pub(super) fn dropping(operations: &[&Operation]) -> Option<Time> {
 /// Decodes a stream's operations, in the order of their invocations.
 ///
 /// The model guarantees nothing once the stream may have been dropped, so later replies are
-/// discarded.
-pub(super) fn parse_all<'a>(operations: &[&'a Operation]) -> Result<Vec<Call<'a>>, String> {
+/// discarded. So is everything from the time `until` on.
+pub(super) fn parse_all<'a>(
+    operations: &[&'a Operation],
+    until: Time,
+) -> Result<Vec<Call<'a>>, String> {
     let dropped = dropping(operations).unwrap_or(Time::MAX);
     let is_reuse =
         |it: &&&Operation| &*it.f == "create" && it.invoked.position > dropped && !has_failed(it);
     if let Some(again) = operations.iter().find(is_reuse) {
         return Err(format!("line {}: its name is reused after a `drop`", again.invoked.line));
     }
+
+    let until = until.min(dropped);
     let parse = |operation: &'a Operation| -> Result<Call<'a>, String> {
         let request = request(&operation.f, Object::of(&operation.input)?)?;
         let (reply, end) = match (&operation.outcome, operation.completed) {
-            (Outcome::Ok(value), Some(end)) if end.position < dropped => {
+            (Outcome::Ok(value), Some(end)) if end.position < until => {
                 (reply(&request, value)?, Some(end.position))
             }
             _ => (Reply::default(), None),
@@ -147,7 +152,7 @@ pub(super) fn parse_all<'a>(operations: &[&'a Operation]) -> Result<Vec<Call<'a>
         let (start, has_failed) = (operation.invoked.position, has_failed(operation));
         Ok(Call { operation, request, reply, start, end, has_failed })
     };
-    let before = operations.iter().take_while(|it| it.invoked.position < dropped);
+    let before = operations.iter().take_while(|it| it.invoked.position < until);
     before.map(|it| parse(it).map_err(|why| format!("line {}: {why}", it.invoked.line))).collect()
 }
 

@@ -41,10 +41,12 @@ pub(super) struct Log<'a> {
     sequences: FxHashMap<Scope<'a>, Vec<i64>>,
     /// The number of indeterminate publishes whose message was never seen.
     unseen: FxHashMap<Scope<'a>, i64>,
+    /// Whether a later anomaly shows that the stream stores messages that no publish accounts for.
+    pub has_strays: bool,
 }
 
 impl<'a> Log<'a> {
-    pub fn of(calls: &'a [Call<'a>]) -> Result<Log<'a>, Problem> {
+    pub fn of(calls: &'a [Call<'a>], has_strays: bool) -> Result<Log<'a>, Problem> {
         let mut values: FxHashMap<&str, Attempts<'a>> = FxHashMap::default();
         for call in calls {
             let Request::Publish(publish) = &call.request else { continue };
@@ -62,7 +64,7 @@ impl<'a> Log<'a> {
             }
             it.unseen += i64::from(!call.has_failed && !call.reply.is_duplicate);
         }
-        let mut log = Log::default();
+        let mut log = Log { has_strays, ..Log::default() };
         for (end, call) in call::by_end(calls) {
             for seen in &call.reply.messages {
                 log.observe(seen, call, end, values.get_mut(&*seen.value))?;
@@ -120,19 +122,18 @@ impl<'a> Log<'a> {
     /// Checks that the order of sequence numbers is consistent with real time.
     pub fn check_order(&self) -> Checked {
         let mut earliest: Option<&Message> = None;
+        let mut inversions = Vec::new();
         for it in self.messages.values().rev() {
-            if let Some(higher) = earliest.filter(|higher| higher.known < it.sent.start) {
-                let (low, high) = (it.sequence, higher.sequence);
-                let why = format!("a publish got sequence {low} after {high} was assigned");
-                return violation(
-                    "nonmonotonic-sequence",
-                    why,
-                    &[higher.witness, it.sent, it.witness],
-                );
-            }
+            inversions.extend(earliest.filter(|higher| higher.known < it.sent.start).zip(Some(it)));
             earliest = earliest.filter(|higher| higher.known < it.known).or(Some(it));
         }
-        Ok(())
+
+        let Some((higher, it)) = inversions.into_iter().min_by_key(|(_, it)| it.known) else {
+            return Ok(());
+        };
+        let (low, high) = (it.sequence, higher.sequence);
+        let why = format!("a publish got sequence {low} after {high} was assigned");
+        violation("nonmonotonic-sequence", why, &[higher.witness, it.sent, it.witness])
     }
 
     /// The known sequence numbers of a scope in `(after, up_to]`.
@@ -146,6 +147,9 @@ impl<'a> Log<'a> {
     pub fn unseen_between(&self, scope: Scope<'a>, after: i64, up_to: i64) -> i64 {
         let gaps =
             up_to.saturating_sub(after).max(0) - self.between(None, after, up_to).len() as i64;
-        gaps.min(self.unseen.get(&scope).copied().unwrap_or(0))
+        match self.has_strays {
+            true => gaps,
+            false => gaps.min(self.unseen.get(&scope).copied().unwrap_or(0)),
+        }
     }
 }

@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 
 use crate::history::{History, Operation};
 use crate::value::Value;
-use call::Call;
+use call::{Call, Time};
 use circumstance::{Circumstance, Sightings};
 use consumers::Consumers;
 use log::Log;
@@ -55,16 +55,24 @@ pub struct Violation {
     pub why: String,
     /// The operations that prove it.
     pub operations: Vec<Operation>,
+    /// The key of its stream.
+    pub stream: Option<Value>,
+    /// The line of the history that completes the proof.
+    pub line: u64,
 }
 
 /// The result of [`judge`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Judgement {
-    /// For each stream, the first anomaly of each kind.
+    /// For each stream, the first anomaly of each kind. The earliest comes first.
     pub violations: Vec<Violation>,
     /// The reason why a stream is undecided, if any stream is.
     pub doubt: Option<String>,
+    /// The first doubt that cannot be the consequence of a violation in the same stream.
+    pub unrelated_doubt: Option<String>,
+    /// The number of streams that were checked only up to an anomaly that left their order unknown.
+    pub diverged: usize,
     /// The number of streams.
     pub streams: usize,
     /// The number of streams neither dropped nor fully scanned, in which a loss may go undetected.
@@ -73,17 +81,19 @@ pub struct Judgement {
     pub messages: usize,
 }
 
-/// Why the check of a stream ends early.
+/// Why the safety check of a stream ends early.
 enum Problem {
-    Violation(Violation),
+    /// The reply at this time leaves the order of the messages unknown.
+    Divergence(Box<Violation>, Time),
     Doubt(String),
 }
 
 type Checked = Result<(), Problem>;
 
-/// An anomaly that ends a check.
+/// An anomaly of the log itself, which the reply to the last of `calls` shows.
 fn violation(anomaly: &'static str, why: String, calls: &[&Call<'_>]) -> Checked {
-    Err(Problem::Violation(Violation::new(anomaly, why, calls)))
+    let time = calls.last().and_then(|it| it.end).unwrap_or(0);
+    Err(Problem::Divergence(Box::new(Violation::new(anomaly, why, calls)), time))
 }
 
 impl Violation {
@@ -91,12 +101,19 @@ impl Violation {
         let mut operations: Vec<Operation> = calls.iter().map(|it| it.operation.clone()).collect();
         operations.sort_by_key(|it| it.invoked);
         operations.dedup();
-        Violation { anomaly, circumstance: None, why, operations }
+        let replies =
+            calls.iter().filter(|it| it.end.is_some()).filter_map(|it| it.operation.completed);
+        let line = replies
+            .chain(operations.iter().map(|it| it.invoked))
+            .map(|it| it.line)
+            .max()
+            .unwrap_or(1);
+        let stream = operations.first().and_then(|it| it.key.clone());
+        Violation { anomaly, circumstance: None, why, operations, stream, line }
     }
 }
 
-/// Collects the anomalies of one stream that do not end its check. Only the first of each kind is
-/// kept.
+/// Collects the anomalies of one stream. Only the first of each kind is kept.
 #[derive(Default)]
 struct Anomalies(Vec<Violation>);
 
@@ -116,8 +133,10 @@ impl Anomalies {
         let circumstance = found.as_ref().map(|it| it.name);
         if self.0.iter().all(|it| (it.anomaly, it.circumstance) != (anomaly, circumstance)) {
             let why = why + found.as_ref().map_or("", |it| &it.clause);
+            // The circumstance may show only much later.
+            let Violation { line, why, .. } = Violation::new(anomaly, why, calls);
             let calls = Vec::from_iter(calls.iter().copied().chain(found.and_then(|it| it.call)));
-            self.0.push(Violation { circumstance, ..Violation::new(anomaly, why, &calls) });
+            self.0.push(Violation { circumstance, line, ..Violation::new(anomaly, why, &calls) });
         }
     }
 }
@@ -135,35 +154,63 @@ pub fn judge(history: &History, has_settled: &dyn Fn(&Operation) -> bool) -> Jud
             Some(key) => format!("stream {key}: {why}"),
             None => format!("the stream: {why}"),
         };
+
         let mut found = Anomalies::default();
-        let results = match call::parse_all(&operations) {
-            Ok(calls) => {
-                let is_dropped = call::dropping(&operations).is_some();
-                judgement.unscanned += usize::from(!is_dropped && !progress::is_scanned(&calls));
-                match check_safety(&calls, &mut judgement, &mut found) {
-                    doubt @ Err(Problem::Doubt(_)) => vec![doubt],
-                    safety => vec![safety, progress::check(&calls, has_settled)],
-                }
-            }
-            Err(why) => vec![Err(Problem::Doubt(why))],
-        };
-        for problem in results.into_iter().filter_map(Result::err) {
-            match problem {
-                Problem::Doubt(why) => drop(judgement.doubt.get_or_insert(named(why))),
-                Problem::Violation(it) => found.0.push(it),
-            }
-        }
+        let (doubt, is_unrelated) =
+            match check_stream(&operations, has_settled, &mut judgement, &mut found) {
+                // An anomaly such as an endless redelivery keeps the final operations from completing.
+                Ok(unfinished) => (unfinished.map(named), found.0.is_empty()),
+                Err(doubt) => (Some(named(doubt)), true),
+            };
+        judgement.unrelated_doubt =
+            judgement.unrelated_doubt.or(doubt.clone().filter(|_| is_unrelated));
+        judgement.doubt = judgement.doubt.or(doubt);
+
         let found = found.0.into_iter().map(|it| Violation { why: named(it.why), ..it });
         judgement.violations.extend(found);
     }
+
+    judgement.violations.sort_by_key(|it| it.line);
     judgement
 }
 
-/// An anomaly of the log itself ends the check, because every other rule relies on the log.
-fn check_safety(calls: &[Call<'_>], totals: &mut Judgement, found: &mut Anomalies) -> Checked {
-    let log = Log::of(calls)?;
-    totals.messages += log.messages.len();
+/// Returns any doubt about the stream's progress, and fails with a doubt about its safety.
+fn check_stream(
+    operations: &[&Operation],
+    has_settled: &dyn Fn(&Operation) -> bool,
+    totals: &mut Judgement,
+    found: &mut Anomalies,
+) -> Result<Option<String>, String> {
+    let calls = call::parse_all(operations, Time::MAX)?;
+    let is_dropped = call::dropping(operations).is_some();
+    totals.unscanned += usize::from(!is_dropped && !progress::is_scanned(&calls));
+
+    // Every rule relies on the log, so after an anomaly of the log they apply only to earlier replies.
+    let mut checked = check_safety(&calls, false, totals, found);
+    totals.diverged += usize::from(matches!(checked, Err(Problem::Divergence(..))));
+    loop {
+        match checked {
+            Ok(()) => return Ok(progress::check(&calls, has_settled, found)),
+            Err(Problem::Doubt(why)) => return Err(why),
+            Err(Problem::Divergence(violation, time)) => {
+                found.0.retain(|later| later.anomaly != violation.anomaly);
+                found.0.push(*violation);
+                checked = check_safety(&call::parse_all(operations, time)?, true, totals, found);
+            }
+        }
+    }
+}
+
+fn check_safety(
+    calls: &[Call<'_>],
+    has_strays: bool,
+    totals: &mut Judgement,
+    found: &mut Anomalies,
+) -> Checked {
+    let log = Log::of(calls, has_strays)?;
     log.check_order()?;
+    totals.messages += log.messages.len();
+
     let consumers = Consumers::of(calls)?;
     let retention = Retention::of(calls, &log, &consumers)?;
     retention.check_publishes(found);

@@ -1,10 +1,11 @@
 //! Checks that the final operations make progress. They begin at the first `fence`, and a client
 //! retries each operation until it completes.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use super::Anomalies;
 use super::call::{Call, Request, Source};
-use super::{Checked, Problem, violation};
 use crate::history::Operation;
 
 /// The number of consecutive attempts without progress that a violation requires. With fewer
@@ -21,7 +22,12 @@ pub(super) fn is_scanned(calls: &[Call<'_>]) -> bool {
         >= publishes.flat_map(|it| &it.reply.messages).map(|it| it.sequence).max()
 }
 
-pub(super) fn check(calls: &[Call<'_>], has_settled: &dyn Fn(&Operation) -> bool) -> Checked {
+/// Returns the reason why a target is undecided, if one is.
+pub(super) fn check(
+    calls: &[Call<'_>],
+    has_settled: &dyn Fn(&Operation) -> bool,
+    found: &mut Anomalies,
+) -> Option<String> {
     // `open` maps each unfinished target (the stream, a replica, the mirror or a consumer) to the
     // attempts since it last made progress.
     let mut open: BTreeMap<String, Vec<&Call>> = BTreeMap::new();
@@ -46,7 +52,22 @@ pub(super) fn check(calls: &[Call<'_>], has_settled: &dyn Fn(&Operation) -> bool
         }
     }
 
-    let Some((target, attempts)) = open.iter().max_by_key(|it| it.1.len()) else { return Ok(()) };
+    let mut open = Vec::from_iter(open);
+    open.sort_by_key(|(_, attempts)| Reverse(attempts.len()));
+    let mut doubt = None;
+    for (target, attempts) in open {
+        doubt = doubt.or(check_target(&target, &attempts, has_settled, found).err());
+    }
+    doubt
+}
+
+/// Reports a target that has not completed the final operations, or fails with a doubt.
+fn check_target(
+    target: &str,
+    attempts: &[&Call<'_>],
+    has_settled: &dyn Fn(&Operation) -> bool,
+    found: &mut Anomalies,
+) -> Result<(), String> {
     let Some(recent) = attempts
         .last_chunk::<ATTEMPTS_MIN>()
         .filter(|it| has_settled(it[ATTEMPTS_MIN - 1].operation))
@@ -54,12 +75,12 @@ pub(super) fn check(calls: &[Call<'_>], has_settled: &dyn Fn(&Operation) -> bool
         let why = format!(
             "{target} has not completed the final operations, but may not have had time to recover"
         );
-        return Err(Problem::Doubt(why));
+        return Err(why);
     };
 
     let explains = |it: &&&Call| it.reply.behind.or(it.reply.pending).is_some();
     let call = recent.iter().rfind(explains).or(recent.iter().rfind(|it| it.end.is_none()));
-    let Some(call) = call else { return Err(Problem::Doubt(format!("{target} was not drained"))) };
+    let Some(call) = call else { return Err(format!("{target} was not drained")) };
 
     let unserved = format!("{target} does not serve a final {}", call.operation.f);
     let (anomaly, why) = match (&call.request, call.reply.behind, call.reply.pending) {
@@ -74,5 +95,12 @@ pub(super) fn check(calls: &[Call<'_>], has_settled: &dyn Fn(&Operation) -> bool
         (Request::Fetch { .. } | Request::Ack { .. }, ..) => ("unavailable-consumer", unserved),
         _ => ("unavailable-stream", unserved),
     };
-    violation(anomaly, why, &[call])
+
+    // A stream that is unavailable serves none of its consumers either.
+    let is_implied = anomaly == "unavailable-consumer"
+        && found.0.iter().any(|it| it.anomaly == "unavailable-stream");
+    if !is_implied {
+        found.add(anomaly, why, &[call]);
+    }
+    Ok(())
 }

@@ -76,7 +76,8 @@ impl<'a> Retention<'a> {
         log: &'a Log<'a>,
         consumers: &'a Consumers<'a>,
     ) -> Result<Retention<'a>, Problem> {
-        let effective = || calls.iter().filter(|it| !it.has_failed);
+        let may_be_stray = |it: &Call| log.has_strays && matches!(it.request, Request::Publish(_));
+        let effective = || calls.iter().filter(|it| !it.has_failed || may_be_stray(it));
         let mut configs = effective().filter_map(|it| {
             if let Request::Create(config) = it.request { Some(config) } else { None }
         });

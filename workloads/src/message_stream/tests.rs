@@ -12,6 +12,11 @@ use crate::catalogue::{self, Common};
 use crate::random::Draw;
 use crate::{Keys, Settings};
 
+const BUGS: &str = "garbage-read aborted-read duplicate not-deduplicated inconsistent-sequence \
+    ignored-condition lost-message lost-work-item lost-despite-interest resurrected-message \
+    exceeded-limit wrong-selection skipped-message redelivery-after-ack stuck-consumer \
+    lagging-replica unavailable-stream unavailable-consumer";
+
 #[derive(Clone, Default)]
 struct Consumer {
     subjects: Vec<Json>,
@@ -160,16 +165,34 @@ impl Topic {
 }
 
 #[derive(Default)]
-struct Recorder(HistoryBuilder, u64);
+struct Recorder(Vec<Event>);
+
+fn judged(events: &[Event], has_settled: bool) -> Judgement {
+    let mut builder = HistoryBuilder::new();
+    for (line, event) in (1..).zip(events) {
+        builder.push(Event { line, ..event.clone() }).unwrap();
+    }
+    judge(&builder.finish(), &|_| has_settled)
+}
+
+/// Records sequential operations of one stream. The reply `null` is a definite failure.
+fn recorded(stream: &str, steps: &[(&'static str, Json, Json)]) -> Vec<Event> {
+    let mut history = Recorder::default();
+    for (f, value, reply) in steps {
+        let operation = Operation { f, key: Some(stream.into()), value: value.clone() };
+        let kind = if reply.is_null() { EventKind::Fail } else { EventKind::Ok };
+        history.push(0, &operation, EventKind::Invoke, value);
+        history.push(0, &operation, kind, reply);
+    }
+    history.0
+}
 
 impl Recorder {
     fn push(&mut self, client: usize, operation: &Operation, kind: EventKind, value: &Json) {
-        self.1 += 1;
         let key = operation.key.as_ref().and_then(Json::as_str).map(Value::text);
         let (f, value) = (operation.f.into(), Value::Other(value.to_string().into()));
-        let event =
-            Event { line: self.1, process: client as i64, kind, f, key, value, failure: None };
-        self.0.push(event).unwrap();
+        let event = Event { line: 0, process: client as i64, kind, f, key, value, failure: None };
+        self.0.push(event);
     }
 
     fn complete(&mut self, client: usize, operation: &Operation, outcome: &Outcome) {
@@ -188,7 +211,7 @@ fn apply(broker: &mut BTreeMap<String, Topic>, operation: &Operation, bug: &str)
 
 /// A run with concurrent clients, stale reads, and requests that time out and take effect later or
 /// never. The bug hits one request in ten, and all final ones.
-fn simulate(seed: u64, bug: &str, has_settled: bool) -> Judgement {
+fn events(seed: u64, bug: &str) -> Vec<Event> {
     let settings = &Settings { seed, clients: 3, keys: 3, ops_per_key: 80, unknowns_per_key: 9 };
     let nodes = &["n1", "n2"].map(NodeId::new);
     let common = Common { settings, keys: Keys::Text, nodes, has_stale_reads: true };
@@ -247,7 +270,11 @@ fn simulate(seed: u64, bug: &str, has_settled: bool) -> Judgement {
             workload.completed(client, &operation, &outcome);
         }
     }
-    judge(&history.0.finish(), &|_| has_settled)
+    history.0
+}
+
+fn simulate(seed: u64, bug: &str, has_settled: bool) -> Judgement {
+    judged(&events(seed, bug), has_settled)
 }
 
 #[test]
@@ -263,11 +290,7 @@ fn a_correct_broker_is_never_accused() {
 
 #[test]
 fn each_mistake_of_a_broker_is_found_and_named() {
-    let bugs = "garbage-read aborted-read duplicate not-deduplicated inconsistent-sequence \
-        ignored-condition lost-message lost-work-item lost-despite-interest resurrected-message \
-        exceeded-limit wrong-selection skipped-message redelivery-after-ack stuck-consumer \
-        lagging-replica unavailable-stream unavailable-consumer";
-    for bug in bugs.split(' ') {
+    for bug in BUGS.split(' ') {
         let finds = |seed| simulate(seed, bug, true).violations.iter().any(|it| it.anomaly == bug);
         assert!((0..30).any(finds), "{bug}");
     }
@@ -283,7 +306,7 @@ fn an_anomaly_of_a_stream_hides_no_other_kind() {
             history.push(0, &operation, EventKind::Invoke, &operation.value);
             history.complete(0, &operation, &outcome);
         }
-        let found = judge(&history.0.finish(), &|_| true).violations;
+        let found = judged(&history.0, true).violations;
         Vec::from_iter(found.iter().map(|it| it.anomaly))
     };
     let fetch = || ("fetch", json!({ "consumer": "c", "limit": 9, "drain": true }), "");
@@ -301,19 +324,13 @@ fn an_anomaly_of_a_stream_hides_no_other_kind() {
         ("scan", json!({ "node": "n2" }), ""),
     ]);
     // The consumer skips the lost message, which is not a separate anomaly.
-    assert_eq!(found, ["ignored-condition", "lost-message", "redelivery-after-ack"]);
+    assert_eq!(found, ["ignored-condition", "redelivery-after-ack", "lost-message"]);
 }
 
 #[test]
 fn the_circumstance_of_a_loss_tells_defects_apart() {
     let circumstances = |steps: &[(&'static str, Json, Json)]| {
-        let mut history = Recorder::default();
-        for (f, value, reply) in steps {
-            let operation = Operation { f, key: Some("s".into()), value: value.clone() };
-            history.push(0, &operation, EventKind::Invoke, &operation.value);
-            history.complete(0, &operation, &Outcome::Ok(reply.clone()));
-        }
-        let found = judge(&history.0.finish(), &|_| false).violations;
+        let found = judged(&recorded("s", steps), false).violations;
         Vec::from_iter(found.iter().map(|it| it.circumstance.unwrap_or(it.anomaly)))
     };
     let create = || ("create", json!({ "retention": "interest" }), json!({}));
@@ -381,7 +398,7 @@ fn the_drain_does_not_repair_a_consumer_that_stopped_redelivering() {
             history.complete(0, &operation, &outcome);
             workload.completed(0, &operation, &outcome);
         }
-        let found = judge(&history.0.finish(), &|_| true).violations;
+        let found = judged(&history.0, true).violations;
         assert_eq!(found.first().map(|it| it.anomaly), forgets.then_some("skipped-message"));
     }
 }
@@ -421,11 +438,104 @@ fn a_sequential_history_tolerates_no_missing_message() {
             history.push(0, &operation, EventKind::Invoke, &operation.value);
             history.complete(0, &operation, &outcome);
         }
-        let found = judge(&history.0.finish(), &|_| true).violations;
+        let found = judged(&history.0, true).violations;
         assert_eq!(
             found.first().map(|it| it.anomaly),
             is_lossy.then_some("lost-message"),
             "{seed}"
         );
     }
+}
+
+fn kinds(events: &[Event]) -> BTreeSet<(Option<Value>, &'static str)> {
+    let found = judged(events, true).violations;
+    assert!(found.is_sorted_by_key(|it| it.line));
+    found.into_iter().map(|it| (it.stream, it.anomaly)).collect()
+}
+
+#[test]
+fn faulty_histories_of_different_streams_keep_their_findings_in_a_union() {
+    let bugs = Vec::from_iter(BUGS.split(' '));
+    let mut both = 0;
+    for (seed, pair) in (0..).zip(bugs.chunks(2)) {
+        let (one, mut other) = (events(seed, pair[0]), events(seed + 100, pair[1]));
+        for event in &mut other {
+            event.key = event.key.as_ref().map(|key| Value::text(&format!("other {key}")));
+            event.process += 10;
+        }
+
+        let (own, others) = (kinds(&one), kinds(&other));
+        assert_eq!(kinds(&[one, other].concat()), &own | &others, "seed {seed}");
+        both += usize::from(!own.is_empty() && !others.is_empty());
+    }
+    assert!(both >= 3, "{both}");
+}
+
+#[test]
+fn a_later_anomaly_of_the_log_removes_no_finding() {
+    let mut faulty = 0;
+    for (seed, bug) in (0..).zip(BUGS.split(' ')) {
+        let mut events = events(seed, bug);
+        let before = kinds(&events);
+        for (stream, _) in &before {
+            let garbage =
+                json!({ "messages": [{ "sequence": 9_999, "subject": "a", "value": -1 }] });
+            let read = recorded("", &[("read", json!({}), garbage)]);
+            events.extend(read.into_iter().map(|it| Event {
+                key: stream.clone(),
+                process: 9,
+                ..it
+            }));
+        }
+
+        let after = kinds(&events);
+        assert!(after.is_superset(&before), "{bug}: {before:?} became {after:?}");
+        faulty += usize::from(after != before);
+    }
+    assert!(faulty >= 6, "{faulty}");
+}
+
+#[test]
+fn an_eviction_by_a_rejected_publish_is_no_loss() {
+    let message = |it: u64| json!({ "sequence": it, "subject": "a", "value": it });
+    let publish = |it: u64, reply| ("publish", json!({ "subject": "a", "value": it }), reply);
+    let steps = [
+        ("create", json!({ "max_messages": 2 }), json!({})),
+        publish(1, json!({ "sequence": 1 })),
+        publish(2, json!({ "sequence": 2 })),
+        publish(3, Json::Null),
+        ("read", json!({ "from": 1, "limit": 1 }), json!({ "messages": [message(2)] })),
+        ("read", json!({}), json!({ "messages": [message(3)] })),
+    ];
+    let Judgement { violations, diverged, .. } = judged(&recorded("s", &steps), true);
+    assert_eq!(
+        (Vec::from_iter(violations.iter().map(|it| it.anomaly)), diverged),
+        (vec!["aborted-read"], 1)
+    );
+}
+
+#[test]
+fn a_doubt_beside_a_violation_is_kept_unless_it_may_be_a_consequence() {
+    let faulty =
+        recorded("s", &[("publish", json!({ "value": 1, "after": 7 }), json!({ "sequence": 1 }))]);
+    let unfinished = [("fence", json!({ "value": 2 }), Json::Null)];
+    let undecodable = [("publish", json!({ "value": 2, "novel": true }), json!({ "sequence": 1 }))];
+    for (stream, steps, is_kept) in
+        [("t", &undecodable, true), ("t", &unfinished, true), ("s", &unfinished, false)]
+    {
+        let judgement = judged(&[faulty.clone(), recorded(stream, steps)].concat(), true);
+        assert_eq!((judgement.violations.len(), judgement.unrelated_doubt.is_some()), (1, is_kept));
+    }
+}
+
+#[test]
+fn a_lagging_mirror_hides_no_lagging_replica() {
+    let lags = |request, count| vec![("scan", request, json!({ "behind": 0 })); count];
+    let fence = vec![("fence", json!({ "value": 1 }), json!({ "sequence": 1 }))];
+    let steps = [fence, lags(json!({ "node": "n1" }), 10), lags(json!({ "via": "mirror" }), 11)];
+    let found = judged(&recorded("s", &steps.concat()), true).violations;
+    assert_eq!(
+        Vec::from_iter(found.iter().map(|it| it.anomaly)),
+        ["lagging-replica", "lagging-mirror"]
+    );
 }
